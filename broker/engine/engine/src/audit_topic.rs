@@ -8,6 +8,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
+use levada_access_control::TallyKind;
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_metadata::Command;
 use levada_model::limits::{AUDIT_RETENTION_MS, AUDIT_SUM_PERIOD_MS};
@@ -17,7 +18,6 @@ use levada_replication::ACCESS_LEVEL;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::access::TallyKind;
 use crate::context::Context;
 use crate::read::PartitionReader;
 use crate::topics::{CreateTopic, TopicChanges};

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::BoxFuture;
+use levada_access_control::Access;
 use levada_engine_errors::{FetchError, TopicError};
 use levada_membership::{ClusterOptions, Metadata};
 use levada_model::{
@@ -21,7 +22,6 @@ use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use crate::access::Access;
 use crate::catalog::{Catalog, PartitionHandle, Topic};
 use crate::counters::Counters;
 use crate::disks::Disks;

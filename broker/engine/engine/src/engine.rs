@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use levada_access_control::AccessOptions;
 use levada_engine_errors::CloseError;
 use levada_extension::ModuleHost;
 use levada_log::Storage;
@@ -19,7 +20,6 @@ use levada_replicas::Replicas;
 use levada_threads::{boxed, run_blocking, run_in_parallel, run_to_completion};
 use parking_lot::Mutex;
 
-use crate::access::AccessOptions;
 use crate::audit_topic::AuditTopic;
 use crate::cluster::Heartbeats;
 use crate::compaction::Compaction;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use levada_access_control::{AccessCheck, Meter};
 use levada_coordinator::{Committed, Producer, Reading, SavedGroup, TransactionHandle, TransactionOutcome};
 use levada_engine_errors::{FetchError, GroupError, ModuleError, ProduceError, TopicError, TransactionError};
 use levada_extension::{
@@ -25,7 +26,6 @@ use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 use levada_threads::boxed;
 use thiserror::Error;
 
-use crate::access::{AccessCheck, Meter};
 use crate::catalog::{PartitionHandle, Topic};
 use crate::context::{Context, EngineStore};
 use crate::dead_letters::{DeadLetterError, DeadLetters};

@@ -7,7 +7,6 @@
 //! begins there.
 
 // What all parts share.
-mod access;
 mod audit;
 mod broadcast;
 mod catalog;
@@ -32,7 +31,6 @@ mod topics;
 
 // Storing records and offsets, with and without transactions.
 mod groups;
-mod places;
 mod produce;
 mod transactions;
 
@@ -57,9 +55,6 @@ mod restore;
 #[cfg(test)]
 mod tests;
 
-pub use access::{
-    AccessCheck, AccessOptions, CountedConnection, LoginMode, Meter, Presented, RecentLogin, new_operator_token,
-};
 pub use calls::{Issued, NewToken, OwnAccess, TokenInfo};
 pub use cluster::{
     ClusterDescription, Election, ElectionOutcome, NodeDescription, PartitionReplicas, RebalanceDescription,
@@ -75,6 +70,10 @@ pub use groups::{
     GroupFetch, GroupFetched, GroupMember, GroupOffset, GroupOptions, GroupPart, GroupPosition, GroupSettingError,
     GroupStats, GroupTopic, JoinGroup, KafkaGroupError, Lag, Loss, Membership, OffsetCommit, OffsetReset,
     RejectRecords, ResetCause, TransactionOffset, TransactionOffsets, new_member_id,
+};
+pub use levada_access_control::{
+    AccessCheck, AccessOptions, CountedConnection, LoginMode, Meter, NoPlace, Place, Places, Presented, RecentLogin,
+    new_operator_token,
 };
 pub use levada_coordinator::{
     AssignmentEpoch, AssignorFallback, ClassicJoin, ClassicJoined, ClassicPeer, ClassicProtocol, Committed,
@@ -101,7 +100,6 @@ pub use levada_replicas::ReplicationStats;
 pub use levada_replication::{ClusterTiming, UPKEEP_LEVEL};
 pub use module_changes::{ModuleInfo, ModuleVersionInfo, PutModule};
 pub use pattern::{PatternError, select_by_pattern};
-pub use places::{NoPlace, Place, Places};
 pub use produce::{
     Accepted, AcceptedBatch, Acks, BatchesRequest, Idempotence, KAFKA_RECORD_ERRORS_MAX, KafkaBatch, Placed,
     ProduceRecord, ProduceRequest, Produced, StoredBatch,

@@ -1,10 +1,10 @@
 //! Which part of the engine answers which call of another node. Not here: what the calls do.
 
+use levada_access_control::LoginMode;
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 use levada_replicas::FetchCall;
 use levada_threads::boxed;
 
-use crate::access::LoginMode;
 use crate::broadcast::CatchUp;
 use crate::calls::IsLoginOff;
 use crate::catalog::{PartitionCalls, WatchMarks};

@@ -1,6 +1,6 @@
 //! The quotas for the bytes of all topics with a prefix. One replica of each partition counts, and no topic of the broker's own.
 //!
-//! A produce passes while the topics are below the quota, whatever its size. Not here: the quotas of principals (`access`).
+//! A produce passes while the topics are below the quota, whatever its size. Not here: the quotas of principals (`levada_access_control`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_access::{AccessChange, AccessImage, Grant, Quotas, Subject};
+use levada_access_control::LoginMode;
 use levada_engine_errors::AccessError;
 use levada_metadata::{Command, Image};
 use levada_model::limits::ACCESS_CHANGES_MAX;
@@ -16,7 +17,6 @@ use levada_replication::ACCESS_LEVEL;
 use levada_threads::boxed;
 use serde::{Deserialize, Serialize};
 
-use crate::access::LoginMode;
 use crate::broadcast::{ANSWER_WAIT_MAX, CatchUp};
 use crate::engine::Engine;
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use levada_access::{
     AccessChange, AccessRefusal, Credential, Secret, SecretKind, Subject, Ticket, TicketKey, Verifier,
 };
+use levada_access_control::{new_token, random};
 use levada_engine_errors::AccessError;
 use levada_model::limits::{
     JSON_INTEGER_MAX, SESSION_LIFETIME_MS, TICKET_LIFETIME_MS_MAX, TICKET_TOPICS_MAX, TOKEN_DESCRIPTION_CHARS_MAX,
@@ -15,7 +16,6 @@ use levada_model::limits::{
 use levada_model::{CredentialId, Denied, Login, Operation, Principal, Resource, Timestamp, TopicName};
 use levada_threads::{boxed, run_blocking};
 
-use crate::access::{new_token, random};
 use crate::engine::Engine;
 
 /// A request for a token.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::join;
+use levada_access_control::TallyKind;
 use levada_coordinator::{AssignorFallback, GroupSummary, GroupView, MemberSummary};
 use levada_engine_errors::{GroupCommitted, GroupError};
 use levada_model::{
@@ -12,7 +13,6 @@ use levada_model::{
 };
 use levada_threads::boxed;
 
-use crate::access::TallyKind;
 use crate::context::Context;
 use crate::engine::Engine;
 use crate::groups::{

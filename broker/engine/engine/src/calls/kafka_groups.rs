@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use levada_access_control::TallyKind;
 use levada_coordinator::{
     ClassicJoin, ClassicJoined, ConsumerAssignment, ConsumerHeartbeat, KafkaCaller, KafkaCommit, KafkaGroup,
     KafkaMember, KafkaOffsets, KafkaSubscription,
@@ -14,7 +15,6 @@ use levada_model::{
 };
 use levada_threads::boxed;
 
-use crate::access::TallyKind;
 use crate::engine::Engine;
 use crate::groups::{GroupSettingError, KafkaGroupError, refuse_internal};
 

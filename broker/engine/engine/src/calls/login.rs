@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use levada_access::{LoginError, ScramKeys, ScramMechanism};
+use levada_access_control::{AccessCheck, Meter, Presented, RecentLogin};
 use levada_model::{Denied, Operation, Principal, RequestSource, Resource};
 
-use crate::access::{AccessCheck, Meter, Presented, RecentLogin};
 use crate::engine::Engine;
 
 impl Engine {

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use levada_access::{Fingerprint, Invitation, SecretKind, TrustChange};
+use levada_access_control::new_token;
 use levada_engine_errors::AccessError;
 use levada_metadata::Command;
 use levada_model::Principal;
@@ -10,7 +11,6 @@ use levada_model::limits::INVITATION_LIFETIME_MS;
 use levada_threads::boxed;
 
 use super::Issued;
-use crate::access::new_token;
 use crate::engine::Engine;
 
 impl Engine {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use levada_access_control::TallyKind;
 use levada_engine_errors::{FetchError, GroupError, RedriveError, RedriveFailure};
 use levada_log::RecordRef;
 use levada_metadata::StartPosition;
@@ -18,7 +19,6 @@ use levada_model::{
 use levada_partition::Isolation;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
-use crate::access::TallyKind;
 use crate::dead_letters::{
     Origins, Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult, original_record,
 };

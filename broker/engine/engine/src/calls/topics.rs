@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use levada_access_control::TallyKind;
 use levada_engine_errors::TopicError;
 use levada_metadata::topic_modules;
 use levada_model::{Denied, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
 use levada_threads::boxed;
 use serde_json::Value;
 
-use crate::access::TallyKind;
 use crate::catalog::Topic;
 use crate::compaction::{CompactedTopic, PartitionCompaction};
 use crate::engine::Engine;

@@ -1,11 +1,11 @@
 //! Transactions: the calls of producers and operators.
 
+use levada_access_control::TallyKind;
 use levada_coordinator::{Producer, TransactionHandle, TransactionOutcome};
 use levada_engine_errors::TransactionError;
 use levada_model::{NodeId, Operation, Principal, ProducerEpoch, ProducerId, Resource, TransactionalId};
 use levada_threads::boxed;
 
-use crate::access::TallyKind;
 use crate::engine::Engine;
 use crate::execute::{ExecuteRequest, Executed};
 use crate::groups::TransactionOffsets;

@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use levada_access_control::Access;
 use levada_metadata::{Image, StartPosition, Then};
 use levada_model::dead_letter::{DeadLetter, SUFFIX, redrive_group, redriven_headers};
 use levada_model::{Offset, Operation, PartitionIndex, Record, Resource, Timestamp, TopicName};
 
-use crate::access::Access;
 use crate::produce::{Placed, ProduceRecord};
 
 /// Which dead letters to send back, and how fast.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use levada_access_control::{Access, LoginMode};
 use levada_engine_errors::OpenError;
 use levada_log::Storage;
 use levada_membership::{
@@ -19,7 +20,6 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::{Engine, EngineOptions, Parts};
-use crate::access::{Access, LoginMode};
 use crate::audit_topic::AuditTopic;
 use crate::catalog::Catalog;
 use crate::cluster::{Heartbeats, measure_disk, report_disk, run_controller, run_upkeep};

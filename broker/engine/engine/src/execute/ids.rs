@@ -3,11 +3,10 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
+use levada_access_control::{Place, Places};
 use levada_model::{NodeId, Principal, TransactionalId, limits};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
-
-use crate::places::{Place, Places};
 
 /// Ids that are used again and again, each by one request at a time. There are only as many as requests at the same
 /// time. Their names distribute them over the coordinators.

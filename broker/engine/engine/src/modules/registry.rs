@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use levada_access_control::{Access, Places, PlacesByKey};
 use levada_engine_errors::ModuleError;
 use levada_extension::{HostUsage, ModuleDigest, ModuleHost, ModuleLoadError, ModuleVersion, Moment};
 use levada_log::StorageError;
@@ -25,8 +26,6 @@ use parking_lot::{Mutex, RwLock};
 
 use super::files::ModuleFiles;
 use super::user::LogTraces;
-use crate::access::Access;
-use crate::places::{Places, PlacesByKey};
 
 /// Where a node of a cluster gets the modules that its files do not have.
 pub(crate) trait ModuleSource: Send + Sync {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use std::vec;
 
 use bytes::Bytes;
+use levada_access_control::{Place, Places};
 use levada_engine_errors::{FetchError, FilteredAt, ModuleError};
 use levada_extension::{
     CallBatch, CallRecord, CallSection, MalformedRecord, ModuleBusy, ModuleCallError, ModuleWork, OutputRoom,
@@ -22,7 +23,6 @@ use super::counting;
 use super::fetched::{Fetched, Filtered};
 use super::sections::Sections;
 use crate::modules::{Extension, JudgedFront, Modules, judge_front};
-use crate::places::{Place, Places};
 
 /// Records that passed are copied if they are at most this part of the records before the filter.
 const COPIED_PART: usize = 4;

@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 pub struct Places(Arc<Shared>);
 
 /// Separate places for each key, such as for each module.
-pub(crate) struct PlacesByKey<K> {
+pub struct PlacesByKey<K> {
     what: &'static str,
     limit: usize,
     all: Mutex<HashMap<K, Places>>,
@@ -150,11 +150,13 @@ impl Place {
 }
 
 impl<K: Eq + Hash> PlacesByKey<K> {
-    pub(crate) fn new(limit: usize, what: &'static str) -> Self {
+    /// Each key gets `limit` places. `what` names them in errors.
+    pub fn new(limit: usize, what: &'static str) -> Self {
         Self { what, limit, all: Mutex::default() }
     }
 
-    pub(crate) fn of(&self, key: K) -> Places {
+    /// The places of a key.
+    pub fn of(&self, key: K) -> Places {
         let mut all = self.all.lock();
         if !all.contains_key(&key) {
             all.retain(|_, places| Arc::strong_count(&places.0) > 1);

@@ -30,21 +30,17 @@ type Found = (String, Login);
 
 impl Access {
     /// The principal of a valid credential.
-    pub(crate) fn authenticate(
-        &self,
-        presented: Presented<'_>,
-        source: RequestSource,
-    ) -> Result<Principal, LoginError> {
+    pub fn authenticate(&self, presented: Presented<'_>, source: RequestSource) -> Result<Principal, LoginError> {
         self.log_in(self.find(presented), source)
     }
 
     /// The keys of a user of SCRAM: the id of a token, or the name of a principal that has a password.
-    pub(crate) fn scram_keys(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramKeys> {
+    pub fn scram_keys(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramKeys> {
         self.scram_credential(user, mechanism)?.1.scram_keys(mechanism).cloned()
     }
 
     /// The principal of a user who has proved to know the password of `proven`, if these are still the user's keys.
-    pub(crate) fn authenticate_scram(
+    pub fn authenticate_scram(
         &self,
         user: &str,
         mechanism: ScramMechanism,
@@ -60,7 +56,7 @@ impl Access {
     }
 
     /// Lets the connection of `who` continue with the login of `new`.
-    pub(crate) fn renew(&self, who: &Principal, new: &Principal) -> Result<(), LoginError> {
+    pub fn renew(&self, who: &Principal, new: &Principal) -> Result<(), LoginError> {
         if who != new {
             return Err(LoginError::OtherPrincipal);
         }
@@ -76,7 +72,7 @@ impl Access {
     }
 
     /// A code that logs in once as `who`, at this node, and its end.
-    pub(crate) fn create_login_code(&self, who: &Principal) -> (Secret, Timestamp) {
+    pub fn create_login_code(&self, who: &Principal) -> (Secret, Timestamp) {
         let (code, login, now) = (new_token(SecretKind::LoginCode), who.read_login(Login::clone), self.now());
         let mut codes = self.login_codes.lock();
         codes.retain(|_, old| old.created_at.0.saturating_add_unsigned(LOGIN_CODE_LIFETIME_MS) > now.0);
@@ -91,7 +87,7 @@ impl Access {
     }
 
     /// The id of the operator token, if `who` has logged in with it.
-    pub(crate) fn operator_token_of(&self, who: &Principal) -> Option<CredentialId> {
+    pub fn operator_token_of(&self, who: &Principal) -> Option<CredentialId> {
         let is_unstored = *who == Principal::operator() && who.read_login(|login| login.credential.is_none());
         self.operator.as_ref().map(|(id, _)| *id).filter(|_| is_unstored)
     }

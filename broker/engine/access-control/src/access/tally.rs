@@ -1,7 +1,7 @@
 //! What this node has for the audit topic besides commands: logins, rejections, and changes that are no commands.
 //!
 //! Equal events are one entry with a count. The number of entries is limited, so no client decides how much memory they take.
-//! Nothing is noted while no login is needed. Not here: how the entries reach the topic (`audit_topic`).
+//! Nothing is noted while no login is needed. Not here: how the entries reach the topic (`levada_engine`).
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hash, RandomState};
@@ -9,7 +9,7 @@ use std::hash::{BuildHasher, Hash, RandomState};
 use levada_access::{AuditEntry, AuditOutcome, LoginError};
 use levada_model::limits::AUDIT_SUMS_MAX;
 use levada_model::{Denied, Principal, RequestSource};
-use levada_threads::WatchedValue;
+use levada_threads::{WatchedValue, boxed};
 use parking_lot::Mutex;
 
 use super::Access;
@@ -18,19 +18,22 @@ const LOG_IN: &str = "log in";
 
 /// Each kind has its own limit, so that a flood of one kind hides no entry of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TallyKind {
+pub enum TallyKind {
     /// A change. It is written at once.
     Change,
     /// A change that consumers make all the time.
     FrequentChange,
+    /// A successful login.
     Login,
+    /// A login that failed.
     FailedLogin,
+    /// An operation that was not allowed.
     Rejection,
 }
 
 /// The entries that are not written yet.
 #[derive(Default)]
-pub(crate) struct Tally {
+pub struct Tally {
     hasher: RandomState,
     sums: [Mutex<Sums>; TallyKind::ALL.len()],
     /// Whether each kind has entries.
@@ -45,8 +48,8 @@ struct Sums {
 }
 
 impl TallyKind {
-    pub(crate) const ALL: [Self; 5] =
-        [Self::Change, Self::FrequentChange, Self::Login, Self::FailedLogin, Self::Rejection];
+    /// Each kind once.
+    pub const ALL: [Self; 5] = [Self::Change, Self::FrequentChange, Self::Login, Self::FailedLogin, Self::Rejection];
 
     /// The action of the entry for the events beyond the limit.
     fn action_of_others(self) -> &'static str {
@@ -60,19 +63,20 @@ impl TallyKind {
 
 impl Tally {
     /// Returns when one of these kinds has an entry.
-    pub(crate) async fn wait_for(&self, kinds: &[TallyKind]) {
+    #[boxed]
+    pub async fn wait_for(&self, kinds: &[TallyKind]) {
         self.is_pending.wait_for(|pending| kinds.iter().any(|kind| pending[*kind as usize]).then_some(())).await;
     }
 
     /// Removes the entries of a kind.
-    pub(crate) fn take(&self, kind: TallyKind) -> Vec<AuditEntry> {
+    pub fn take(&self, kind: TallyKind) -> Vec<AuditEntry> {
         let mut sums = self.sums[kind as usize].lock();
         self.is_pending.modify(|pending| pending[kind as usize] = false);
         std::mem::take(&mut *sums).entries
     }
 
     /// Adds entries again that could not be written.
-    pub(crate) fn put_back(&self, kind: TallyKind, entries: Vec<AuditEntry>) {
+    pub fn put_back(&self, kind: TallyKind, entries: Vec<AuditEntry>) {
         for entry in entries {
             let key = self.hasher.hash_one((
                 &entry.principal,
@@ -108,12 +112,12 @@ impl Tally {
 
 impl Access {
     /// Notes a change that is no command of the metadata.
-    pub(crate) fn audit(&self, kind: TallyKind, who: &Principal, action: &str, resource: &str) {
+    pub fn audit(&self, kind: TallyKind, who: &Principal, action: &str, resource: &str) {
         self.note(kind, who, (action, resource), &|| AuditEntry::new(who, action, resource.to_owned(), self.now()));
     }
 
     /// Notes a rejection, and returns it.
-    pub(crate) fn reject(&self, denied: Denied) -> Denied {
+    pub fn reject(&self, denied: Denied) -> Denied {
         let Denied { principal: who, operation, kind, resource, .. } = &denied;
         self.note(TallyKind::Rejection, who, (operation, kind, resource), &|| AuditEntry {
             outcome: AuditOutcome::Denied,

@@ -1,6 +1,4 @@
 //! The node's view of who may do what: whether a login is needed, the checks, and the wait for their change.
-//!
-//! Not here: the rules (`levada_access`), and the calls that change principals (`calls::access`).
 
 mod login;
 mod meter;
@@ -15,14 +13,14 @@ use std::time::Duration;
 use levada_access::{AccessImage, Credential, JwtVerifier, SecretKind, Token};
 use levada_membership::Metadata;
 use levada_model::{Clock, CredentialId, Denied, Operation, Principal, Resource, Timestamp};
-use levada_threads::WatchedValue;
+use levada_threads::{WatchedValue, boxed};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
 pub use login::Presented;
 pub use meter::{CountedConnection, Meter};
 pub use recent::RecentLogin;
-pub(crate) use tally::{Tally, TallyKind};
+pub use tally::{Tally, TallyKind};
 
 /// When clients have to log in. Once a principal is stored, they always have to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,8 +49,9 @@ pub struct AccessOptions {
 pub type AccessCheck<'a> = &'a (dyn Fn() -> Result<(), Denied> + Sync);
 
 /// The node's view of who may do what.
-pub(crate) struct Access {
-    pub(crate) mode: LoginMode,
+pub struct Access {
+    /// When clients have to log in.
+    pub mode: LoginMode,
     operator: Option<(CredentialId, Arc<Credential>)>,
     jwt: Option<Arc<dyn JwtVerifier>>,
     metadata: Arc<dyn Metadata>,
@@ -64,7 +63,7 @@ pub(crate) struct Access {
     login_codes: Mutex<BTreeMap<CredentialId, Arc<Credential>>>,
     usage: Mutex<HashMap<Box<str>, Arc<meter::Usage>>>,
     /// What the audit topic does not have yet, besides the entries of commands.
-    pub(crate) tally: Tally,
+    pub tally: Tally,
 }
 
 /// A new token for [`AccessOptions::operator_token`].
@@ -73,18 +72,21 @@ pub fn new_operator_token() -> Token {
     new_token(SecretKind::Token)
 }
 
-pub(crate) fn new_token(kind: SecretKind) -> Token {
+/// A token with a new random secret.
+pub fn new_token(kind: SecretKind) -> Token {
     Token::new(kind, random())
 }
 
-pub(crate) fn random<const N: usize>() -> [u8; N] {
+/// Random bytes of the operating system, which are fit for secrets.
+pub fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).expect("the system has random numbers");
     bytes
 }
 
 impl Access {
-    pub(crate) fn new(options: &AccessOptions, metadata: Arc<dyn Metadata>, clock: Arc<dyn Clock>) -> Self {
+    /// Needs [`follow_image`](Self::follow_image) after each change of the metadata.
+    pub fn new(options: &AccessOptions, metadata: Arc<dyn Metadata>, clock: Arc<dyn Clock>) -> Self {
         let operator = options.operator_token.as_ref().map(|token| {
             let (principal, verifier) = (Principal::operator().to_string(), token.verifier(String::new()));
             (token.id, Arc::new(Credential { principal, created_at: clock.now(), expires: None, verifier }))
@@ -103,45 +105,43 @@ impl Access {
         }
     }
 
-    pub(crate) fn image(&self) -> Arc<AccessImage> {
+    /// The principals, credentials, grants and quotas, as far as this node knows them.
+    pub fn image(&self) -> Arc<AccessImage> {
         self.metadata.image().access.clone()
     }
 
-    pub(crate) fn now(&self) -> Timestamp {
+    /// The time of day, by which credentials expire.
+    pub fn now(&self) -> Timestamp {
         self.clock.now()
     }
 
     /// The time after this many milliseconds.
-    pub(crate) fn after(&self, ms: u64) -> Timestamp {
+    pub fn after(&self, ms: u64) -> Timestamp {
         Timestamp(self.now().0.saturating_add_unsigned(ms))
     }
 
-    pub(crate) fn needs_login(&self) -> bool {
+    /// Whether clients have to log in now.
+    pub fn needs_login(&self) -> bool {
         self.needs_login_in(&self.metadata.image().access)
     }
 
     /// Whether a principal is stored. Until then each principal has all permissions or none, and a node may be too old for logins.
-    pub(crate) fn has_principals(&self) -> bool {
+    pub fn has_principals(&self) -> bool {
         self.metadata.image().access.has_principals()
     }
 
     /// The principal that acts for a stored owner. What `anonymous` owns belongs to the operator while a login is needed.
-    pub(crate) fn owner(&self, stored: &Principal) -> Principal {
+    pub fn owner(&self, stored: &Principal) -> Principal {
         if stored.is_anonymous() && self.needs_login() { Principal::operator() } else { stored.clone() }
     }
 
     /// Checks an attempt to do an operation. A rejection goes to the audit topic.
-    pub(crate) fn authorize(
-        &self,
-        who: &Principal,
-        operation: Operation,
-        resource: Resource<'_>,
-    ) -> Result<(), Denied> {
+    pub fn authorize(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
         self.check(who, operation, resource).map_err(|denied| self.reject(denied))
     }
 
     /// Checks an operation that nobody has attempted. Without a login, everything is allowed except to a ticket.
-    pub(crate) fn check(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
+    pub fn check(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
         let image = &self.metadata.image().access;
         if self.needs_login_in(image) {
             image.authorize(who, operation, resource, self.now())
@@ -151,7 +151,7 @@ impl Access {
     }
 
     /// Checks that the client has a valid login, if it needs one.
-    pub(crate) fn check_login(&self, who: &Principal) -> Result<(), Denied> {
+    pub fn check_login(&self, who: &Principal) -> Result<(), Denied> {
         let (image, now) = (&self.metadata.image().access, self.now());
         let checked =
             if self.needs_login_in(image) { image.check_login(who, now) } else { image.check_without_login(who, now) };
@@ -159,7 +159,8 @@ impl Access {
     }
 
     /// Returns when `check` fails. It runs now, after each change of the permissions, and when the login of `who` expires.
-    pub(crate) async fn until_denied(&self, who: &Principal, check: AccessCheck<'_>) -> Denied {
+    #[boxed]
+    pub async fn until_denied(&self, who: &Principal, check: AccessCheck<'_>) -> Denied {
         loop {
             // Both before the check, so that no change and no expiry comes in between.
             let (seen, left) = (self.version(), self.time_left(who));
@@ -176,7 +177,7 @@ impl Access {
 
     /// Runs work that may wait, until `check` fails. It also runs after the work, so no result outlives the permission. Work that
     /// is ready at once costs only that one check.
-    pub(crate) async fn while_allowed<T>(
+    pub async fn while_allowed<T>(
         &self,
         who: &Principal,
         check: AccessCheck<'_>,
@@ -190,18 +191,18 @@ impl Access {
     }
 
     /// A number that grows when the permissions may have changed.
-    pub(crate) fn version(&self) -> u64 {
+    pub fn version(&self) -> u64 {
         self.version.read(|version| *version)
     }
 
     /// The time until the login of a principal ends by itself.
-    pub(crate) fn time_left(&self, who: &Principal) -> Option<Duration> {
+    pub fn time_left(&self, who: &Principal) -> Option<Duration> {
         let end = who.read_login(|login| self.metadata.image().access.expiry(login))?;
         Some(Duration::from_millis(u64::try_from(end.0.saturating_sub(self.now().0)).unwrap_or(0)))
     }
 
     /// Repeats the waiting checks if the permissions have changed. Most changes of the metadata leave them as they are.
-    pub(crate) fn follow_image(&self) {
+    pub fn follow_image(&self) {
         let image = self.image();
         let old = std::mem::replace(&mut *self.followed.lock(), image.clone());
         if !Arc::ptr_eq(&old, &image) {
@@ -210,7 +211,7 @@ impl Access {
     }
 
     /// Forgets the balances of idle principals. Also repeats the waiting checks, whose timers miss a jump of the clock.
-    pub(crate) fn maintain(&self) {
+    pub fn maintain(&self) {
         self.forget_idle_usage();
         self.notify();
     }

@@ -119,7 +119,8 @@ impl Drop for CountedConnection {
 }
 
 impl Access {
-    pub(crate) fn meter(&self, who: &Principal) -> Meter {
+    /// The quotas of a principal at this node.
+    pub fn meter(&self, who: &Principal) -> Meter {
         let quotas = self.metadata.image().access.quotas_of(who);
         if quotas.is_empty() {
             return Meter(None);

@@ -28,7 +28,7 @@ struct Remembered {
 
 impl Access {
     /// The principal of a valid credential, with its quotas.
-    pub(crate) fn authenticate_again(
+    pub fn authenticate_again(
         &self,
         recent: &mut RecentLogin,
         presented: Presented<'_>,
