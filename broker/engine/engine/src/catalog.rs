@@ -27,12 +27,12 @@ use levada_extension::{ModuleCallError, Murmur2, Partitioner, Transform};
 use levada_membership::Metadata;
 use levada_metadata::{PartitionImage, TopicImage};
 use levada_model::{ModuleRef, Offset, PartitionIndex, SharedMap, TopicConfig, TopicId, TopicModule, TopicName};
+use levada_module_registry::{Extension, FromModule};
 use levada_object_store::StoreRoot;
 use levada_peers::PeerClient;
 use tokio::sync::{Mutex, Notify};
 use uuid::Uuid;
 
-use crate::modules::{Extension, FromModule};
 use handle::Watches;
 use levada_partition::{Counter, LogDirectory, NextReport, Partition, WaitingReaders};
 use passes::PassQueue;

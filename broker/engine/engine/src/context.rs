@@ -15,6 +15,7 @@ use levada_model::{
     ClusterError, Denied, Incarnation, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, StoreId,
     TopicName, Vital,
 };
+use levada_module_registry::Modules;
 use levada_object_store::StoreRoot;
 use levada_partition::LogDirectory;
 use levada_peers::PeerClient;
@@ -25,7 +26,6 @@ use tokio::task::JoinSet;
 use crate::catalog::{Catalog, PartitionHandle, Topic};
 use crate::counters::Counters;
 use crate::disks::Disks;
-use crate::modules::Modules;
 use crate::producer_ids::ProducerIds;
 use crate::storage_quotas::StorageQuotas;
 

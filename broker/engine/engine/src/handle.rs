@@ -21,6 +21,7 @@ use levada_model::{
     ClusterError, Denied, GroupName, ModuleRef, NodeId, Offset, Operation, PartitionIndex, Principal, Record, Resource,
     Timestamp, TopicId, TopicName, TransactionalId,
 };
+use levada_module_registry::{Extension, FromModule, ModuleUser};
 use levada_partition::Isolation;
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 use levada_threads::boxed;
@@ -30,7 +31,6 @@ use crate::catalog::{PartitionHandle, Topic};
 use crate::context::{Context, EngineStore};
 use crate::dead_letters::{DeadLetterError, DeadLetters};
 use crate::groups::{Forecast, Groups, Lag};
-use crate::modules::{Extension, FromModule, ModuleUser};
 use crate::produce::{Accepted, ProduceRecord, ProduceRequest, Produced, RecordWriter};
 use crate::read::{FetchRequest, Fetched, PartitionReader, fetch};
 use crate::start;

@@ -14,7 +14,6 @@ mod context;
 mod counters;
 mod disks;
 mod local_node;
-mod modules;
 mod pattern;
 mod producer_ids;
 mod service;
@@ -122,7 +121,9 @@ pub use catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState, leader_dea
 pub use dead_letters::{DeadLetterError, Origin, RecordLocation};
 pub use groups::{highest_reset_epoch, split_reset_epoch, with_reset_epoch};
 pub use handle::{CommandError, EngineHandle};
-pub use modules::{Extension, FromModule, LogTrace, ModuleUser, TimeSlice, config_error, host_error, in_parts, judge};
+pub use levada_module_registry::{
+    Extension, FromModule, LogTrace, ModuleUser, TimeSlice, config_error, host_error, in_parts, judge,
+};
 pub use produce::choose_partitions;
 pub use read::Sections;
 pub use restore::{NewDirectory, NewDirectoryError, NewLog};

@@ -18,6 +18,7 @@ use levada_model::limits::MODULES_MAX;
 use levada_model::{
     ModuleName, ModuleRef, Principal, ProcessorName, Resource, ShareUse, ShareUsed, Timestamp, TopicConfig, check_share,
 };
+use levada_module_registry::{ModuleSource, config_error, host_error};
 use levada_threads::run_blocking;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -26,7 +27,6 @@ use crate::broadcast::{ANSWER_WAIT_MAX, CatchUp};
 use crate::context::Context;
 use crate::groups::{AssignorVote, Groups};
 use crate::module_topic::{ModuleTopic, Upload};
-use crate::modules::{ModuleSource, config_error, host_error};
 use crate::service::Service;
 use crate::topics::{ProposeError, TopicChanges};
 

@@ -11,6 +11,7 @@ use levada_engine_errors::{FetchError, ModuleError};
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_metadata::{Command, Image, ModuleImage, ModuleVersionImage, Refusal};
 use levada_model::{ModuleDigest, ModuleName, Offset, PartitionIndex, Principal, Record, limits};
+use levada_module_registry::ModuleSource;
 use levada_partition::{Isolation, NewAppend, PartitionError};
 use levada_threads::{random_id, run_blocking};
 use serde_json::json;
@@ -18,7 +19,6 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::catalog::{PartitionHandle, Topic, leader_deadline};
 use crate::context::Context;
-use crate::modules::ModuleSource;
 use crate::read::{Fetched, PartitionReader};
 use crate::topics::{CreateTopic, ProposeError, TopicChanges};
 

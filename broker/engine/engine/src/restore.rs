@@ -17,12 +17,12 @@ use levada_metadata::{Image, TopicImage};
 use levada_model::{
     Clock, ConfigError, LeaderEpoch, ModuleDigest, Offset, PartitionIndex, ProducerEpoch, Timestamp, TopicConfig,
 };
+use levada_module_registry::ModuleFiles;
 use levada_partition::{DirectoryOptions, LogDirectory};
 use levada_replication::ClusterTiming;
 use thiserror::Error;
 
 use crate::groups::GroupKind;
-use crate::modules::ModuleFiles;
 use crate::shards::{Entry, Kind, index_of};
 use crate::start;
 

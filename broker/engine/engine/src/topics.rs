@@ -9,6 +9,7 @@ use levada_engine_errors::{ClusterError, ModuleError, OpenError, TopicError};
 use levada_membership::{Change, MetadataError};
 use levada_metadata::{Command, Image, ModuleSetting, Refusal};
 use levada_model::{ConfigError, ConfigKey, NodeId, Principal, TopicConfig, TopicId, TopicName, limits};
+use levada_module_registry::CheckedSettings;
 use levada_partition::WriteFailure;
 use levada_threads::{random_id, run_blocking, run_to_completion};
 use serde_json::Value;
@@ -37,7 +38,6 @@ pub use types::{
 use crate::broadcast::CatchUp;
 use crate::catalog::{Topic, TopicState};
 use crate::context::Context;
-use crate::modules::CheckedSettings;
 
 /// Most partitions for which one change waits at the same time.
 const PARTITIONS_AT_ONCE: usize = 128;

@@ -13,6 +13,7 @@ use levada_membership::{
     ClusterOptions, Membership, Metadata, NodeFailure, RecoveredCluster, RecoveryLosses, ReplicatedMetadata,
     follow_image, follow_image_async, resignation_of_lost,
 };
+use levada_module_registry::Modules;
 use levada_partition::{LogDirectory, WriteFailure};
 use levada_replicas::Replicas;
 use levada_threads::{WatchedValue, run_blocking};
@@ -34,7 +35,6 @@ use crate::handle::EngineHandle;
 use crate::maintenance;
 use crate::module_changes::ModuleChanges;
 use crate::module_topic::ModuleTopic;
-use crate::modules::Modules;
 use crate::produce::RecordWriter;
 use crate::producer_ids::ProducerIds;
 use crate::service::{Service, Services};

@@ -10,6 +10,7 @@ use levada_extension::{
     ModuleDigest, ModuleWork, TopicPartition, native_assignor,
 };
 use levada_model::{GroupName, ModuleRef, Principal};
+use levada_module_registry::{Extension, Modules};
 use levada_partition::Isolation;
 use levada_threads::{CpuWork, run_cpu_work};
 use serde::{Deserialize, Serialize};
@@ -17,7 +18,6 @@ use serde::{Deserialize, Serialize};
 use super::Groups;
 use super::types::AssignorName;
 use crate::catalog::Topics;
-use crate::modules::{Extension, Modules};
 
 /// The work for a member or partition, compared with reading bytes.
 const ITEM_BYTES: usize = 1_024;

@@ -8,13 +8,13 @@ use levada_coordinator::{
 use levada_engine_errors::GroupError;
 use levada_log::{CoordinatorEpoch, Marker};
 use levada_model::{LeaderEpoch, MemberId, PartitionIndex, Tick, TopicName, limits};
+use levada_module_registry::Modules;
 
 use super::assignors;
 use super::coordinator::GroupCall;
 use super::marks::refresh_soon;
 use super::responses::WaitingRequests;
 use crate::catalog::Catalog;
-use crate::modules::Modules;
 use crate::shards::{Entry, Kind, ShardContext, StepParts, Stored, outcome_of, transaction_end};
 
 /// The kind of the coordinators of groups.

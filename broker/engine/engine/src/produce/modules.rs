@@ -12,13 +12,13 @@ use levada_extension::{
 };
 use levada_log::{BatchBuf, RecordsError};
 use levada_model::{Offset, PartitionIndex, Principal, Timestamp, TopicName, limits};
+use levada_module_registry::{JudgedFront, ModuleUser};
 
 use super::append::by_partition;
 use super::repeats::StoredParts;
 use super::types::{Idempotence, ProduceRecord, ProduceRequest};
 use crate::catalog::{Topic, TopicState};
 use crate::context::Context;
-use crate::modules::{JudgedFront, ModuleUser};
 use crate::read::call_section;
 
 /// The partition of each record: the one that it names, or the partitioner's choice. With an `Idempotency-Key`, that

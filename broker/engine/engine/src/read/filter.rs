@@ -16,13 +16,13 @@ use levada_extension::{
 };
 use levada_log::{Batch, RecordRef};
 use levada_model::{HeldBytes, ModuleRef, Offset, Principal, Record, TimestampType, TopicName, limits};
+use levada_module_registry::{Extension, JudgedFront, Modules, judge_front};
 use levada_threads::{CpuWork, run_cpu_work};
 use tokio::time::timeout;
 
 use super::counting;
 use super::fetched::{Fetched, Filtered};
 use super::sections::Sections;
-use crate::modules::{Extension, JudgedFront, Modules, judge_front};
 
 /// Records that passed are copied if they are at most this part of the records before the filter.
 const COPIED_PART: usize = 4;

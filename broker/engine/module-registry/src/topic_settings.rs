@@ -6,13 +6,13 @@ use levada_engine_errors::{ModuleError, TopicError};
 use levada_extension::{ModuleConfigError, ModuleDigest, ModuleVersion};
 use levada_metadata::ModuleSetting;
 use levada_model::{ModuleRef, TopicConfig, TopicModule};
-use levada_threads::run_blocking;
+use levada_threads::{boxed, run_blocking};
 
-use super::extension::config_error;
-use super::registry::Modules;
+use crate::extension::config_error;
+use crate::registry::Modules;
 
 /// Modules that a topic's settings name, as they were at the check.
-pub(crate) struct CheckedSettings {
+pub struct CheckedSettings {
     /// The partitioner and the validator, with their configs.
     settings: [Option<TopicModule>; 2],
     digests: Vec<(ModuleRef, ModuleDigest)>,
@@ -20,23 +20,21 @@ pub(crate) struct CheckedSettings {
 
 impl CheckedSettings {
     /// Whether these settings were checked.
-    pub(crate) fn is_of(&self, config: &TopicConfig) -> bool {
+    pub fn is_of(&self, config: &TopicConfig) -> bool {
         let [partitioner, validator] = &self.settings;
         *partitioner == config.partitioner && *validator == config.validator
     }
 
     /// The versions that were active at the check.
-    pub(crate) fn digests(&self) -> &[(ModuleRef, ModuleDigest)] {
+    pub fn digests(&self) -> &[(ModuleRef, ModuleDigest)] {
         &self.digests
     }
 }
 
 impl Modules {
     /// Checks the modules in a topic's settings.
-    pub(crate) async fn check_topic_settings(
-        self: &Arc<Self>,
-        config: &TopicConfig,
-    ) -> Result<CheckedSettings, TopicError> {
+    #[boxed]
+    pub async fn check_topic_settings(self: &Arc<Self>, config: &TopicConfig) -> Result<CheckedSettings, TopicError> {
         let settings = [config.partitioner.clone(), config.validator.clone()];
         let mut digests = Vec::new();
         for (setting, named) in [ModuleSetting::Partitioner, ModuleSetting::Validator].into_iter().zip(&settings) {

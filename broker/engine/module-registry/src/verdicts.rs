@@ -51,17 +51,18 @@ fn judge_halves(transform: &dyn Transform, batch: &CallBatch) -> Result<Vec<Verd
 }
 
 /// Verdicts on the first records of a batch.
-pub(crate) struct JudgedFront {
-    pub(crate) verdicts: Vec<Verdict>,
+pub struct JudgedFront {
+    /// One for each of these records, in order.
+    pub verdicts: Vec<Verdict>,
     /// Why the module fails on the next record; none if all records have a verdict, or the time or memory of the job is used up.
-    pub(crate) fault: Option<ModuleCallError>,
+    pub fault: Option<ModuleCallError>,
     /// The records for the next job.
-    pub(crate) rest: Option<CallBatch>,
+    pub rest: Option<CallBatch>,
 }
 
 /// As [`judge`], for as many of the first records as a time slice and the memory for outputs allow. If a call fails, the parts
 /// become smaller, down to the record on which the module fails, or until there is no room for a further call.
-pub(crate) fn judge_front(transform: &dyn Transform, cpu: &dyn Fn() -> Duration, batch: CallBatch) -> JudgedFront {
+pub fn judge_front(transform: &dyn Transform, cpu: &dyn Fn() -> Duration, batch: CallBatch) -> JudgedFront {
     let (mut slice, mut verdicts) = (TimeSlice::new(cpu, batch), Vec::new());
     let mut emitted_bytes = 0;
     loop {

@@ -16,14 +16,16 @@ const SUFFIX: &str = ".wasm";
 const NEW_SUFFIX: &str = ".wasm-new";
 
 /// The directory of the modules' bytes.
-pub(crate) struct ModuleFiles<'a> {
-    pub(crate) storage: &'a dyn Storage,
-    pub(crate) data_dir: &'a Path,
+pub struct ModuleFiles<'a> {
+    /// The file system.
+    pub storage: &'a dyn Storage,
+    /// The data directory of the node.
+    pub data_dir: &'a Path,
 }
 
 impl ModuleFiles<'_> {
     /// Stores a module's bytes durably. Replaces an existing file.
-    pub(crate) fn store(&self, digest: ModuleDigest, wasm: &[u8]) -> Result<(), StorageError> {
+    pub fn store(&self, digest: ModuleDigest, wasm: &[u8]) -> Result<(), StorageError> {
         let dir = self.dir();
         self.storage.create_dir(&dir).map_err(StorageError::at("create", &dir))?;
         self.storage.sync_dir(self.data_dir).map_err(StorageError::at("sync", self.data_dir))?;
@@ -39,13 +41,13 @@ impl ModuleFiles<'_> {
     }
 
     /// Reads a module's bytes, and checks them against the digest.
-    pub(super) fn read(&self, digest: ModuleDigest) -> Result<Bytes, StorageError> {
+    pub(crate) fn read(&self, digest: ModuleDigest) -> Result<Bytes, StorageError> {
         let path = self.path(digest, SUFFIX);
         self.read_whole(&path, digest).map_err(StorageError::at("read", &path))
     }
 
     /// Removes the bytes of all other modules, and of incomplete uploads. Returns the digests of the removed modules.
-    pub(super) fn remove_unknown(&self, known: &BTreeSet<ModuleDigest>) -> Result<Vec<ModuleDigest>, StorageError> {
+    pub(crate) fn remove_unknown(&self, known: &BTreeSet<ModuleDigest>) -> Result<Vec<ModuleDigest>, StorageError> {
         let dir = self.dir();
         let names = match self.storage.list(&dir) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -63,7 +65,8 @@ impl ModuleFiles<'_> {
         Ok(removed)
     }
 
-    pub(crate) fn dir(&self) -> PathBuf {
+    /// The folder of the files. It may not exist yet.
+    pub fn dir(&self) -> PathBuf {
         self.data_dir.join("modules")
     }
 

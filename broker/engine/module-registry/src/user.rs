@@ -14,13 +14,13 @@ use levada_threads::boxed;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-use super::extension::run_on_host;
-use super::registry::Modules;
+use crate::extension::run_on_host;
+use crate::registry::Modules;
 
 /// A principal that runs modules on the records of some topics.
 #[derive(Clone)]
 pub struct ModuleUser {
-    pub(super) modules: Arc<Modules>,
+    pub(crate) modules: Arc<Modules>,
     who: Principal,
     /// None for a dry run, which has its own log.
     topics: Option<Arc<[TopicName]>>,
@@ -34,7 +34,7 @@ pub struct LogTrace {
 
 /// The topics of the lines of all loaded versions, by the address of the version: one that is loaded again has a new log.
 #[derive(Default)]
-pub(super) struct LogTraces(Mutex<HashMap<usize, Arc<Mutex<LogTopics>>>>);
+pub(crate) struct LogTraces(Mutex<HashMap<usize, Arc<Mutex<LogTopics>>>>);
 
 /// The topics of the lines of one log.
 struct LogTopics {
@@ -48,17 +48,17 @@ struct LogTopics {
 
 impl Modules {
     /// A principal that runs modules on the records of these topics.
-    pub(crate) fn user(self: &Arc<Self>, who: &Principal, topics: Arc<[TopicName]>) -> ModuleUser {
+    pub fn user(self: &Arc<Self>, who: &Principal, topics: Arc<[TopicName]>) -> ModuleUser {
         ModuleUser { modules: self.clone(), who: who.clone(), topics: Some(topics) }
     }
 
     /// A principal that runs the versions from [`dry_run_version`](Self::dry_run_version).
-    pub(crate) fn dry_run_user(self: &Arc<Self>, who: &Principal) -> ModuleUser {
+    pub fn dry_run_user(self: &Arc<Self>, who: &Principal) -> ModuleUser {
         ModuleUser { modules: self.clone(), who: who.clone(), topics: None }
     }
 
     /// The topics whose records a line of a version's log may contain; none if they are not known any more.
-    pub(crate) fn topics_of_line(&self, version: &Arc<dyn ModuleVersion>, number: u64) -> Option<Arc<[TopicName]>> {
+    pub fn topics_of_line(&self, version: &Arc<dyn ModuleVersion>, number: u64) -> Option<Arc<[TopicName]>> {
         let log = self.traces.find(version);
         let mut log = log.lock();
         if number >= log.end() {

@@ -1,7 +1,7 @@
 //! The versions of modules that are loaded. A version is loaded when it is in use or when it is needed first. If there are many,
 //! unused ones are dropped.
 //!
-//! A module that cannot be loaded affects only its users. Not here: changes of modules (`module_changes`), and calls
+//! A module that cannot be loaded affects only its users. Not here: changes of modules (`levada_engine`), and calls
 //! (`extension`).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -21,26 +21,26 @@ use levada_membership::Metadata;
 use levada_metadata::{Image, ModuleVersionImage, Topics, topic_modules};
 use levada_model::{ByteBudget, ModuleName, ModuleRef, Tick, limits};
 use levada_partition::LogDirectory;
-use levada_threads::{random_id, run_blocking};
+use levada_threads::{boxed, random_id, run_blocking};
 use parking_lot::{Mutex, RwLock};
 
-use super::files::ModuleFiles;
-use super::user::LogTraces;
+use crate::files::ModuleFiles;
+use crate::user::LogTraces;
 
 /// Where a node of a cluster gets the modules that its files do not have.
-pub(crate) trait ModuleSource: Send + Sync {
+pub trait ModuleSource: Send + Sync {
     /// Reads the bytes of a version, and checks them against its digest.
     fn read<'a>(&'a self, version: &'a ModuleVersionImage) -> BoxFuture<'a, Result<Bytes, ModuleError>>;
 }
 
 /// The modules of this node.
-pub(crate) struct Modules {
+pub struct Modules {
     host: Option<Arc<dyn ModuleHost>>,
     directory: Arc<LogDirectory>,
     data_dir: PathBuf,
     metadata: Arc<dyn Metadata>,
-    pub(super) access: Arc<Access>,
-    pub(super) traces: LogTraces,
+    pub(crate) access: Arc<Access>,
+    pub(crate) traces: LogTraces,
     source: OnceLock<Weak<dyn ModuleSource>>,
     versions: Mutex<HashMap<ModuleDigest, Arc<VersionSlot>>>,
     /// The topics whose modules were loaded, or could not be.
@@ -54,13 +54,14 @@ pub(crate) struct Modules {
     changing_files: Mutex<()>,
     /// Modules that are being compiled or stored: they are not removed, although no version may have them yet.
     uploading: Mutex<Vec<ModuleDigest>>,
-    pub(crate) uploads: Places,
+    /// For the uploads that run at the same time.
+    pub uploads: Places,
     /// For the filtered reads of each module that run at the same time, so that a slow module delays only its own readers.
-    pub(crate) filtered_reads: PlacesByKey<ModuleName>,
+    pub filtered_reads: PlacesByKey<ModuleName>,
     /// For the jobs in each queue of the host: that of a version, for one kind of work.
-    pub(super) jobs: PlacesByKey<(ModuleDigest, usize)>,
+    pub(crate) jobs: PlacesByKey<(ModuleDigest, usize)>,
     /// Held by members that join with a module as assignor, and by changes of what the modules' names mean.
-    pub(crate) joins: Arc<tokio::sync::RwLock<()>>,
+    pub joins: Arc<tokio::sync::RwLock<()>>,
 }
 
 /// A version, loaded or not.
@@ -75,7 +76,8 @@ struct VersionSlot {
 }
 
 impl Modules {
-    pub(crate) fn new(
+    /// A registry in which no version is loaded. Without a host, no module runs.
+    pub fn new(
         host: Option<Arc<dyn ModuleHost>>,
         directory: Arc<LogDirectory>,
         data_dir: PathBuf,
@@ -105,18 +107,20 @@ impl Modules {
         }
     }
 
-    pub(crate) fn set_source(&self, source: Weak<dyn ModuleSource>) {
+    /// Sets where missing modules come from. Panics at a second call.
+    pub fn set_source(&self, source: Weak<dyn ModuleSource>) {
         assert!(self.source.set(source).is_ok(), "an engine has one source of modules");
     }
 
     /// The memory for the reads of all clients.
-    pub(crate) fn read_memory(&self) -> &ByteBudget {
+    pub fn read_memory(&self) -> &ByteBudget {
         self.directory.reads()
     }
 
     /// Makes the modules match the metadata: removes unknown ones, and loads the versions that are in use. Returns false if the
     /// cluster may deliver a missing one later.
-    pub(crate) async fn follow_image(self: Arc<Self>) -> bool {
+    #[boxed]
+    pub async fn follow_image(self: Arc<Self>) -> bool {
         let this = self.clone();
         run_blocking(move || (!this.closing.load(Ordering::Acquire)).then(|| this.remove_unknown())).await;
         let image = self.metadata.image();
@@ -143,7 +147,7 @@ impl Modules {
 
     /// Removes the modules that no version has, and their files: deleted ones, and those of an upload that failed or was
     /// interrupted. If this fails, the files stay until the next change. Blocks.
-    pub(crate) fn remove_unknown(&self) {
+    pub fn remove_unknown(&self) {
         let _changing = self.changing_files.lock();
         let mut known: BTreeSet<_> = self.uploading.lock().iter().copied().collect();
         known.extend(self.metadata.image().module_versions().map(|version| version.digest));
@@ -163,12 +167,12 @@ impl Modules {
     }
 
     /// Keeps a module that no version may have yet, until [`end_upload`](Self::end_upload).
-    pub(crate) fn begin_upload(&self, digest: ModuleDigest) {
+    pub fn begin_upload(&self, digest: ModuleDigest) {
         self.uploading.lock().push(digest);
     }
 
     /// Ends an upload. The module is removed if no version has it. Blocks.
-    pub(crate) fn end_upload(&self, digest: ModuleDigest) {
+    pub fn end_upload(&self, digest: ModuleDigest) {
         {
             let mut uploading = self.uploading.lock();
             if let Some(index) = uploading.iter().position(|other| *other == digest) {
@@ -179,22 +183,23 @@ impl Modules {
     }
 
     /// Stops loading modules that no call needs.
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         self.closing.store(true, Ordering::Release);
     }
 
     /// What all modules use now; none without a host.
-    pub(crate) fn usage(&self) -> Option<HostUsage> {
+    pub fn usage(&self) -> Option<HostUsage> {
         self.host.as_ref().map(|host| host.usage())
     }
 
     /// The CPU time of each loaded version since it was loaded.
-    pub(crate) fn cpu_times(&self) -> Vec<(ModuleDigest, Duration)> {
+    pub fn cpu_times(&self) -> Vec<(ModuleDigest, Duration)> {
         let slots = self.versions.lock().clone().into_iter();
         slots.filter_map(|(digest, slot)| Some((digest, slot.version.read().as_ref()?.stats().cpu))).collect()
     }
 
-    pub(crate) fn host(&self) -> Result<&Arc<dyn ModuleHost>, ModuleError> {
+    /// The host, or [`ModuleError::NoHost`] if this broker runs no modules.
+    pub fn host(&self) -> Result<&Arc<dyn ModuleHost>, ModuleError> {
         self.host.as_ref().ok_or(ModuleError::NoHost)
     }
 
@@ -203,7 +208,8 @@ impl Modules {
     }
 
     /// As [`resolve`](Self::resolve), also for a version that another node has just stored.
-    pub(crate) async fn find(&self, module: &ModuleRef) -> Result<(u32, Arc<ModuleVersionImage>), ModuleError> {
+    #[boxed]
+    pub async fn find(&self, module: &ModuleRef) -> Result<(u32, Arc<ModuleVersionImage>), ModuleError> {
         if self.resolve(module).is_err() && !self.metadata.image().was_always_alone() {
             self.metadata.catch_up().await?;
         }
@@ -211,7 +217,7 @@ impl Modules {
     }
 
     /// The named version, or the active one, with its number.
-    pub(crate) fn resolve(&self, module: &ModuleRef) -> Result<(u32, Arc<ModuleVersionImage>), ModuleError> {
+    pub fn resolve(&self, module: &ModuleRef) -> Result<(u32, Arc<ModuleVersionImage>), ModuleError> {
         let image = self.metadata.image();
         let found = image.modules.get(&module.name).ok_or_else(|| ModuleError::NotFound(module.name.clone()))?;
         let number = module.version.unwrap_or(found.active);
@@ -222,26 +228,24 @@ impl Modules {
     }
 
     /// Whether each name still means this version. It does as long as the caller prevents changes, or holds `joins`.
-    pub(crate) fn are_active(&self, digests: &[(ModuleRef, ModuleDigest)]) -> bool {
+    pub fn are_active(&self, digests: &[(ModuleRef, ModuleDigest)]) -> bool {
         digests.iter().all(|(module, digest)| self.resolve(module).is_ok_and(|(_, active)| active.digest == *digest))
     }
 
     /// The named version, or the active one, loaded.
-    pub(crate) async fn version(self: &Arc<Self>, module: &ModuleRef) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
+    #[boxed]
+    pub async fn version(self: &Arc<Self>, module: &ModuleRef) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
         if let Some(version) = self.resolve(module).ok().and_then(|(_, version)| self.loaded(version.digest)) {
             return Ok(version);
         }
-        // Boxed, so that the futures of all calls of modules stay small.
-        let loaded: BoxFuture<'_, _> = Box::pin(async {
-            let loaded = self.load_version(&self.find(module).await?.1).await;
-            // The module may have been deleted meanwhile, with its bytes.
-            loaded.map_err(|error| self.resolve(module).err().unwrap_or(error))
-        });
-        loaded.await
+        let loaded = self.load_version(&self.find(module).await?.1).await;
+        // The module may have been deleted meanwhile, with its bytes.
+        loaded.map_err(|error| self.resolve(module).err().unwrap_or(error))
     }
 
     /// Loads a version, if it is not loaded. The metadata need not name it yet.
-    pub(crate) async fn load_version(
+    #[boxed]
+    pub async fn load_version(
         self: &Arc<Self>,
         version: &Arc<ModuleVersionImage>,
     ) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
@@ -256,11 +260,7 @@ impl Modules {
     }
 
     /// The same with its bytes, or else from its file. Waits if a load is in progress. Blocks.
-    pub(crate) fn load(
-        &self,
-        digest: ModuleDigest,
-        wasm: Option<&Bytes>,
-    ) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
+    pub fn load(&self, digest: ModuleDigest, wasm: Option<&Bytes>) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
         let host = self.host()?;
         let slot = self.slot(digest);
         let mut failed = slot.failed.lock();
@@ -293,10 +293,7 @@ impl Modules {
     }
 
     /// A separate instance of a version for one dry run. If the host has lost files of it, it is compiled again. Blocks.
-    pub(crate) fn dry_run_version(
-        &self,
-        version: &dyn ModuleVersion,
-    ) -> Result<Arc<dyn ModuleVersion>, ModuleLoadError> {
+    pub fn dry_run_version(&self, version: &dyn ModuleVersion) -> Result<Arc<dyn ModuleVersion>, ModuleLoadError> {
         let lost = match version.dry_run() {
             Err(lost @ ModuleLoadError::Host { .. }) => lost,
             other => return other,
@@ -311,7 +308,7 @@ impl Modules {
     }
 
     /// Adds a version that was just compiled.
-    pub(crate) fn add_loaded(&self, digest: ModuleDigest, version: Arc<dyn ModuleVersion>) {
+    pub fn add_loaded(&self, digest: ModuleDigest, version: Arc<dyn ModuleVersion>) {
         let slot = self.slot(digest);
         *slot.failed.lock() = None;
         *slot.version.write() = Some(version);
@@ -319,7 +316,8 @@ impl Modules {
     }
 
     /// The bytes of a version. If its file is missing or damaged, the cluster's copy replaces it.
-    pub(crate) async fn wasm(self: &Arc<Self>, version: &ModuleVersionImage) -> Result<Bytes, ModuleError> {
+    #[boxed]
+    pub async fn wasm(self: &Arc<Self>, version: &ModuleVersionImage) -> Result<Bytes, ModuleError> {
         let (this, digest) = (self.clone(), version.digest);
         let file = run_blocking(move || this.read_file(digest)).await;
         if file.is_ok() || !self.is_shared(version) {
@@ -333,12 +331,13 @@ impl Modules {
     }
 
     /// Reads the file of a version. Blocks.
-    pub(crate) fn read_file(&self, digest: ModuleDigest) -> Result<Bytes, StorageError> {
+    pub fn read_file(&self, digest: ModuleDigest) -> Result<Bytes, StorageError> {
         self.files().read(digest)
     }
 
     /// Stores the file of a version durably.
-    pub(crate) async fn store_file(self: &Arc<Self>, digest: ModuleDigest, wasm: Bytes) -> Result<(), StorageError> {
+    #[boxed]
+    pub async fn store_file(self: &Arc<Self>, digest: ModuleDigest, wasm: Bytes) -> Result<(), StorageError> {
         let this = self.clone();
         run_blocking(move || {
             let _changing = this.changing_files.lock();
@@ -348,7 +347,7 @@ impl Modules {
     }
 
     /// The time and the random seed for a call. With `text`, the seed depends only on it.
-    pub(crate) fn moment(&self, text: Option<&[u8]>) -> Moment {
+    pub fn moment(&self, text: Option<&[u8]>) -> Moment {
         let seed = match text {
             Some(text) => {
                 let [a, b, c, d, e, f, g, h, ..] = ModuleDigest::of(text).0;
@@ -361,7 +360,7 @@ impl Modules {
     }
 
     /// A version, if it is loaded.
-    pub(crate) fn loaded(&self, digest: ModuleDigest) -> Option<Arc<dyn ModuleVersion>> {
+    pub fn loaded(&self, digest: ModuleDigest) -> Option<Arc<dyn ModuleVersion>> {
         let versions = self.versions.lock();
         let slot = versions.get(&digest)?;
         slot.last_use.store(self.uses.fetch_add(1, Ordering::Relaxed), Ordering::Relaxed);

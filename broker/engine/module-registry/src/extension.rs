@@ -10,13 +10,14 @@ use levada_extension::{
     ModuleWork, Partitioner, Transform, Verdict,
 };
 use levada_model::{ModuleRef, limits};
+use levada_threads::boxed;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use super::registry::Modules;
-use super::user::ModuleUser;
-use super::verdicts::{JudgedFront, judge_front};
+use crate::registry::Modules;
+use crate::user::ModuleUser;
+use crate::verdicts::{JudgedFront, judge_front};
 
 /// An extension point that a module can have.
 pub trait FromModule: Send + Sync + 'static {
@@ -68,7 +69,8 @@ impl<E: FromModule + ?Sized> Extension<E> {
     }
 
     /// Checks whether the active version has this extension point and accepts the config. Returns its digest.
-    pub(crate) async fn check(
+    #[boxed]
+    pub async fn check(
         self: &Arc<Self>,
         modules: &Arc<Modules>,
         work: ModuleWork,
@@ -87,7 +89,7 @@ impl<E: FromModule + ?Sized> Extension<E> {
     /// # Errors
     /// Also when the module was deleted or cannot be loaded; and [`ModuleCallError::Busy`] after `MODULE_WAIT_MS_MAX`. The module's
     /// own deadlines count its CPU time, not how long it waits for others.
-    pub(crate) async fn call<R: Send + 'static>(
+    pub async fn call<R: Send + 'static>(
         self: &Arc<Self>,
         user: &ModuleUser,
         work: ModuleWork,
@@ -133,7 +135,7 @@ impl Extension<dyn Transform> {
     ///
     /// # Errors
     /// As [`call`](Self::call).
-    pub(crate) async fn validate(
+    pub async fn validate(
         self: &Arc<Self>,
         user: &ModuleUser,
         batch: impl FnOnce() -> CallBatch + Send + 'static,
@@ -174,7 +176,7 @@ async fn within_wait<R>(result: impl Future<Output = Result<R, ModuleCallError>>
 }
 
 /// Runs a job on a thread of the host, and waits for its result. If the future is dropped before the job begins, it does not run.
-pub(super) async fn run_on_host<R: Send + 'static>(
+pub(crate) async fn run_on_host<R: Send + 'static>(
     version: &Arc<dyn ModuleVersion>,
     work: ModuleWork,
     job: impl FnOnce() -> R + Send + 'static,
