@@ -16,12 +16,12 @@ use levada_log::{CompactionPass, CompactionState, UncompactedReason};
 use levada_model::{PartitionIndex, TopicName, Vital};
 use levada_partition::{CompactError, Partition, remedy};
 use levada_threads::{run_blocking, spawn_task};
+use levada_topic_catalog::Topic;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
-use crate::catalog::Topic;
 use crate::context::Context;
 use requests::Requests;
 

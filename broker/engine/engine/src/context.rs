@@ -20,10 +20,10 @@ use levada_object_store::StoreRoot;
 use levada_partition::LogDirectory;
 use levada_peers::PeerClient;
 use levada_threads::WatchedValue;
+use levada_topic_catalog::{Catalog, PartitionHandle, Topic};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use crate::catalog::{Catalog, PartitionHandle, Topic};
 use crate::counters::Counters;
 use crate::disks::Disks;
 use crate::producer_ids::ProducerIds;

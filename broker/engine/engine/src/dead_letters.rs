@@ -24,8 +24,8 @@ use levada_model::{
 };
 use levada_partition::{NewAppend, PartitionError};
 use levada_threads::{CpuWork, run_cpu_work};
+use levada_topic_catalog::{PartitionHandle, Topic, TopicState};
 
-use crate::catalog::{PartitionHandle, Topic, TopicState};
 use crate::context::Context;
 use crate::groups::{Groups, RejectRecords};
 use crate::produce::{Acks, check_replicas, keyed_producer};

@@ -13,11 +13,10 @@ use levada_engine_errors::ProduceError;
 use levada_log::DiskSpace;
 use levada_membership::Metadata;
 use levada_model::{NodeId, PartitionIndex};
+use levada_topic_catalog::TopicState;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
-
-use crate::catalog::TopicState;
 
 /// A default watermark is the smaller of these bytes and this part of the disk. So a large disk that is mostly used for other things
 /// raises no alarm, and a small one is not blocked from the start.

@@ -17,10 +17,10 @@ use levada_engine_errors::{ClusterCause, ProduceError, StoreError, TransactionEr
 use levada_model::base64_bytes::Base64Bytes;
 use levada_model::{Backoff, Principal, TopicName, limits};
 use levada_partition::PartitionError;
+use levada_topic_catalog::leader_deadline;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::catalog::leader_deadline;
 use crate::groups::{Groups, PendingOffsets, TransactionOffsets};
 use crate::produce::{Idempotence, Placed, ProduceRecord, ProduceRequest, Produced, RecordWriter};
 use crate::transactions::{KeptResult, TransactionRoute, Transactions};

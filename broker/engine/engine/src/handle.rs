@@ -25,9 +25,9 @@ use levada_module_registry::{Extension, FromModule, ModuleUser};
 use levada_partition::Isolation;
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 use levada_threads::boxed;
+use levada_topic_catalog::{PartitionHandle, Topic};
 use thiserror::Error;
 
-use crate::catalog::{PartitionHandle, Topic};
 use crate::context::{Context, EngineStore};
 use crate::dead_letters::{DeadLetterError, DeadLetters};
 use crate::groups::{Forecast, Groups, Lag};

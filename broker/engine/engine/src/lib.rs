@@ -9,7 +9,6 @@
 // What all parts share.
 mod audit;
 mod broadcast;
-mod catalog;
 mod context;
 mod counters;
 mod disks;
@@ -117,13 +116,13 @@ pub use transactions::OpenTransactions;
 
 // For a service above the engine: the two ends of its seam, and the types and functions that go with them.
 pub use broadcast::ANSWER_WAIT_MAX;
-pub use catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState, leader_deadline, refresh_marks};
 pub use dead_letters::{DeadLetterError, Origin, RecordLocation};
 pub use groups::{highest_reset_epoch, split_reset_epoch, with_reset_epoch};
 pub use handle::{CommandError, EngineHandle};
 pub use levada_module_registry::{
     Extension, FromModule, LogTrace, ModuleUser, TimeSlice, config_error, host_error, in_parts, judge,
 };
+pub use levada_topic_catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState, leader_deadline, refresh_marks};
 pub use produce::choose_partitions;
 pub use read::Sections;
 pub use restore::{NewDirectory, NewDirectoryError, NewLog};

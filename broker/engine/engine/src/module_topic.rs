@@ -14,10 +14,10 @@ use levada_model::{ModuleDigest, ModuleName, Offset, PartitionIndex, Principal, 
 use levada_module_registry::ModuleSource;
 use levada_partition::{Isolation, NewAppend, PartitionError};
 use levada_threads::{random_id, run_blocking};
+use levada_topic_catalog::{PartitionHandle, Topic, leader_deadline};
 use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 
-use crate::catalog::{PartitionHandle, Topic, leader_deadline};
 use crate::context::Context;
 use crate::read::{Fetched, PartitionReader};
 use crate::topics::{CreateTopic, ProposeError, TopicChanges};

@@ -4,10 +4,10 @@ use levada_access_control::LoginMode;
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 use levada_replicas::FetchCall;
 use levada_threads::boxed;
+use levada_topic_catalog::{PartitionCalls, WatchMarks};
 
 use crate::broadcast::CatchUp;
 use crate::calls::IsLoginOff;
-use crate::catalog::{PartitionCalls, WatchMarks};
 use crate::cluster::{Heartbeat, Ping, ReplicaSizes, ReportDisk};
 use crate::compaction::{CompactReplicas, CompactionStates};
 use crate::engine::Engine;

@@ -18,8 +18,8 @@ use levada_access::Quota;
 use levada_engine_errors::ProduceError;
 use levada_model::{Compression, Operation, Principal, Resource, Timestamp, TopicName, limits};
 use levada_threads::{CpuWork, run_cpu_work};
+use levada_topic_catalog::{Topic, TopicState};
 
-use crate::catalog::{Topic, TopicState};
 use crate::context::Context;
 use crate::topics::{CreateTopic, TopicChanges};
 use crate::transactions::Transactions;

@@ -21,10 +21,10 @@ use levada_engine_errors::FetchError;
 use levada_metadata::StartPosition;
 use levada_model::{Backoff, ByteBudget, Offset, PartitionIndex, Timestamp};
 use levada_partition::Isolation;
+use levada_topic_catalog::{STORE_WAIT, Topic, refresh_marks};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::catalog::{STORE_WAIT, Topic, refresh_marks};
 use crate::context::Context;
 use filter::Room;
 use partition_reader::offset_for_time;

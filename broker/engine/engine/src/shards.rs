@@ -29,11 +29,11 @@ use levada_membership::{Metadata, MetadataError};
 use levada_metadata::Command;
 use levada_model::{ClusterError, LeaderEpoch, PartitionIndex, Principal, Tick, TopicName};
 use levada_partition::Partition;
+use levada_topic_catalog::{Catalog, PartitionHandle, Topic};
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use crate::catalog::{Catalog, PartitionHandle, Topic};
 use crate::context::Context;
 use crate::topics::{CreateTopic, TopicChanges};
 use waiting::Watches;

@@ -10,10 +10,9 @@ use futures_util::future::join_all;
 use levada_engine_errors::ProduceError;
 use levada_membership::Metadata;
 use levada_model::TopicName;
+use levada_topic_catalog::{Catalog, PartitionHandle};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
-
-use crate::catalog::{Catalog, PartitionHandle};
 
 /// The sum of up to this many partitions is computed for each produce.
 const FEW_PARTITIONS: usize = 32;

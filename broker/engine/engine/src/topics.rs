@@ -12,6 +12,7 @@ use levada_model::{ConfigError, ConfigKey, NodeId, Principal, TopicConfig, Topic
 use levada_module_registry::CheckedSettings;
 use levada_partition::WriteFailure;
 use levada_threads::{random_id, run_blocking, run_to_completion};
+use levada_topic_catalog::{Topic, TopicState};
 use serde_json::Value;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
 
@@ -36,7 +37,6 @@ pub use types::{
 };
 
 use crate::broadcast::CatchUp;
-use crate::catalog::{Topic, TopicState};
 use crate::context::Context;
 
 /// Most partitions for which one change waits at the same time.

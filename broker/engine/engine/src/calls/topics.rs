@@ -10,9 +10,9 @@ use levada_engine_errors::TopicError;
 use levada_metadata::topic_modules;
 use levada_model::{Denied, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
 use levada_threads::boxed;
+use levada_topic_catalog::Topic;
 use serde_json::Value;
 
-use crate::catalog::Topic;
 use crate::compaction::{CompactedTopic, PartitionCompaction};
 use crate::engine::Engine;
 use crate::topics::{AlterTopic, CreateTopic, TopicDescription, TopicPage, Truncated, describe, inspect, try_catch_up};

@@ -8,11 +8,11 @@ use futures_util::future::join_all;
 use levada_engine_errors::{ClusterError, TopicError};
 use levada_model::{NodeId, PartitionIndex, TopicName};
 use levada_peers::PeerCall;
+use levada_topic_catalog::{TopicState, refresh_marks};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{CompactedTopic, Compaction, PartitionCompaction};
-use crate::catalog::{TopicState, refresh_marks};
 
 /// How long a node has for its response, in addition to the client's wait.
 const RESPONSE_WAIT: Duration = Duration::from_secs(3);

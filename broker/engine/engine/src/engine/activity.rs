@@ -9,9 +9,9 @@ use levada_model::{
 };
 use levada_partition::Latencies;
 use levada_threads::boxed;
+use levada_topic_catalog::{Catalog, Topic, Topics, Visits};
 
 use super::{Engine, TopicStats};
-use crate::catalog::{Catalog, Topic, Topics, Visits};
 use crate::groups::{GroupActivity, GroupSelection};
 
 /// The counters of the engine at one moment.

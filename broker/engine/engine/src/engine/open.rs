@@ -17,12 +17,12 @@ use levada_module_registry::Modules;
 use levada_partition::{LogDirectory, WriteFailure};
 use levada_replicas::Replicas;
 use levada_threads::{WatchedValue, run_blocking};
+use levada_topic_catalog::Catalog;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::{Engine, EngineOptions, Parts};
 use crate::audit_topic::AuditTopic;
-use crate::catalog::Catalog;
 use crate::cluster::{Heartbeats, measure_disk, report_disk, run_controller, run_upkeep};
 use crate::compaction::Compaction;
 use crate::context::Context;

@@ -2,9 +2,9 @@
 
 use levada_model::{TopicId, TopicName};
 use levada_partition::SyncStats;
+use levada_topic_catalog::Topic;
 
 use super::Engine;
-use crate::catalog::Topic;
 use crate::groups::GroupStats;
 use crate::topics::describe_tier;
 
@@ -142,7 +142,7 @@ impl Engine {
         let (logs, engine) = (context.directory.counters(), &context.counters);
         let (topics, metadata) = (context.catalog.topics(), context.metadata.image());
         let mut stats = Stats {
-            topics: topics.len() as u64,
+            topics: topics.count() as u64,
             appended_records: logs.appended_records.get(),
             appended_bytes: logs.appended_bytes.get(),
             groups_written: logs.groups_written.get(),

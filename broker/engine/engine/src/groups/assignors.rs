@@ -13,11 +13,11 @@ use levada_model::{GroupName, ModuleRef, Principal};
 use levada_module_registry::{Extension, Modules};
 use levada_partition::Isolation;
 use levada_threads::{CpuWork, run_cpu_work};
+use levada_topic_catalog::Topics;
 use serde::{Deserialize, Serialize};
 
 use super::Groups;
 use super::types::AssignorName;
-use crate::catalog::Topics;
 
 /// The work for a member or partition, compared with reading bytes.
 const ITEM_BYTES: usize = 1_024;

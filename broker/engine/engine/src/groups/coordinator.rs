@@ -18,6 +18,7 @@ use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
 use levada_model::base64_bytes::Base64Bytes;
 use levada_model::{GroupName, InstanceId, MemberId, Principal, TopicId, TopicName};
+use levada_topic_catalog::{PartitionHandle, refresh_marks};
 use tokio::time::timeout;
 
 use super::assignors::{AssignorVote, votes_of};
@@ -25,7 +26,6 @@ use super::marks::refresh_soon;
 use super::members::{member_error, with_time};
 use super::resets::{highest_reset_epoch, remove_outdated};
 use super::{GroupCoordinator, GroupKind, delete_error};
-use crate::catalog::{PartitionHandle, refresh_marks};
 use crate::pattern::PatternError;
 use crate::shards::{LastChange, OrderedReply, coordinator_calls};
 

@@ -13,6 +13,7 @@ use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
 use levada_model::{Denied, GroupName, MemberId, Operation, Principal, Resource};
 use levada_partition::Isolation;
+use levada_topic_catalog::PartitionHandle;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -21,7 +22,6 @@ use super::member_reader::MemberReader;
 use super::members::membership;
 use super::types::{GroupCursor, GroupFetch, GroupFetched};
 use super::{GroupRoute, Groups};
-use crate::catalog::PartitionHandle;
 use crate::context::Context;
 use crate::read::IDLE_READS_MIN;
 use crate::shards::Watch;

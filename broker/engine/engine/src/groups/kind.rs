@@ -9,12 +9,12 @@ use levada_engine_errors::GroupError;
 use levada_log::{CoordinatorEpoch, Marker};
 use levada_model::{LeaderEpoch, MemberId, PartitionIndex, Tick, TopicName, limits};
 use levada_module_registry::Modules;
+use levada_topic_catalog::Catalog;
 
 use super::assignors;
 use super::coordinator::GroupCall;
 use super::marks::refresh_soon;
 use super::responses::WaitingRequests;
-use crate::catalog::Catalog;
 use crate::shards::{Entry, Kind, ShardContext, StepParts, Stored, outcome_of, transaction_end};
 
 /// The kind of the coordinators of groups.

@@ -6,10 +6,10 @@ use std::time::Duration;
 use levada_engine_errors::ClusterError;
 use levada_extension::TopicPartition;
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, TopicName};
+use levada_topic_catalog::{PartitionHandle, refresh_marks};
 use tokio::time::timeout;
 
 use super::types::GroupCursor;
-use crate::catalog::{PartitionHandle, refresh_marks};
 use crate::context::Context;
 
 /// How long a request that can do with older marks waits for leaders.

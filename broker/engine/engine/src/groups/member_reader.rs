@@ -18,11 +18,11 @@ use levada_log::StorageError;
 use levada_metadata::StartPosition;
 use levada_model::{GroupName, Offset, Principal, TopicName};
 use levada_partition::{Isolation, WaitingReader};
+use levada_topic_catalog::{PartitionHandle, Topic};
 use tokio::sync::Notify;
 
 use super::marks::refresh_soon;
 use super::types::{GroupCursor, GroupPart, GroupPosition, OffsetReset, ResetCause};
-use crate::catalog::{PartitionHandle, Topic};
 use crate::context::Context;
 use crate::read::{PartitionKey, PartitionReader, PartitionSet};
 

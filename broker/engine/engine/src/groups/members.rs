@@ -10,10 +10,10 @@ use levada_engine_errors::{GroupCommitted, GroupError};
 use levada_extension::TopicPartition;
 use levada_model::{GroupName, InstanceId, MemberId, Offset, PartitionIndex, Principal, Tick, Timestamp, TopicName};
 use levada_threads::random_id;
+use levada_topic_catalog::Topic;
 
 use super::types::{CommitWhat, GroupCursor, GroupPosition, JoinGroup, Membership};
 use super::{Groups, assignors};
-use crate::catalog::Topic;
 
 impl Groups {
     /// Adds a new member. Never waits for other members.

@@ -13,13 +13,13 @@ use levada_metadata::StartPosition;
 use levada_model::{GroupName, Offset, Timestamp, TopicName};
 use levada_partition::Isolation;
 use levada_threads::boxed;
+use levada_topic_catalog::{PartitionHandle, Topic, refresh_marks};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use super::Groups;
 use super::marks::{refresh_soon, surviving_soon};
 use super::types::{CommittedOffset, GroupOffset, OffsetCommit};
-use crate::catalog::{PartitionHandle, Topic, refresh_marks};
 use crate::context::Context;
 use crate::read::PartitionReader;
 

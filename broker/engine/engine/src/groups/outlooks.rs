@@ -14,11 +14,11 @@ use levada_object_store::Entry;
 use levada_partition::Partition;
 use levada_peers::PeerCall;
 use levada_threads::{boxed, run_blocking};
+use levada_topic_catalog::PartitionHandle;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::Groups;
-use crate::catalog::PartitionHandle;
 
 /// How long a leader waits for its disk and the store. What they return later is in memory for the next call.
 const RETENTION_WAIT: Duration = Duration::from_millis(700);

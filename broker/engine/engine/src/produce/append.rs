@@ -7,12 +7,12 @@ use levada_log::{AppendError, BatchBuf, BatchBuilder, NewBatch, SequenceCheck, d
 use levada_model::{Offset, PartitionIndex, Principal, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use levada_partition::{AppendResult, NewAppend};
 use levada_threads::boxed;
+use levada_topic_catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState};
 use sha2::{Digest, Sha256};
 
 use super::repeats::{self, StoredParts};
 use super::transaction::{TransactionErrors, TransactionParts, acks_for};
 use super::types::{Acks, Idempotence, Placed, ProduceRecord, ProduceRequest, Produced};
-use crate::catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState};
 
 /// Lengths and deltas of a record in a batch, except for huge ones: memory to reserve.
 const RECORD_OVERHEAD_BYTES: usize = 24;

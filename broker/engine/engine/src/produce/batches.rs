@@ -10,13 +10,13 @@ use levada_log::{AppendNumbers, BatchBuf, BatchHeader, CompressionError, Records
 use levada_model::{Compression, PartitionIndex, Principal, Timestamp, TimestampType, TopicConfig, limits};
 use levada_partition::{AppendResult, NewAppend};
 use levada_threads::{CpuWork, run_cpu_work};
+use levada_topic_catalog::{Topic, TopicState};
 
 use super::append::{placed, stored_time};
 use super::checks::{check_partition, check_record, check_replicas};
 use super::transaction::{self, TransactionErrors};
 use super::types::{Acks, BatchesRequest, Produced};
 use super::{RecordWriter, modules, repeats};
-use crate::catalog::{Topic, TopicState};
 use crate::producer_ids::ProducerIds;
 
 /// The most bytes of a record in a batch besides key, value and headers.

@@ -4,10 +4,10 @@
 
 use levada_engine_errors::{ProduceError, RecordFault};
 use levada_model::{PartitionIndex, Timestamp, TimestampType, TopicConfig, limits};
+use levada_topic_catalog::TopicState;
 
 use super::repeats::StoredParts;
 use super::types::{Acks, ProduceRecord, ProduceRequest};
-use crate::catalog::TopicState;
 use crate::disks::Disks;
 
 /// Checks that the topic has as many replicas as its `min.insync.replicas` names. Each leader checks how many are in sync.

@@ -17,13 +17,13 @@ use levada_model::{
 use levada_partition::NewAppend;
 use levada_replication::LARGE_WINDOWS_LEVEL;
 use levada_threads::{CpuWork, boxed, run_cpu_work};
+use levada_topic_catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState};
 use tokio::time::{Instant, sleep_until};
 
 use super::batches::{check_header, numbers, unpacked_bytes_max};
 use super::checks::{check_record, check_replicas};
 use super::types::Acks;
 use super::{RecordWriter, repeats, transaction};
-use crate::catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState};
 
 /// Most invalid records that the response to one Produce names (KIP-467), besides the first one of each batch.
 pub const KAFKA_RECORD_ERRORS_MAX: usize = 10_000;

@@ -13,11 +13,11 @@ use levada_extension::{
 use levada_log::{BatchBuf, RecordsError};
 use levada_model::{Offset, PartitionIndex, Principal, Timestamp, TopicName, limits};
 use levada_module_registry::{JudgedFront, ModuleUser};
+use levada_topic_catalog::{Topic, TopicState};
 
 use super::append::by_partition;
 use super::repeats::StoredParts;
 use super::types::{Idempotence, ProduceRecord, ProduceRequest};
-use crate::catalog::{Topic, TopicState};
 use crate::context::Context;
 use crate::read::call_section;
 

@@ -14,11 +14,11 @@ use levada_log::{AppendError, AppendNumbers, Batch, SequenceCheck, is_derived};
 use levada_model::{PartitionIndex, Record, Timestamp};
 use levada_partition::{AppendResult, Isolation, PartitionError};
 use levada_threads::{CpuWork, run_cpu_work};
+use levada_topic_catalog::{PartitionHandle, SearchDepth, TopicState};
 
 use super::append::Producer;
 use super::checks::one_partition;
 use super::types::{ProduceRecord, ProduceRequest};
-use crate::catalog::{PartitionHandle, SearchDepth, TopicState};
 use crate::read::unpacking_bytes;
 
 /// The parts of a request that are stored already.

@@ -12,9 +12,9 @@ use levada_extension::TopicPartition;
 use levada_log::AppendError;
 use levada_model::PartitionIndex;
 use levada_partition::PartitionError;
+use levada_topic_catalog::Topic;
 
 use super::types::Acks;
-use crate::catalog::Topic;
 use crate::transactions::Transactions;
 
 /// The partitions of a request that were added to its transaction.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use levada_engine_errors::{FetchError, KafkaReadError};
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName};
 use levada_partition::Isolation;
+use levada_topic_catalog::{PartitionHandle, Topic};
 
 use super::partition_reader::{PartitionReader, offset_for_time};
-use crate::catalog::{PartitionHandle, Topic};
 use crate::context::Context;
 
 /// A partition as a client knows it.

@@ -7,11 +7,11 @@ use levada_log::{ReadChunk, ReadError};
 use levada_metadata::StartPosition;
 use levada_model::{ByteBudget, Compression, HeldBytes, Offset, Timestamp, limits};
 use levada_partition::Isolation;
+use levada_topic_catalog::{PartitionHandle, Topic};
 
 use super::counting;
 use super::fetched::{Fetched, UnpackedStart};
 use super::filter::{RecordFilter, Room, filter_reads};
-use crate::catalog::{PartitionHandle, Topic};
 use crate::context::Context;
 
 /// Offsets that a read covers beyond the number of wanted records, so that it also passes the marker of a transaction

@@ -11,13 +11,13 @@ use levada_log::Damage;
 use levada_metadata::StartPosition;
 use levada_model::{ByteBudget, Offset, PartitionIndex, Principal, TopicId};
 use levada_partition::{Isolation, PartitionKey, WaitingReader};
+use levada_topic_catalog::{PartitionHandle, Topic, TopicState, refresh_marks};
 use tokio::sync::Notify;
 
 use super::Deadline;
 use super::fetched::Fetched;
 use super::filter::{RecordFilter, Room, filter_reads};
 use super::partition_reader::PartitionReader;
-use crate::catalog::{PartitionHandle, Topic, TopicState, refresh_marks};
 use crate::context::Context;
 
 /// Partitions whose start is found at once, so that their waits for other nodes and the store overlap.

@@ -11,6 +11,7 @@ use levada_metadata::StartPosition;
 use levada_model::{Denied, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
 use levada_partition::Isolation;
 use levada_threads::boxed;
+use levada_topic_catalog::{Topic, refresh_marks};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
@@ -18,7 +19,6 @@ use super::fetched::Fetched;
 use super::filter::RecordFilter;
 use super::partition_set::PartitionSet;
 use super::{BUSY_BACKOFF, Deadline};
-use crate::catalog::{Topic, refresh_marks};
 use crate::context::Context;
 
 /// The wait of a patient reader before it returns without records, because the filter is busy.

@@ -9,9 +9,9 @@ use levada_log::Batch;
 use levada_model::{Offset, Timestamp, limits};
 use levada_partition::Isolation;
 use levada_threads::{CpuWork, run_cpu_work};
+use levada_topic_catalog::{PartitionHandle, Topic, refresh_marks};
 
 use super::partition_reader::{PartitionReader, offset_for_time};
-use crate::catalog::{PartitionHandle, Topic, refresh_marks};
 use crate::context::Context;
 
 /// Partitions that are searched at once, so that their calls to other nodes overlap.

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use levada_coordinator::Now;
 use levada_threads::spawn_task;
+use levada_topic_catalog::Catalog;
 use tokio::time::sleep;
 
 use super::ShardSet;
 use super::kind::Kind;
 use super::shard::{LoadedShard, Shard, Storing};
 use super::waiting::{Progress, Receipt};
-use crate::catalog::Catalog;
 
 /// How long deferred records wait for the next entry.
 const DEFERRED_WAIT: Duration = Duration::from_secs(1);

@@ -3,11 +3,11 @@
 use levada_coordinator::{CoordinatorRecord, Now, Producer, TransactionOutcome};
 use levada_log::{BatchBuf, BatchBuilder, Marker, NewBatch, SequenceCheck, TransactionEnd};
 use levada_model::{LeaderEpoch, PartitionIndex, Record, Sequence, Tick, Timestamp, TopicName};
+use levada_topic_catalog::Catalog;
 
 use super::calls::CoordinatorCall;
 use super::context::ShardContext;
 use super::error::CallError;
-use crate::catalog::Catalog;
 
 /// A kind of coordinators. It must not keep an engine alive, since its tasks would.
 pub(crate) trait Kind: Send + Sync + Sized + 'static {

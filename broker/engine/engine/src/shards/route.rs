@@ -10,6 +10,7 @@ use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use levada_engine_errors::{ClusterCause, ClusterError};
 use levada_model::{LeaderEpoch, NodeId, PartitionIndex, limits};
+use levada_topic_catalog::{Leader, PartitionHandle, Topic, leader_deadline};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
@@ -17,7 +18,6 @@ use super::calls::{CallResult, CoordinatorCall, Delivery};
 use super::error::{CallError, ShardError};
 use super::serving::{ShardCall, Target};
 use super::{CoordinatorHandle, Kind, ShardSet, index_of};
-use crate::catalog::{Leader, PartitionHandle, Topic, leader_deadline};
 
 /// After this time a call that can be repeated counts as lost.
 const ATTEMPT_WAIT: Duration = Duration::from_secs(5);

@@ -19,6 +19,7 @@ use levada_coordinator::{CoordinatorRecord, Now, TopicsView};
 use levada_model::{Backoff, LeaderEpoch, Offset, Tick, Timestamp, Vital};
 use levada_partition::{NewAppend, Partition, PartitionError};
 use levada_threads::spawn_task;
+use levada_topic_catalog::Catalog;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -30,7 +31,6 @@ use super::error::ShardError;
 use super::kind::{Entry, Kind, StepParts};
 use super::loading::{self, LoadError, Loading};
 use super::waiting::{Progress, QueuedBatch, Receipt, Watches};
-use crate::catalog::Catalog;
 
 /// The waits before the second and further loads without a stored batch in between.
 const RELOAD_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));

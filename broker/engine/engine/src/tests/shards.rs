@@ -9,11 +9,11 @@ use levada_log::{SimStorage, Storage};
 use levada_membership::{ClusterOptions, Metadata, ReplicatedMetadata};
 use levada_metadata::Command;
 use levada_model::{GroupName, ManualClock, MemberId, Principal, Timestamp, TopicId, limits};
+use levada_topic_catalog::Catalog;
 use serde_json::json;
 use uuid::Uuid;
 
 use super::{create_topic, open, topic};
-use crate::catalog::Catalog;
 use crate::engine::Engine;
 use crate::groups::{AssignorName, GroupKind, JoinGroup};
 use crate::shards::{Kind, topic_config, update_topic_config};

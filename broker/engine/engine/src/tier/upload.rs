@@ -14,12 +14,12 @@ use levada_object_store::{Entry, STORE_BACKOFF, StoreError, Tier};
 use levada_partition::{CompactionPause, Partition, UploadRange};
 use levada_replication::TierMarks;
 use levada_threads::{boxed, run_blocking};
+use levada_topic_catalog::TopicState;
 use thiserror::Error;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
 use super::objects::{Source, SourceError, bytes_between};
-use crate::catalog::TopicState;
 
 /// A smaller last object is replaced, so that frequent backups of a quiet partition leave no tiny objects.
 const SMALL_OBJECT_BYTES: usize = 1 << 20;

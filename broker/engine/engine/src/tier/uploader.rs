@@ -15,6 +15,7 @@ use levada_partition::PartitionKey;
 use levada_peers::PeerCall;
 use levada_replication::STORE_CHECK_LEVEL;
 use levada_threads::{WatchedValue, boxed, run_blocking};
+use levada_topic_catalog::{Topic, Visits};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, Semaphore};
@@ -23,7 +24,6 @@ use tokio::time::{Instant, timeout};
 use super::upload::{Need, Upload, UploadError};
 use super::upload_marks::UploadTo;
 use crate::broadcast::ANSWER_WAIT_MAX;
-use crate::catalog::{Topic, Visits};
 use crate::context::Context;
 
 const VISIT_INTERVAL: Duration = Duration::from_secs(1);

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_metadata::Image;
+use levada_topic_catalog::{PartitionHandle, Topic};
 use tokio::time::timeout;
 
 use super::{PartitionDescription, PartitionState, TierDescription, TopicDescription};
-use crate::catalog::{PartitionHandle, Topic};
 use crate::context::Context;
 
 /// How long a description waits for the controller.

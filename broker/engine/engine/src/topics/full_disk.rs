@@ -11,10 +11,10 @@ use futures_util::future::join_all;
 use levada_log::{OpenError, Storage, StorageError};
 use levada_model::Offset;
 use levada_partition::Partition;
+use levada_topic_catalog::PartitionHandle;
 use tokio::sync::OwnedRwLockWriteGuard;
 
 use super::TopicChanges;
-use crate::catalog::PartitionHandle;
 
 /// The file that reserves the space.
 const FILE: &str = "reserve";

@@ -17,10 +17,10 @@ use levada_partition::{Assignment, LogDirectory, Partition, PartitionSpec, StopR
 use levada_replicas::Replicas;
 use levada_replication::{Nodes, RowView, TopicRules};
 use levada_threads::{is_simulated, run_in_parallel};
+use levada_topic_catalog::{Catalog, PartitionHandle, Topic, TopicState};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::directories;
-use crate::catalog::{Catalog, PartitionHandle, Topic, TopicState};
 
 /// Topics share locks, so that their number is bounded.
 const LOCKS: usize = 64;

@@ -17,12 +17,12 @@ use levada_log::ReadError;
 use levada_metadata::TopicImage;
 use levada_model::{Offset, PartitionIndex, TopicConfig, TopicId, TopicName};
 use levada_threads::random_id;
+use levada_topic_catalog::{KEY_HOLD, PartitionHandle, Topic, refresh_marks};
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{AlterTopic, PARTITIONS_AT_ONCE, TopicChanges, changed};
-use crate::catalog::{KEY_HOLD, PartitionHandle, Topic, refresh_marks};
 use crate::context::Context;
 
 /// Offsets that are checked before the next check whether the engine is closing.

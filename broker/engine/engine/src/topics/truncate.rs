@@ -8,9 +8,9 @@ use levada_engine_errors::TopicError;
 use levada_model::{Offset, PartitionIndex, TopicName};
 use levada_partition::PartitionError;
 use levada_threads::run_to_completion;
+use levada_topic_catalog::{PartitionHandle, refresh_marks};
 
 use super::{PARTITIONS_AT_ONCE, TopicChanges, Truncated};
-use crate::catalog::{PartitionHandle, refresh_marks};
 
 impl TopicChanges {
     /// Removes the records of these partitions before these offsets, even if the caller stops waiting.

@@ -7,11 +7,11 @@ use levada_coordinator::{
 };
 use levada_engine_errors::TransactionError;
 use levada_model::{LeaderEpoch, PartitionIndex, ProducerEpoch, Tick, TopicName, TransactionalId, limits};
+use levada_topic_catalog::Catalog;
 
 use super::coordinator::TransactionCall;
 use super::markers::{MarkerSender, Sent};
 use super::participants::KnownPartitions;
-use crate::catalog::Catalog;
 use crate::shards::{Entry, Kind, ShardContext, StepParts, Stored};
 
 /// The kind of the coordinators of transactions.

@@ -12,10 +12,10 @@ use levada_log::{AppendError, CoordinatorEpoch, Marker, SequenceCheck};
 use levada_metadata::Stage;
 use levada_model::{ClusterError, GroupName, ProducerId, limits};
 use levada_partition::{NewAppend, PartitionError};
+use levada_topic_catalog::AcceptedAppend;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use crate::catalog::AcceptedAppend;
 use crate::context::Context;
 use crate::groups::{EndTransactionError, Groups};
 use crate::shards::transaction_end;

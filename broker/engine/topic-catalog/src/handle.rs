@@ -17,12 +17,12 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use uuid::Uuid;
 
-use super::messages::Marks;
-use super::queued::Outbox;
-use super::routes::Routes;
+use crate::messages::Marks;
+use crate::queued::Outbox;
+use crate::routes::Routes;
 
 /// The waits between two tries at the same leader. A new leader is tried at once.
-pub(super) const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(250));
+pub(crate) const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(250));
 /// How long a call still waits for a leader that was replaced. A live one answers, and says whether the call had an effect.
 const REPLACED_LEADER_WAIT: Duration = Duration::from_millis(250);
 
@@ -33,65 +33,67 @@ const REPLACED_LEADER_WAIT: Duration = Duration::from_millis(250);
 pub struct PartitionHandle {
     topic: TopicId,
     index: PartitionIndex,
-    pub(super) this: Weak<Self>,
-    pub(super) routes: Arc<Routes>,
-    pub(super) watches: Arc<Watches>,
-    pub(super) view: RwLock<View>,
+    pub(crate) this: Weak<Self>,
+    pub(crate) routes: Arc<Routes>,
+    pub(crate) watches: Arc<Watches>,
+    pub(crate) view: RwLock<View>,
     /// Notified when the row or the replica changes, the partition or a load ends, or its leader fails to answer.
-    pub(super) changed: Notify,
+    pub(crate) changed: Notify,
     /// Whether its topic has a tier. Readers of other topics check nothing else.
-    pub(super) is_tiered: AtomicBool,
-    pub(super) loads: Mutex<Vec<Load>>,
-    pub(super) outbox: Mutex<Outbox>,
-    pub(super) waiters: Arc<WaitingReaders>,
-    pub(super) topic_readers: OnceLock<Arc<WaitingReaders>>,
+    pub(crate) is_tiered: AtomicBool,
+    pub(crate) loads: Mutex<Vec<Load>>,
+    pub(crate) outbox: Mutex<Outbox>,
+    pub(crate) waiters: Arc<WaitingReaders>,
+    pub(crate) topic_readers: OnceLock<Arc<WaitingReaders>>,
 }
 
 /// What this node knows of a partition.
-pub(super) struct View {
+pub(crate) struct View {
     node: NodeId,
-    pub(super) row: Arc<PartitionImage>,
+    pub(crate) row: Arc<PartitionImage>,
     replica: Option<Arc<Partition>>,
     /// The records and bytes that earlier replicas on this node have appended.
     appended_earlier: (u64, u64),
     /// The highest marks that other replicas have reported.
-    pub(super) reported: Marks,
+    pub(crate) reported: Marks,
     /// Whether the last try to reach the leader failed.
-    pub(super) is_stalled: bool,
+    pub(crate) is_stalled: bool,
     /// Whether it was dropped, or its topic deleted.
     has_ended: bool,
     /// The node whose watch has this partition, and when a reader last needed that.
-    pub(super) watched: Option<(NodeId, Instant)>,
+    pub(crate) watched: Option<(NodeId, Instant)>,
     /// The changes of the topic for which the leader rejects records without a key. None if the topic is compacted.
-    pub(super) key_holds: Option<Vec<Uuid>>,
-    pub(super) topic_version: u64,
+    pub(crate) key_holds: Option<Vec<Uuid>>,
+    pub(crate) topic_version: u64,
     /// Since this version of the topic, its active partitions and its partitioner are known to be the same.
-    pub(super) placement_version: Option<u64>,
+    pub(crate) placement_version: Option<u64>,
 }
 
 /// Brings the cold records at an offset into the cache of the store.
-pub(super) struct Load {
-    pub(super) from: Offset,
+pub(crate) struct Load {
+    pub(crate) from: Offset,
     /// How it has ended, and until when readers get that result.
-    pub(super) result: Option<(Result<(), ColdReadError>, Instant)>,
+    pub(crate) result: Option<(Result<(), ColdReadError>, Instant)>,
 }
 
 /// The watches of a node, by leader.
 #[derive(Default)]
-pub(super) struct Watches(pub(super) Mutex<BTreeMap<NodeId, Watch>>);
+pub(crate) struct Watches(pub(crate) Mutex<BTreeMap<NodeId, Watch>>);
 
 /// The partitions that are watched at one leader. Its task runs while it exists.
 #[derive(Default)]
-pub(super) struct Watch {
-    pub(super) partitions: BTreeMap<(TopicId, PartitionIndex), Weak<PartitionHandle>>,
-    pub(super) added: Arc<Notify>,
+pub(crate) struct Watch {
+    pub(crate) partitions: BTreeMap<(TopicId, PartitionIndex), Weak<PartitionHandle>>,
+    pub(crate) added: Arc<Notify>,
 }
 
 /// The leader of a partition in this node's image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Leader {
-    pub(crate) node: NodeId,
-    pub(crate) epoch: LeaderEpoch,
+pub struct Leader {
+    /// The node that leads.
+    pub node: NodeId,
+    /// The epoch in which it leads.
+    pub epoch: LeaderEpoch,
     pub(crate) is_here: bool,
 }
 
@@ -102,7 +104,7 @@ pub fn leader_deadline() -> Instant {
 
 impl PartitionHandle {
     /// A partition without a replica on this node.
-    pub(super) fn new(
+    pub(crate) fn new(
         routes: &Arc<Routes>,
         watches: &Arc<Watches>,
         topic: TopicId,
@@ -139,7 +141,7 @@ impl PartitionHandle {
     }
 
     /// Sets the row. A replica on this node has its new role already.
-    pub(crate) fn set_row(&self, row: Arc<PartitionImage>) {
+    pub fn set_row(&self, row: Arc<PartitionImage>) {
         self.change(|view| {
             // Only an unclean election takes committed records back.
             if row.unclean != view.row.unclean {
@@ -150,12 +152,12 @@ impl PartitionHandle {
     }
 
     /// The list of waiting readers that a replica on this node must share.
-    pub(crate) fn replica_waiters(&self) -> Arc<WaitingReaders> {
+    pub fn replica_waiters(&self) -> Arc<WaitingReaders> {
         self.waiters.clone()
     }
 
     /// Sets the replica on this node.
-    pub(crate) fn set_replica(&self, replica: Option<Arc<Partition>>) {
+    pub fn set_replica(&self, replica: Option<Arc<Partition>>) {
         if let (Some(replica), Some(readers)) = (&replica, self.topic_readers.get()) {
             replica.join_topic(readers);
         }
@@ -185,12 +187,12 @@ impl PartitionHandle {
     }
 
     /// Makes a leader on this node reject requests with an idempotency key that an earlier version of the topic has placed.
-    pub(crate) fn set_placement_version(&self, version: u64) {
+    pub fn set_placement_version(&self, version: u64) {
         self.view.write().placement_version = Some(version);
     }
 
     /// Called for each new state of its topic.
-    pub(super) fn join_topic(&self, readers: &Arc<WaitingReaders>, config: &TopicConfig, version: u64) {
+    pub(crate) fn join_topic(&self, readers: &Arc<WaitingReaders>, config: &TopicConfig, version: u64) {
         self.is_tiered.store(config.tier.is_some(), Ordering::Relaxed);
         self.topic_readers.get_or_init(|| readers.clone());
         let mut view = self.view.write();
@@ -203,11 +205,11 @@ impl PartitionHandle {
     }
 
     /// Ends all waits for its leader, because it was dropped or its topic deleted.
-    pub(super) fn end(&self) {
+    pub(crate) fn end(&self) {
         self.change(|view| !std::mem::replace(&mut view.has_ended, true));
     }
 
-    pub(super) fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.view.read().has_ended
     }
 
@@ -221,11 +223,13 @@ impl PartitionHandle {
         self.index
     }
 
-    pub(crate) fn row(&self) -> Arc<PartitionImage> {
+    /// What the metadata say of it, as far as this node knows.
+    pub fn row(&self) -> Arc<PartitionImage> {
         self.view.read().row.clone()
     }
 
-    pub(crate) fn leader(&self) -> Option<NodeId> {
+    /// The leader in that row; none while the partition has no leader.
+    pub fn leader(&self) -> Option<NodeId> {
         self.view.read().row.leader
     }
 
@@ -234,33 +238,34 @@ impl PartitionHandle {
         self.view.read().row.leader_epoch
     }
 
-    pub(crate) fn is_led_here(&self) -> bool {
+    /// Whether this node is its leader.
+    pub fn is_led_here(&self) -> bool {
         self.view.read().is_led_here()
     }
 
     /// The replica on this node, in any role.
-    pub(crate) fn replica(&self) -> Option<Arc<Partition>> {
+    pub fn replica(&self) -> Option<Arc<Partition>> {
         self.view.read().replica.clone()
     }
 
     /// The records and bytes that this node has appended as its leader since the start, also to replicas that have moved away.
-    pub(crate) fn appended(&self) -> (u64, u64) {
+    pub fn appended(&self) -> (u64, u64) {
         self.view.read().appended()
     }
 
     /// The replica on this node, if it leads.
-    pub(crate) fn leading(&self) -> Option<Arc<Partition>> {
+    pub fn leading(&self) -> Option<Arc<Partition>> {
         self.view.read().leading().cloned()
     }
 
     /// Whether the marks need no [`refresh`](Self::refresh): this node is the settled leader.
-    pub(crate) fn is_fresh(&self) -> bool {
+    pub fn is_fresh(&self) -> bool {
         let view = self.view.read();
         view.leading().is_some_and(|replica| !view.is_replicated() || replica.settled_in().is_some())
     }
 
     /// Whether it has a live leader and its minimum of in-sync replicas, as far as this node knows.
-    pub(crate) fn can_commit(&self, rules: TopicRules) -> bool {
+    pub fn can_commit(&self, rules: TopicRules) -> bool {
         let view = self.view.read();
         view.row.isr.len() >= view.row.minimum(rules)
             && (view.is_led_here() || view.row.live_leader(&self.routes.metadata.image().nodes).is_some())
@@ -277,7 +282,7 @@ impl PartitionHandle {
     }
 
     /// The offset that a reader of this isolation must not pass.
-    pub(crate) fn bound(&self, isolation: Isolation) -> Offset {
+    pub fn bound(&self, isolation: Isolation) -> Offset {
         let view = self.view.read();
         view.local_bound(isolation).max(match isolation {
             Isolation::ReadCommitted => view.reported.last_stable,
@@ -346,13 +351,13 @@ impl PartitionHandle {
     }
 
     /// Whether a read at `from` needs the leader, and the leader did not answer last time.
-    pub(crate) fn is_stalled_at(&self, from: Offset, isolation: Isolation) -> bool {
+    pub fn is_stalled_at(&self, from: Offset, isolation: Isolation) -> bool {
         self.view.read().is_stalled_at(from, isolation)
     }
 
     /// Runs a read at `from`; none as soon as it [is stalled](Self::is_stalled_at). Readers of many partitions use this, so
     /// that one missing leader does not delay the others.
-    pub(crate) async fn unless_stalled<T>(
+    pub async fn unless_stalled<T>(
         &self,
         from: Offset,
         isolation: Isolation,
@@ -370,7 +375,7 @@ impl PartitionHandle {
     ///
     /// # Errors
     /// The last error, with a possible effect if any attempt had one. Too few replicas are reported at once.
-    pub(crate) async fn at_leader<T, F: Future<Output = Result<T, ClusterError>>>(
+    pub async fn at_leader<T, F: Future<Output = Result<T, ClusterError>>>(
         &self,
         deadline: Instant,
         is_idempotent: bool,
@@ -399,7 +404,7 @@ impl PartitionHandle {
     }
 
     /// Waits after a failed try at `tried`. Returns false if no further try makes sense.
-    pub(super) async fn wait_for_retry(&self, tried: Option<Leader>, backoff: &mut Backoff, deadline: Instant) -> bool {
+    pub(crate) async fn wait_for_retry(&self, tried: Option<Leader>, backoff: &mut Backoff, deadline: Instant) -> bool {
         let has_stalled = {
             let mut view = self.view.write();
             view.leader() == tried && !std::mem::replace(&mut view.is_stalled, true)
@@ -419,14 +424,14 @@ impl PartitionHandle {
     }
 
     /// Waits until a call to `leader` is not worth waiting for.
-    pub(super) async fn replaced(&self, leader: Leader) -> ClusterError {
+    pub(crate) async fn replaced(&self, leader: Leader) -> ClusterError {
         self.wait_for(|view| view.leader() != Some(leader) || view.has_ended).await;
         sleep_until(Instant::now() + REPLACED_LEADER_WAIT).await;
         ClusterError::leader_moved(self.index).or_possible(true)
     }
 
     /// Notes the marks that a replica had in `epoch`, and notifies the readers for which they are news.
-    pub(super) fn note(&self, epoch: LeaderEpoch, marks: Marks) {
+    pub(crate) fn note(&self, epoch: LeaderEpoch, marks: Marks) {
         let mut view = self.view.write();
         if epoch != view.row.leader_epoch {
             return;
@@ -445,18 +450,18 @@ impl PartitionHandle {
         }
     }
 
-    pub(super) fn wake_readers(&self) {
+    pub(crate) fn wake_readers(&self) {
         self.waiters.wake_all();
         if let Some(readers) = self.topic_readers.get() {
             readers.wake_all();
         }
     }
 
-    pub(super) async fn wait_for(&self, condition: impl Fn(&View) -> bool) {
+    pub(crate) async fn wait_for(&self, condition: impl Fn(&View) -> bool) {
         self.wait_until(|| condition(&self.view.read())).await;
     }
 
-    pub(super) async fn wait_until(&self, condition: impl Fn() -> bool) {
+    pub(crate) async fn wait_until(&self, condition: impl Fn() -> bool) {
         loop {
             // Created before the check, so that no change is missed.
             let changed = self.changed.notified();
@@ -475,11 +480,11 @@ impl View {
         (records + replica.appended().records.get(), bytes + replica.appended().bytes.get())
     }
 
-    pub(super) fn leader(&self) -> Option<Leader> {
+    pub(crate) fn leader(&self) -> Option<Leader> {
         self.row.leader.map(|node| Leader { node, epoch: self.row.leader_epoch, is_here: node == self.node })
     }
 
-    pub(super) fn is_replicated(&self) -> bool {
+    pub(crate) fn is_replicated(&self) -> bool {
         self.row.replicas.len() > 1
     }
 
@@ -487,13 +492,13 @@ impl View {
         self.row.leader == Some(self.node)
     }
 
-    pub(super) fn leading(&self) -> Option<&Arc<Partition>> {
+    pub(crate) fn leading(&self) -> Option<&Arc<Partition>> {
         self.replica.as_ref().filter(|_| self.is_led_here())
     }
 
     /// The replica on this node, if readers may use it. One that is not in sync can be far behind, or have records that an
     /// unclean election has taken back.
-    pub(super) fn current(&self) -> Option<&Arc<Partition>> {
+    pub(crate) fn current(&self) -> Option<&Arc<Partition>> {
         self.replica
             .as_ref()
             .filter(|replica| self.is_led_here() || (replica.is_available() && self.row.has_committed(self.node)))
@@ -509,6 +514,6 @@ impl View {
 }
 
 /// Whether another try is safe, and can succeed without an operator.
-pub(super) fn may_retry(error: &ClusterError, is_idempotent: bool) -> bool {
+pub(crate) fn may_retry(error: &ClusterError, is_idempotent: bool) -> bool {
     error.cause != ClusterCause::NotEnoughReplicas && (is_idempotent || !error.possible)
 }

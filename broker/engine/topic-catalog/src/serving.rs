@@ -10,27 +10,28 @@ use levada_log::{Batch, ReadChunk};
 use levada_model::{LeaderEpoch, Offset, limits};
 use levada_partition::{AppendResults, Isolation, Partition, PartitionError};
 use levada_peers::{PeerCall, PeerRequest};
-use levada_threads::{CpuWork, run_blocking, run_cpu_work};
+use levada_threads::{CpuWork, boxed, run_blocking, run_cpu_work};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until, timeout};
 use uuid::Uuid;
 
-use super::Catalog;
-use super::handle::PartitionHandle;
-use super::messages::{
+use crate::Catalog;
+use crate::handle::PartitionHandle;
+use crate::messages::{
     Answer, AppendOptions, LogQuery, Marks, PartitionCalls, Query, QueueKind, Reply, Request, Target,
 };
-use super::outbox::check_compared;
-use super::queries::reaches_soon;
+use crate::outbox::check_compared;
+use crate::queries::reaches_soon;
 
 /// Most queries of one call that block threads at the same time.
 const CALL_THREADS_MAX: usize = 4;
 /// After this time a leader accepts records without a key again: the node that changed the topic may have died.
-pub(crate) const KEY_HOLD: Duration = Duration::from_mins(2);
+pub const KEY_HOLD: Duration = Duration::from_mins(2);
 
 impl Catalog {
     /// Answers the requests of another node, all at the same time.
-    pub(crate) async fn serve_partitions(
+    #[boxed]
+    pub async fn serve_partitions(
         &self,
         request: PeerRequest<PartitionCalls>,
     ) -> (<PartitionCalls as PeerCall>::Response, Vec<Bytes>) {
@@ -67,7 +68,7 @@ impl Catalog {
     }
 
     /// The partition, if this node serves it in the caller's epoch.
-    pub(super) fn find(&self, target: Target) -> Option<Arc<PartitionHandle>> {
+    pub(crate) fn find(&self, target: Target) -> Option<Arc<PartitionHandle>> {
         let partition = self.topics().by_id(target.topic)?.state().partition(target.partition)?.clone();
         (partition.leader_epoch() == target.epoch && !self.routes.is_closed()).then_some(partition)
     }
@@ -75,7 +76,7 @@ impl Catalog {
 
 impl PartitionHandle {
     /// The replica on this node, if it can answer now.
-    pub(super) fn replica_for(&self, query: &Query) -> Option<Arc<Partition>> {
+    pub(crate) fn replica_for(&self, query: &Query) -> Option<Arc<Partition>> {
         if matches!(query, Query::Append(_)) || self.is_fresh() {
             return self.leading();
         }
@@ -88,7 +89,7 @@ impl PartitionHandle {
     }
 
     /// The replica on this node. One that cannot answer yet waits a moment, for the high watermark or until it is settled.
-    pub(super) async fn wait_until_able(
+    pub(crate) async fn wait_until_able(
         &self,
         epoch: LeaderEpoch,
         query: &Query,
@@ -110,7 +111,7 @@ impl PartitionHandle {
         }
     }
 
-    pub(super) async fn answer(
+    pub(crate) async fn answer(
         &self,
         replica: Arc<Partition>,
         epoch: LeaderEpoch,
@@ -188,7 +189,7 @@ impl PartitionHandle {
         Ok(all)
     }
 
-    pub(super) async fn query_log(&self, replica: Arc<Partition>, query: LogQuery) -> Result<Answer, QueryError> {
+    pub(crate) async fn query_log(&self, replica: Arc<Partition>, query: LogQuery) -> Result<Answer, QueryError> {
         let this = self.this.upgrade().expect("the caller has a reference");
         match query {
             LogQuery::FindRepeats(all) => {

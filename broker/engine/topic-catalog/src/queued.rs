@@ -9,33 +9,33 @@ use levada_partition::{AppendResults, PendingAppend};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::messages::AppendOptions;
+use crate::messages::AppendOptions;
 
 /// The appends of one partition that have no result yet.
 #[derive(Default)]
-pub(super) struct Outbox {
-    pub(super) waiting: VecDeque<QueuedAppend>,
+pub(crate) struct Outbox {
+    pub(crate) waiting: VecDeque<QueuedAppend>,
     /// With those that the task has taken. It runs while there are any.
-    pub(super) count: usize,
-    pub(super) size_bytes: usize,
+    pub(crate) count: usize,
+    pub(crate) size_bytes: usize,
     /// How many of them no leader on this node has. No later append may overtake these.
-    pub(super) unsent: usize,
+    pub(crate) unsent: usize,
     /// The epoch in which a leader on this node got the others.
-    pub(super) local_epoch: LeaderEpoch,
+    pub(crate) local_epoch: LeaderEpoch,
 }
 
-pub(super) struct QueuedAppend {
-    pub(super) options: AppendOptions,
-    pub(super) bytes: Bytes,
-    pub(super) batches: usize,
+pub(crate) struct QueuedAppend {
+    pub(crate) options: AppendOptions,
+    pub(crate) bytes: Bytes,
+    pub(crate) batches: usize,
     /// Whether the log recognizes a repeat.
-    pub(super) is_idempotent: bool,
-    pub(super) deadline: Instant,
+    pub(crate) is_idempotent: bool,
+    pub(crate) deadline: Instant,
     /// Its try at the leader on this node.
-    pub(super) pending: Option<PendingAppend>,
+    pub(crate) pending: Option<PendingAppend>,
     /// Whether it counts as unsent.
-    pub(super) is_unsent: bool,
+    pub(crate) is_unsent: bool,
     /// The error of an earlier try that may have stored it.
-    pub(super) doubt: Option<ClusterError>,
-    pub(super) reply: oneshot::Sender<AppendResults>,
+    pub(crate) doubt: Option<ClusterError>,
+    pub(crate) reply: oneshot::Sender<AppendResults>,
 }

@@ -19,10 +19,10 @@ use levada_partition::Isolation;
 use levada_threads::boxed;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::handle::{Load, PartitionHandle, RETRY_BACKOFF};
+use crate::handle::{Load, PartitionHandle, RETRY_BACKOFF};
 
 /// How long a read waits for the store.
-pub(crate) const STORE_WAIT: Duration = Duration::from_secs(10);
+pub const STORE_WAIT: Duration = Duration::from_secs(10);
 /// How long the result of a load is kept after a reader has got it, so that all readers that waited for it get it.
 const RESULT_KEEP: Duration = Duration::from_secs(1);
 /// Most loads of one partition. A further reader waits for the store in its read.
@@ -31,19 +31,20 @@ const LOADS_MAX: usize = 256;
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The objects of a partition, as one image has them.
-pub(super) struct Objects {
-    pub(super) tier: Tier,
-    pub(super) manifest: Arc<str>,
+pub(crate) struct Objects {
+    pub(crate) tier: Tier,
+    pub(crate) manifest: Arc<str>,
     /// The log start. The first object can begin before it.
-    pub(super) start: Offset,
-    pub(super) end: Offset,
+    pub(crate) start: Offset,
+    pub(crate) end: Offset,
 }
 
 /// Reading.
 impl PartitionHandle {
     /// As [`Partition::read`](levada_partition::Partition::read), but the chunk may end earlier. Only an offset below the log
     /// start is out of range, whatever the disks and the store have.
-    pub(crate) async fn read(
+    #[boxed]
+    pub async fn read(
         &self,
         from: Offset,
         max_bytes: usize,
@@ -71,16 +72,16 @@ impl PartitionHandle {
     }
 
     /// Whether a read at `from` goes to the store.
-    pub(crate) fn is_cold_at(&self, from: Offset) -> bool {
+    pub fn is_cold_at(&self, from: Offset) -> bool {
         self.is_tiered.load(Ordering::Relaxed) && from < self.local_start() && from >= self.log_start()
     }
 
     /// The end of the partition's objects, if it has some.
-    pub(crate) fn stored_end(&self) -> Option<Offset> {
+    pub fn stored_end(&self) -> Option<Offset> {
         Some(self.objects()?.end)
     }
 
-    pub(super) fn objects(&self) -> Option<Objects> {
+    pub(crate) fn objects(&self) -> Option<Objects> {
         let image = self.routes.metadata.image();
         let row = image.tier(self.topic_id(), self.index())?;
         let tier = self.routes.store.as_ref()?.store(image.store.as_ref()?.id).tier(self.topic_id(), self.index());
@@ -113,7 +114,7 @@ impl PartitionHandle {
     }
 
     /// Waits for a call of the store, at most [`STORE_WAIT`].
-    pub(super) async fn ask_store<T>(&self, call: BoxFuture<'_, Result<T, StoreError>>) -> Result<T, ColdReadError> {
+    pub(crate) async fn ask_store<T>(&self, call: BoxFuture<'_, Result<T, StoreError>>) -> Result<T, ColdReadError> {
         match timeout_at(Instant::now() + STORE_WAIT, call).await {
             Ok(result) => result.map_err(|error| self.store_error(&error)),
             Err(_) => Err(self.warn(unavailable(self.index(), "the store has not answered"))),
@@ -192,18 +193,18 @@ impl PartitionHandle {
 }
 
 /// The waits for an image with objects whose records have left the disk.
-pub(super) struct RowWait {
+pub(crate) struct RowWait {
     until: Instant,
     backoff: Backoff,
 }
 
 impl RowWait {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { until: Instant::now() + STORE_WAIT, backoff: RETRY_BACKOFF }
     }
 
     /// Waits before the next check of the row and the marks.
-    pub(super) async fn wait(&mut self, partition: &PartitionHandle, offset: Offset) -> Result<(), ColdReadError> {
+    pub(crate) async fn wait(&mut self, partition: &PartitionHandle, offset: Offset) -> Result<(), ColdReadError> {
         if partition.routes.store.is_none() || partition.has_ended() || Instant::now() >= self.until {
             let cause = format!("this node has not learned which object has offset {offset}");
             return Err(partition.warn(unavailable(partition.index(), &cause)));

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 /// Requests for partitions of one node. Each request and each reply has the number of its raw parts.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct PartitionCalls(pub(super) Vec<(Request, usize)>);
+pub struct PartitionCalls(pub(crate) Vec<(Request, usize)>);
 
 impl PeerCall for PartitionCalls {
     const NAME: &'static str = "partitions";
@@ -24,47 +24,47 @@ impl PeerCall for PartitionCalls {
 
 /// A partition in the leader epoch that the caller knows. A node with another epoch does not answer for it.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(super) struct Target {
-    pub(super) topic: TopicId,
-    pub(super) partition: PartitionIndex,
-    pub(super) epoch: LeaderEpoch,
+pub(crate) struct Target {
+    pub(crate) topic: TopicId,
+    pub(crate) partition: PartitionIndex,
+    pub(crate) epoch: LeaderEpoch,
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Request {
-    pub(super) target: Target,
-    pub(super) query: Query,
+pub(crate) struct Request {
+    pub(crate) target: Target,
+    pub(crate) query: Query,
     /// A node that has not reached this version of the topic does not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) topic_version: Option<u64>,
+    pub(crate) topic_version: Option<u64>,
 }
 
 /// The state of one replica.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Marks {
-    pub(super) log_start: Offset,
+pub(crate) struct Marks {
+    pub(crate) log_start: Offset,
     /// Nodes below feature level 7 do not report it.
     #[serde(default)]
-    pub(super) local_start: Offset,
-    pub(super) last_stable: Offset,
-    pub(super) high_watermark: Offset,
+    pub(crate) local_start: Offset,
+    pub(crate) last_stable: Offset,
+    pub(crate) high_watermark: Offset,
     /// Nodes below feature level 6 do not report it.
     #[serde(default)]
-    pub(super) dropped_end: Offset,
-    pub(super) size_bytes: u64,
-    pub(super) unavailable: Option<PartitionUnavailable>,
+    pub(crate) dropped_end: Offset,
+    pub(crate) size_bytes: u64,
+    pub(crate) unavailable: Option<PartitionUnavailable>,
 }
 
 /// An answer, with the marks of the replica after it.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Reply {
-    pub(super) marks: Marks,
-    pub(super) answer: Result<Answer, QueryError>,
+pub struct Reply {
+    pub(crate) marks: Marks,
+    pub(crate) answer: Result<Answer, QueryError>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Query {
+pub(crate) enum Query {
     /// One part for each append, with its batches.
     Append(Vec<AppendOptions>),
     Read {
@@ -88,7 +88,7 @@ pub(super) enum Query {
 /// See the methods of the same names in `queries` and `cold_lookups`.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum LogQuery {
+pub(crate) enum LogQuery {
     OffsetForTime(Timestamp, Offset, Isolation),
     OffsetOfLast { count: u64, end: Offset, isolation: Isolation, max_bytes: u64 },
     EpochAt(Offset),
@@ -103,7 +103,7 @@ pub(super) enum LogQuery {
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Answer {
+pub(crate) enum Answer {
     Nothing,
     Appended(Vec<AppendResults>),
     /// One part, with the batches.
@@ -124,18 +124,18 @@ pub(super) enum Answer {
 
 /// A [`NewAppend`] without its batches.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(super) struct AppendOptions {
+pub(crate) struct AppendOptions {
     check: SequenceCheck,
     expected_offset: Option<Offset>,
     keyless: bool,
     acks: Acks,
-    pub(super) admission: Admission,
+    pub(crate) admission: Admission,
 }
 
 /// When a leader accepts an append, besides the checks of its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Admission {
+pub(crate) enum Admission {
     /// Unless the partition retires.
     Active,
     AlsoIfRetiring,
@@ -145,7 +145,7 @@ pub(super) enum Admission {
 
 /// Requests share a call only with those that take about as long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum QueueKind {
+pub(crate) enum QueueKind {
     /// Appends that wait for the followers.
     Commits,
     Appends,
@@ -156,7 +156,7 @@ pub(super) enum QueueKind {
 }
 
 impl Query {
-    pub(super) fn queue(&self) -> QueueKind {
+    pub(crate) fn queue(&self) -> QueueKind {
         match self {
             Self::Append(appends) if appends.iter().any(|append| append.acks == Acks::All) => QueueKind::Commits,
             Self::Committed => QueueKind::Commits,
@@ -168,18 +168,18 @@ impl Query {
     }
 
     /// Whether it is a step of the search for an earlier attempt of a request. An append without bytes only waits for others.
-    pub(super) fn is_search(&self, parts: &[Bytes]) -> bool {
+    pub(crate) fn is_search(&self, parts: &[Bytes]) -> bool {
         matches!(self, Self::Committed | Self::FinalRepeats(_) | Self::Log(LogQuery::FindRepeats(_)))
             || parts.iter().any(Bytes::is_empty)
     }
 
     /// The bytes of batches that the answer may have, unless one batch is larger.
-    pub(super) fn response_bytes(&self) -> usize {
+    pub(crate) fn response_bytes(&self) -> usize {
         if let Self::Read { max_bytes, .. } = self { *max_bytes } else { 0 }
     }
 
     /// A follower can answer if its bound for this isolation has reached this offset. None: only the leader can.
-    pub(super) fn needs(&self) -> Option<(Isolation, Offset)> {
+    pub(crate) fn needs(&self) -> Option<(Isolation, Offset)> {
         match *self {
             Self::Read { bound, isolation, .. } => Some((isolation, bound)),
             Self::Log(LogQuery::OffsetForTime(_, end, isolation) | LogQuery::OffsetOfLast { end, isolation, .. }) => {
@@ -197,29 +197,29 @@ impl Query {
 
 impl LogQuery {
     /// Whether its answer can depend on cold records.
-    pub(super) fn searches_all(&self) -> bool {
+    pub(crate) fn searches_all(&self) -> bool {
         matches!(self, Self::OffsetForTime(..) | Self::OffsetOfLast { .. } | Self::EpochAt(_) | Self::EndOfEpoch(_))
     }
 }
 
 impl Answer {
     /// The answer of the log, and its start if there are cold records before it.
-    pub(super) fn split(self) -> (Self, Option<Offset>) {
+    pub(crate) fn split(self) -> (Self, Option<Offset>) {
         if let Self::Local(start, answer) = self { (*answer, Some(start)) } else { (self, None) }
     }
 
-    pub(super) fn offset(self) -> Option<Offset> {
+    pub(crate) fn offset(self) -> Option<Offset> {
         if let Self::Offset(offset) = self { Some(offset) } else { None }
     }
 
-    pub(super) fn epoch(self) -> Option<(LeaderEpoch, Offset)> {
+    pub(crate) fn epoch(self) -> Option<(LeaderEpoch, Offset)> {
         if let Self::Epoch(epoch, offset) = self { Some((epoch, offset)) } else { None }
     }
 }
 
 impl QueueKind {
     /// After this time a call counts as lost.
-    pub(super) fn call_wait(self) -> Duration {
+    pub(crate) fn call_wait(self) -> Duration {
         Duration::from_secs(match self {
             // Longer than a leader waits for a follower that hangs.
             Self::Commits | Self::Appends => 15,
@@ -230,13 +230,13 @@ impl QueueKind {
 }
 
 impl AppendOptions {
-    pub(super) fn of(append: &NewAppend, admission: Admission) -> Self {
+    pub(crate) fn of(append: &NewAppend, admission: Admission) -> Self {
         let NewAppend { check, expected_offset, keyless, acks, .. } = *append;
         Self { check, expected_offset, keyless, acks, admission }
     }
 
     /// The append of these batches for the leader of `epoch`. It has its own copy, because the log stamps offsets into it.
-    pub(super) fn append(self, batches: &Bytes, epoch: LeaderEpoch) -> Result<NewAppend, BatchError> {
+    pub(crate) fn append(self, batches: &Bytes, epoch: LeaderEpoch) -> Result<NewAppend, BatchError> {
         let (mut bytes, mut batches) = (BytesMut::from(&batches[..]), Vec::new());
         while !bytes.is_empty() {
             batches.push(BatchBuf::parse(&mut bytes)?);
@@ -247,7 +247,7 @@ impl AppendOptions {
 }
 
 impl Marks {
-    pub(super) fn of(replica: &Partition) -> Self {
+    pub(crate) fn of(replica: &Partition) -> Self {
         // In this order, so that none is beyond the next.
         Self {
             log_start: replica.log_start(),
@@ -260,11 +260,11 @@ impl Marks {
         }
     }
 
-    pub(super) fn empty_at(start: Offset) -> Self {
+    pub(crate) fn empty_at(start: Offset) -> Self {
         Self { log_start: start, last_stable: start, high_watermark: start, ..Self::default() }
     }
 
-    pub(super) fn raise(&mut self, to: Self) {
+    pub(crate) fn raise(&mut self, to: Self) {
         *self = Self {
             log_start: self.log_start.max(to.log_start),
             local_start: self.local_start.max(to.local_start),

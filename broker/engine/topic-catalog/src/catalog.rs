@@ -1,21 +1,5 @@
 //! The topics that run on this node: what metadata says of them, and their partitions. Readers look them up without a
 //! lock; the reconciler changes them.
-//!
-//! Every node has every partition as a [`PartitionHandle`], which reaches its replicas on this node or on others.
-
-mod cold;
-mod cold_lookups;
-mod handle;
-mod messages;
-mod outbox;
-mod passes;
-mod queries;
-mod queued;
-mod routes;
-mod serving;
-mod truncation;
-mod visits;
-mod watch;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -29,39 +13,28 @@ use levada_metadata::{PartitionImage, TopicImage};
 use levada_model::{ModuleRef, Offset, PartitionIndex, SharedMap, TopicConfig, TopicId, TopicModule, TopicName};
 use levada_module_registry::{Extension, FromModule};
 use levada_object_store::StoreRoot;
+use levada_partition::{Counter, LogDirectory, NextReport, Partition, WaitingReaders};
 use levada_peers::PeerClient;
 use tokio::sync::{Mutex, Notify};
 use uuid::Uuid;
 
-use handle::Watches;
-use levada_partition::{Counter, LogDirectory, NextReport, Partition, WaitingReaders};
-use passes::PassQueue;
-use routes::Routes;
-
-pub(crate) use cold::STORE_WAIT;
-pub(crate) use handle::Leader;
-pub use handle::{PartitionHandle, leader_deadline};
-pub(crate) use messages::PartitionCalls;
-pub use outbox::AcceptedAppend;
-pub(crate) use queries::SearchDepth;
-pub use queries::refresh_marks;
-pub(crate) use serving::KEY_HOLD;
-pub(crate) use visits::Visits;
-pub(crate) use watch::WatchMarks;
+use crate::handle::{PartitionHandle, Watches};
+use crate::passes::PassQueue;
+use crate::routes::Routes;
 
 /// A coordinator that has missed more changes of topics checks all its groups.
 const CHANGES_KEPT: usize = 1_024;
 
 /// All topics.
 #[derive(Clone, Default)]
-pub(crate) struct Topics {
+pub struct Topics {
     by_name: SharedMap<TopicName, Arc<Topic>>,
     by_id: SharedMap<TopicId, Arc<Topic>>,
 }
 
 /// The topics at this moment, replaced as a whole.
-pub(crate) struct Catalog {
-    routes: Arc<Routes>,
+pub struct Catalog {
+    pub(crate) routes: Arc<Routes>,
     watches: Arc<Watches>,
     topics: ArcSwap<Topics>,
     /// Counts changes of topics and partitions; increased after each.
@@ -70,7 +43,8 @@ pub(crate) struct Catalog {
     last_changes: parking_lot::Mutex<VecDeque<TopicId>>,
     /// Notified of them.
     changed: Arc<Notify>,
-    pub(crate) passes: PassQueue,
+    /// Where long passes over partitions wait for their turn.
+    pub passes: PassQueue,
 }
 
 /// A topic that runs.
@@ -94,33 +68,34 @@ pub struct Topic {
 
 /// What changes of a topic, replaced as a whole.
 pub struct TopicState {
-    pub(crate) image: Arc<TopicImage>,
+    /// What the metadata say of it.
+    pub image: Arc<TopicImage>,
     /// Its settings.
     pub config: TopicConfig,
     /// `min.insync.replicas`, if it is set.
-    pub(crate) min_insync_replicas: Option<u32>,
+    pub min_insync_replicas: Option<u32>,
     /// Active partitions; they are the first ones.
     pub active_count: u32,
     /// By number; none where it was dropped.
-    pub(crate) partitions: Vec<Option<Arc<PartitionHandle>>>,
+    pub partitions: Vec<Option<Arc<PartitionHandle>>>,
     /// The module that is its partitioner, if one is.
-    pub(crate) partitioner: Option<Arc<Extension<dyn Partitioner>>>,
+    pub partitioner: Option<Arc<Extension<dyn Partitioner>>>,
     /// Its validator, if it has one.
-    pub(crate) validator: Option<Arc<Extension<dyn Transform>>>,
+    pub validator: Option<Arc<Extension<dyn Transform>>>,
     /// Whether the partitions have committed or given up what they accepted before this was the state.
-    pub(crate) are_earlier_appends_decided: AtomicBool,
+    pub are_earlier_appends_decided: AtomicBool,
 }
 
 /// How often murmur2 stood in for a topic's partitioner.
 #[derive(Default)]
-pub(crate) struct Fallbacks {
+pub struct Fallbacks {
     count: AtomicU64,
     last: parking_lot::Mutex<Option<String>>,
 }
 
 impl Catalog {
     /// A catalog without topics. Needs a Tokio runtime.
-    pub(crate) fn new(
+    pub fn new(
         directory: Arc<LogDirectory>,
         metadata: Arc<dyn Metadata>,
         peers: Arc<PeerClient>,
@@ -139,7 +114,7 @@ impl Catalog {
     }
 
     /// A partition without a replica on this node. No topic has it yet.
-    pub(crate) fn new_partition(
+    pub fn new_partition(
         &self,
         topic: TopicId,
         index: PartitionIndex,
@@ -149,22 +124,22 @@ impl Catalog {
     }
 
     /// The way to partitions on other nodes.
-    pub(crate) fn routes(&self) -> &Arc<Routes> {
+    pub fn routes(&self) -> &Arc<Routes> {
         &self.routes
     }
 
     /// All topics.
-    pub(crate) fn topics(&self) -> Guard<Arc<Topics>> {
+    pub fn topics(&self) -> Guard<Arc<Topics>> {
         self.topics.load()
     }
 
     /// The topic of this name.
-    pub(crate) fn get(&self, name: &TopicName) -> Option<Arc<Topic>> {
+    pub fn get(&self, name: &TopicName) -> Option<Arc<Topic>> {
         self.topics.load().by_name.get(name).cloned()
     }
 
     /// Adds a topic.
-    pub(crate) fn insert(&self, topic: &Arc<Topic>) {
+    pub fn insert(&self, topic: &Arc<Topic>) {
         self.topics.rcu(|topics| {
             let mut topics = Topics::clone(topics);
             topics.by_id.insert(topic.id, topic.clone());
@@ -175,7 +150,7 @@ impl Catalog {
     }
 
     /// Removes a topic.
-    pub(crate) fn remove(&self, topic: &Topic) {
+    pub fn remove(&self, topic: &Topic) {
         self.topics.rcu(|topics| {
             let mut topics = Topics::clone(topics);
             topics.by_id.remove(&topic.id);
@@ -187,12 +162,12 @@ impl Catalog {
     }
 
     /// Says that records of a topic were read and counted.
-    pub(crate) fn note_read(&self, topic: &Topic) {
+    pub fn note_read(&self, topic: &Topic) {
         self.routes.directory.counters().active_topics.note(topic.id, &topic.next_report);
     }
 
     /// Says that a topic's partitions came or went.
-    pub(crate) fn note_change(&self, topic: TopicId) {
+    pub fn note_change(&self, topic: TopicId) {
         let mut last_changes = self.last_changes.lock();
         if last_changes.len() == CHANGES_KEPT {
             last_changes.pop_front();
@@ -203,7 +178,7 @@ impl Catalog {
     }
 
     /// Notified of changes; for one task alone.
-    pub(crate) fn changed(&self) -> &Arc<Notify> {
+    pub fn changed(&self) -> &Arc<Notify> {
         &self.changed
     }
 }
@@ -239,40 +214,41 @@ impl TopicsView for Catalog {
 
 impl Topics {
     /// All, by name.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<Topic>> {
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<Topic>> {
         self.by_name.values()
     }
 
     /// Those whose names come after `after`.
-    pub(crate) fn after(&self, after: Option<&TopicName>) -> impl Iterator<Item = &Arc<Topic>> {
+    pub fn after(&self, after: Option<&TopicName>) -> impl Iterator<Item = &Arc<Topic>> {
         use std::ops::Bound::{Excluded, Unbounded};
         let from = after.map_or(Unbounded, Excluded);
         self.by_name.range((from, Unbounded)).map(|(_, topic)| topic)
     }
 
     /// The topic of this name.
-    pub(crate) fn by_name(&self, name: &TopicName) -> Option<&Arc<Topic>> {
+    pub fn by_name(&self, name: &TopicName) -> Option<&Arc<Topic>> {
         self.by_name.get(name)
     }
 
     /// The topic with this identity.
-    pub(crate) fn by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
+    pub fn by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.by_id.get(&id)
     }
 
     /// Those that came or went since `old`: the id, and the topic if it came.
-    pub(crate) fn changes<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = (TopicId, Option<&'a Arc<Topic>>)> {
+    pub fn changes<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = (TopicId, Option<&'a Arc<Topic>>)> {
         self.by_id.changes(&old.by_id).map(|(id, _, new)| (*id, new))
     }
 
     /// How many.
-    pub(crate) fn len(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.by_name.len()
     }
 }
 
 impl Topic {
-    pub(crate) fn new(name: TopicName, state: TopicState) -> Self {
+    /// A topic that no catalog has yet.
+    pub fn new(name: TopicName, state: TopicState) -> Self {
         let readers = Arc::default();
         state.update_partitions(&readers);
         Self {
@@ -301,21 +277,23 @@ impl Topic {
         self.id
     }
 
-    pub(crate) fn partitioner(&self) -> &Murmur2 {
+    /// The built-in partitioner, which keeps a state for each topic.
+    pub fn partitioner(&self) -> &Murmur2 {
         &self.partitioner
     }
 
-    pub(crate) fn fallbacks(&self) -> &Fallbacks {
+    /// How often the built-in partitioner stood in for the topic's module.
+    pub fn fallbacks(&self) -> &Fallbacks {
         &self.fallbacks
     }
 
     /// Records that were read since the start, before any filter.
-    pub(crate) fn records_read(&self) -> &Counter {
+    pub fn records_read(&self) -> &Counter {
         &self.records_read
     }
 
     /// Bytes of their batches.
-    pub(crate) fn bytes_read(&self) -> &Counter {
+    pub fn bytes_read(&self) -> &Counter {
         &self.bytes_read
     }
 
@@ -330,7 +308,7 @@ impl Topic {
     }
 
     /// Replaces the state, and wakes readers of the whole topic.
-    pub(crate) fn set_state(&self, state: TopicState) {
+    pub fn set_state(&self, state: TopicState) {
         let before = self.state_full();
         state.update_partitions(&self.readers);
         // New leaders and replicas do not change where records are placed.
@@ -355,7 +333,7 @@ impl Topic {
     }
 
     /// To be locked while the topic is checked for records without a key.
-    pub(crate) fn switching(&self) -> &Arc<Mutex<()>> {
+    pub fn switching(&self) -> &Arc<Mutex<()>> {
         &self.switching
     }
 
@@ -365,13 +343,13 @@ impl Topic {
     }
 
     /// Marks the topic as deleted for tasks that still have a reference to it.
-    pub(crate) fn mark_deleted(&self) {
+    pub fn mark_deleted(&self) {
         self.deleted.store(true, Ordering::Release);
         self.state().partitions().for_each(|partition| partition.end());
     }
 
     /// Wakes all requests that wait for the topic or its partitions.
-    pub(crate) fn wake_all(&self) {
+    pub fn wake_all(&self) {
         self.watchers.wake_all();
         self.readers.wake_all();
         for partition in self.state().partitions() {
@@ -382,13 +360,13 @@ impl Topic {
 
 impl Fallbacks {
     /// Notes that the module had no usable result.
-    pub(crate) fn note(&self, module: &ModuleRef, fault: &ModuleCallError) {
+    pub fn note(&self, module: &ModuleRef, fault: &ModuleCallError) {
         self.count.fetch_add(1, Ordering::Relaxed);
         *self.last.lock() = Some(format!("module {module}: {fault}"));
     }
 
     /// How often, and why the last time.
-    pub(crate) fn seen(&self) -> (u64, Option<String>) {
+    pub fn seen(&self) -> (u64, Option<String>) {
         (self.count.load(Ordering::Relaxed), self.last.lock().clone())
     }
 }
@@ -399,7 +377,7 @@ fn extension<E: FromModule + ?Sized>(named: &TopicModule) -> Arc<Extension<E>> {
 
 impl TopicState {
     /// A topic as producing to it would create it, to check a request against before that is done.
-    pub(crate) fn to_be(partitions: u32) -> Self {
+    pub fn to_be(partitions: u32) -> Self {
         let image =
             TopicImage { id: TopicId(Uuid::nil()), version: 0, config: BTreeMap::new(), partitions: Vec::new() };
         let config = TopicConfig::new(&image.config).expect("the defaults are settings that may be");
@@ -407,11 +385,7 @@ impl TopicState {
     }
 
     /// What metadata says, with the partitions that run.
-    pub(crate) fn new(
-        image: Arc<TopicImage>,
-        config: TopicConfig,
-        partitions: Vec<Option<Arc<PartitionHandle>>>,
-    ) -> Self {
+    pub fn new(image: Arc<TopicImage>, config: TopicConfig, partitions: Vec<Option<Arc<PartitionHandle>>>) -> Self {
         let partitioner = config.partitioner.as_ref().map(extension);
         let validator = config.validator.as_ref().map(extension);
         let (active_count, are_earlier_appends_decided) = (image.active_count(), AtomicBool::new(false));
@@ -434,7 +408,7 @@ impl TopicState {
     }
 
     /// Whether it has partitions that are not active and not dropped yet.
-    pub(crate) fn has_retiring(&self) -> bool {
+    pub fn has_retiring(&self) -> bool {
         self.partitions.iter().skip(self.active_count as usize).any(Option::is_some)
     }
 
@@ -444,7 +418,7 @@ impl TopicState {
     }
 
     /// The replicas on this node, by number.
-    pub(crate) fn replicas(&self) -> impl Iterator<Item = Arc<Partition>> {
+    pub fn replicas(&self) -> impl Iterator<Item = Arc<Partition>> {
         self.partitions().filter_map(|partition| partition.replica())
     }
 

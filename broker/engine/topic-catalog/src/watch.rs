@@ -7,14 +7,15 @@ use std::time::Duration;
 use levada_model::{NodeId, Offset};
 use levada_partition::Isolation;
 use levada_peers::PeerCall;
+use levada_threads::boxed;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::Catalog;
-use super::handle::{PartitionHandle, RETRY_BACKOFF, View, Watch, Watches};
-use super::messages::{Marks, Target};
-use super::routes::Routes;
+use crate::Catalog;
+use crate::handle::{PartitionHandle, RETRY_BACKOFF, View, Watch, Watches};
+use crate::messages::{Marks, Target};
+use crate::routes::Routes;
 
 /// How long the leader waits for a mark to move.
 const POLL_WAIT: Duration = Duration::from_secs(1);
@@ -29,11 +30,11 @@ const IDLE_WAIT: Duration = Duration::from_secs(10);
 
 /// Waits for marks beyond these: log start, last stable offset and high watermark. Without them, any marks are news.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct WatchMarks(Vec<(Target, Option<[Offset; 3]>)>);
+pub struct WatchMarks(Vec<(Target, Option<[Offset; 3]>)>);
 
 /// New marks, each with the index of its partition in the request.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct MovedMarks(Vec<(usize, Marks)>);
+pub struct MovedMarks(Vec<(usize, Marks)>);
 
 impl PeerCall for WatchMarks {
     const NAME: &'static str = "watch-marks";
@@ -42,7 +43,7 @@ impl PeerCall for WatchMarks {
 
 impl PartitionHandle {
     /// Keeps the marks moving for a while, and for as long as readers wait.
-    pub(crate) fn watch(&self) {
+    pub fn watch(&self) {
         // A partition that is being opened has no readers.
         let Some(node) = self.view.read().node_to_watch().filter(|_| self.topic_readers.get().is_some()) else {
             return;
@@ -129,7 +130,8 @@ impl Watches {
 
 impl Catalog {
     /// Answers the long poll of another node. These marks are committed, so the leader need not be settled.
-    pub(crate) async fn serve_watch(&self, WatchMarks(watched): WatchMarks) -> MovedMarks {
+    #[boxed]
+    pub async fn serve_watch(&self, WatchMarks(watched): WatchMarks) -> MovedMarks {
         let (woken, mut waiters, mut wait) = (Arc::new(Notify::new()), Vec::new(), POLL_WAIT);
         for (target, known) in &watched {
             match (self.find(*target), known) {

@@ -16,10 +16,10 @@ use levada_threads::boxed;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::handle::{Leader, PartitionHandle, RETRY_BACKOFF, leader_deadline, may_retry};
-use super::messages::{Admission, Answer, AppendOptions, Query};
-use super::queued::{Outbox, QueuedAppend};
-use super::routes::Routes;
+use crate::handle::{Leader, PartitionHandle, RETRY_BACKOFF, leader_deadline, may_retry};
+use crate::messages::{Admission, Answer, AppendOptions, Query};
+use crate::queued::{Outbox, QueuedAppend};
+use crate::routes::Routes;
 
 /// How long a rejection waits for the controller to confirm the leader.
 const CONFIRM_WAIT: Duration = Duration::from_secs(5);
@@ -68,7 +68,8 @@ impl Wait {
 
 impl AcceptedAppend {
     /// Waits for one result for each batch.
-    pub(crate) async fn results(self) -> AppendResults {
+    #[boxed]
+    pub async fn results(self) -> AppendResults {
         let mut results = self.wait.results().await;
         // A deposed leader lacks what the next one has stored, so its rejection of a sequence or an offset is not final.
         if let Some((partition, epoch)) = self.replicated
@@ -106,20 +107,20 @@ impl PartitionHandle {
     }
 
     /// As [`push`](Self::push), for a producer that cannot know that a partition retires.
-    pub(crate) fn push_also_if_retiring(&self, append: NewAppend) -> Result<AcceptedAppend, PartitionError> {
+    pub fn push_also_if_retiring(&self, append: NewAppend) -> Result<AcceptedAppend, PartitionError> {
         self.accept(append, Admission::AlsoIfRetiring)
     }
 
     /// As [`push`](Self::push), for a request with an idempotency key whose partitions were chosen at this version
     /// of the topic. A later version may choose other partitions for a retry, and then the leader rejects the old choice.
-    pub(crate) fn push_placed_at(&self, append: NewAppend, version: u64) -> Result<AcceptedAppend, PartitionError> {
+    pub fn push_placed_at(&self, append: NewAppend, version: u64) -> Result<AcceptedAppend, PartitionError> {
         // The only replica, on this node, gets the append at once, and the caller has just checked the version.
         let is_direct = self.is_led_here() && !self.view.read().is_replicated();
         self.accept(append, if is_direct { Admission::Active } else { Admission::PlacedAt(version) })
     }
 
     /// Gives an append to the leader on this node.
-    pub(super) fn push_to(
+    pub(crate) fn push_to(
         &self,
         replica: &Arc<Partition>,
         append: NewAppend,
@@ -141,7 +142,7 @@ impl PartitionHandle {
     }
 
     /// Waits for all appends that this node or the leader has accepted. None if all have results.
-    pub(crate) fn append_barrier(&self) -> Option<AcceptedAppend> {
+    pub fn append_barrier(&self) -> Option<AcceptedAppend> {
         match self.leading().filter(|_| self.outbox.lock().count == 0) {
             Some(replica) => replica
                 .append_barrier()
@@ -157,7 +158,7 @@ impl PartitionHandle {
     }
 
     /// Whether the next append is accepted, if it has at most half of the bytes that may wait.
-    pub(crate) fn has_room(&self) -> bool {
+    pub fn has_room(&self) -> bool {
         let has_room = self.has_room_for(&self.outbox.lock(), limits::PARTITION_QUEUE_BYTES_MAX / 2);
         has_room && self.leading().is_none_or(|replica| replica.has_room())
     }
@@ -422,7 +423,7 @@ impl Outbox {
 }
 
 /// Checks that a leader does not compare its log any more. Else it could reject an append, and store a later one before the retry.
-pub(super) fn check_compared(replica: &Partition) -> Result<(), ClusterError> {
+pub(crate) fn check_compared(replica: &Partition) -> Result<(), ClusterError> {
     if replica.is_comparing() { Err(ClusterError::leader_settling(replica.index())) } else { Ok(()) }
 }
 

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use levada_threads::run_to_completion;
+use levada_threads::{boxed, run_to_completion};
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
 
@@ -15,15 +15,16 @@ const LONG_PASS_PARTITIONS_MIN: usize = 1_000;
 const LONG_PASSES_TOGETHER_MAX: usize = 2;
 
 /// The long passes that wait. They wait here, and not in the queues of the runtime.
-pub(crate) struct PassQueue(Arc<Semaphore>);
+pub struct PassQueue(Arc<Semaphore>);
 
 impl PassQueue {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Arc::new(Semaphore::new(LONG_PASSES_TOGETHER_MAX)))
     }
 
     /// Waits before a pass over so many partitions, until the runtime has checked the sockets and run the other tasks.
-    pub(crate) async fn wait_for_turn(&self, partition_count: usize) {
+    #[boxed]
+    pub async fn wait_for_turn(&self, partition_count: usize) {
         if partition_count < LONG_PASS_PARTITIONS_MIN {
             return;
         }

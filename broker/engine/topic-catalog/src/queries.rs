@@ -18,8 +18,8 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
 
-use super::handle::{Leader, PartitionHandle, leader_deadline};
-use super::messages::{Answer, LogQuery, Query, Request, Target};
+use crate::handle::{Leader, PartitionHandle, leader_deadline};
+use crate::messages::{Answer, LogQuery, Query, Request, Target};
 
 /// How long a read waits for the follower on this node before it asks another node.
 const FOLLOWER_WAIT: Duration = Duration::from_millis(25);
@@ -31,11 +31,11 @@ const QUERY_WAIT: Duration = Duration::from_millis(limits::LEADER_WAIT_MS / 2);
 const SHORT_WAIT: Duration = Duration::from_millis(300);
 
 /// What a replica answered, and the batches of a read.
-pub(super) type AnswerWithParts = (Result<Answer, QueryError>, Vec<Bytes>);
+pub(crate) type AnswerWithParts = (Result<Answer, QueryError>, Vec<Bytes>);
 
 /// Which earlier attempts of an append a search finds. Each depth includes those before it, and can need more nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SearchDepth {
+pub enum SearchDepth {
     /// Those below the high watermark. That is enough if the append then goes to the same partition, which checks it again.
     Committed,
     /// Those that any replica has stored, and that can still be committed.
@@ -74,23 +74,26 @@ impl PartitionHandle {
     }
 
     /// As [`refresh`](Self::refresh), only if `offset` is beyond the high watermark that this node knows.
-    pub(crate) async fn refresh_if_beyond(&self, offset: Offset) -> Result<(), ClusterError> {
+    #[boxed]
+    pub async fn refresh_if_beyond(&self, offset: Offset) -> Result<(), ClusterError> {
         if offset > self.high_watermark() { self.refresh().await } else { Ok(()) }
     }
 
     /// As [`refresh`](Self::refresh) with a short wait, for descriptions, which must work while a leader is missing.
-    pub(crate) async fn try_refresh(&self) -> Result<(), ClusterError> {
+    #[boxed]
+    pub async fn try_refresh(&self) -> Result<(), ClusterError> {
         if self.is_fresh() { Ok(()) } else { self.ask_leader(&Query::Marks, SHORT_WAIT).await.map(drop) }
     }
 
     /// The log start of the leader, settled or not, whose marks are noted too. None if it does not answer soon.
-    pub(crate) async fn ask_log_start(&self) -> Option<Offset> {
+    #[boxed]
+    pub async fn ask_log_start(&self) -> Option<Offset> {
         let (answer, _) = self.ask_leader(&Query::StartsAt(Offset(0)), SHORT_WAIT).await.ok()?;
         answer.ok()?.offset()
     }
 
     /// As [`Partition::read`], but the chunk may end earlier.
-    pub(super) async fn read_log(
+    pub(crate) async fn read_log(
         &self,
         from: Offset,
         max_bytes: usize,
@@ -168,17 +171,20 @@ impl PartitionHandle {
     }
 
     /// The offset after the batch that begins at `base_offset`, if the leader has one.
-    pub(crate) async fn end_of_batch(&self, base_offset: Offset) -> Result<Option<Offset>, QueryError> {
+    #[boxed]
+    pub async fn end_of_batch(&self, base_offset: Offset) -> Result<Option<Offset>, QueryError> {
         Ok(self.ask(LogQuery::EndOfBatch(base_offset)).await?.offset())
     }
 
     /// The first record without a key in these offsets.
-    pub(crate) async fn first_keyless(&self, from: Offset, to: Offset) -> Result<Option<Offset>, QueryError> {
+    #[boxed]
+    pub async fn first_keyless(&self, from: Offset, to: Offset) -> Result<Option<Offset>, QueryError> {
         Ok(self.ask(LogQuery::FirstKeyless(from, to)).await?.offset())
     }
 
     /// As [`Partition::find_repeat`] of the settled leader, for each append.
-    pub(crate) async fn find_repeats(
+    #[boxed]
+    pub async fn find_repeats(
         &self,
         numbers: Vec<AppendNumbers>,
         depth: SearchDepth,
@@ -204,7 +210,8 @@ impl PartitionHandle {
     }
 
     /// The producers that the leader remembers, by id.
-    pub(crate) async fn producer_states(&self) -> Result<Vec<ProducerState>, QueryError> {
+    #[boxed]
+    pub async fn producer_states(&self) -> Result<Vec<ProducerState>, QueryError> {
         match self.ask(LogQuery::ProducerStates).await? {
             Answer::Producers(states) => Ok(states),
             _ => Err(self.invalid_answer().into()),
@@ -212,7 +219,8 @@ impl PartitionHandle {
     }
 
     /// Makes the leader reject records without a key for the change `hold`, or ends that. Returns the end of its log.
-    pub(crate) async fn require_keys(&self, hold: Uuid, required: bool) -> Result<Offset, QueryError> {
+    #[boxed]
+    pub async fn require_keys(&self, hold: Uuid, required: bool) -> Result<Offset, QueryError> {
         self.ask_offset(LogQuery::RequireKeys(hold, required)).await
     }
 
@@ -242,7 +250,7 @@ impl PartitionHandle {
     }
 
     /// Asks the replica on this node if it can answer, else the leader.
-    pub(super) async fn ask(&self, query: LogQuery) -> Result<Answer, QueryError> {
+    pub(crate) async fn ask(&self, query: LogQuery) -> Result<Answer, QueryError> {
         let query = Query::Log(query);
         if let (Some(replica), Query::Log(query)) = (self.replica_for(&query), &query) {
             return self.query_log(replica, query.clone()).await;
@@ -273,7 +281,7 @@ impl PartitionHandle {
     }
 
     /// Asks another node once, and notes its marks.
-    pub(super) async fn ask_node(
+    pub(crate) async fn ask_node(
         &self,
         node: NodeId,
         epoch: LeaderEpoch,
@@ -298,13 +306,13 @@ impl PartitionHandle {
         Ok((reply.answer, parts))
     }
 
-    pub(super) fn invalid_answer(&self) -> ClusterError {
+    pub(crate) fn invalid_answer(&self) -> ClusterError {
         ClusterError::unreachable(self.leader().unwrap_or_default(), &"its answer is damaged")
     }
 }
 
 /// Waits a moment until a follower may be read up to `end`. It has the records, and learns next that they are committed.
-pub(super) async fn reaches_soon(replica: &Partition, end: Offset, isolation: Isolation) -> bool {
+pub(crate) async fn reaches_soon(replica: &Partition, end: Offset, isolation: Isolation) -> bool {
     let (woken, deadline) = (Arc::new(Notify::new()), Instant::now() + FOLLOWER_WAIT);
     loop {
         let _waiter = replica.waiters().register(isolation, Offset(end.0.saturating_sub(1)), &woken);

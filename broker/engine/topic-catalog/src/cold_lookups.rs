@@ -11,9 +11,9 @@ use levada_partition::Isolation;
 use levada_threads::boxed;
 use tokio::time::{Instant, timeout_at};
 
-use super::cold::{Objects, RowWait};
-use super::handle::PartitionHandle;
-use super::messages::{Answer, LogQuery};
+use crate::cold::{Objects, RowWait};
+use crate::handle::PartitionHandle;
+use crate::messages::{Answer, LogQuery};
 
 /// How long the epoch of an offset may take. A response does without it, so that a consumer can start while the store is down.
 const EPOCH_WAIT: Duration = Duration::from_millis(500);
@@ -23,7 +23,7 @@ const STEP_BYTES: u64 = 16 << 10;
 impl PartitionHandle {
     /// The first record of a time or later below `bound`, which must be a bound of the isolation.
     #[boxed]
-    pub(crate) async fn offset_for_time(
+    pub async fn offset_for_time(
         &self,
         time: Timestamp,
         bound: Offset,
@@ -43,7 +43,7 @@ impl PartitionHandle {
 
     /// The first of the last `count` records below `end`. It reads about `max_bytes` at most.
     #[boxed]
-    pub(crate) async fn offset_of_last(
+    pub async fn offset_of_last(
         &self,
         count: u64,
         end: Offset,
@@ -63,7 +63,7 @@ impl PartitionHandle {
 
     /// The leader epoch of a committed offset, if it is known.
     #[boxed]
-    pub(crate) async fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
+    pub async fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let (answer, cold_end) = self.ask(LogQuery::EpochAt(offset)).await.ok()?.split();
         if let Some((epoch, _)) = answer.epoch() {
             return Some(epoch);
@@ -74,7 +74,7 @@ impl PartitionHandle {
 
     /// The newest epoch of the partition up to `epoch`, and the offset after its records.
     #[boxed]
-    pub(crate) async fn end_of_epoch(&self, epoch: LeaderEpoch) -> Result<Option<(LeaderEpoch, Offset)>, QueryError> {
+    pub async fn end_of_epoch(&self, epoch: LeaderEpoch) -> Result<Option<(LeaderEpoch, Offset)>, QueryError> {
         let (answer, cold_end) = self.ask(LogQuery::EndOfEpoch(epoch)).await?.split();
         let found = answer.epoch();
         // The log has only newer epochs, so this one has ended where the log begins, or before.
@@ -88,7 +88,7 @@ impl PartitionHandle {
 
     /// The objects that end above `from`, oldest first.
     #[boxed]
-    pub(crate) async fn list_objects(&self, from: Offset) -> Result<Vec<Entry>, StoreError> {
+    pub async fn list_objects(&self, from: Offset) -> Result<Vec<Entry>, StoreError> {
         let mut all = Vec::new();
         if let Some(Objects { tier, manifest, .. }) = self.objects().filter(|objects| objects.end > from) {
             let keep_and_continue = &mut |object: &Entry| {

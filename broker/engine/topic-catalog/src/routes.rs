@@ -14,13 +14,13 @@ use levada_model::{NodeId, limits};
 use levada_object_store::StoreRoot;
 use levada_partition::LogDirectory;
 use levada_peers::PeerClient;
-use levada_threads::WatchedValue;
+use levada_threads::{WatchedValue, boxed};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
-use super::messages::{PartitionCalls, QueueKind, Reply, Request};
+use crate::messages::{PartitionCalls, QueueKind, Reply, Request};
 
 /// Most calls of one queue that wait for their responses.
 const QUEUE_CALLS_MAX: usize = 8;
@@ -30,15 +30,15 @@ const CALL_REQUESTS_MAX: usize = 1_024;
 const DRAIN_WAIT: Duration = Duration::from_secs(2);
 
 /// What the partitions of a node share to reach other nodes and the store.
-pub(crate) struct Routes {
-    pub(super) directory: Arc<LogDirectory>,
-    pub(super) metadata: Arc<dyn Metadata>,
-    pub(super) peers: Arc<PeerClient>,
-    pub(super) store: Option<StoreRoot>,
+pub struct Routes {
+    pub(crate) directory: Arc<LogDirectory>,
+    pub(crate) metadata: Arc<dyn Metadata>,
+    pub(crate) peers: Arc<PeerClient>,
+    pub(crate) store: Option<StoreRoot>,
     /// When a failed read from the store was last logged.
-    pub(super) store_warned_at: Mutex<Option<Instant>>,
+    pub(crate) store_warned_at: Mutex<Option<Instant>>,
     /// The bytes in the outboxes of all partitions.
-    pub(super) queued_bytes: WatchedValue<usize>,
+    pub(crate) queued_bytes: WatchedValue<usize>,
     queues: Mutex<BTreeMap<(NodeId, QueueKind), CallQueue>>,
     /// Appends also begin on threads outside of the runtime.
     runtime: Handle,
@@ -61,7 +61,7 @@ struct WaitingRequest {
 }
 
 impl Routes {
-    pub(super) fn new(
+    pub(crate) fn new(
         directory: Arc<LogDirectory>,
         metadata: Arc<dyn Metadata>,
         peers: Arc<PeerClient>,
@@ -81,23 +81,24 @@ impl Routes {
     }
 
     /// Waits a short time until all accepted appends have their results. With `acks=none` no client waits for them.
-    pub(crate) async fn drain(&self) {
+    #[boxed]
+    pub async fn drain(&self) {
         if timeout(DRAIN_WAIT, self.queued_bytes.wait_for(|bytes| (*bytes == 0).then_some(()))).await.is_err() {
             tracing::warn!("the node stops although appends wait for their leaders");
         }
     }
 
     /// Ends all tasks, and with them all waits for other nodes.
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         self.is_closed.modify(|is_closed| *is_closed = true);
     }
 
-    pub(super) fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.is_closed.read(|is_closed| *is_closed)
     }
 
     /// Runs `work` until it ends or the engine closes.
-    pub(super) async fn until_closed<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+    pub(crate) async fn until_closed<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
             () = self.is_closed.wait_for(|is_closed| is_closed.then_some(())) => None,
@@ -105,7 +106,7 @@ impl Routes {
         }
     }
 
-    pub(super) fn spawn(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn(self: &Arc<Self>, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn_boxed(Box::pin(task));
     }
 
@@ -120,7 +121,7 @@ impl Routes {
     }
 
     /// Sends a request once. It is not sent if this future is dropped before a call takes it.
-    pub(super) async fn send(
+    pub(crate) async fn send(
         self: &Arc<Self>,
         node: NodeId,
         request: Request,

@@ -10,13 +10,13 @@ use levada_model::{Offset, TopicName};
 use levada_partition::{Partition, PartitionError};
 use levada_threads::run_blocking;
 
-use super::Catalog;
-use super::handle::PartitionHandle;
-use super::messages::Answer;
+use crate::Catalog;
+use crate::handle::PartitionHandle;
+use crate::messages::Answer;
 
 impl Catalog {
     /// Gives the replicas of a topic on this node the marks of their tiers.
-    pub(crate) fn follow_tiers(&self, image: &Image, name: &TopicName) {
+    pub fn follow_tiers(&self, image: &Image, name: &TopicName) {
         if let Some(current) = image.topics.get(name).filter(|topic| image.stored.contains_key(&topic.id))
             && let Some(topic) = self.topics().by_id(current.id)
         {
@@ -30,7 +30,7 @@ impl PartitionHandle {
     ///
     /// # Errors
     /// When a retry can succeed.
-    pub(super) async fn truncate_replica(
+    pub(crate) async fn truncate_replica(
         &self,
         replica: Arc<Partition>,
         before: Offset,

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use levada_model::{TopicName, limits};
 
-use super::{Catalog, Topic};
+use crate::{Catalog, Topic};
 
 /// The place of one task among the topics.
 #[derive(Default)]
-pub(crate) struct Visits {
+pub struct Visits {
     /// The topic that had the last turn; none if the first one is next.
     last: Option<TopicName>,
     /// The partitions that earlier turns had above their limit, because topics are visited as a whole.
@@ -18,7 +18,7 @@ pub(crate) struct Visits {
 
 impl Visits {
     /// The topics to visit now, each once, by name.
-    pub(crate) fn next(&mut self, catalog: &Catalog) -> Vec<Arc<Topic>> {
+    pub fn next(&mut self, catalog: &Catalog) -> Vec<Arc<Topic>> {
         let (all, active) = (catalog.topics(), catalog.routes.directory.counters().active_topics.end_round());
         let mut topics: Vec<_> = active.into_iter().filter_map(|id| all.by_id(id)).cloned().collect();
         let mut later = all.after(self.last.as_ref()).peekable();
@@ -38,7 +38,7 @@ impl Visits {
     }
 
     /// Whether the last topic has had its turn, so that the first one is next.
-    pub(crate) fn is_at_start(&self) -> bool {
+    pub fn is_at_start(&self) -> bool {
         self.last.is_none()
     }
 }
