@@ -1,7 +1,8 @@
 //! The calls of clients. Each checks the permissions of the principal, refuses the broker's own topics and groups, and
 //! calls the part of the engine that does the work. The checks come before any look-up, so a rejection does not say what exists.
 //!
-//! Only work that waits, or that learns its topics later, checks again where it runs.
+//! Only work that waits, or that learns its topics later, checks again where it runs. The calls of other nodes begin in
+//! `peer_dispatch`.
 
 mod access;
 mod checks;
@@ -14,12 +15,12 @@ mod kafka_transactions;
 mod login;
 mod modules;
 mod node_keys;
+mod peer_dispatch;
 mod records;
 mod redrive;
 mod replicas;
 mod topics;
 mod transactions;
 
-pub(crate) use access::IsLoginOff;
 pub use access::OwnAccess;
 pub use credentials::{Issued, NewToken, TokenInfo};

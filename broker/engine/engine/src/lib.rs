@@ -3,72 +3,54 @@
 //! Every call names its [`Principal`](levada_model::Principal) and checks its permissions. Not here: HTTP, wire types,
 //! WebAssembly (modules are called through the traits of `levada_extension`), and processors (a [`Service`] above the engine).
 //!
+//! Four crates below it have the running topics (`levada_topic_catalog`), the loaded modules (`levada_module_registry`), logins and
+//! quotas (`levada_access_control`), and the errors (`levada_engine_errors`). The engine exports what its users need of them.
+//!
 //! Each group of modules uses only the groups above it. A good place to start is `calls`: every call of [`Engine`]
 //! begins there.
 
-// What all parts share.
-mod audit;
-mod broadcast;
-mod context;
-mod counters;
-mod disks;
-mod local_node;
-mod pattern;
-mod producer_ids;
-mod service;
-mod start;
-mod storage_quotas;
-mod store_use;
+// What all parts share, and this node's part in the control of the cluster.
+mod cluster;
+mod node;
 
-// Topics and their logs.
-mod compaction;
+// Topics, and reading their records.
 mod read;
-mod shards;
-mod tier;
 mod topics;
 
-// Storing records and offsets, with and without transactions.
-mod groups;
-mod produce;
-mod transactions;
-
-// Calls that need several of these parts.
-mod dead_letters;
-mod execute;
-mod module_changes;
-mod module_topic;
+// Groups, transactions, and storing records.
+mod coordinators;
+mod write;
 
 // What runs without a call.
-mod audit_topic;
-mod cluster;
-mod maintenance;
+mod background;
+
+// The seam to the services, and the changes of modules, which the services check.
+mod module_changes;
+mod services;
 
 // The engine as a whole, and its calls.
 mod calls;
 mod engine;
-mod handle;
-mod peer_dispatch;
 mod restore;
 
 #[cfg(test)]
 mod tests;
 
+pub use background::compaction::{CompactedPartition, CompactedTopic, CompactionFailure, PartitionCompaction};
+pub use background::tier::{FailedUpload, Repair, RepairError, UploadMark};
 pub use calls::{Issued, NewToken, OwnAccess, TokenInfo};
 pub use cluster::{
     ClusterDescription, Election, ElectionOutcome, NodeDescription, PartitionReplicas, RebalanceDescription,
 };
-pub use compaction::{CompactedPartition, CompactedTopic, CompactionFailure, PartitionCompaction};
-pub use context::EngineStore;
-pub use dead_letters::{Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult};
-pub use disks::{DiskReport, DiskState, Watermarks};
-pub use engine::{Activity, Engine, EngineOptions, Health, Stats, TopicStats};
-pub use execute::{ExecuteRecord, ExecuteRequest, Executed, ExecutedRecord};
-pub use groups::{
+pub use coordinators::groups::{
     AssignorName, CommitWhat, CommittedOffset, Forecast, ForecastState, GroupActivity, GroupCursor, GroupDescription,
     GroupFetch, GroupFetched, GroupMember, GroupOffset, GroupOptions, GroupPart, GroupPosition, GroupSettingError,
     GroupStats, GroupTopic, JoinGroup, KafkaGroupError, Lag, Loss, Membership, OffsetCommit, OffsetReset,
     RejectRecords, ResetCause, TransactionOffset, TransactionOffsets, new_member_id,
 };
+pub use coordinators::pattern::{PatternError, select_by_pattern};
+pub use coordinators::transactions::OpenTransactions;
+pub use engine::{Activity, Engine, EngineOptions, Health, Stats, TopicStats};
 pub use levada_access_control::{
     AccessCheck, AccessOptions, CountedConnection, LoginMode, Meter, NoPlace, Place, Places, Presented, RecentLogin,
     new_operator_token,
@@ -97,33 +79,34 @@ pub use levada_peers::{
 pub use levada_replicas::ReplicationStats;
 pub use levada_replication::{ClusterTiming, UPKEEP_LEVEL};
 pub use module_changes::{ModuleInfo, ModuleVersionInfo, PutModule};
-pub use pattern::{PatternError, select_by_pattern};
-pub use produce::{
-    Accepted, AcceptedBatch, Acks, BatchesRequest, Idempotence, KAFKA_RECORD_ERRORS_MAX, KafkaBatch, Placed,
-    ProduceRecord, ProduceRequest, Produced, StoredBatch,
-};
+pub use node::context::EngineStore;
+pub use node::disks::{DiskReport, DiskState, Watermarks};
 pub use read::{
     FetchRequest, Fetched, FetchedRecords, Filtered, FoundOffset, KafkaFetch, KafkaFetchPartition, KafkaFetched,
     OffsetQuery, PartitionAddress, Positions, RecordFilter, TimeOffset, TopicPart, TopicReader, TopicStart,
     TopicsReader, TopicsStart, UnpackedStart, Volume, VolumeRequest,
 };
-pub use tier::{FailedUpload, Repair, RepairError, UploadMark};
 pub use topics::{
     AlterTopic, CreateTopic, PartitionDescription, PartitionState, TierDescription, TopicDescription, TopicPage,
     Truncated,
 };
-pub use transactions::OpenTransactions;
+pub use write::dead_letters::{Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult};
+pub use write::execute::{ExecuteRecord, ExecuteRequest, Executed, ExecutedRecord};
+pub use write::produce::{
+    Accepted, AcceptedBatch, Acks, BatchesRequest, Idempotence, KAFKA_RECORD_ERRORS_MAX, KafkaBatch, Placed,
+    ProduceRecord, ProduceRequest, Produced, StoredBatch,
+};
 
 // For a service above the engine: the two ends of its seam, and the types and functions that go with them.
-pub use broadcast::ANSWER_WAIT_MAX;
-pub use dead_letters::{DeadLetterError, Origin, RecordLocation};
-pub use groups::{highest_reset_epoch, split_reset_epoch, with_reset_epoch};
-pub use handle::{CommandError, EngineHandle};
+pub use coordinators::groups::{highest_reset_epoch, split_reset_epoch, with_reset_epoch};
 pub use levada_module_registry::{
     Extension, FromModule, LogTrace, ModuleUser, TimeSlice, config_error, host_error, in_parts, judge,
 };
 pub use levada_topic_catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState, leader_deadline, refresh_marks};
-pub use produce::choose_partitions;
+pub use node::broadcast::ANSWER_WAIT_MAX;
 pub use read::Sections;
 pub use restore::{NewDirectory, NewDirectoryError, NewLog};
-pub use service::Service;
+pub use services::handle::{CommandError, EngineHandle};
+pub use services::service::Service;
+pub use write::dead_letters::{DeadLetterError, Origin, RecordLocation};
+pub use write::produce::choose_partitions;

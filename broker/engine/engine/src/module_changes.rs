@@ -3,6 +3,8 @@
 //! Uses that follow the active version are checked with the new one first. This is done without a lock, since modules
 //! may be slow. Then the change is made if the uses are still the same; otherwise the checks are repeated.
 
+pub(crate) mod module_topic;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -23,12 +25,12 @@ use levada_threads::run_blocking;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::broadcast::{ANSWER_WAIT_MAX, CatchUp};
-use crate::context::Context;
-use crate::groups::{AssignorVote, Groups};
-use crate::module_topic::{ModuleTopic, Upload};
-use crate::service::Service;
+use crate::coordinators::groups::{AssignorVote, Groups};
+use crate::node::broadcast::{ANSWER_WAIT_MAX, CatchUp};
+use crate::node::context::Context;
+use crate::services::service::Service;
 use crate::topics::{ProposeError, TopicChanges};
+use module_topic::{ModuleTopic, Upload};
 
 /// A module of the registry.
 #[derive(Clone, Debug, PartialEq)]

@@ -25,7 +25,7 @@ use levada_topic_catalog::{STORE_WAIT, Topic, refresh_marks};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::context::Context;
+use crate::node::context::Context;
 use filter::Room;
 use partition_reader::offset_for_time;
 

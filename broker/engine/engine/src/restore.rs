@@ -22,9 +22,9 @@ use levada_partition::{DirectoryOptions, LogDirectory};
 use levada_replication::ClusterTiming;
 use thiserror::Error;
 
-use crate::groups::GroupKind;
-use crate::shards::{Entry, Kind, index_of};
-use crate::start;
+use crate::coordinators::groups::GroupKind;
+use crate::coordinators::shards::{Entry, Kind, index_of};
+use crate::node::start;
 
 /// Most records of groups in one batch. Each may have the metadata of a consumer.
 const BATCH_RECORDS_MAX: usize = 100;

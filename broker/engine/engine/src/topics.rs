@@ -36,8 +36,8 @@ pub use types::{
     Truncated,
 };
 
-use crate::broadcast::CatchUp;
-use crate::context::Context;
+use crate::node::broadcast::CatchUp;
+use crate::node::context::Context;
 
 /// Most partitions for which one change waits at the same time.
 const PARTITIONS_AT_ONCE: usize = 128;

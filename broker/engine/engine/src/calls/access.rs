@@ -17,8 +17,8 @@ use levada_replication::ACCESS_LEVEL;
 use levada_threads::boxed;
 use serde::{Deserialize, Serialize};
 
-use crate::broadcast::{ANSWER_WAIT_MAX, CatchUp};
 use crate::engine::Engine;
+use crate::node::broadcast::{ANSWER_WAIT_MAX, CatchUp};
 
 /// How long a change waits for the other nodes to apply it. A node that takes longer applies it later.
 const SPREAD_WAIT_MAX: Duration = Duration::from_secs(1);

@@ -7,8 +7,8 @@ use levada_model::{
     TopicName, TransactionalId,
 };
 
+use crate::coordinators::groups::{TransactionOffsets, refuse_internal};
 use crate::engine::Engine;
-use crate::groups::{TransactionOffsets, refuse_internal};
 
 /// Topics.
 impl Engine {

@@ -13,12 +13,12 @@ use levada_model::{
 };
 use levada_threads::boxed;
 
-use crate::context::Context;
-use crate::engine::Engine;
-use crate::groups::{
+use crate::coordinators::groups::{
     AssignorName, CommitWhat, CommittedOffset, GroupCursor, GroupDescription, GroupFetch, GroupFetched, GroupMember,
     JoinGroup, Lag, LastFetches, Membership, OffsetCommit, RejectRecords, refuse_internal, split,
 };
+use crate::engine::Engine;
+use crate::node::context::Context;
 
 impl Engine {
     /// Joins a group as a new member. Never waits for other members.

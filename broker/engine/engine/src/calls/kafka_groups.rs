@@ -15,8 +15,8 @@ use levada_model::{
 };
 use levada_threads::boxed;
 
+use crate::coordinators::groups::{GroupSettingError, KafkaGroupError, refuse_internal};
 use crate::engine::Engine;
-use crate::groups::{GroupSettingError, KafkaGroupError, refuse_internal};
 
 impl Engine {
     /// A partition as groups and transactions name it; none if it does not exist.

@@ -6,8 +6,8 @@ use levada_partition::Isolation;
 use levada_threads::boxed;
 
 use crate::engine::Engine;
-use crate::produce::{AcceptedBatch, KafkaBatch};
 use crate::read::{FoundOffset, KafkaFetch, KafkaFetched, LeaderPartition, OffsetQuery, PartitionAddress, kafka_fetch};
+use crate::write::produce::{AcceptedBatch, KafkaBatch};
 
 impl Engine {
     /// Adds a batch to the queue of its partition, without waiting until it is stored. Batches are stored in the order of

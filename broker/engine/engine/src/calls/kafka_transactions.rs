@@ -9,8 +9,8 @@ use levada_log::ProducerState;
 use levada_model::{GroupName, Operation, PartitionIndex, Principal, Resource, TopicName, TransactionalId};
 use levada_threads::boxed;
 
+use crate::coordinators::groups::KafkaGroupError;
 use crate::engine::Engine;
-use crate::groups::KafkaGroupError;
 
 impl Engine {
     /// As [`init_transactional_producer`](Self::init_transactional_producer). With `old`, a running producer wants a new epoch

@@ -12,12 +12,12 @@ use levada_partition::Isolation;
 use levada_threads::boxed;
 
 use crate::engine::Engine;
-use crate::produce::{Accepted, BatchesRequest, Idempotence, ProduceRequest, Produced};
-use crate::producer_ids::FIRST_EPOCH;
+use crate::node::producer_ids::FIRST_EPOCH;
 use crate::read::{
     FetchRequest, Fetched, TimeOffset, TopicReader, TopicStart, TopicsReader, TopicsStart, Volume, VolumeRequest,
     fetch, offsets_for_time, volume,
 };
+use crate::write::produce::{Accepted, BatchesRequest, Idempotence, ProduceRequest, Produced};
 
 impl Engine {
     /// Stores records. If the future is dropped, records that a partition has accepted are still stored.

@@ -19,14 +19,14 @@ use levada_model::{
 use levada_partition::Isolation;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
-use crate::dead_letters::{
-    Origins, Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult, original_record,
-};
+use crate::coordinators::groups::OffsetCommit;
 use crate::engine::Engine;
-use crate::groups::OffsetCommit;
-use crate::produce::{Idempotence, ProduceRecord, ProduceRequest};
 use crate::read::FetchRequest;
 use crate::topics::TopicDescription;
+use crate::write::dead_letters::{
+    Origins, Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult, original_record,
+};
+use crate::write::produce::{Idempotence, ProduceRecord, ProduceRequest};
 
 /// Most dead letters of one read.
 const READ_RECORDS: usize = 100;

@@ -13,7 +13,7 @@ use levada_threads::boxed;
 use levada_topic_catalog::Topic;
 use serde_json::Value;
 
-use crate::compaction::{CompactedTopic, PartitionCompaction};
+use crate::background::compaction::{CompactedTopic, PartitionCompaction};
 use crate::engine::Engine;
 use crate::topics::{AlterTopic, CreateTopic, TopicDescription, TopicPage, Truncated, describe, inspect, try_catch_up};
 

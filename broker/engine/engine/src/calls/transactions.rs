@@ -6,10 +6,10 @@ use levada_engine_errors::TransactionError;
 use levada_model::{NodeId, Operation, Principal, ProducerEpoch, ProducerId, Resource, TransactionalId};
 use levada_threads::boxed;
 
+use crate::coordinators::groups::TransactionOffsets;
+use crate::coordinators::transactions::OpenTransactions;
 use crate::engine::Engine;
-use crate::execute::{ExecuteRequest, Executed};
-use crate::groups::TransactionOffsets;
-use crate::transactions::OpenTransactions;
+use crate::write::execute::{ExecuteRequest, Executed};
 
 impl Engine {
     /// Starts a producer under a transactional id. Earlier producers with this id are fenced, and their open

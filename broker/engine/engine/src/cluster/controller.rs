@@ -9,7 +9,7 @@ use levada_replication::{BrokenLinks, Controller, ReplicaChange, RowChange, Topi
 use levada_threads::{WatchedValue, is_simulated};
 use tokio::time::{Instant, sleep};
 
-use crate::context::Context;
+use crate::node::context::Context;
 
 /// The least time between two visits of all partitions, so that many changes of the image share one.
 pub(super) const ROUND_PAUSE: Duration = Duration::from_millis(20);

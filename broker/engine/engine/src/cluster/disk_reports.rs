@@ -11,8 +11,8 @@ use levada_threads::run_blocking;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
 
-use crate::context::Context;
-use crate::disks::DiskReport;
+use crate::node::context::Context;
+use crate::node::disks::DiskReport;
 
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// A report is repeated after this time. One that stops producers is sent after each measurement, for the nodes that start.

@@ -14,9 +14,9 @@ use levada_replication::UPKEEP_LEVEL;
 use levada_threads::run_blocking;
 use serde::{Deserialize, Serialize};
 
-use crate::broadcast::ANSWER_WAIT_MAX;
-use crate::context::Context;
-use crate::disks::DiskState;
+use crate::node::broadcast::ANSWER_WAIT_MAX;
+use crate::node::context::Context;
+use crate::node::disks::DiskState;
 
 /// The last rebalance, and all partitions that move.
 #[derive(Clone, Debug)]

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::controller::ROUND_PAUSE;
 use super::rebalance::{begin_command, plan};
-use crate::context::Context;
+use crate::node::context::Context;
 
 /// The nodes that accept work, and since when. One of them has had no part in a rebalance.
 type Joined = Option<(Vec<NodeId>, Instant)>;

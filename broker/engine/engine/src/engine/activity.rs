@@ -12,7 +12,7 @@ use levada_threads::boxed;
 use levada_topic_catalog::{Catalog, Topic, Topics, Visits};
 
 use super::{Engine, TopicStats};
-use crate::groups::{GroupActivity, GroupSelection};
+use crate::coordinators::groups::{GroupActivity, GroupSelection};
 
 /// The counters of the engine at one moment.
 #[derive(Clone, Debug)]

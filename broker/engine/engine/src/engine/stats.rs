@@ -5,7 +5,7 @@ use levada_partition::SyncStats;
 use levada_topic_catalog::Topic;
 
 use super::Engine;
-use crate::groups::GroupStats;
+use crate::coordinators::groups::GroupStats;
 use crate::topics::describe_tier;
 
 /// Numbers since the start, and current sizes. Counters only grow.

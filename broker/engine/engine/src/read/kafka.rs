@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 
 use super::lookup::{LeaderPartition, PartitionAddress};
 use super::{BUSY_BACKOFF, Deadline};
-use crate::context::Context;
+use crate::node::context::Context;
 
 /// One read of many partitions.
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ use levada_partition::Isolation;
 use levada_topic_catalog::{PartitionHandle, Topic};
 
 use super::partition_reader::{PartitionReader, offset_for_time};
-use crate::context::Context;
+use crate::node::context::Context;
 
 /// A partition as a client knows it.
 #[derive(Clone, Debug)]

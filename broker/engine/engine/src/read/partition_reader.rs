@@ -12,7 +12,7 @@ use levada_topic_catalog::{PartitionHandle, Topic};
 use super::counting;
 use super::fetched::{Fetched, UnpackedStart};
 use super::filter::{RecordFilter, Room, filter_reads};
-use crate::context::Context;
+use crate::node::context::Context;
 
 /// Offsets that a read covers beyond the number of wanted records, so that it also passes the marker of a transaction
 /// that ends there.

@@ -18,7 +18,7 @@ use super::Deadline;
 use super::fetched::Fetched;
 use super::filter::{RecordFilter, Room, filter_reads};
 use super::partition_reader::PartitionReader;
-use crate::context::Context;
+use crate::node::context::Context;
 
 /// Partitions whose start is found at once, so that their waits for other nodes and the store overlap.
 const LOOKUPS_AT_ONCE: usize = 16;

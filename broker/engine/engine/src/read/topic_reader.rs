@@ -19,7 +19,7 @@ use super::fetched::Fetched;
 use super::filter::RecordFilter;
 use super::partition_set::PartitionSet;
 use super::{BUSY_BACKOFF, Deadline};
-use crate::context::Context;
+use crate::node::context::Context;
 
 /// The wait of a patient reader before it returns without records, because the filter is busy.
 const PATIENT_WAIT: Duration = Duration::from_millis(500);

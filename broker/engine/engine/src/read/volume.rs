@@ -12,7 +12,7 @@ use levada_threads::{CpuWork, run_cpu_work};
 use levada_topic_catalog::{PartitionHandle, Topic, refresh_marks};
 
 use super::partition_reader::{PartitionReader, offset_for_time};
-use crate::context::Context;
+use crate::node::context::Context;
 
 /// Partitions that are searched at once, so that their calls to other nodes overlap.
 const PARTITIONS_AT_ONCE: usize = 8;

@@ -6,8 +6,8 @@ use levada_model::{Offset, Principal, Record};
 
 use super::{create_topic, topic};
 use crate::engine::Engine;
-use crate::execute::{ExecuteRecord, ExecuteRequest, Execution};
-use crate::produce::ProduceRecord;
+use crate::write::execute::{ExecuteRecord, ExecuteRequest, Execution};
+use crate::write::produce::ProduceRecord;
 
 async fn open() -> Engine {
     let engine = super::open();

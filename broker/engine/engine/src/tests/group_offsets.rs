@@ -9,10 +9,10 @@ use levada_model::{GroupName, ManualClock, Offset, PartitionIndex, Principal, Re
 use levada_threads::run_blocking;
 
 use super::{create_topic, open_on, topic};
+use crate::coordinators::groups::{GroupKind, OffsetCommit, TransactionOffset, TransactionOffsets};
+use crate::coordinators::shards::Kind;
 use crate::engine::Engine;
-use crate::groups::{GroupKind, OffsetCommit, TransactionOffset, TransactionOffsets};
-use crate::produce::{ProduceRecord, ProduceRequest};
-use crate::shards::Kind;
+use crate::write::produce::{ProduceRecord, ProduceRequest};
 
 struct Disk {
     clock: Arc<ManualClock>,

@@ -6,8 +6,8 @@ use levada_model::{GroupName, Offset, PartitionIndex, Principal, ProducerEpoch, 
 use levada_partition::PartitionError;
 
 use super::{create_topic, topic};
+use crate::coordinators::transactions::{LeaderMarkers, MarkerSender, is_written};
 use crate::engine::Engine;
-use crate::transactions::{LeaderMarkers, MarkerSender, is_written};
 
 const MARKER_EPOCH: ProducerEpoch = ProducerEpoch(4);
 

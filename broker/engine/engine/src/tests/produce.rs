@@ -10,7 +10,7 @@ use levada_model::{PartitionIndex, Principal, ProducerEpoch, TransactionalId};
 use levada_partition::PartitionError;
 
 use super::{create_topic, open, topic};
-use crate::produce::{TransactionErrors, add_partitions};
+use crate::write::produce::{TransactionErrors, add_partitions};
 
 /// The error of a partition that has seen a newer epoch of the transaction's producer.
 fn fenced(transaction: TransactionHandle) -> Arc<StoreError> {

@@ -10,8 +10,8 @@ use levada_model::{PartitionIndex, Principal};
 use levada_partition::Isolation;
 
 use super::{create_topic, open, topic};
-use crate::produce::{ProduceRecord, ProduceRequest};
 use crate::read::TopicStart;
+use crate::write::produce::{ProduceRecord, ProduceRequest};
 
 #[tokio::test]
 async fn a_reader_of_a_topic_waits_once_and_not_in_each_partition() {

@@ -10,8 +10,8 @@ use uuid::Uuid;
 
 use super::open_on;
 use crate::engine::Engine;
-use crate::produce::{ProduceRecord, ProduceRequest};
 use crate::topics::{PartitionState, TopicDescription};
+use crate::write::produce::{ProduceRecord, ProduceRequest};
 
 fn name() -> TopicName {
     TopicName::new("a").expect("a name")

@@ -14,9 +14,9 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::{create_topic, open, topic};
+use crate::coordinators::groups::{AssignorName, GroupKind, JoinGroup};
+use crate::coordinators::shards::{Kind, topic_config, update_topic_config};
 use crate::engine::Engine;
-use crate::groups::{AssignorName, GroupKind, JoinGroup};
-use crate::shards::{Kind, topic_config, update_topic_config};
 use crate::topics::AlterTopic;
 
 async fn joined(engine: &Engine, who: &Principal, group: &GroupName) -> MemberId {

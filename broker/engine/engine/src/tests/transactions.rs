@@ -15,9 +15,9 @@ use levada_model::{ManualClock, PartitionIndex, Principal, ProducerId, Timestamp
 use parking_lot::Mutex;
 use uuid::Uuid;
 
+use crate::coordinators::shards::{Kind, ShardSet};
+use crate::coordinators::transactions::{MarkerSender, Sent, TransactionKind, TransactionsCoordinator};
 use crate::engine::Engine;
-use crate::shards::{Kind, ShardSet};
-use crate::transactions::{MarkerSender, Sent, TransactionKind, TransactionsCoordinator};
 
 /// Records what is sent, and reports these partitions as failed.
 #[derive(Default)]

@@ -9,7 +9,7 @@ use levada_topic_catalog::{PartitionHandle, Topic};
 use tokio::time::timeout;
 
 use super::{PartitionDescription, PartitionState, TierDescription, TopicDescription};
-use crate::context::Context;
+use crate::node::context::Context;
 
 /// How long a description waits for the controller.
 const CONTROLLER_WAIT: Duration = Duration::from_secs(2);

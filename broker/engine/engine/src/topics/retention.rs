@@ -16,7 +16,7 @@ use levada_threads::{boxed, run_blocking};
 use tokio::time::{Instant, timeout_at};
 
 use super::TopicChanges;
-use crate::context::Context;
+use crate::node::context::Context;
 
 /// How long one maintenance waits for manifests. Those that arrive later are in the cache for the next one.
 const MANIFESTS_WAIT: Duration = Duration::from_secs(5);

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{AlterTopic, PARTITIONS_AT_ONCE, TopicChanges, changed};
-use crate::context::Context;
+use crate::node::context::Context;
 
 /// Offsets that are checked before the next check whether the engine is closing.
 const STRETCH_OFFSETS: u64 = 100_000;

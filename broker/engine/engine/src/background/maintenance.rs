@@ -1,0 +1,98 @@
+//! Maintenance at every interval: segments roll by age, retention removes segments, and segments are synced so that recovery stays
+//! short. The journal is emptied, empty retiring partitions are dropped, and copies that were kept aside are removed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_log::Journal;
+use levada_partition::LogDirectory;
+use levada_threads::run_blocking;
+use tokio::time::{self, Instant, MissedTickBehavior, sleep_until};
+
+use crate::background::tier::LocalRetention;
+use crate::node::context::Context;
+use crate::topics::{TopicChanges, apply_retention, remove_old_aside};
+
+/// How often the broker checks a full disk for space.
+const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Runs the maintenance at every interval, until the future is dropped.
+pub(crate) async fn run_regularly(topics: Arc<TopicChanges>, local: Arc<LocalRetention>, interval: Duration) {
+    let mut ticks = time::interval(interval);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // The first tick comes at once, and the logs were just opened.
+    ticks.tick().await;
+    loop {
+        tokio::select! {
+            biased;
+            _ = ticks.tick() => {}
+            () = full_disk_due(&topics.context().directory) => {}
+        }
+        run(&topics, &local).await;
+    }
+}
+
+/// Reports the end of each hang of the disk, until the future is dropped.
+pub(crate) async fn follow_hangs(topics: Arc<TopicChanges>) {
+    loop {
+        topics.context().directory.wait_until_hang_ends().await;
+        topics.note_disk_returned();
+    }
+}
+
+/// Runs the maintenance of all topics once.
+pub(crate) async fn run(topics: &Arc<TopicChanges>, local: &Arc<LocalRetention>) {
+    topics.context().access.maintain();
+    topics.maintain_full_disk().await;
+    let context = topics.context().clone();
+    run_blocking(move || maintain_logs(&context)).await;
+    local.apply().await;
+    apply_retention(topics).await;
+    let retiring: Vec<_> =
+        topics.context().catalog.topics().iter().filter(|topic| topic.state().has_retiring()).cloned().collect();
+    for topic in retiring {
+        if let Ok(_changes) = topics.begin_change().await
+            && let Err(error) = topics.reconcile(topic.name()).await
+        {
+            tracing::warn!(topic = %topic.name(), %error, "the topic does not match its metadata");
+        }
+    }
+}
+
+/// Returns when a full disk must be checked again.
+async fn full_disk_due(directory: &LogDirectory) {
+    if !directory.is_full() {
+        directory.wait_until_full().await;
+    }
+    sleep_until(Instant::now() + FULL_DISK_INTERVAL).await;
+}
+
+/// Blocks.
+fn maintain_logs(context: &Context) {
+    if context.directory.fenced().is_none() {
+        context.save_time(false);
+    }
+    if let Err(error) = remove_old_aside(&context.directory) {
+        tracing::warn!(%error, "a copy that was kept aside is removed later");
+    }
+    let (now, image) = (context.directory.time_range(), context.metadata.image());
+    let stored = image.stored.keys().filter_map(|id| image.topics.by_id(*id));
+    stored.for_each(|(name, _)| context.catalog.follow_tiers(&image, name));
+    let states: Vec<_> = context.catalog.topics().iter().map(|topic| topic.state_full()).collect();
+    for partition in states.iter().flat_map(|state| state.replicas()) {
+        if context.is_closing() || context.directory.fenced().is_some() {
+            return;
+        }
+        let (topic, index) = partition.key();
+        match partition.maintain(now, image.kept_from(topic, index)) {
+            // Until the next round, other logs may close files.
+            Err(error) if error.is_out_of_files() => {
+                tracing::warn!(path = %partition.path().display(), %error, "the maintenance of a log is postponed");
+            }
+            Err(error) => drop(context.directory.fence(&error)),
+            Ok(_) => (),
+        }
+    }
+    // Its segments have just been synced.
+    context.directory.empty_journal(Journal::empty);
+}

@@ -1,0 +1,86 @@
+//! Which part of the engine answers which call of another node. Not here: what the calls do.
+
+use levada_access_control::LoginMode;
+use levada_peers::{PeerCall, PeerMessage, PeerRejection};
+use levada_replicas::FetchCall;
+use levada_threads::boxed;
+use levada_topic_catalog::{PartitionCalls, WatchMarks};
+
+use super::access::IsLoginOff;
+use crate::background::compaction::{CompactReplicas, CompactionStates};
+use crate::background::tier::{ReadFailedUploads, RepairTier, UploadTo};
+use crate::cluster::{Heartbeat, Ping, ReplicaSizes, ReportDisk};
+use crate::coordinators::groups::{GroupKind, GroupSelection, ReadGroupActivity, ReadOutlooks};
+use crate::coordinators::shards::{LeaderEpochs, ShardCall};
+use crate::coordinators::transactions::TransactionKind;
+use crate::engine::Engine;
+use crate::node::broadcast::CatchUp;
+
+impl Engine {
+    /// Answers a call of another node. The transport has checked that the caller may make such calls.
+    ///
+    /// The future may be dropped at any await, and a call may arrive after its retry.
+    ///
+    /// # Errors
+    /// When the call was not run. A call that ran and failed has its error in the response.
+    #[boxed]
+    pub async fn serve_peer(&self, name: &str, message: PeerMessage) -> Result<PeerMessage, PeerRejection> {
+        let parts = &self.parts;
+        let peers = &parts.context.peers;
+        match name {
+            _ if name.starts_with("quorum-") => Box::pin(parts.membership.serve(name, message)).await,
+            // A node is live while it opens its logs.
+            Heartbeat::NAME => peers.serve(message, |call: Heartbeat| parts.heartbeats.receive(call)).await,
+            Ping::NAME => peers.serve(message, |Ping| async {}).await,
+            ReportDisk::NAME => {
+                let disks = &parts.context.disks;
+                peers.serve(message, |ReportDisk { node, disk }| async move { disks.note_other(node, disk) }).await
+            }
+            IsLoginOff::NAME => {
+                peers.serve(message, |IsLoginOff| async { parts.context.access.mode == LoginMode::Off }).await
+            }
+            _ if !parts.context.is_ready() => Err(PeerRejection::NotReady),
+            PartitionCalls::NAME => {
+                peers.serve_with_parts(message, |request| parts.context.catalog.serve_partitions(request)).await
+            }
+            CompactReplicas::NAME => peers.serve(message, |call| parts.compaction.serve_compact(call)).await,
+            CompactionStates::NAME => peers.serve(message, |call| parts.compaction.serve_states(call)).await,
+            WatchMarks::NAME => peers.serve(message, |call| parts.context.catalog.serve_watch(call)).await,
+            CatchUp::NAME => peers.serve(message, |CatchUp| parts.context.catch_up()).await,
+            FetchCall::NAME => {
+                peers
+                    .serve_with_parts(message, |request| {
+                        parts.replicas.serve_fetch(request.call, parts.context.catch_up())
+                    })
+                    .await
+            }
+            ShardCall::<GroupKind>::NAME => peers.serve(message, |call| parts.groups.shards().serve(call)).await,
+            ShardCall::<TransactionKind>::NAME => {
+                peers.serve(message, |call| parts.transactions.shards().serve(call)).await
+            }
+            ReadGroupActivity::NAME => {
+                peers
+                    .serve(message, |ReadGroupActivity| async { parts.groups.activity_here(&GroupSelection::All).0 })
+                    .await
+            }
+            GroupSelection::NAME => {
+                peers.serve(message, |call: GroupSelection| async move { parts.groups.activity_here(&call) }).await
+            }
+            ReadOutlooks::NAME => peers.serve(message, |call| parts.groups.serve_outlooks(call)).await,
+            LeaderEpochs::NAME => {
+                peers.serve(message, |call: LeaderEpochs| async move { call.answer(&parts.context) }).await
+            }
+            ReplicaSizes::NAME => {
+                peers.serve(message, |call: ReplicaSizes| async move { call.answer(&parts.context) }).await
+            }
+            UploadTo::NAME => peers.serve(message, |call| async move { parts.uploader.request(&call) }).await,
+            ReadFailedUploads::NAME => {
+                peers.serve(message, |ReadFailedUploads| async { parts.uploader.failed_here() }).await
+            }
+            RepairTier::NAME => {
+                peers.serve(message, |call| async move { parts.uploader.serve_repair(&call).await }).await
+            }
+            _ => parts.service.serve_peer(name, message).await,
+        }
+    }
+}

@@ -1,0 +1,358 @@
+//! Dead letters: records that a group's member or a processor cannot process, copied to the topic
+//! `<topic>.dead-letter`.
+//!
+//! A dead letter has the record's key, value and headers, and after them headers with the origin and the reason: see
+//! `levada_model::dead_letter`. If the record was a dead letter before, the last of these headers are replaced, so that
+//! each is there once. All others stay, such as `redrive_count`, by which a redrive recognizes a cycle.
+//!
+//! The letters of a member have an idempotency key of group, topic id, partition and offset, so that a repeated request
+//! returns the first offsets. All checks come before the first letter is stored. Letters are stored in portions, in the
+//! order of the request.
+
+mod redrive;
+mod source;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use levada_coordinator::TransactionHandle;
+use levada_engine_errors::{GroupCommitted, GroupError, ProduceError, StoreError, TopicError, TransactionError};
+use levada_extension::{Partitioner, TopicPartition};
+use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
+use levada_model::{
+    GroupName, MemberId, PartitionIndex, Principal, Record, Sequence, Timestamp, TopicName, dead_letter,
+};
+use levada_partition::{NewAppend, PartitionError};
+use levada_threads::{CpuWork, run_cpu_work};
+use levada_topic_catalog::{PartitionHandle, Topic, TopicState};
+
+use crate::coordinators::groups::{Groups, RejectRecords};
+use crate::coordinators::transactions::Transactions;
+use crate::node::context::Context;
+use crate::topics::{CreateTopic, TopicChanges};
+use crate::write::produce::{Acks, check_replicas, keyed_producer};
+use source::Letter;
+
+pub(crate) use redrive::{Origins, original_record};
+pub use redrive::{Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult};
+pub use source::{Origin, RecordLocation};
+
+/// Bytes of letters that are built and stored at once, except a single larger one.
+const PORTION_BYTES: usize = 4 << 20;
+
+/// Stores dead letters.
+pub(crate) struct DeadLetters {
+    context: Arc<Context>,
+    topics: Arc<TopicChanges>,
+    groups: Arc<Groups>,
+    transactions: Arc<Transactions>,
+}
+
+/// Why a processor's dead letter was not stored.
+#[derive(Debug, thiserror::Error)]
+pub enum DeadLetterError {
+    /// The topic could not be created.
+    #[error(transparent)]
+    Topic(#[from] TopicError),
+    /// The topic does not accept it now.
+    #[error(transparent)]
+    Produce(#[from] ProduceError),
+    /// The topic is compacted, and the record has no key.
+    #[error("{0} is compacted and accepts no dead letter without a key")]
+    Keyless(TopicName),
+    /// The transaction does not accept it.
+    #[error(transparent)]
+    Transaction(#[from] TransactionError),
+    /// The partition did not store it.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl DeadLetters {
+    pub(crate) fn new(topics: Arc<TopicChanges>, groups: Arc<Groups>, transactions: Arc<Transactions>) -> Self {
+        Self { context: topics.context().clone(), topics, groups, transactions }
+    }
+
+    /// Copies records that a member cannot process to dead letters. Returns where they are, in order.
+    ///
+    /// # Errors
+    /// See [`GroupError`]; [`GroupError::InPart`] if some were stored before the error.
+    pub(crate) async fn reject(
+        &self,
+        who: &Principal,
+        group: &GroupName,
+        member: &MemberId,
+        reject: RejectRecords,
+    ) -> Result<Vec<RecordLocation>, GroupError> {
+        let owned_partitions = self.groups.owned_partitions(group, member).await?;
+        let mut sources = BTreeMap::new();
+        let mut refused = Vec::new();
+        for (topic, partition, _) in &reject.records {
+            let mut held = owned_partitions.iter();
+            match held.find(|held| held.topic == *topic && held.partition.partition == *partition) {
+                Some(held) => drop(sources.insert(topic.clone(), held.partition.topic)),
+                None => {
+                    refused.push((topic.clone(), *partition, "the member does not hold the partition".to_owned()));
+                }
+            }
+        }
+        if !refused.is_empty() {
+            return Err(GroupError::IllegalGeneration(GroupCommitted { committed: Vec::new(), refused }));
+        }
+        let mut names = BTreeMap::new();
+        for topic in sources.keys() {
+            let name = letters_topic(topic)?;
+            let has_room = self.context.storage_quotas.check(&name);
+            has_room.map_err(|error| GroupError::DeadLetters { topic: topic.clone(), reason: error.to_string() })?;
+            names.insert(topic.clone(), name);
+        }
+        let letters = source::read_letters(&self.context, group, &reject, &sources).await?;
+        let mut topics = BTreeMap::new();
+        for (topic, name) in names {
+            let new = CreateTopic { name, partitions: 1, config: BTreeMap::new() };
+            let created = self.topics.ensure_topic(who, new).await;
+            topics.insert(topic.clone(), created.map_err(|error| topic_error(&topic, error))?);
+        }
+        self.store_letters(&topics, letters).await
+    }
+
+    /// Stores the dead letter of a processor, in its transaction if it has one. Creates the topic if it does not exist.
+    /// `location` replaces the key of a record without one.
+    ///
+    /// # Errors
+    /// See [`DeadLetterError`].
+    pub(crate) async fn store(
+        &self,
+        who: &Principal,
+        name: &TopicName,
+        letter: &Record,
+        location: &str,
+        transaction: Option<TransactionHandle>,
+    ) -> Result<(), DeadLetterError> {
+        self.context.storage_quotas.check(name)?;
+        let new = CreateTopic { name: name.clone(), partitions: 1, config: BTreeMap::new() };
+        let topic = self.topics.ensure_topic(who, new).await?;
+        let state = topic.state_full();
+        self.context.disks.check_topic(&state)?;
+        check_replicas(&state, Acks::All)?;
+        if state.config.cleanup.compact && letter.key.is_none() {
+            return Err(DeadLetterError::Keyless(name.clone()));
+        }
+        let partition = choose_partition(&topic, &state, letter, location.as_bytes());
+        if let Some(transaction) = transaction {
+            let at = TopicPartition { topic: topic.id(), partition: partition.index() };
+            self.transactions.add_partitions(transaction, &[at]).await?;
+        }
+        let producer = transaction.map(|it| (it.producer_id, it.producer_epoch, Sequence(0)));
+        let new = NewBatch { producer, transactional: transaction.is_some(), ..NewBatch::default() };
+        let check = if transaction.is_some() { SequenceCheck::Assigned } else { SequenceCheck::Producer };
+        let mut append = NewAppend::new(Vec::new(), check);
+        add_letter(&mut append, new, &state, letter, self.context.directory.now());
+        let append = partition.push(append).map_err(StoreError::from)?;
+        append.result().await.map_err(StoreError::from)?;
+        Ok(())
+    }
+
+    /// Stores the letters of a member. Returns where they are, in order.
+    async fn store_letters(
+        &self,
+        topics: &BTreeMap<TopicName, Arc<Topic>>,
+        letters: Vec<Letter>,
+    ) -> Result<Vec<RecordLocation>, GroupError> {
+        check(topics, &letters)?;
+        let (mut locations, mut has_stored) = (Vec::with_capacity(letters.len()), false);
+        for portion in portions(letters) {
+            match self.store_portion(topics, portion, &mut has_stored).await {
+                Ok(stored) => locations.extend(stored),
+                Err(error) if has_stored => return Err(GroupError::InPart(Box::new(error))),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(locations)
+    }
+
+    /// Stores some letters, with one append for each partition. Sets `has_stored` if one of them is new.
+    async fn store_portion(
+        &self,
+        topics: &BTreeMap<TopicName, Arc<Topic>>,
+        letters: Vec<Letter>,
+        has_stored: &mut bool,
+    ) -> Result<Vec<RecordLocation>, GroupError> {
+        let count = letters.len();
+        let bytes = letters.iter().map(|letter| letter.record.size_bytes()).sum();
+        let (topics, now) = (topics.clone(), self.context.directory.now());
+        let appends = run_cpu_work(CpuWork::Parse, bytes, move || appends(&topics, &letters, now)).await;
+        let (mut pending, mut error) = (Vec::with_capacity(appends.len()), None);
+        for LettersAppend { source, topic, partition, indexes, append } in appends {
+            match partition.push(append) {
+                Ok(append) => pending.push((source, topic, partition.index(), indexes, append)),
+                Err(refusal) => {
+                    error = Some(store_error(&source, &refusal));
+                    break;
+                }
+            }
+        }
+        let mut stored = vec![None; count];
+        for (source, topic, partition, indexes, append) in pending {
+            let results = append.results().await;
+            for (result, index) in results.iter().zip(indexes) {
+                match result {
+                    Ok(result) => {
+                        *has_stored |= !result.duplicate;
+                        self.context.counters.dead_letters.add(u64::from(!result.duplicate));
+                        stored[index] = Some((topic.clone(), partition, result.base_offset));
+                    }
+                    Err(refusal) => drop(error.get_or_insert_with(|| store_error(&source, refusal))),
+                }
+            }
+        }
+        match error {
+            Some(error) => Err(error),
+            None => {
+                let stored = stored.into_iter().map(|location| location.expect("each letter is in one append"));
+                Ok(stored.collect())
+            }
+        }
+    }
+}
+
+/// The letters for one partition.
+struct LettersAppend {
+    /// The topic of the rejected records.
+    source: TopicName,
+    /// The topic of the letters.
+    topic: TopicName,
+    partition: Arc<PartitionHandle>,
+    /// Their indexes among all letters.
+    indexes: Vec<usize>,
+    append: NewAppend,
+}
+
+fn letters_topic(source: &TopicName) -> Result<TopicName, GroupError> {
+    let name = if source.is_internal() {
+        Err("it is the broker's own topic".to_owned())
+    } else {
+        dead_letter::topic_of(source).map_err(|error| error.to_string())
+    };
+    name.map_err(|reason| GroupError::DeadLetters { topic: source.clone(), reason })
+}
+
+/// Checks whether the topics accept the letters, before any is stored.
+fn check(topics: &BTreeMap<TopicName, Arc<Topic>>, letters: &[Letter]) -> Result<(), GroupError> {
+    for (source, topic) in topics {
+        let state = topic.state_full();
+        check_replicas(&state, Acks::All).map_err(|error| match error {
+            ProduceError::NotEnoughReplicas { in_sync, needed } => {
+                GroupError::NotEnoughReplicas { topic: topic.name().clone(), in_sync, needed }
+            }
+            error => GroupError::DeadLetters { topic: source.clone(), reason: error.to_string() },
+        })?;
+        let mut letters = letters.iter().filter(|letter| letter.source.0 == *source);
+        if state.config.cleanup.compact && letters.any(|letter| letter.record.key.is_none()) {
+            let reason = format!("{} is compacted and accepts no records without a key", topic.name());
+            return Err(GroupError::DeadLetters { topic: source.clone(), reason });
+        }
+    }
+    Ok(())
+}
+
+/// The letters in order, in portions of limited size.
+fn portions(letters: Vec<Letter>) -> Vec<Vec<Letter>> {
+    let mut portions: Vec<Vec<Letter>> = Vec::new();
+    let mut size_bytes = 0;
+    for letter in letters {
+        size_bytes += letter.record.size_bytes();
+        match portions.last_mut().filter(|_| size_bytes <= PORTION_BYTES) {
+            Some(portion) => portion.push(letter),
+            None => {
+                size_bytes = letter.record.size_bytes();
+                portions.push(vec![letter]);
+            }
+        }
+    }
+    portions
+}
+
+/// Builds the appends, one for each partition.
+fn appends(topics: &BTreeMap<TopicName, Arc<Topic>>, letters: &[Letter], now: Timestamp) -> Vec<LettersAppend> {
+    let mut appends: BTreeMap<(&TopicName, PartitionIndex), LettersAppend> = BTreeMap::new();
+    let states: BTreeMap<_, _> = topics.iter().map(|(source, topic)| (source, topic.state_full())).collect();
+    for (i, letter) in letters.iter().enumerate() {
+        let source = &letter.source.0;
+        let (topic, state) = (&topics[source], &states[source]);
+        let partition = choose_partition(topic, state, &letter.record, &letter.key);
+        let append = appends.entry((source, partition.index())).or_insert_with(|| LettersAppend {
+            source: source.clone(),
+            topic: topic.name().clone(),
+            partition: partition.clone(),
+            indexes: Vec::new(),
+            append: NewAppend::new(Vec::new(), SequenceCheck::Key),
+        });
+        append.indexes.push(i);
+        // Without a digest: a letter with another reason is the same letter.
+        let producer = Some(keyed_producer(&Principal::broker(), topic, &letter.key, [0; 32]));
+        let new = NewBatch { producer, ..NewBatch::default() };
+        add_letter(&mut append.append, new, state, &letter.record, now);
+    }
+    appends.into_values().collect()
+}
+
+/// The partition of a letter: by the record's key, or by `replacement` if it has none, so that a retry goes to the same
+/// one.
+fn choose_partition<'a>(
+    topic: &Topic,
+    state: &'a TopicState,
+    letter: &Record,
+    replacement: &[u8],
+) -> &'a Arc<PartitionHandle> {
+    let key = letter.key.as_deref().unwrap_or(replacement);
+    let index = topic.partitioner().partition(&[Some(key)], state.active_count)[0];
+    state.partition(index).expect("the partitioner chooses an active partition")
+}
+
+/// Adds a letter to an append, as a batch of its own. With its headers of origin it may be larger than
+/// `max.message.bytes`: a record that was stored once can always be a dead letter.
+fn add_letter(append: &mut NewAppend, new: NewBatch, state: &TopicState, letter: &Record, now: Timestamp) {
+    let new = NewBatch { compression: state.config.compression, ..new };
+    let mut builder = BatchBuilder::new(new, letter.size_bytes());
+    builder.push(now, letter);
+    append.batches.push(builder.finish().expect("compressing into memory does not fail"));
+    append.keyless |= letter.key.is_none();
+}
+
+/// The error if the topic of the letters cannot be created.
+fn topic_error(source: &TopicName, error: TopicError) -> GroupError {
+    match error {
+        TopicError::Cluster(error) => error.into(),
+        TopicError::Closing => GroupError::Closing,
+        error @ TopicError::OutOfFiles => busy(source, &error),
+        TopicError::Storage(error) => GroupError::Storage(error),
+        TopicError::Fenced { reason, possible } => GroupError::Fenced { reason, possible },
+        error => GroupError::DeadLetters { topic: source.clone(), reason: error.to_string() },
+    }
+}
+
+fn store_error(source: &TopicName, error: &PartitionError) -> GroupError {
+    match error {
+        PartitionError::Cluster(error) => error.clone().into(),
+        PartitionError::Closing => GroupError::Closing,
+        PartitionError::Fenced { reason, possible } => {
+            GroupError::Fenced { reason: reason.to_string(), possible: *possible }
+        }
+        PartitionError::Uncommitted(_) => GroupError::Fenced { reason: error.to_string(), possible: true },
+        // A retry creates a deleted topic again, and chooses other partitions.
+        PartitionError::Overloaded(_)
+        | PartitionError::OutOfFiles(_)
+        | PartitionError::Keyless(_)
+        | PartitionError::TopicDeleted
+        | PartitionError::Retiring(_)
+        | PartitionError::PlacementChanged
+        | PartitionError::Unavailable(_) => busy(source, error),
+        PartitionError::Rejected(_) => GroupError::DeadLetters { topic: source.clone(), reason: error.to_string() },
+    }
+}
+
+/// A temporary error.
+fn busy(source: &TopicName, error: &impl ToString) -> GroupError {
+    GroupError::DeadLettersBusy { topic: source.clone(), reason: error.to_string() }
+}

@@ -1,0 +1,160 @@
+//! Redrive: its request and report, which dead letters are sent back, and as which records. Not here: the run itself, which
+//! makes the calls of a client (`calls::redrive`).
+//!
+//! Each writer of a topic can write any headers, and a redrive has the permissions of its caller. So a header only selects among
+//! the [`Origins`] that the metadata give.
+
+use std::collections::BTreeSet;
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use levada_access_control::Access;
+use levada_metadata::{Image, StartPosition, Then};
+use levada_model::dead_letter::{DeadLetter, SUFFIX, redrive_group, redriven_headers};
+use levada_model::{Offset, Operation, PartitionIndex, Record, Resource, Timestamp, TopicName};
+
+use crate::write::produce::{Placed, ProduceRecord};
+
+/// Which dead letters to send back, and how fast.
+#[derive(Clone, Debug)]
+pub struct Redrive {
+    /// Most dead letters to send.
+    pub max: u64,
+    /// Most dead letters to send in a second.
+    pub rate: Option<NonZeroU32>,
+    /// A dead letter that was sent back this many times is skipped.
+    pub max_redrives: u32,
+    /// The topic that gets all of them, instead of their original topics.
+    pub to: Option<TopicName>,
+    /// Where a new run starts in partitions without committed progress.
+    pub from: Option<StartPosition>,
+    /// Whether nothing is sent or committed.
+    pub dry_run: bool,
+    /// The request ends after about this time, even if dead letters remain.
+    pub wait: Duration,
+    /// [`RedriveReport::remaining`] of the run's last request; empty for a new run.
+    pub remaining: Vec<RedriveRange>,
+}
+
+/// Offsets of a partition of dead letters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RedriveRange {
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// The first offset.
+    pub from: Offset,
+    /// The offset after the last one.
+    pub to: Offset,
+}
+
+/// What one request of a redrive has done.
+#[derive(Debug, Default)]
+pub struct RedriveReport {
+    /// One for each dead letter.
+    pub results: Vec<RedriveResult>,
+    /// Offsets that were deleted or damaged before they could be sent.
+    pub lost: Vec<RedriveRange>,
+    /// What the run has not reached yet; empty at its end.
+    pub remaining: Vec<RedriveRange>,
+}
+
+/// The result for one dead letter.
+#[derive(Debug)]
+pub struct RedriveResult {
+    /// The partition of the dead letter.
+    pub partition: PartitionIndex,
+    /// Its offset.
+    pub offset: Offset,
+    /// The topic and the header `redrive_count` of the new record; none if the dead letter was skipped.
+    pub target: Option<(TopicName, u32)>,
+    /// What happened.
+    pub outcome: RedriveOutcome,
+}
+
+/// What happened to a dead letter.
+#[derive(Debug)]
+pub enum RedriveOutcome {
+    /// It was sent.
+    Sent(Placed),
+    /// An earlier request has sent it. It was not stored again.
+    SentAlready(Placed),
+    /// It would be sent without `dry_run`.
+    WouldBeSent,
+    /// It cannot be sent back, for this reason. The run continues after it.
+    Skipped(String),
+    /// The target topic rejected it, for this reason. The run of its partition ends here.
+    Refused(String),
+}
+
+/// The topics to which the dead letters of one topic may go back.
+pub(crate) enum Origins {
+    /// The topic has no name of dead letters, and there is no login: its writers can write to all topics themselves.
+    Any,
+    Only(BTreeSet<TopicName>),
+}
+
+impl Origins {
+    /// T for `T.dead-letter`, and the sources of the processors that name `topic` for their dead letters. Each reader of a topic can
+    /// create such a processor, so a source counts only if the processor's owner may write to it.
+    pub(crate) fn of(topic: &TopicName, image: &Image, access: &Access) -> Self {
+        let named = topic.as_str().strip_suffix(SUFFIX).and_then(|name| TopicName::new(name).ok());
+        if named.is_none() && !access.needs_login() {
+            return Self::Any;
+        }
+        let mut origins = BTreeSet::from_iter(named);
+        let rule = Then::DeadLetter(Some(topic.clone()));
+        for processor in image.processors.values().filter(|processor| processor.spec.on_error.then == rule) {
+            let owner = access.owner(&processor.owner);
+            let sources = processor.spec.sources.iter().map(|source| source.topic.clone());
+            origins.extend(sources.filter(|it| access.check(&owner, Operation::Write, Resource::Topic(it)).is_ok()));
+        }
+        Self::Only(origins)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        matches!(self, Self::Only(origins) if origins.is_empty())
+    }
+
+    fn contains(&self, topic: &TopicName) -> bool {
+        match self {
+            Self::Any => true,
+            Self::Only(origins) => origins.contains(topic),
+        }
+    }
+}
+
+impl Redrive {
+    /// The headers and the target of a dead letter of `topic`, or why to skip it.
+    pub(crate) fn check_letter(
+        &self,
+        topic: &TopicName,
+        origins: &Origins,
+        record: &Record,
+    ) -> Result<(DeadLetter, TopicName), String> {
+        let letter = DeadLetter::parse(&record.headers).ok_or("it has no original_topic")?;
+        if letter.redrive_count >= self.max_redrives {
+            return Err(format!("it was already sent back {} times", letter.redrive_count));
+        }
+        match self.to.clone().map_or_else(|| TopicName::new(&letter.original_topic), Ok) {
+            Err(_) => Err("its original_topic is no valid name".to_owned()),
+            Ok(to) if to == *topic => Err("it comes from this topic itself".to_owned()),
+            Ok(to) if to.is_internal() && self.to.is_none() => {
+                Err("it comes from the state of a processor, not from a source".to_owned())
+            }
+            Ok(to) if self.to.is_none() && !origins.contains(&to) => Err(format!(
+                "only its header says that it comes from {to}; to send it there, reset the group {}, and name {to} as \
+                 the target (to)",
+                redrive_group(topic.as_str())
+            )),
+            Ok(to) => Ok((letter, to)),
+        }
+    }
+}
+
+/// The record that a dead letter is sent back as.
+pub(crate) fn original_record(record: Record, letter: &DeadLetter) -> ProduceRecord {
+    let headers = redriven_headers(record.headers, letter.redrive_count + 1);
+    // A negative timestamp means none.
+    let timestamp = letter.original_timestamp.filter(|time| *time >= 0).map(Timestamp);
+    ProduceRecord { record: Record { headers, ..record }, timestamp, partition: None }
+}

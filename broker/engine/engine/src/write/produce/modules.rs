@@ -1,0 +1,265 @@
+//! The topic's modules that see records before they are stored: the partitioner and the validator.
+//!
+//! If a partitioner fails, the built-in one replaces it, and this is counted. If a validator fails, no record is
+//! stored. Not here: where an earlier attempt of the request stored its records (`repeats`).
+
+use std::sync::Arc;
+
+use levada_engine_errors::{ProduceError, RecordFault};
+use levada_extension::{
+    CallBatch, CallSection, KeyRecord, Keys, ModuleCallError, ModuleWork, Murmur2, Partitioner, Verdict,
+    check_partitions,
+};
+use levada_log::{BatchBuf, RecordsError};
+use levada_model::{Offset, PartitionIndex, Principal, Timestamp, TopicName, limits};
+use levada_module_registry::{JudgedFront, ModuleUser};
+use levada_topic_catalog::{Topic, TopicState};
+
+use super::append::by_partition;
+use super::repeats::StoredParts;
+use super::types::{Idempotence, ProduceRecord, ProduceRequest};
+use crate::node::context::Context;
+use crate::read::call_section;
+
+/// The partition of each record: the one that it names, or the partitioner's choice. With an `Idempotency-Key`, that
+/// key replaces the key of records without one, so that a retry goes to the same partition.
+pub(super) async fn place(
+    context: &Context,
+    who: &Principal,
+    topic: &Topic,
+    state: &TopicState,
+    request: ProduceRequest,
+    stored: &StoredParts,
+    now: Timestamp,
+) -> Result<(ProduceRequest, Vec<PartitionIndex>), ProduceError> {
+    let (request, chosen) = match &state.partitioner {
+        Some(_) if request.records.iter().any(|record| record.partition.is_none()) => {
+            choose_by_module(context, who, topic, state, request, stored, now).await?
+        }
+        _ => (request, None),
+    };
+    let chosen = chosen.unwrap_or_else(|| choose_built_in(topic.partitioner(), state, &request));
+    let mut chosen = chosen.into_iter();
+    let partitions = request.records.iter().map(|record| {
+        let partition = record.partition.or_else(|| chosen.next());
+        partition.expect("the partitioner chooses one for each record without one")
+    });
+    let partitions = partitions.collect();
+    Ok((request, partitions))
+}
+
+/// Checks that the topic's validator, if it has one, accepts all records. Records that are stored already are not
+/// checked, since the validator may have changed.
+pub(super) async fn validate(
+    context: &Context,
+    who: &Principal,
+    topic: &Topic,
+    state: &TopicState,
+    request: &mut ProduceRequest,
+    (partitions, stored): (&[PartitionIndex], &StoredParts),
+    now: Timestamp,
+) -> Result<(), ProduceError> {
+    let Some(validator) = &state.validator else { return Ok(()) };
+    let moment = context.modules.moment(replacement_key(&request.once));
+    let mut parts = by_partition(partitions);
+    parts.retain(|(partition, _)| !stored.is_stored_in(*partition));
+    if parts.is_empty() {
+        return Ok(());
+    }
+    let order: Vec<_> = parts.iter().flat_map(|(_, indexes)| indexes).copied().collect();
+    let records = Arc::new(std::mem::take(&mut request.records));
+    let (shared, name) = (records.clone(), topic.name().clone());
+    let user = user(context, who, topic);
+    let judged = validator.validate(&user, move || {
+        let sections = parts.into_iter().map(|(partition, indexes)| {
+            let records = indexes.into_iter().map(|index| {
+                let ProduceRecord { record, timestamp, .. } = &shared[index];
+                (timestamp.unwrap_or(now), record.clone())
+            });
+            CallSection::unstored(name.clone(), partition, &records.collect::<Vec<_>>())
+        });
+        CallBatch { moment, sections: sections.collect() }
+    });
+    let (module, judged) = (validator.module(), judged.await);
+    request.records = Arc::unwrap_or_clone(records);
+    let JudgedFront { verdicts, fault, .. } =
+        judged.map_err(|fault| ProduceError::Validator { module: module.clone(), record: None, fault })?;
+    if let Some(fault) = fault {
+        let index = order[verdicts.len()];
+        let ModuleCallError::TooLarge { bytes_max: limit_bytes, .. } = fault else {
+            return Err(ProduceError::Validator { module: module.clone(), record: Some(index), fault });
+        };
+        let size_bytes = request.records[index].record.size_bytes();
+        let error = RecordFault::TooLargeForModule { module: module.clone(), size_bytes, limit_bytes };
+        return Err(ProduceError::Records(vec![(index, error)]));
+    }
+    let mut rejected = Vec::new();
+    for (index, verdict) in order.into_iter().zip(verdicts) {
+        let reason = rejection(verdict);
+        let reason =
+            reason.map_err(|fault| ProduceError::Validator { module: module.clone(), record: Some(index), fault })?;
+        rejected.extend(reason.map(|reason| (index, RecordFault::Rejected { module: module.clone(), reason })));
+    }
+    if rejected.is_empty() {
+        return Ok(());
+    }
+    context.counters.records_rejected.add(rejected.len() as u64);
+    rejected.sort_by_key(|(index, _)| *index);
+    Err(ProduceError::Records(rejected))
+}
+
+/// The same for batches that clients build.
+pub(super) async fn validate_batches(
+    context: &Context,
+    who: &Principal,
+    topic: &Topic,
+    state: &TopicState,
+    partition: PartitionIndex,
+    sections: Vec<CallSection>,
+) -> Result<(), ProduceError> {
+    let Some(validator) = &state.validator else { return Ok(()) };
+    let module = validator.module();
+    let counts: Vec<_> = sections.iter().map(|section| section.record_count).collect();
+    let batch = CallBatch { moment: context.modules.moment(None), sections };
+    let judged = validator.validate(&user(context, who, topic), move || batch).await;
+    let judged = judged.and_then(|JudgedFront { verdicts, fault, .. }| fault.map_or(Ok(verdicts), Err));
+    let verdicts = judged.map_err(|fault| ProduceError::Validator { module: module.clone(), record: None, fault })?;
+    let mut verdicts = verdicts.into_iter();
+    for (batch, count) in counts.into_iter().enumerate() {
+        let mut rejected = Vec::new();
+        for (record, verdict) in (0..count).zip(verdicts.by_ref()) {
+            let reason = rejection(verdict).map_err(|fault| ProduceError::Validator {
+                module: module.clone(),
+                record: None,
+                fault,
+            })?;
+            rejected.extend(reason.map(|reason| (record, reason)));
+        }
+        if !rejected.is_empty() {
+            context.counters.records_rejected.add(rejected.len() as u64);
+            let (record, reason) = rejected.remove(0);
+            tracing::debug!(topic = %topic.name(), %partition, batch, record, "a validator rejected a record");
+            return Err(ProduceError::Rejected { batch, record, module: module.clone(), reason, others: rejected });
+        }
+    }
+    Ok(())
+}
+
+/// A batch of a client, in the form for a validator. It is not stored yet, so its offsets begin at 0.
+pub(super) fn section(
+    topic: &TopicName,
+    partition: PartitionIndex,
+    batch: &BatchBuf,
+) -> Result<CallSection, RecordsError> {
+    let section = call_section(topic, partition, batch.header(), batch.section()?);
+    Ok(CallSection { base_offset: Offset(0), is_stored: false, ..section })
+}
+
+fn user(context: &Context, who: &Principal, topic: &Topic) -> ModuleUser {
+    context.modules.user(who, Arc::from([topic.name().clone()]))
+}
+
+/// The key that replaces the key of records without one.
+fn replacement_key(once: &Idempotence) -> Option<&[u8]> {
+    match once {
+        Idempotence::Key { key, .. } => Some(key.as_bytes()),
+        Idempotence::No | Idempotence::Producer { .. } | Idempotence::Transaction { .. } => None,
+    }
+}
+
+fn choose_built_in(partitioner: &Murmur2, state: &TopicState, request: &ProduceRequest) -> Vec<PartitionIndex> {
+    let replacement = replacement_key(&request.once);
+    let unplaced = request.records.iter().filter(|record| record.partition.is_none());
+    let keys: Vec<_> = unplaced.map(|record| record.record.key.as_deref().or(replacement)).collect();
+    let mut chosen = if keys.is_empty() { Vec::new() } else { partitioner.partition(&keys, state.active_count) };
+    check_partitions(&chosen, keys.len(), state.active_count).expect("murmur2 follows the rules of partitioners");
+    if let Some(previous) = request.keyless_to.filter(|partition| partition.0 < state.active_count) {
+        let keyless = keys.iter().zip(&mut chosen).filter(|(key, _)| key.is_none());
+        keyless.for_each(|(_, chosen)| *chosen = previous);
+    }
+    chosen
+}
+
+/// The module's choices; none if it fails, which is counted.
+async fn choose_by_module(
+    context: &Context,
+    who: &Principal,
+    topic: &Topic,
+    state: &TopicState,
+    request: ProduceRequest,
+    stored: &StoredParts,
+    now: Timestamp,
+) -> Result<(ProduceRequest, Option<Vec<PartitionIndex>>), ProduceError> {
+    let Some(partitioner) = &state.partitioner else { return Ok((request, None)) };
+    let replacement = replacement_key(&request.once);
+    let (moment, partition_count) = (context.modules.moment(replacement), state.active_count);
+    let (name, replacement) = (topic.name().clone(), replacement.map(<[u8]>::to_vec));
+    let records = Arc::new(request.records);
+    let shared = records.clone();
+    let user = user(context, who, topic);
+    let chosen = partitioner.call(&user, ModuleWork::Produce, move |module, _| {
+        let unplaced = shared.iter().filter(|record| record.partition.is_none());
+        let unplaced = unplaced.map(|ProduceRecord { record, timestamp, .. }| KeyRecord {
+            timestamp: timestamp.unwrap_or(now),
+            key: record.key.as_deref().or(replacement.as_deref()),
+            value: record.value.as_deref(),
+            headers: &record.headers,
+        });
+        let unplaced: Vec<_> = unplaced.collect();
+        let mut chosen = Vec::with_capacity(unplaced.len());
+        for records in unplaced.chunks(limits::MODULE_CALL_RECORDS_MAX) {
+            chosen.extend(choose_partitions(module, &Keys { topic: &name, moment, records }, partition_count)?);
+        }
+        Ok(chosen)
+    });
+    let chosen = match chosen.await {
+        Ok(chosen) => Some(chosen),
+        // After a retry, the records are in the right partitions.
+        Err(ModuleCallError::Busy(busy)) => {
+            return Err(ProduceError::PartitionerBusy { module: partitioner.module().clone(), busy });
+        }
+        Err(fault) if !stored.allows_fallback() => {
+            return Err(ProduceError::Partitioner { module: partitioner.module().clone(), fault });
+        }
+        Err(fault) => {
+            context.counters.partitioner_fallbacks.add(1);
+            topic.fallbacks().note(partitioner.module(), &fault);
+            None
+        }
+    };
+    Ok((ProduceRequest { records: Arc::unwrap_or_clone(records), ..request }, chosen))
+}
+
+/// Calls a partitioner; with halves of the keys if they are too large for one call.
+pub fn choose_partitions(
+    module: &dyn Partitioner,
+    keys: &Keys<'_>,
+    partition_count: u32,
+) -> Result<Vec<PartitionIndex>, ModuleCallError> {
+    match module.place(keys, partition_count) {
+        Err(ModuleCallError::TooLarge { .. }) if keys.records.len() > 1 => {
+            let (front, back) = keys.records.split_at(keys.records.len() / 2);
+            let mut chosen = choose_partitions(module, &Keys { records: front, ..*keys }, partition_count)?;
+            chosen.extend(choose_partitions(module, &Keys { records: back, ..*keys }, partition_count)?);
+            Ok(chosen)
+        }
+        result => {
+            let chosen = result?;
+            check_partitions(&chosen, keys.records.len(), partition_count)?;
+            Ok(chosen)
+        }
+    }
+}
+
+/// Why a validator rejects a record, if it does.
+fn rejection(verdict: Verdict) -> Result<Option<String>, ModuleCallError> {
+    match verdict {
+        Verdict::Pass => Ok(None),
+        Verdict::Reject(reason) => Ok(Some(reason)),
+        Verdict::Drop => Ok(Some("it drops the record, and dropped records are not stored".to_owned())),
+        Verdict::Emit(_) => {
+            let reason = "it returned another record, but a validator cannot change records".to_owned();
+            Err(ModuleCallError::Failed { reason })
+        }
+    }
+}
