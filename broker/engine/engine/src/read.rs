@@ -103,7 +103,7 @@ pub(crate) async fn fetch(
     let Some(partition) = topic.state().partition(partition).cloned() else {
         return Err(FetchError::NoPartition { topic: topic.name().clone(), partition });
     };
-    let reader = PartitionReader { context, memory, topic, partition: &partition, isolation: request.isolation };
+    let reader = PartitionReader::new(context, topic, &partition, request.isolation).with_memory(memory);
     let mut from = reader.resolve(request.from).await?;
     // A requested offset must exist; a position that the broker found moves with the log start.
     let mut is_exact = matches!(request.from, StartPosition::Offset(_));

@@ -133,13 +133,7 @@ impl AuditTopic {
         partition.refresh().await?;
         let (end, mut last) = (partition.high_watermark(), None);
         if end > partition.log_start() {
-            let reader = PartitionReader {
-                context,
-                memory: context.directory.reads(),
-                topic: &topic,
-                partition: &partition,
-                isolation: Isolation::ReadUncommitted,
-            };
+            let reader = PartitionReader::new(context, &topic, &partition, Isolation::ReadUncommitted);
             let key =
                 reader.read(Offset(end.0 - 1), 1, 1).await?.records().flatten().last().and_then(|it| it.record.key);
             last = key.and_then(|key| str::from_utf8(&key).ok()?.parse::<u64>().ok());

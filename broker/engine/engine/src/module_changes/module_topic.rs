@@ -211,13 +211,7 @@ impl ChunkLog<'_> {
     async fn read(&self, from: Offset) -> Result<Fetched, ModuleError> {
         let Self { context, topic, partition } = self;
         partition.refresh_if_beyond(from.advance(1)).await?;
-        let reader = PartitionReader {
-            context,
-            memory: context.directory.reads(),
-            topic,
-            partition,
-            isolation: Isolation::ReadUncommitted,
-        };
+        let reader = PartitionReader::new(context, topic, partition, Isolation::ReadUncommitted);
         reader.read(from, TOMBSTONES_MAX, 1).await.map_err(|error| match error {
             FetchError::Cluster(error) => error.into(),
             error => ModuleError::Busy(format!("the topic {} cannot be read: {error}", topic.name())),

@@ -111,13 +111,7 @@ impl LeaderPartition {
     }
 
     pub(super) fn reader<'a>(&'a self, context: &'a Context, isolation: Isolation) -> PartitionReader<'a> {
-        PartitionReader {
-            context,
-            memory: context.directory.reads(),
-            topic: &self.topic,
-            partition: &self.partition,
-            isolation,
-        }
+        PartitionReader::new(context, &self.topic, &self.partition, isolation)
     }
 
     pub(super) async fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {

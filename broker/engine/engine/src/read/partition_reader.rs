@@ -30,7 +30,22 @@ pub(crate) struct PartitionReader<'a> {
     pub(crate) isolation: Isolation,
 }
 
-impl PartitionReader<'_> {
+impl<'a> PartitionReader<'a> {
+    /// A reader that may use all the memory for reads.
+    pub(crate) fn new(
+        context: &'a Context,
+        topic: &'a Topic,
+        partition: &'a Arc<PartitionHandle>,
+        isolation: Isolation,
+    ) -> Self {
+        Self { context, memory: context.directory.reads(), topic, partition, isolation }
+    }
+
+    /// Limits the reader to this memory, such as that of the client's principal.
+    pub(crate) fn with_memory(self, memory: &'a ByteBudget) -> Self {
+        Self { memory, ..self }
+    }
+
     /// The offset of a start position, in the log as it is now. A requested offset is returned as it is.
     pub(crate) async fn resolve(&self, from: StartPosition) -> Result<Offset, FetchError> {
         if !matches!(from, StartPosition::Offset(_)) || !self.partition.is_available() {

@@ -130,13 +130,7 @@ impl PartitionSet {
         partition: &Arc<PartitionHandle>,
         from: StartPosition,
     ) -> Result<(PartitionIndex, Offset), FetchError> {
-        let reader = PartitionReader {
-            context: &self.context,
-            memory: &self.memory,
-            topic,
-            partition,
-            isolation: self.isolation,
-        };
+        let reader = PartitionReader::new(&self.context, topic, partition, self.isolation).with_memory(&self.memory);
         Ok((partition.index(), reader.resolve_refreshed(from).await?))
     }
 
@@ -426,13 +420,7 @@ impl PartitionSet {
             return Ok(None);
         };
         let topic = &self.topics[&key.0].topic;
-        let reader = PartitionReader {
-            context: &self.context,
-            memory: &self.memory,
-            topic,
-            partition,
-            isolation: self.isolation,
-        };
+        let reader = PartitionReader::new(&self.context, topic, partition, self.isolation).with_memory(&self.memory);
         let position = self.positions[&key];
         let mut from = position;
         loop {

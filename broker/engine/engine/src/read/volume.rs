@@ -74,13 +74,7 @@ pub(crate) async fn volume(
     let mut counts = vec![0; length_ms.div_ceil(bucket_ms) as usize];
     for some in firsts.chunks(PARTITIONS_AT_ONCE) {
         let tallies = some.iter().map(|&(partition, first)| {
-            let reader = PartitionReader {
-                context,
-                memory: context.directory.reads(),
-                topic,
-                partition,
-                isolation: Isolation::ReadCommitted,
-            };
+            let reader = PartitionReader::new(context, topic, partition, Isolation::ReadCommitted);
             let end = partition.last_stable_offset();
             count_partition(reader, Tally { from, to, bucket_ms, end, first, counts: Vec::new() })
         });

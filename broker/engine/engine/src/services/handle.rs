@@ -373,13 +373,7 @@ impl EngineHandle {
     }
 
     fn reader<'a>(&'a self, topic: &'a Topic, partition: &'a Arc<PartitionHandle>) -> PartitionReader<'a> {
-        PartitionReader {
-            context: &self.context,
-            memory: self.context.directory.reads(),
-            topic,
-            partition,
-            isolation: Isolation::ReadCommitted,
-        }
+        PartitionReader::new(&self.context, topic, partition, Isolation::ReadCommitted)
     }
 }
 

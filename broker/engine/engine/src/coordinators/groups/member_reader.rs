@@ -212,13 +212,7 @@ impl MemberReader {
             PartitionStart::Earliest => (StartPosition::Earliest, None),
             PartitionStart::Time { time, end } => (StartPosition::Time(time), Some(end)),
         };
-        let reader = PartitionReader {
-            context: &self.context,
-            memory: self.context.directory.reads(),
-            topic,
-            partition,
-            isolation: Isolation::ReadCommitted,
-        };
+        let reader = PartitionReader::new(&self.context, topic, partition, Isolation::ReadCommitted);
         let offset = reader.resolve_refreshed(from).await.map_err(read_error)?;
         Ok(end.map_or(offset, |end| offset.min(end)))
     }

@@ -179,13 +179,7 @@ impl Groups {
         let partition = topic.state().partition(index).cloned();
         let Some(partition) = partition else { return Ok(Err(format!("topic {name} has no partition {index}"))) };
         let isolation = Isolation::ReadCommitted;
-        let reader = PartitionReader {
-            context: &self.context,
-            memory: self.context.directory.reads(),
-            topic: &topic,
-            partition: &partition,
-            isolation,
-        };
+        let reader = PartitionReader::new(&self.context, &topic, &partition, isolation);
         Ok(match (reader.resolve_refreshed(offset).await, partition.high_watermark()) {
             (Err(FetchError::Cluster(error)), _) => return Err(error.into()),
             (Err(FetchError::Store(error)), _) => return Err(error.into()),
@@ -228,13 +222,7 @@ async fn lag_ms(
     next: Offset,
     cold_deadline: Instant,
 ) -> Option<u64> {
-    let reader = PartitionReader {
-        context,
-        memory: context.directory.reads(),
-        topic,
-        partition,
-        isolation: Isolation::ReadCommitted,
-    };
+    let reader = PartitionReader::new(context, topic, partition, Isolation::ReadCommitted);
     let mut from = next;
     loop {
         let read = reader.peek(from, 1, 1);

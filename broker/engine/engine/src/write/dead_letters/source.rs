@@ -117,8 +117,7 @@ async fn read_batch(
         partition.refresh().await?;
     }
     let isolation = Isolation::ReadCommitted;
-    let reader =
-        PartitionReader { context, memory: context.directory.reads(), topic: &topic, partition: &partition, isolation };
+    let reader = PartitionReader::new(context, &topic, &partition, isolation);
     match reader.read(offsets[0], usize::MAX, 1).await {
         Ok(fetched) => {
             let count = offsets.iter().take_while(|offset| **offset < fetched.next_offset).count().max(1);
