@@ -1,0 +1,167 @@
+//! How a service reads and changes the metadata, and uses the object store.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_engine_errors::TopicError;
+use levada_membership::{Change, MetadataError};
+use levada_metadata::{Command, Image, Refusal, StoreImage};
+use levada_model::{ClusterError, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
+use levada_threads::boxed;
+use thiserror::Error;
+
+use super::EngineHandle;
+use crate::background::tier::{FailedUpload, Repair, RepairError, UploadMark};
+use crate::node::context::EngineStore;
+use crate::topics::{CreateTopic, ProposeError};
+
+/// Why a command of a service was not applied.
+#[derive(Debug, Error)]
+pub enum CommandError {
+    /// The metadata do not allow it; nothing was changed.
+    #[error(transparent)]
+    Refused(Refusal),
+    /// There is no quorum.
+    #[error(transparent)]
+    Cluster(ClusterError),
+    /// The disk failed or is full.
+    #[error("{reason}")]
+    Fenced {
+        /// What happened.
+        reason: String,
+        /// Whether the change may be stored.
+        possible: bool,
+    },
+    /// The engine is closing.
+    #[error("the engine is closing")]
+    Closing,
+}
+
+/// The metadata.
+impl EngineHandle {
+    /// The metadata now, as far as this node knows them.
+    #[must_use]
+    pub fn image(&self) -> Arc<Image> {
+        self.context.metadata.image()
+    }
+
+    /// Waits until the image and the topics have every change that any node had completed before the call.
+    #[boxed]
+    pub async fn catch_up(&self) -> Result<(), ClusterError> {
+        self.context.catch_up().await
+    }
+
+    /// Returns when the image meets a condition, or the metadata are closed.
+    pub async fn wait_for_image(&self, condition: impl Fn(&Image) -> bool) {
+        self.context.wait_for_image(condition).await;
+    }
+
+    /// Applies a command if the newest image meets a condition; no node changes topics, modules or processors in between. Returns
+    /// when the topics match the change. The audit topic names `who`.
+    #[boxed]
+    pub async fn propose_if(
+        &self,
+        who: &Principal,
+        mut command: Command,
+        condition: &(dyn Fn(&Image) -> bool + Sync),
+    ) -> Result<Option<Change>, CommandError> {
+        let changes = self.topics.begin_change().await.map_err(|error| match error {
+            TopicError::Fenced { reason, possible } => CommandError::Fenced { reason, possible },
+            _ => CommandError::Closing,
+        })?;
+        let before = self.image();
+        // A statement begins with its topic.
+        let mut creates_topic = false;
+        if let Command::All(all) = &mut command
+            && let Some(Command::CreateTopic { name, config, .. }) = all.first_mut()
+        {
+            self.context.add_default_tier(name, config);
+            creates_topic = true;
+        }
+        let change =
+            self.topics.propose_if(self.context.audited(who, command), condition).await.map_err(
+                |error| match error {
+                    ProposeError::Refused(refusal) => CommandError::Refused(refusal),
+                    ProposeError::Cluster(error) => CommandError::Cluster(error),
+                    ProposeError::Fenced { reason, possible } => CommandError::Fenced { reason, possible },
+                },
+            )?;
+        drop(changes);
+        if change.as_ref().is_some_and(|change| creates_topic || change.image.states != before.states) {
+            self.topics.follow_image().await;
+        }
+        if change.is_some() && creates_topic {
+            self.topics.wait_for_other_nodes().await;
+        }
+        Ok(change)
+    }
+
+    /// Checks whether a topic could be created now, as part of a command.
+    #[boxed]
+    pub async fn check_new_topic(&self, new: CreateTopic) -> Result<(), TopicError> {
+        self.topics.check_new_topic(new).await
+    }
+
+    /// Deletes a topic with all its records, if `who` may.
+    #[boxed]
+    pub async fn delete_topic(&self, who: &Principal, name: &TopicName) -> Result<(), TopicError> {
+        self.authorize(who, Operation::Delete, Resource::Topic(name))?;
+        if name.is_internal() {
+            return Err(TopicError::Internal(name.clone()));
+        }
+        self.topics.delete_topic(who, name, None).await?;
+        self.topics.wait_for_other_nodes().await;
+        Ok(())
+    }
+}
+
+/// The object store.
+impl EngineHandle {
+    /// The store of this node.
+    #[must_use]
+    pub fn store(&self) -> Option<&EngineStore> {
+        self.context.store.as_ref()
+    }
+
+    /// The store in the metadata. The first call in a cluster creates it. The error is a message for the operator.
+    #[boxed]
+    pub async fn use_store(&self) -> Result<Arc<StoreImage>, String> {
+        self.context.use_store().await
+    }
+
+    /// Makes the leaders on all nodes upload up to the marks, and waits at most `wait` until the image shows that. Returns the marks
+    /// that the rows have not reached.
+    #[boxed]
+    pub async fn upload_to(&self, marks: Vec<UploadMark>, wait: Duration) -> Vec<UploadMark> {
+        self.uploader.upload_to(marks, wait).await
+    }
+
+    /// Uploads records again from the disk of a replica, on whatever node.
+    #[boxed]
+    pub async fn repair_tier(
+        &self,
+        topic: TopicId,
+        partition: PartitionIndex,
+        repair: Repair,
+    ) -> Result<(), RepairError> {
+        self.uploader.repair((topic, partition), repair).await
+    }
+
+    /// The partitions whose last upload has failed, on all nodes that answer, sorted.
+    #[boxed]
+    pub async fn failed_uploads(&self) -> Vec<FailedUpload> {
+        self.uploader.failed_anywhere().await
+    }
+
+    /// Those of them that this node leads.
+    #[must_use]
+    pub fn failed_uploads_here(&self) -> Vec<FailedUpload> {
+        self.uploader.failed_here()
+    }
+
+    /// Applies a command that changes no topic, module or processor, and has its own condition. The audit topic names `who`.
+    #[boxed]
+    pub async fn propose(&self, who: &Principal, command: Command) -> Result<Change, MetadataError> {
+        self.context.metadata.propose(self.context.audited(who, command)).await
+    }
+}

@@ -1,0 +1,105 @@
+//! How a service finds, loads and calls modules.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use levada_engine_errors::ModuleError;
+use levada_extension::{ModuleCallError, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, Moment};
+use levada_metadata::ModuleVersionImage;
+use levada_model::{ModuleRef, Principal, TopicName};
+use levada_module_registry::{Extension, FromModule, ModuleUser};
+use levada_threads::boxed;
+
+use super::EngineHandle;
+
+/// Modules. A reference without a number means the active version.
+impl EngineHandle {
+    /// The number and the metadata of a version, as far as this node knows them.
+    pub fn resolve_module(&self, module: &ModuleRef) -> Result<(u32, Arc<ModuleVersionImage>), ModuleError> {
+        self.context.modules.resolve(module)
+    }
+
+    /// The same, also for a version that another node has just stored.
+    #[boxed]
+    pub async fn find_module(&self, module: &ModuleRef) -> Result<(u32, Arc<ModuleVersionImage>), ModuleError> {
+        self.context.modules.find(module).await
+    }
+
+    /// Whether each reference still means the version with this digest.
+    #[must_use]
+    pub fn are_modules_active(&self, digests: &[(ModuleRef, ModuleDigest)]) -> bool {
+        self.context.modules.are_active(digests)
+    }
+
+    /// The bytes of a version.
+    #[boxed]
+    pub async fn module_bytes(&self, version: &ModuleVersionImage) -> Result<Bytes, ModuleError> {
+        self.context.modules.wasm(version).await
+    }
+
+    /// Loads a version, if it is not loaded.
+    #[boxed]
+    pub async fn load_module(&self, module: &ModuleRef) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
+        self.context.modules.version(module).await
+    }
+
+    /// The same for a version that the metadata need not name yet.
+    #[boxed]
+    pub async fn load_version(&self, version: &Arc<ModuleVersionImage>) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
+        self.context.modules.load_version(version).await
+    }
+
+    /// A version, if it is loaded.
+    #[must_use]
+    pub fn loaded_version(&self, digest: ModuleDigest) -> Option<Arc<dyn ModuleVersion>> {
+        self.context.modules.loaded(digest)
+    }
+
+    /// A separate instance of a version for one dry run. Blocks.
+    pub fn dry_run_version(&self, version: &dyn ModuleVersion) -> Result<Arc<dyn ModuleVersion>, ModuleLoadError> {
+        self.context.modules.dry_run_version(version)
+    }
+
+    /// The time and the random seed for a call. With `text`, the seed depends only on it.
+    #[must_use]
+    pub fn moment(&self, text: Option<&[u8]>) -> Moment {
+        self.context.modules.moment(text)
+    }
+
+    /// Checks whether a module has this extension point and accepts the config. Returns the digest of its version.
+    pub async fn check_module<E: FromModule + ?Sized>(
+        &self,
+        extension: &Arc<Extension<E>>,
+        work: ModuleWork,
+    ) -> Result<ModuleDigest, ModuleError> {
+        extension.check(&self.context.modules, work).await
+    }
+
+    /// Calls a module without records, in one job on a thread of the host. Waits for `MODULE_WAIT_MS_MAX` at most.
+    pub async fn call_module<E: FromModule + ?Sized, R: Send + 'static>(
+        &self,
+        extension: &Arc<Extension<E>>,
+        work: ModuleWork,
+        call: impl FnOnce(&E, &dyn ModuleVersion) -> Result<R, ModuleCallError> + Send + 'static,
+    ) -> Result<R, ModuleCallError> {
+        extension.call(&self.module_user(&Principal::broker(), Arc::default()), work, call).await
+    }
+
+    /// A principal that runs modules on the records of these topics.
+    #[must_use]
+    pub fn module_user(&self, who: &Principal, topics: Arc<[TopicName]>) -> ModuleUser {
+        self.context.modules.user(who, topics)
+    }
+
+    /// A principal that runs the versions from [`dry_run_version`](Self::dry_run_version).
+    #[must_use]
+    pub fn dry_run_user(&self, who: &Principal) -> ModuleUser {
+        self.context.modules.dry_run_user(who)
+    }
+
+    /// The topics whose records a line of a version's log may contain; none if they are not known.
+    #[must_use]
+    pub fn topics_of_line(&self, version: &Arc<dyn ModuleVersion>, number: u64) -> Option<Arc<[TopicName]>> {
+        self.context.modules.topics_of_line(version, number)
+    }
+}

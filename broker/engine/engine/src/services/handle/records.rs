@@ -1,0 +1,200 @@
+//! How a service reads and produces records, with and without a transaction.
+
+use std::sync::Arc;
+
+use levada_coordinator::{Committed, Producer, TransactionHandle, TransactionOutcome};
+use levada_engine_errors::{FetchError, ProduceError, TransactionError};
+use levada_extension::TopicPartition;
+use levada_metadata::StartPosition;
+use levada_model::{
+    GroupName, Offset, Operation, PartitionIndex, Principal, Record, Resource, TopicId, TopicName, TransactionalId,
+};
+use levada_partition::Isolation;
+use levada_threads::boxed;
+use levada_topic_catalog::{PartitionHandle, Topic};
+
+use super::EngineHandle;
+use crate::read::{FetchRequest, Fetched, PartitionReader, fetch};
+use crate::write::dead_letters::DeadLetterError;
+use crate::write::produce::{Accepted, ProduceRecord, ProduceRequest, Produced};
+
+/// Reading.
+impl EngineHandle {
+    /// The topic of this name, if it is open on this node.
+    #[must_use]
+    pub fn topic(&self, name: &TopicName) -> Option<Arc<Topic>> {
+        self.context.catalog.get(name)
+    }
+
+    /// The topic with this id, if it is open on this node.
+    #[must_use]
+    pub fn topic_by_id(&self, id: TopicId) -> Option<Arc<Topic>> {
+        self.context.catalog.topics().by_id(id).cloned()
+    }
+
+    /// As [`topic_by_id`](Self::topic_by_id). If the topic is not open, it first makes the topics match the image.
+    #[boxed]
+    pub async fn open_topic(&self, id: TopicId) -> Option<Arc<Topic>> {
+        if self.topic_by_id(id).is_none() {
+            self.topics.follow_image().await;
+        }
+        self.topic_by_id(id)
+    }
+
+    /// The topic, if `who` may read it; also if another node has just created it.
+    #[boxed]
+    pub async fn readable_topic(&self, who: &Principal, name: &TopicName) -> Result<Arc<Topic>, FetchError> {
+        self.authorize(who, Operation::Read, Resource::Topic(name))?;
+        self.context.topic_to_read(name).await
+    }
+
+    /// The offset of a start position, between the log start and the high watermark.
+    #[boxed]
+    pub async fn resolve_position(
+        &self,
+        topic: &Topic,
+        partition: &Arc<PartitionHandle>,
+        start: StartPosition,
+    ) -> Result<Offset, FetchError> {
+        if let StartPosition::Offset(offset) = start {
+            self.context.learn_offset(partition, offset).await?;
+        }
+        let offset = self.reader(topic, partition).resolve(start).await?;
+        Ok(offset.min(partition.high_watermark()).max(partition.log_start()))
+    }
+
+    /// Reads committed records up to the marks that this node knows. Does not wait for records.
+    #[boxed]
+    pub async fn read(
+        &self,
+        topic: &Topic,
+        partition: &Arc<PartitionHandle>,
+        from: Offset,
+        max_records: usize,
+        max_bytes: usize,
+    ) -> Result<Fetched, FetchError> {
+        self.reader(topic, partition).read(from, max_records, max_bytes).await
+    }
+
+    /// Reads a partition as a client does.
+    #[boxed]
+    pub async fn fetch(
+        &self,
+        topic: &Topic,
+        partition: PartitionIndex,
+        request: FetchRequest,
+    ) -> Result<Fetched, FetchError> {
+        fetch(&self.context, self.context.directory.reads(), topic, partition, request).await
+    }
+
+    fn reader<'a>(&'a self, topic: &'a Topic, partition: &'a Arc<PartitionHandle>) -> PartitionReader<'a> {
+        PartitionReader::new(&self.context, topic, partition, Isolation::ReadCommitted)
+    }
+}
+
+/// Producing.
+impl EngineHandle {
+    /// Produces to this topic, and not to a later one of its name. Does not wait until the records are stored. After an error,
+    /// nothing was stored.
+    #[boxed]
+    pub async fn produce(
+        &self,
+        who: &Principal,
+        topic: &Arc<Topic>,
+        request: ProduceRequest,
+    ) -> Result<Accepted, ProduceError> {
+        self.context.access.check(who, Operation::Write, Resource::Topic(topic.name()))?;
+        self.writer.produce_to(who, topic, request).await
+    }
+
+    /// Checks that the disks have space for records in any partition of a topic.
+    pub fn check_disks(&self, topic: &Topic) -> Result<(), ProduceError> {
+        self.context.disks.check_topic(&topic.state())
+    }
+
+    /// Stores records as [`Engine::produce`](crate::Engine::produce) does for a client without a transaction.
+    #[boxed]
+    pub async fn produce_for_client(
+        &self,
+        who: &Principal,
+        topic: &TopicName,
+        records: Vec<ProduceRecord>,
+    ) -> Result<Produced, ProduceError> {
+        self.authorize(who, Operation::Write, Resource::Topic(topic))?;
+        Ok(self
+            .writer
+            .begin(who, topic, ProduceRequest { records, ..ProduceRequest::default() })
+            .await?
+            .produced()
+            .await)
+    }
+
+    /// Stores a dead letter, and creates its topic if it does not exist. `location` replaces the key of a record without one.
+    #[boxed]
+    pub async fn store_dead_letter(
+        &self,
+        who: &Principal,
+        topic: &TopicName,
+        letter: &Record,
+        location: &str,
+        transaction: Option<TransactionHandle>,
+    ) -> Result<(), DeadLetterError> {
+        self.context.access.check(who, Operation::Write, Resource::Topic(topic)).map_err(ProduceError::from)?;
+        self.dead_letters.store(who, topic, letter, location, transaction).await
+    }
+
+    /// Adds dead letters to the engine's statistics, once they are committed.
+    pub fn count_dead_letters(&self, count: u64) {
+        self.context.counters.dead_letters.add(count);
+    }
+
+    /// Starts a producer. Earlier producers with this id are fenced, and their open transaction is aborted before this returns.
+    #[boxed]
+    pub async fn start_producer(&self, id: &TransactionalId, timeout_ms: u64) -> Result<Producer, TransactionError> {
+        self.transactions.start_producer(id, timeout_ms).await
+    }
+
+    /// Begins a transaction. Repeated while the transaction is open, it returns the same one.
+    #[boxed]
+    pub async fn begin_transaction(&self, producer: Producer) -> Result<TransactionHandle, TransactionError> {
+        self.transactions.begin(producer).await
+    }
+
+    /// Adds partitions to a transaction, durably. It must come before a [`PartitionHandle::push`] in the transaction.
+    #[boxed]
+    pub async fn add_partitions(
+        &self,
+        transaction: TransactionHandle,
+        partitions: &[TopicPartition],
+    ) -> Result<(), TransactionError> {
+        self.transactions.add_partitions(transaction, partitions).await
+    }
+
+    /// Adds the positions of a group to a transaction, which commits them.
+    #[boxed]
+    pub async fn add_positions(
+        &self,
+        transaction: TransactionHandle,
+        group: &GroupName,
+        positions: Vec<(TopicPartition, Committed)>,
+    ) -> Result<(), TransactionError> {
+        let pending = self.groups.pending_positions(group, positions).await.map_err(TransactionError::Group)?;
+        self.transactions.add_offsets(transaction, pending).await
+    }
+
+    /// Ends a transaction. Returns when the outcome can be read, with the producer for the next transaction.
+    #[boxed]
+    pub async fn end_transaction(
+        &self,
+        transaction: TransactionHandle,
+        outcome: TransactionOutcome,
+    ) -> Result<Producer, TransactionError> {
+        self.transactions.end(transaction, outcome).await
+    }
+
+    /// Waits until the last transaction of an id can be read, if its outcome is decided.
+    #[boxed]
+    pub async fn wait_for_markers(&self, id: &TransactionalId) -> Result<(), TransactionError> {
+        self.transactions.wait_for_markers(id).await
+    }
+}
