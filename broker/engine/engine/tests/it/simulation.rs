@@ -109,7 +109,7 @@ async fn consume_until_failure(
 }
 
 /// Crates whose code runs in a simulation.
-const SIMULATED: [&str; 11] = [
+const SIMULATED: [&str; 15] = [
     "base/extension",
     "base/threads",
     "cluster/membership",
@@ -117,8 +117,12 @@ const SIMULATED: [&str; 11] = [
     "cluster/peers",
     "cluster/raft",
     "cluster/replicas",
+    "engine/access-control",
     "engine/coordinator",
     "engine/engine",
+    "engine/engine-errors",
+    "engine/module-registry",
+    "engine/topic-catalog",
     "services/processors",
     "storage/log",
 ];
