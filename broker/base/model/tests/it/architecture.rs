@@ -253,6 +253,18 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levada-templates",
         ],
     ),
+    (
+        "levada-harness",
+        &[
+            "levada-engine",
+            "levada-fake-host",
+            "levada-history",
+            "levada-log",
+            "levada-model",
+            "levada-processors",
+            "levada-threads",
+        ],
+    ),
     ("levada-access-fuzz", &["levada-access", "levada-model"]),
     ("levada-extension-fuzz", &["levada-extension", "levada-model"]),
     ("levada-kafka-fuzz", &["levada-kafka"]),
@@ -308,6 +320,7 @@ const RESERVED: &[(&str, &[&str])] = &[
             "levada-node",
             "levada-client",
             "levada-cli",
+            "levada-harness",
         ],
     ),
     ("openraft", &["levada-raft"]),
@@ -421,7 +434,7 @@ fn nothing_that_is_only_for_tests_is_released() {
         });
         assert!(!planted, "a release has what is only for the tests of {name}");
     }
-    for name in ["levada-history", "levada-fake-host"] {
+    for name in ["levada-history", "levada-fake-host", "levada-harness"] {
         assert!(!released.iter().any(|(found, _)| found == name), "a release has what is for tests: {name}");
     }
 }

@@ -20,13 +20,13 @@ use levada_engine::{
     CreateTopic, Engine, EngineOptions, FetchRequest, GroupFetch, JoinGroup, NewToken, Presented, ProduceError,
     StartPosition, TokenInfo,
 };
+use levada_fake_host::{HostHandle, module};
+use levada_harness::modules::named;
+use levada_harness::{Bench, Node, name, p, pass, read_from, record, request, set, values};
 use levada_model::{MemberId, Operation, Principal, RequestSource, ResourceKind, TransactionalId};
 use serde_json::{Value, json};
 
-use crate::cluster::pass;
 use crate::groups::group;
-use crate::modules::{HostHandle, module, named};
-use crate::support::{Bench, Node, name, p, read_from, record, request, set, values};
 
 /// Long enough for all work that a change causes.
 const MOMENT: Duration = Duration::from_millis(900);

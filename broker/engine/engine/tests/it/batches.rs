@@ -4,11 +4,10 @@ use bytes::BytesMut;
 use levada_engine::{
     Acks, BatchesRequest, Engine, PartitionError, ProduceError, Produced, RecordFault, StartPosition, StoreError,
 };
+use levada_harness::{Bench, START, all, create, fetch, me, name, offsets, p};
 use levada_log::{AppendError, BatchBuf, BatchBuilder, NewBatch};
 use levada_model::{Compression, Offset, ProducerEpoch, ProducerId, Record, Sequence, Timestamp, limits};
 use serde_json::json;
-
-use crate::support::{Bench, START, all, create, fetch, me, name, offsets, p};
 
 pub(crate) fn batch(new: NewBatch, values: &[&str]) -> BytesMut {
     let mut builder = BatchBuilder::new(new, 0);

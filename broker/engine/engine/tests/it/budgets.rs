@@ -7,14 +7,14 @@ use levada_engine::{
     BatchesRequest, Engine, FetchRequest, Fetched, Isolation, KafkaFetch, KafkaFetchPartition, PartitionAddress,
     StartPosition, TopicStart,
 };
+use levada_harness::{
+    Bench, LONG, START, create, me, name, p, poll_times, produce, read_from, record, simulate, values,
+};
 use levada_log::{BatchBuilder, NewBatch};
 use levada_model::limits::{READ_BYTES_FREE, READ_BYTES_MAX, READS_BYTES_MAX};
 use levada_model::{Compression, LeaderEpoch, Offset, Record};
 use serde_json::json;
 use tokio::task::{JoinSet, yield_now};
-
-use crate::cluster::simulate;
-use crate::support::{Bench, LONG, START, create, me, name, p, poll_times, produce, read_from, record, values};
 
 async fn read(engine: &Engine, request: FetchRequest) -> Fetched {
     engine.fetch(&me(), &name("t"), p(0), request).await.expect("a read")

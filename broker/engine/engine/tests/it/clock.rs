@@ -1,10 +1,9 @@
 //! A wrong clock makes no data expire early, at the start or while the broker runs.
 
 use levada_engine::{Engine, Idempotence, OffsetCommit, ProduceRequest, StartPosition};
+use levada_harness::{Bench, all, create, me, name, p, produce, record, request};
 use levada_model::{Clock as _, GroupName, Timestamp};
 use serde_json::json;
-
-use crate::support::{Bench, all, create, me, name, p, produce, record, request};
 
 const HOUR_MS: i64 = 60 * 60 * 1_000;
 const MONTH_MS: i64 = 30 * 24 * HOUR_MS;
@@ -30,14 +29,14 @@ async fn fill(engine: &Engine) {
     let mut tombstone = record("k", "");
     tombstone.record.value = None;
     produce(engine, "c", vec![tombstone]).await;
-    engine.compact_topic(&me(), &name("c"), crate::support::LONG, false).await.expect("compacted");
+    engine.compact_topic(&me(), &name("c"), levada_harness::LONG, false).await.expect("compacted");
 }
 
 /// Runs maintenance until nothing changes: the first round rolls segments, the second removes them.
 async fn clean(engine: &Engine) {
     for _ in 0..3 {
         engine.run_maintenance().await;
-        engine.compact_topic(&me(), &name("c"), crate::support::LONG, false).await.expect("compacted");
+        engine.compact_topic(&me(), &name("c"), levada_harness::LONG, false).await.expect("compacted");
     }
 }
 

@@ -10,9 +10,8 @@ mod schedule;
 use std::time::Duration;
 
 use levada_engine::{CompactedTopic, Engine, PartitionCompaction, ProduceRecord, TopicError};
+use levada_harness::{LONG, create, me, name, produce, record};
 use serde_json::{Value, json};
-
-use crate::support::{LONG, create, me, name, produce, record};
 
 /// A topic that is compacted, with further settings.
 async fn compacted_topic(engine: &Engine, topic: &str, partitions: u32, config: &[(&str, Value)]) {

@@ -2,11 +2,10 @@
 //! engine starts without help, keeps its next offset, and loses only the damaged batches.
 
 use levada_engine::{Engine, StartPosition};
+use levada_harness::{Bench, create, fetch, offsets, produce, record};
 use levada_log::SimStorage;
 use levada_model::Offset;
 use serde_json::json;
-
-use crate::support::{Bench, create, fetch, offsets, produce, record};
 
 const BATCHES: u64 = 110;
 const BATCH_RECORDS: u64 = 10;

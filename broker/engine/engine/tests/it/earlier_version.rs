@@ -13,13 +13,12 @@ use flate2::read::GzDecoder;
 use levada_engine::{Idempotence, ModuleUse, PartitionState, ProduceRequest, StartPosition};
 use levada_extension::{HostUsage, ModuleDigest, ModuleHost, ModuleLoadError, ModuleVersion};
 use levada_fake_host::{HostHandle, module};
+use levada_harness::{Bench, Node, all, fetch, me, name, produce, record, request, set, until, values};
 use levada_log::{SimStorage, Storage};
 use levada_model::{GroupName, ManualClock, ModuleName, Offset, ProcessorName, Timestamp};
 use levada_processors::ProcessorState;
 use serde_json::json;
 use sha2::{Digest, Sha256};
-
-use crate::support::{Bench, Node, all, fetch, me, name, produce, record, request, set, until, values};
 
 const ARCHIVE: &[u8] = include_bytes!("../fixtures/data-directory-1.tar.gz");
 /// A moment after the last record was stored.

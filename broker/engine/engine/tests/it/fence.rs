@@ -5,11 +5,10 @@ use levada_engine::{
     Engine, GroupError, Health, Idempotence, OffsetCommit, PartitionError, ProduceRequest, StartPosition, StoreError,
     TopicError,
 };
+use levada_harness::{Bench, all, create, fetch, me, name, offsets, p, produce, record, request, until};
 use levada_log::SimStorage;
 use levada_model::{GroupName, Offset};
 use serde_json::json;
-
-use crate::support::{Bench, all, create, fetch, me, name, offsets, p, produce, record, request, until};
 
 /// The error of a produce request, and whether its records may be stored anyway.
 async fn fenced(engine: &Engine, topic: &str) -> bool {
@@ -171,7 +170,7 @@ async fn metadata_that_cannot_be_written_change_nothing_and_fence() {
 #[tokio::test]
 async fn a_panic_in_an_owner_fences_the_directory_and_fails_waiting_requests() {
     let (bench, disk) = Bench::sim();
-    let gate = crate::gate::Gate::before(disk);
+    let gate = levada_harness::Gate::before(disk);
     let engine = bench.with(gate.clone()).open();
     create(&engine, "t", 1, &[]).await;
     create(&engine, "u", 1, &[]).await;

@@ -3,16 +3,14 @@
 use std::time::Duration;
 
 use levada_engine::{Acks, Engine, EngineOptions, FetchRequest, ProduceRequest, StartPosition};
+use levada_harness::{
+    Bench, Gate, LONG, all, create, fetch, me, name, offsets, p, produce, read_from, record, request, simulate, to,
+    until, values,
+};
 use levada_model::{Offset, limits};
 use serde_json::json;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
-
-use crate::cluster::simulate;
-use crate::gate::Gate;
-use crate::support::{
-    Bench, LONG, all, create, fetch, me, name, offsets, p, produce, read_from, record, request, to, until, values,
-};
 
 /// Produces on a task of its own.
 fn spawn(engine: &Engine, value: &str) -> JoinHandle<Vec<u64>> {

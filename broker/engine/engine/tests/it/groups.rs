@@ -17,9 +17,8 @@ use levada_engine::{
     AssignorName, CommitWhat, Engine, EngineOptions, GroupCommitted, GroupCursor, GroupError, GroupFetch, GroupFetched,
     GroupOptions, GroupStart, JoinGroup, MemberState, Membership,
 };
+use levada_harness::{Bench, LONG, me, name, until, values};
 use levada_model::{GroupName, MemberId, Offset};
-
-use crate::support::{Bench, LONG, me, name, until, values};
 
 /// Session time-out of the members of the tests, in milliseconds.
 pub(crate) const SESSION_MS: i64 = 45_000;
@@ -130,7 +129,7 @@ impl Member {
         partition: u32,
         offset: u64,
     ) -> Result<GroupCommitted, GroupError> {
-        let offsets = vec![(name(topic), crate::support::p(partition), Offset(offset))];
+        let offsets = vec![(name(topic), levada_harness::p(partition), Offset(offset))];
         self.engine.commit_member(&me(), &self.group, &self.id, CommitWhat::Offsets(offsets)).await
     }
 
@@ -202,17 +201,17 @@ fn refused(committed: &GroupCommitted) -> Vec<(String, u32)> {
 
 /// A topic with `count` records in each partition, named by partition and number.
 pub(crate) async fn filled(engine: &Engine, topic: &str, partitions: u32, count: u32) {
-    crate::support::create(engine, topic, partitions, &[]).await;
+    levada_harness::create(engine, topic, partitions, &[]).await;
     fill(engine, topic, partitions, 0..count).await;
 }
 
 pub(crate) async fn fill(engine: &Engine, topic: &str, partitions: u32, numbers: std::ops::Range<u32>) {
     let records: Vec<_> = (0..partitions)
         .flat_map(|partition| {
-            numbers.clone().map(move |number| crate::support::to(partition, &format!("{topic}/{partition}/{number}")))
+            numbers.clone().map(move |number| levada_harness::to(partition, &format!("{topic}/{partition}/{number}")))
         })
         .collect();
-    crate::support::produce(engine, topic, records).await;
+    levada_harness::produce(engine, topic, records).await;
 }
 
 /// Keeps no reference to the engine, so that a test can drop the engine.

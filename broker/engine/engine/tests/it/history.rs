@@ -8,10 +8,10 @@ pub(crate) mod node;
 mod planted;
 pub(crate) mod run;
 
+use levada_harness::LONG;
 use levada_log::PlantedFaults;
 
 use self::run::{Ends, Run};
-use crate::support::LONG;
 
 /// Number of runs with power cuts. At least one must find a planted bug.
 const SEEDS: u64 = 3;

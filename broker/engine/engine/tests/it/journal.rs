@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use levada_engine::{Accepted, Engine, EngineOptions, FetchError, ProduceRequest};
+use levada_harness::{
+    Bench, Cluster, all, create, eventually, me, name, offsets, pass, produce, request, simulate, to, try_all,
+};
 use levada_log::{CrashPlan, SimStorage, Storage as _};
-
-use crate::cluster::{Cluster, eventually, pass, simulate};
-use crate::support::{Bench, all, create, me, name, offsets, produce, request, to, try_all};
 
 const PARTITIONS: u32 = 20;
 const FILE: &str = "data/journal";

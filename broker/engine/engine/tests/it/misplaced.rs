@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use levada_engine::{Engine, FetchError, Isolation, PartitionError, StartPosition, StoreError, TopicError, TopicStart};
+use levada_harness::{Bench, START, all, create, me, name, offsets, produce, to, try_all};
 use levada_log::{SimStorage, Storage as _};
 use levada_model::TopicId;
-
-use crate::support::{Bench, START, all, create, me, name, offsets, produce, to, try_all};
 
 /// Three partitions in `t` and one in `u`, each with different records, after a clean shutdown.
 async fn written(bench: &Bench) -> [TopicId; 2] {

@@ -1,12 +1,11 @@
 //! Storing once: producer sequences, idempotency keys, expected offsets; over restarts, retention and truncation.
 
 use levada_engine::{Engine, Idempotence, PartitionError, ProduceError, ProduceRequest, Produced, StoreError};
+use levada_harness::{Bench, all, create, me, name, offsets, p, produce, record, request, to};
 use levada_log::AppendError;
 use levada_model::{Offset, Principal, ProducerEpoch, ProducerId, Sequence};
 use serde_json::json;
 use tokio::task::JoinSet;
-
-use crate::support::{Bench, all, create, me, name, offsets, p, produce, record, request, to};
 
 fn keyed(key: &str, digest: u8, values: &[&str]) -> ProduceRequest {
     let records = values.iter().map(|value| record("", value)).collect();

@@ -1,10 +1,9 @@
 //! More partitions than files: writes and reads all work, and the logs keep to their limit.
 
 use levada_engine::{Engine, EngineOptions};
+use levada_harness::{Bench, all, create, offsets, produce, to};
 use levada_log::SimStorage;
 use serde_json::json;
-
-use crate::support::{Bench, all, create, offsets, produce, to};
 
 const PARTITIONS: u32 = 60;
 const FILES_MAX: usize = 40;

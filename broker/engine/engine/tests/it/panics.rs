@@ -6,9 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use levada_engine::{Engine, EngineOptions};
+use levada_harness::{Bench, START, until};
 use levada_model::{Clock, Tick, Timestamp, Vital};
-
-use crate::support::{Bench, START, until};
 
 thread_local! {
     /// The tasks of a test run on its thread, so other tests do not see this.

@@ -6,13 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use levada_engine::{CreateTopic, Engine, Idempotence, OffsetCommit, ProduceRequest, StartPosition};
+use levada_harness::{Bench, create, me, name, p, produce, record, request, set, to, try_all, until};
 use levada_log::{CrashPlan, SimStorage};
 use levada_model::{GroupName, Offset};
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::task::JoinSet;
-
-use crate::support::{Bench, create, me, name, p, produce, record, request, set, to, try_all, until};
 
 const PARTITIONS: u32 = 3;
 const PRODUCERS: usize = 6;

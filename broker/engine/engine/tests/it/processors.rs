@@ -13,6 +13,8 @@ mod windows;
 
 use levada_engine::StartPosition;
 use levada_extension::JsonTest;
+use levada_harness::processors::{P, called, failing, from, put, put_as, spec, transform};
+use levada_harness::{Node, all, me, name, until};
 use levada_model::{GroupName, ProcessorName};
 use levada_processors::{
     Guarantee, OnError, ProcessorError, ProcessorInfo, ProcessorSpec, ProcessorState, ProcessorStep, ProcessorTask,
@@ -20,61 +22,13 @@ use levada_processors::{
 };
 use serde_json::Value;
 
-use crate::modules::of;
-use crate::support::{Node, all, me, name, until};
-
-/// The name of the processor of most tests.
-const P: &str = "p";
-
-pub(crate) fn called(text: &str) -> ProcessorName {
-    ProcessorName::new(text).expect("a processor's name")
-}
-
-/// From topic `in` to topic `out`.
-pub(crate) fn spec(steps: Vec<ProcessorStep>) -> ProcessorSpec {
-    ProcessorSpec {
-        sources: vec![from("in", StartPosition::Earliest)],
-        timestamp: None,
-        time_unit: None,
-        steps,
-        aggregation: None,
-        sink: name("out"),
-        on_error: OnError { attempts: 2, then: Then::DeadLetter(None) },
-        guarantee: Guarantee::ExactlyOnce,
-        commit_interval_ms: 2,
-        sql: levada_processors::SqlSpec::default(),
-        document: r#"{"a":  "document"}"#.to_owned(),
-    }
-}
-
-pub(crate) fn failing(then: Then, spec: ProcessorSpec) -> ProcessorSpec {
-    ProcessorSpec { on_error: OnError { then, ..spec.on_error.clone() }, ..spec }
-}
-
 /// The same with another document.
 fn documented(document: Value, spec: ProcessorSpec) -> ProcessorSpec {
     ProcessorSpec { document: document.to_string(), ..spec }
 }
 
-pub(crate) fn from(topic: &str, start: StartPosition) -> SourceSpec {
-    SourceSpec { topic: name(topic), start }
-}
-
-pub(crate) fn transform(module: &str) -> ProcessorStep {
-    ProcessorStep::Transform { module: of(module), config: "{}".to_owned() }
-}
-
 fn filter(pointer: &str, test: JsonTest) -> ProcessorStep {
     ProcessorStep::Filter { pointer: pointer.to_owned(), tests: vec![test] }
-}
-
-pub(crate) async fn put(engine: &Node, spec: ProcessorSpec) -> (ProcessorInfo, bool) {
-    put_as(engine, P, spec).await
-}
-
-/// The same for another processor.
-async fn put_as(engine: &Node, name: &str, spec: ProcessorSpec) -> (ProcessorInfo, bool) {
-    engine.processors.put_processor(&me(), &called(name), spec).await.expect("the processor is taken")
 }
 
 async fn info(engine: &Node) -> ProcessorInfo {

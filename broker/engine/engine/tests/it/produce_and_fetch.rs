@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use levada_engine::{Acks, FetchError, Isolation, ProduceError, ProduceRequest, RecordFault, StartPosition};
+use levada_harness::{
+    Bench, START, all, create, fetch, me, name, offsets, p, produce, read_from, record, request, to, values,
+};
 use levada_log::DiskStorage;
 use levada_model::{Header, Offset, Timestamp};
 use serde_json::json;
-
-use crate::support::{
-    Bench, START, all, create, fetch, me, name, offsets, p, produce, read_from, record, request, to, values,
-};
 
 #[tokio::test]
 async fn produced_records_are_read_also_after_a_restart() {

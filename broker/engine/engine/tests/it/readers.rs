@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use levada_engine::{AlterTopic, Engine, FetchError, FetchRequest, Isolation, StartPosition, TopicReader, TopicStart};
+use levada_harness::{Bench, LONG, START, create, fetch, me, name, p, produce, read_from, record, to, values};
 use levada_log::Damage;
 use levada_model::{Offset, Timestamp};
 use serde_json::json;
-
-use crate::support::{Bench, LONG, START, create, fetch, me, name, p, produce, read_from, record, to, values};
 
 async fn reader(engine: &Engine, from: StartPosition) -> TopicReader {
     let start = TopicStart::From(from);

@@ -10,12 +10,12 @@ use levada_engine::{
     PartitionError, Placed, ProduceError, ProduceRecord, ProduceRequest, Produced, RecordFault, StoreError,
     TransactionError,
 };
+use levada_fake_host::module;
+use levada_harness::modules::{engine as engine_with_modules, put};
+use levada_harness::{Bench, LONG, START, all, create, me, name, offsets, p, record, request, set, to};
 use levada_log::{AppendError, BatchBuilder, NewBatch};
 use levada_model::{Clock, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Tick, Timestamp, TransactionalId};
 use serde_json::{Value, json};
-
-use crate::modules::{engine as engine_with_modules, module, put};
-use crate::support::{Bench, LONG, START, all, create, me, name, offsets, p, record, request, set, to};
 
 /// A change of a topic after which it rejects a request that it stored before.
 struct Change {

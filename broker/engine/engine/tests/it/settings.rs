@@ -7,11 +7,11 @@ use levada_engine::{
     Acks, AlterTopic, BatchesRequest, Engine, EngineOptions, Idempotence, PartitionError, ProduceError, ProduceRecord,
     ProduceRequest, RecordFault, StartPosition, StoreError,
 };
+use levada_harness::{
+    Bench, START, all, create, fetch, me, name, offsets, p, pass, produce, record, request, simulate, to,
+};
 use levada_model::{Compression, ConfigKey, Offset, ProducerEpoch, Sequence, Timestamp, TimestampType};
 use serde_json::{Value, json};
-
-use crate::cluster::{pass, simulate};
-use crate::support::{Bench, START, all, create, fetch, me, name, offsets, p, produce, record, request, to};
 
 /// Tests by the setting whose effect they show.
 const SHOWN: [(&str, &str); 21] = [

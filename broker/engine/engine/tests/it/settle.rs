@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
+use levada_harness::{Bench, Gate, START, create, offsets, produce, record, until};
 use levada_log::{LogIdentity, LogOptions, PartitionLog, Recovery, SimStorage};
 use levada_model::{ByteBudget, PartitionIndex, TopicId};
 use serde_json::json;
-
-use crate::gate::Gate;
-use crate::support::{Bench, START, create, offsets, produce, record, until};
 
 /// The recovery of partition 0 after a kill -9 at this moment.
 fn killed(disk: &SimStorage, topic: TopicId) -> Recovery {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{CommitWhat, CreateTopic, Engine, GroupError, GroupFetch};
+use levada_harness::{LONG, me, name, request, to, values};
 use levada_history::Workload;
 use levada_log::PlantedFaults;
 use levada_threads::Simulation;
@@ -18,7 +19,6 @@ use crate::groups::{group, joining};
 use crate::history::client::Client;
 use crate::history::node::Node;
 use crate::history::run::{Ends, Run};
-use crate::support::{LONG, me, name, request, to, values};
 
 /// By how much time moves when each task has run once.
 const STEP: Duration = Duration::from_micros(100);

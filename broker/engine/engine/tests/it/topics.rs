@@ -6,12 +6,12 @@ use levada_engine::{
     AlterTopic, CreateTopic, Engine, EngineOptions, FetchError, PartitionError, PartitionState, ProduceError,
     RecordFault, StartPosition, StoreError, TopicError,
 };
+use levada_harness::{
+    Bench, all, create, fetch, me, name, offsets, p, produce, record, request, set, simulate, to, until,
+};
 use levada_log::{SimStorage, Storage};
 use levada_model::{ConfigError, LeaderEpoch, Offset};
 use serde_json::json;
-
-use crate::cluster::simulate;
-use crate::support::{Bench, all, create, fetch, me, name, offsets, p, produce, record, request, set, to, until};
 
 async fn alter(engine: &Engine, partitions: u32) -> levada_engine::TopicDescription {
     let change = AlterTopic { partitions: Some(partitions), ..AlterTopic::default() };
@@ -256,7 +256,7 @@ async fn a_deleted_topic_is_gone_with_its_files_and_its_name_is_free() {
 #[tokio::test]
 async fn appends_during_a_deletion_get_a_response() {
     let (bench, disk) = Bench::sim();
-    let gate = crate::gate::Gate::before(disk);
+    let gate = levada_harness::Gate::before(disk);
     let engine = bench.with(gate.clone()).open();
     create(&engine, "t", 1, &[]).await;
     gate.shut();

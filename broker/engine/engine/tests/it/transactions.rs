@@ -13,9 +13,8 @@ mod undecided;
 use levada_coordinator::{Producer, TransactionHandle, TransactionOutcome};
 use levada_engine::Isolation::{ReadCommitted, ReadUncommitted};
 use levada_engine::{Engine, Fetched, Idempotence, Isolation, ProduceRecord, ProduceRequest, Produced, StartPosition};
+use levada_harness::{me, name, p, read_from, request, values};
 use levada_model::{Sequence, TransactionalId};
-
-use crate::support::{me, name, p, read_from, request, values};
 
 const COMMIT: TransactionOutcome = TransactionOutcome::Commit;
 const ABORT: TransactionOutcome = TransactionOutcome::Abort;

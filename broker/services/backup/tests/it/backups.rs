@@ -13,11 +13,11 @@ use std::time::Duration;
 
 use levada_backup::{ArchiveError, ArchiveOptions, RestoreError, RestoreOptions, RestoreReport, StoreState, restore};
 use levada_engine::{Engine, OffsetCommit, StartPosition};
+use levada_harness::{eventually, pass};
 use levada_model::{BackupId, GroupName, Offset, Principal};
 use levada_object_store::{Call, Faults};
 use serde_json::{Value, json};
 
-use crate::cluster::{eventually, pass};
 use crate::support::*;
 
 /// How long the tests of sweeps keep backups. The controller then sweeps every 10 s.

@@ -14,12 +14,12 @@ use levada_engine::{
     JoinGroup, KafkaFetch, KafkaFetchPartition, KafkaFetched, KafkaReadError, OffsetQuery, PartitionAddress,
     StartPosition, TopicReader, TopicStart,
 };
+use levada_harness::{eventually, me, name, offsets, p, pass, produce, set, to};
 use levada_model::{GroupName, MemberId, NodeId, Offset};
 use levada_object_store::Faults;
 use serde_json::{Value, json};
 
-use crate::cluster::{eventually, pass};
-use crate::support::{SECOND, Site, me, name, offsets, p, produce, set, to};
+use crate::support::{SECOND, Site};
 
 const LATENCY: Duration = Duration::from_millis(30);
 

@@ -1,4 +1,4 @@
-//! Shared by the tests: a cluster with a store, and short forms of its calls. The rest is that of the engine's tests.
+//! Shared by the tests: a cluster with a store, and short forms of its calls. The rest is in `levada_harness`.
 
 use std::cell::Cell;
 use std::ops::Deref;
@@ -13,14 +13,12 @@ use levada_engine::{
     ProduceRequest, TopicError, TransactionHandle,
 };
 use levada_fake_host::HostHandle;
+pub(crate) use levada_harness::*;
 use levada_metadata::Image;
 use levada_model::{BackupId, Principal, TopicId, TransactionalId};
 use levada_object_store::SimStore;
 use levada_processors::ProcessorService;
 use serde_json::Value;
-
-use crate::cluster::{Cluster, simulate};
-pub(crate) use crate::engine_support::*;
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 /// Longer than any test, also one whose clock jumps.
@@ -30,6 +28,9 @@ thread_local! {
     static ARCHIVE_OPTIONS: Cell<ArchiveOptions> =
         const { Cell::new(ArchiveOptions { backup_interval: NEVER, backup_keep: NEVER }) };
 }
+
+/// A cluster of one node is a single broker that can be killed and started again.
+pub(crate) type Cluster = ClusterOf<Node>;
 
 /// An engine with the processors and the archive above it.
 #[derive(Clone)]
@@ -105,8 +106,8 @@ pub(crate) fn is_soak() -> bool {
     std::env::var_os("LEVADA_SOAK").is_some()
 }
 
-impl Node {
-    pub(crate) fn open(options: EngineOptions) -> Result<Self, OpenError> {
+impl OpenNode for Node {
+    fn open(options: EngineOptions) -> Result<Self, OpenError> {
         let (engine, processors, archive) = Engine::open_with_both(
             options,
             |engine| ProcessorService::new(engine, 1 << 30),
@@ -114,7 +115,9 @@ impl Node {
         )?;
         Ok(Self { archive, processors, engine })
     }
+}
 
+impl Node {
     pub(crate) fn handle(&self) -> &EngineHandle {
         self.processors.engine()
     }

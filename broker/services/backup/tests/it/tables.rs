@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use levada_backup::TableStatus;
 use levada_engine::{AlterTopic, Engine, ProduceRecord};
+use levada_harness::{eventually, pass};
 use levada_iceberg::{Files, Table, TableError, read_rows};
 use serde_json::{Map, Value, json};
 
-use crate::cluster::{eventually, pass};
 use crate::support::*;
 
 /// The partition, the offset, and the column `n`.

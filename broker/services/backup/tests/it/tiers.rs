@@ -13,14 +13,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{CreateTopic, Election, ElectionOutcome};
+use levada_harness::{Calls, Effect, all, eventually, me, name, offsets, p, pass, produce, set, to};
 use levada_metadata::TierRow;
 use levada_model::{NodeId, Offset};
 use levada_object_store::{Entry, Faults, Tier};
 use levada_partition::Partition;
 use serde_json::{Value, json};
 
-use crate::cluster::{Calls, Effect, eventually, pass};
-use crate::support::{Site, all, me, name, offsets, p, produce, set, to};
+use crate::support::Site;
 
 /// Three records fill a segment, and an object.
 const SEGMENT_BYTES: u64 = 1_024;

@@ -2,12 +2,13 @@
 
 use levada_api::SqlRequest;
 use levada_fake_host::module;
+use levada_harness::me;
 use levada_model::ModuleName;
 use levada_queries::QueryCause;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use crate::support::{Node, me, on_one_node, rows_of, sql_request, warnings_of};
+use crate::support::{Node, on_one_node, rows_of, sql_request, warnings_of};
 
 async fn quakes(node: &Node) {
     node.create_stream("quakes", 1).await;

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use levada_engine::{ColdReadError, EngineStore, FetchError};
 use levada_fake_host::HostHandle;
+use levada_harness::{START, create, eventually, me, pass, simulate};
 use levada_object_store::{Faults, SimStore};
 use levada_queries::QueryCause;
 use serde_json::json;
 
-use crate::cluster::{Cluster, eventually, pass, simulate};
-use crate::support::{START, create, me, rows_of, sql_request};
+use crate::support::{Cluster, rows_of, sql_request};
 
 #[test]
 fn without_the_store_a_query_fails_or_waits_and_with_it_all_have_the_cold_records() {

@@ -2,9 +2,10 @@
 
 use levada_api::ProcessorDocument;
 use levada_engine::StartPosition;
+use levada_harness::me;
 use levada_processors::{ProcessorDryRun, to_spec};
 
-use crate::support::{Node, me, on_one_node};
+use crate::support::{Node, on_one_node};
 
 /// Runs the first document of a persistent query.
 async fn dry_run(node: &Node, query: &str) -> ProcessorDryRun {

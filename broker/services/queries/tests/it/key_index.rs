@@ -4,15 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use levada_engine::{Election, Idempotence, ProduceRecord, ProduceRequest, TransactionOutcome};
+use levada_harness::{create, eventually, me, name, p, pass, produce, request, simulate, values};
 use levada_history::Dice;
 use levada_model::{Offset, TransactionalId};
 use levada_queries::QueryCause;
 use serde_json::json;
 
-use crate::cluster::{Cluster, eventually, pass, simulate};
-use crate::support::{
-    Node, create, me, name, on_one_node, p, produce, record_at, request, soak, sql_request, values, warnings_of,
-};
+use crate::support::{Cluster, Node, on_one_node, record_at, soak, sql_request, warnings_of};
 
 const KEYS: usize = 12;
 

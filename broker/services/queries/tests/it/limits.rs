@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 use levada_api::SqlRequest;
+use levada_harness::{me, name, pass, produce};
 use levada_queries::{QueryCause, QueryError};
 use levada_sql::SqlErrorKind;
 use levada_sql::limits::{SQL_QUERIES_MAX, SQL_TEXT_BYTES_MAX};
@@ -12,8 +13,7 @@ use serde_json::json;
 use serde_json::value::to_raw_value;
 use tokio::time::{Instant, timeout};
 
-use crate::cluster::pass;
-use crate::support::{Node, me, name, on_one_node, produce, record_at, sql_request};
+use crate::support::{Node, on_one_node, record_at, sql_request};
 
 const MEMORY_BYTES: u64 = 2 << 20;
 

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use levada_harness::{eventually, simulate};
 use levada_replication::{FEATURE_LEVEL, PAYLOAD_LEVEL};
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, eventually, simulate};
 use crate::statements::persistent::wrong_fields;
-use crate::support::{Node, on_one_node, rows_of, warnings_of};
+use crate::support::{Cluster, Node, on_one_node, rows_of, warnings_of};
 
 async fn topic(node: &Node, name: &str, values: &[Value]) {
     node.create_stream(name, 1).await;

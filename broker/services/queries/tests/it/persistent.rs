@@ -14,12 +14,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use levada_engine::StartPosition;
+use levada_harness::{eventually, fetch, me, name, pass};
 use levada_model::{Offset, ProcessorName};
 use levada_processors::{ProcessorInfo, ProcessorTask};
 use serde_json::Value;
 
-use crate::cluster::{Cluster, eventually, pass};
-use crate::support::{Node, fetch, me, name, soak};
+use crate::support::{Cluster, Node, soak};
 
 /// A committed record of a topic.
 #[derive(Clone, Debug, PartialEq)]

@@ -5,13 +5,11 @@ use std::time::Duration;
 
 use levada_api::SqlRequest;
 use levada_engine::{AlterTopic, FetchError, ProduceRecord};
+use levada_harness::{me, name, p, pass, produce, simulate};
 use levada_queries::QueryCause;
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, pass, simulate};
-use crate::support::{
-    Node, Subscription, me, name, on_one_node, p, produce, record_at, rows_of, sql_request, warnings_of,
-};
+use crate::support::{Cluster, Node, Subscription, on_one_node, record_at, rows_of, sql_request, warnings_of};
 
 /// A query whose `columns` line was read.
 async fn start(node: &Node, request: SqlRequest) -> Subscription {

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use levada_access::{AccessChange, Grant, Pattern, Subject};
 use levada_fake_host::module;
+use levada_harness::{me, name, pass};
 use levada_model::{ModuleName, Operation, Principal, ResourceKind};
 use levada_queries::{QueryCause, QueryError};
 use serde_json::json;
 
-use crate::cluster::pass;
-use crate::support::{Node, me, name, on_one_node, rows_of, sql_request, warnings_of};
+use crate::support::{Node, on_one_node, rows_of, sql_request, warnings_of};
 
 const QUERY: &str = "SELECT up(t.w) AS u FROM orders o JOIN t ON o.k = t.ROWKEY";
 /// All that the query needs. The stream `orders` is the topic `s`.

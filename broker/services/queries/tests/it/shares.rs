@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use levada_access::{AccessChange, Grant, Pattern, Quota, Subject};
 use levada_fake_host::module;
+use levada_harness::{me, pass, produce};
 use levada_metadata::Command;
 use levada_model::{ModuleName, Operation, Principal, ResourceKind, TopicName};
 use levada_queries::SqlLines;
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::cluster::pass;
-use crate::support::{Node, Subscription, me, on_one_node, produce, record_at, rows_of, sql_request};
+use crate::support::{Node, Subscription, on_one_node, record_at, rows_of, sql_request};
 
 /// A node with the stream `s` and the module `m`, which takes a second for each record. Both principals may do everything with them.
 async fn prepare(node: &Node) -> [Principal; 2] {

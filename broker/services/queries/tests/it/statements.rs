@@ -16,8 +16,7 @@ use levada_queries::QueryCause;
 use levada_sql::SqlErrorKind;
 use serde_json::{Value, json};
 
-use crate::cluster::Cluster;
-use crate::support::Node;
+use crate::support::{Cluster, Node};
 
 const ORDERS: &str = "CREATE STREAM orders (id STRING KEY, customer STRING, total INT)";
 const CUSTOMERS: &str = "CREATE TABLE customers (id STRING PRIMARY KEY, city STRING)";

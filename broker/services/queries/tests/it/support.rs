@@ -1,4 +1,4 @@
-//! Shared by the tests: a node with queries, and short forms of its calls. The rest is that of the engine's tests.
+//! Shared by the tests: a node with queries, and short forms of its calls. The rest is in `levada_harness`.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -12,19 +12,19 @@ use futures_util::future::LocalBoxFuture;
 use levada_api::{SqlChunk, SqlRequest};
 use levada_engine::{Engine, EngineOptions, OpenError, ProduceRecord};
 use levada_fake_host::HostHandle;
+use levada_harness::{ClusterOf, LONG, OpenNode, create, me, name, offsets, record, request, simulate};
 use levada_model::{Principal, Timestamp};
 use levada_processors::ProcessorService;
 use levada_queries::{QueryError, QueryService, SqlLines};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 
-use crate::cluster::{Cluster, simulate};
-use crate::engine_support;
-pub(crate) use crate::engine_support::*;
-
 thread_local! {
     static STREAMS_MEMORY_BYTES: Cell<u64> = const { Cell::new(1 << 30) };
 }
+
+/// A cluster of one node is a single broker that can be killed and started again.
+pub(crate) type Cluster = ClusterOf<Node>;
 
 /// An engine with the processors and the queries above it.
 #[derive(Clone)]
@@ -91,13 +91,15 @@ pub(crate) fn record_at(key: &str, value: &str, time: i64) -> ProduceRecord {
     new
 }
 
-impl Node {
-    pub(crate) fn open(options: EngineOptions) -> Result<Self, OpenError> {
-        let engine_support::Node { processors, engine } =
-            engine_support::Node::open_with_memory(options, STREAMS_MEMORY_BYTES.get())?;
+impl OpenNode for Node {
+    fn open(options: EngineOptions) -> Result<Self, OpenError> {
+        let levada_harness::Node { processors, engine } =
+            levada_harness::Node::open_with_memory(options, STREAMS_MEMORY_BYTES.get())?;
         Ok(Self { queries: QueryService::new(processors.clone(), 1 << 30), processors, engine })
     }
+}
 
+impl Node {
     /// The same node with other queries, which have this much memory.
     pub(crate) fn with_sql_memory(&self, bytes: u64) -> Self {
         Self { queries: QueryService::new(self.processors.clone(), bytes), ..self.clone() }

@@ -4,14 +4,14 @@ use std::net::IpAddr;
 
 use levada_access::AuditOutcome;
 use levada_engine::{AlterTopic, TransactionOutcome};
+use levada_harness::processors::called;
+use levada_harness::simulate;
 use levada_model::Offset;
 use levada_processors::ProcessorReset;
 
 use super::processors::put;
 use super::*;
-use crate::cluster::simulate;
 use crate::groups::joining;
-use crate::processors::called;
 
 fn from_address(number: u32) -> RequestSource {
     RequestSource { address: Some(IpAddr::from(number.to_be_bytes())), request_id: Some("r1".into()) }

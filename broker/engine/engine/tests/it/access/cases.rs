@@ -6,6 +6,8 @@ use levada_engine::{
     Idempotence, Isolation, KafkaBatch, KafkaCaller, KafkaTransaction, ProduceRequest, TopicStart, TransactionOffsets,
     TransactionOutcome,
 };
+use levada_harness::processors::{called, failing, from, spec, transform};
+use levada_harness::simulate;
 use levada_log::NewBatch;
 use levada_model::{InstanceId, Offset, Sequence};
 use levada_processors::Then;
@@ -14,9 +16,7 @@ use tokio::time::Instant;
 use super::*;
 use crate::batches::batch;
 use crate::cluster::groups::{classic_join, consumer_join};
-use crate::cluster::simulate;
 use crate::groups::joining;
-use crate::processors::{called, failing, from, spec, transform};
 
 const OTHER_MEMBER: &str = "the member belongs to another principal";
 

@@ -3,6 +3,8 @@
 use std::sync::atomic::{AtomicBool, AtomicU32};
 
 use levada_engine::{AccessError, ConsumerHeartbeat, KafkaSubscription, LoginMode, TransactionOutcome};
+use levada_harness::modules::start_cluster;
+use levada_harness::{Cluster, simulate};
 use levada_model::NodeId;
 use levada_replication::{ACCESS_LEVEL, FEATURE_LEVEL};
 
@@ -10,9 +12,7 @@ use super::processors::{log_lines, write_log_lines};
 use super::quotas::limit_storage;
 use super::*;
 use crate::cluster::groups::consumer_join;
-use crate::cluster::{Cluster, simulate};
 use crate::groups::joining;
-use crate::modules::start_cluster;
 
 /// Joins a group by the pattern of all topics, and returns the topics that the member gets.
 async fn matched_topics(engine: &Engine, who: &Principal, of: &str) -> Vec<String> {

@@ -2,11 +2,11 @@
 
 use levada_access::{Credential, Verifier};
 use levada_engine::{AccessOptions, LoginMode, OpenError, RecentLogin, new_operator_token};
+use levada_harness::simulate;
 use levada_model::CredentialId;
 use levada_model::limits::{LOGIN_CODE_LIFETIME_MS, SESSION_LIFETIME_MS, TOKENS_MAX};
 
 use super::*;
-use crate::cluster::simulate;
 
 fn present(engine: &Engine, presented: Presented<'_>) -> Result<Principal, LoginError> {
     engine.authenticate(presented, RequestSource::default())

@@ -1,12 +1,12 @@
 //! Processors have the present permissions of their owners, and logs show nobody records that they may not read.
 
 use levada_access::ExternalIdentity;
+use levada_harness::modules::of;
+use levada_harness::processors::{called, failing, spec, transform};
+use levada_harness::simulate;
 use levada_processors::{ProcessorError, ProcessorInfo, ProcessorSpec, ProcessorState, Then};
 
 use super::*;
-use crate::cluster::simulate;
-use crate::modules::of;
-use crate::processors::{called, failing, spec, transform};
 
 pub(super) const NEEDS: &str = "read topic in, read module m, write topic out, write topic in.dead-letter";
 

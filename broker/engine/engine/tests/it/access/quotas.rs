@@ -5,14 +5,14 @@ use std::num::NonZeroU64;
 use levada_access::Quota;
 use levada_engine::{ExecuteRecord, ExecuteRequest, FetchError, Isolation, ModuleError, TopicStart, TransactionError};
 use levada_extension::ModuleWorld;
+use levada_harness::modules::of;
+use levada_harness::processors::{spec, transform};
+use levada_harness::simulate;
 use levada_model::Offset;
 use levada_processors::{DryRun, DryRunInput, ProcessorError, ProcessorState};
 
 use super::processors::{NEEDS, info, put};
 use super::*;
-use crate::cluster::simulate;
-use crate::modules::of;
-use crate::processors::{spec, transform};
 
 /// The module `m` may take two records a second for `a`.
 async fn limit_module_time(engine: &Engine) {

@@ -9,10 +9,10 @@ use std::path::Path;
 
 use futures_util::future::LocalBoxFuture;
 use levada_access::Grant;
+use levada_harness::simulate;
 use levada_model::{Operation, Principal};
 
 use super::grants;
-use crate::cluster::simulate;
 use rows::rows;
 use world::World;
 

@@ -2,13 +2,13 @@
 
 use futures_util::future::{BoxFuture, FutureExt as _};
 use levada_engine::{Isolation, KafkaFetch, KafkaFetchPartition, PartitionAddress, TopicStart, TopicsStart};
+use levada_harness::modules::of;
+use levada_harness::simulate;
 use levada_model::Offset;
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::cluster::simulate;
 use crate::groups::quiet;
-use crate::modules::of;
 
 const ALL: &str = "read topic t, read topic u, read group g, read module m";
 const COMMITTED: Isolation = Isolation::ReadCommitted;

@@ -5,10 +5,8 @@ mod reading;
 mod topics;
 
 use levada_engine::{Engine, Idempotence, ProduceRecord, ProduceRequest, Produced, TransactionHandle};
+use levada_harness::{Cluster, all, create, me, name, request};
 use levada_model::TransactionalId;
-
-use super::Cluster;
-use crate::support::{all, create, me, name, request};
 
 /// The peer call with appends, reads and lookups.
 const PARTITIONS: &str = "partitions";

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use levada_engine::{AlterTopic, CreateTopic, ProduceError, ProduceRecord};
 use levada_extension::partition_of_key;
+use levada_harness::{
+    Calls, Cluster, Effect, create, eventually, me, name, offsets, pass, produce, record, set, simulate, to,
+};
 use levada_model::NodeId;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::any_node::{keyed, send, stored};
-use super::{Calls, Cluster, Effect, eventually, pass, simulate};
-use crate::support::{create, me, name, offsets, produce, record, set, to};
 
 /// Creates the topic `t` with these replicas for each partition.
 pub(super) async fn create_on(cluster: &Cluster, replicas: &[&[u32]], config: &[(&str, Value)]) {

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use levada_engine::{AdminError, Engine, EngineOptions, RebalanceDescription, RebalanceState, Watermarks};
+use levada_harness::{Cluster, all, create, eventually, me, name, pass, produce, random_seed, request, to};
 use levada_history::Dice;
 use levada_model::NodeId;
 use levada_replication::UPKEEP_LEVEL;
@@ -12,13 +13,10 @@ use serde_json::json;
 use tokio::time::{Instant, timeout};
 
 use super::groups::set_offset;
-use super::harness::random_seed;
 use super::operations::simulate_seeds;
 use super::seeds::Invariants;
 use super::versions::{start, upgrade};
-use super::{Cluster, eventually, pass};
 use crate::groups::committed;
-use crate::support::{all, create, me, name, produce, request, to};
 
 const OFFSETS: &str = "__consumer_offsets";
 const PARTITIONS: u32 = 4;

@@ -5,14 +5,13 @@ use std::time::Duration;
 use levada_engine::{
     Acks, FetchError, OffsetCommit, PartitionError, ProduceRequest, StartPosition, StoreError, TopicError,
 };
+use levada_harness::{Calls, Cluster, Effect, eventually, fetch, me, name, offsets, p, pass, request, simulate, to};
 use levada_model::{NodeId, Offset};
 use serde_json::json;
 
 use super::any_node::send;
 use super::availability::{create_on, led_by_second_node, write};
-use super::{Calls, Cluster, Effect, eventually, pass, simulate};
 use crate::groups::group;
-use crate::support::{fetch, me, name, offsets, p, request, to};
 
 /// Waits until this node leads, and stores the second record there.
 async fn write_at_successor(cluster: &Cluster, node: u32) {

@@ -3,16 +3,15 @@
 use std::time::Duration;
 
 use levada_engine::{Engine, Forecast, ForecastState};
+use levada_harness::processors::{called, put, spec};
+use levada_harness::{Calls, Cluster, Effect, create, eventually, me, name, pass, produce, record, simulate};
 use levada_model::{GroupName, Rate};
 use levada_replication::UPKEEP_LEVEL;
 use serde_json::json;
 use tokio::time::Instant;
 
 use super::groups::{coordinator, group_at, set_offset};
-use super::{Calls, Cluster, Effect, eventually, pass, simulate};
 use crate::groups::{fill, group};
-use crate::processors::{called, put, spec};
-use crate::support::{create, me, name, produce, record};
 
 const STEP: Duration = Duration::from_secs(2);
 const WRITTEN_PER_SECOND: u64 = 5;

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use levada_engine::{Acks, AlterTopic, Health, ProduceRequest, TopicError};
+use levada_harness::{Cluster, all, eventually, me, name, p, pass, request, simulate, to};
 use levada_model::Offset;
 use serde_json::json;
 
 use super::availability::{create_on, write};
-use super::{Cluster, eventually, pass, simulate};
-use crate::support::{all, me, name, p, request, to};
 
 /// The committed records of each partition.
 const RECORDS: u64 = 6;

@@ -7,13 +7,12 @@ use levada_engine::{
     ClassicJoin, ClassicProtocol, ConsumerAction, ConsumerHeartbeat, Engine, GroupError, GroupFetch, GroupStart,
     JoinGroup, KafkaCaller, KafkaCommit, MemberState, OffsetCommit, StartPosition, new_member_id,
 };
+use levada_harness::{Calls, Cluster, Effect, create, eventually, me, name, p, pass, simulate};
 use levada_model::{LeaderEpoch, Offset, Operation};
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::{Calls, Cluster, Effect, eventually, pass, simulate};
 use crate::groups::{Member, committed, fill, filled, group, joining, partition_of};
-use crate::support::{create, me, name, p};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -6,14 +6,13 @@
 use std::time::Duration;
 
 use levada_engine::{CreateTopic, Engine, Health, OffsetCommit, StartPosition};
+use levada_harness::{Cluster, Node, PATIENCE, eventually, me, name, p, pass, produce, set, to};
 use levada_log::SimStorage;
 use levada_model::{GroupName, NodeId};
 use tokio::time::timeout;
 
 use super::any_node::{keyed, stored};
 use super::availability::create_on;
-use super::{Cluster, PATIENCE, eventually, pass};
-use crate::support::{Node, me, name, p, produce, set, to};
 
 /// A disk that hangs until this is dropped, also by a failed test.
 struct Hang(SimStorage);

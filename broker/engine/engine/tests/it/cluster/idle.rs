@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_engine::{Activity, Engine};
+use levada_harness::{Cluster, create, me, name, p, pass, simulate};
 use levada_model::{GroupName, Offset, limits};
 
 use super::groups::set_offset;
-use super::{Cluster, pass, simulate};
 use crate::groups::{Member, fill, filled, group, partition_of};
-use crate::support::{create, me, name, p};
 
 async fn commit_all(engine: &Engine, groups: &[String], topic: &str, offset: u64) {
     for result in join_all(groups.iter().map(|of| set_offset(engine, of, topic, offset))).await {

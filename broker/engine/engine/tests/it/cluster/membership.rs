@@ -6,13 +6,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use levada_engine::{ClusterCause, CreateTopic, Engine, NodeFailure, TopicDescription, TopicError};
+use levada_harness::{
+    Calls, Cluster, Effect, Node, address, all, create, eventually, me, name, offsets, pass, produce, set, simulate, to,
+};
 use levada_model::NodeId;
 use serde_json::json;
 use tokio::time::Instant;
-
-use super::network::address;
-use super::{Calls, Cluster, Effect, eventually, pass, simulate};
-use crate::support::{Node, all, create, me, name, offsets, produce, set, to};
 
 async fn try_create(engine: Node, topic: &str) -> Result<TopicDescription, TopicError> {
     engine.create_topic(&me(), CreateTopic { name: name(topic), partitions: 1, config: set(&[]) }).await

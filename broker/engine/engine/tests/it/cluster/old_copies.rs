@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use levada_engine::{Acks, AlterTopic, CreateTopic, Election, Engine, NodeFailure};
+use levada_harness::{Calls, Cluster, Effect, all, create, eventually, me, name, pass, produce, set, simulate, to};
 use levada_log::{SimStorage, Storage};
 use levada_model::NodeId;
 use serde_json::json;
 
 use super::replicas::{assert_copies, replica, segments, try_write, write};
-use super::{Calls, Cluster, Effect, eventually, pass, simulate};
-use crate::support::{all, create, me, name, produce, set, to};
 
 /// What a person does to the disk of a node that is down.
 #[derive(Clone, Copy, Debug)]

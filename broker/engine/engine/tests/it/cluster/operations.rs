@@ -4,11 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use levada_engine::{AdminError, AlterTopic, Election, ElectionOutcome, NodeRefusal, PartitionReplicas};
+use levada_harness::{Calls, Cluster, Effect, all, create, eventually, me, name, p, pass, produce, simulate, to};
 use levada_model::NodeId;
 use serde_json::{Value, json};
-
-use super::{Calls, Cluster, Effect, eventually, pass, simulate};
-use crate::support::{all, create, me, name, p, produce, to};
 
 const PARTITIONS: u32 = 3;
 

@@ -4,16 +4,17 @@
 use std::time::Duration;
 
 use levada_engine::{Acks, AlterTopic, CreateTopic, Engine, Idempotence, OffsetCommit, ProduceRequest, StartPosition};
+use levada_harness::{
+    Calls, Cluster, Effect, LONG, RuleId, all, create, eventually, me, name, offsets, p, pass, produce, record,
+    request, set, simulate, to,
+};
 use levada_model::{NodeId, Offset};
 use levada_replication::PlantedFault;
 use serde_json::{Value, json};
 
-use super::network::RuleId;
 use super::replicas::{try_write, write};
 use super::seeds::Invariants;
-use super::{Calls, Cluster, Effect, eventually, pass, simulate};
 use crate::groups::group;
-use crate::support::{LONG, all, create, me, name, offsets, p, produce, record, request, set, to};
 use crate::transactions::coordinator::{self, abort, begin};
 
 /// The results of a scenario without the fault and with it.

@@ -1,11 +1,10 @@
 //! What a recovery after a lost quorum lists as lost, and that its dry run changes nothing.
 
 use levada_engine::{CreateTopic, Engine, RecoveryLosses};
+use levada_harness::{Cluster, all, me, name, p, set, simulate, to};
 use levada_model::NodeId;
 
 use super::availability::{create_on, write};
-use super::{Cluster, simulate};
-use crate::support::{all, me, name, p, set, to};
 
 fn dry_run(cluster: &Cluster, node: u32) -> RecoveryLosses {
     Engine::dry_run_recovery(&cluster.disk(node), "data".as_ref()).expect("a node of a cluster")

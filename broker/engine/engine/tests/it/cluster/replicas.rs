@@ -5,15 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{Acks, AlterTopic, ProduceRequest, StartPosition};
+use levada_harness::{
+    Calls, Cluster, Effect, all, create, eventually, fetch, me, name, offsets, p, pass, produce, request, simulate, to,
+};
 use levada_log::Storage;
 use levada_model::Offset;
 use levada_partition::Partition;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::{Calls, Cluster, Effect, eventually, pass, simulate};
 use crate::groups::Member;
-use crate::support::{all, create, fetch, me, name, offsets, p, produce, request, to};
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
 

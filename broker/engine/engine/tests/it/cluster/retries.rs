@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use levada_engine::{AlterTopic, ClusterCause, PartitionError, ProduceError, ProduceRequest, StoreError};
 use levada_extension::partition_of_key;
+use levada_harness::{Calls, Cluster, Effect, eventually, me, name, pass, record, simulate, to};
 use levada_model::{NodeId, Offset};
 use levada_replication::PlantedFault;
 use serde_json::json;
@@ -13,8 +14,6 @@ use tokio::time::Instant;
 use super::any_node::{keyed, send, stored};
 use super::availability::{create_on, write};
 use super::planted::without_and_with;
-use super::{Calls, Cluster, Effect, eventually, pass, simulate};
-use crate::support::{me, name, record, to};
 
 /// Its record goes to the second of two partitions.
 pub(super) fn request() -> ProduceRequest {

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{ClusterTiming, Engine, EngineOptions, StartPosition, Watermarks};
+use levada_harness::{Cluster, Node, all, create, eventually, name, processors, produce, random_seed, simulate, to};
 use levada_history::{Setting, View, Workload};
 use levada_model::{GroupName, Offset};
 use levada_processors::ProcessorSpec;
@@ -27,12 +28,8 @@ use self::consumers::Consumers;
 use self::faults::Faults;
 pub(super) use self::invariants::Invariants;
 use self::writers::{FSYNC, TOPICS, Writer};
-use super::harness::random_seed;
-use super::{Cluster, eventually, simulate};
 use crate::history::client::Client;
 use crate::history::run::partition_of;
-use crate::processors;
-use crate::support::{Node, all, create, name, produce, to};
 
 const SEEDS: u64 = 2;
 /// The numbers of nodes and voters. The length is odd, so that each size also ends with a dead node.
@@ -85,7 +82,7 @@ async fn run(seed: u64) -> Vec<String> {
     }
     let violations = load.history().check();
     assert!(violations.is_empty(), "{} violations, the first: {}", violations.len(), violations[0]);
-    let (messages, events, (committed, _)) = (cluster.network.trace(), load.history().events(), load.ended());
+    let (messages, events, (committed, _)) = (cluster.trace(), load.history().events(), load.ended());
     let summary = format!("{nodes} nodes, {} messages, {committed} commits, {}", messages.len(), invariants.summary());
     let messages = messages.iter().map(|message| format!("{message:?}"));
     messages.chain(events.iter().map(|event| format!("{event:?}"))).chain([summary]).collect()

@@ -6,13 +6,12 @@ use levada_engine::{
     Engine, ExecuteRecord, ExecuteRequest, Idempotence, KafkaTransaction, ProduceRequest, TransactionError,
     TransactionHandle, TransactionOutcome,
 };
+use levada_harness::{Calls, Cluster, Effect, create, eventually, me, name, p, pass, produce, request, simulate, to};
 use levada_model::{Operation, Sequence};
 use tokio::time::{Instant, timeout};
 
 use super::groups::group_at;
-use super::{Calls, Cluster, Effect, eventually, pass, simulate};
 use crate::groups::filled;
-use crate::support::{create, me, name, p, produce, request, to};
 use crate::transactions::coordinator::{
     abort, begin, commit, committed, end, id, offsets_of, open_ids, read, send, start, try_begin,
 };

@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use levada_harness::{Cluster, eventually, me, name, pass, simulate};
 use levada_replication::{FEATURE_LEVEL, UPKEEP_LEVEL};
 
 use super::retries::{fail_first_attempt, request, retry};
-use super::{Cluster, eventually, pass, simulate};
-use crate::support::{me, name};
 
 /// A cluster of this level, and the level of each node that starts later.
 pub(super) async fn start(nodes: u32, level: u32, voters: usize) -> (Cluster, Arc<AtomicU32>) {

@@ -6,6 +6,10 @@ use levada_engine::{
     Acks, BatchesRequest, DiskState, Health, Idempotence, OffsetCommit, ProduceError, ProduceRecord, ProduceRequest,
     StartPosition, TransactionOutcome, Watermarks,
 };
+use levada_harness::{
+    Calls, Cluster, Effect, all, create, eventually, me, name, offsets, p, pass, processors, produce, record, request,
+    simulate, to,
+};
 use levada_log::NewBatch;
 use levada_model::{NodeId, Offset, TransactionalId};
 use levada_processors::ProcessorSpec;
@@ -14,11 +18,8 @@ use serde_json::json;
 
 use super::any_node::{keyed, send, stored};
 use super::availability::{create_on, write};
-use super::{Calls, Cluster, Effect, eventually, pass, simulate};
 use crate::batches::batch;
 use crate::groups::group;
-use crate::processors;
-use crate::support::{all, create, me, name, offsets, p, produce, record, request, to};
 
 const MIB: u64 = 1 << 20;
 const WATERMARKS: Watermarks = Watermarks { warn_free_bytes: Some(20 * MIB), min_free_bytes: Some(10 * MIB) };

@@ -1,11 +1,11 @@
 //! Customers that are updated and deleted in a compacted topic, and the records that are left of them.
 
 use levada_engine::Engine;
+use levada_harness::{Bench, all, me, name, produce, record};
 use levada_model::Offset;
 use serde_json::json;
 
 use super::{compact, compacted_topic, store, tombstone};
-use crate::support::{Bench, all, me, name, produce, record};
 
 const CUSTOMERS: u64 = 10;
 const UPDATES: u64 = 10;

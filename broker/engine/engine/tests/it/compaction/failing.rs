@@ -1,12 +1,12 @@
 //! A failed compaction delays the compaction of its partition, and has no other effect.
 
 use levada_engine::{Engine, EngineOptions, Health, OffsetCommit, StartPosition, TopicError};
+use levada_harness::{Bench, LONG, START, all, create, fetch, me, name, p, produce, record, values};
 use levada_log::{Damage, SimStorage};
 use levada_model::{GroupName, Offset, Timestamp};
 use serde_json::json;
 
 use super::{compact, compacted_topic, state, store, try_compact};
-use crate::support::{Bench, LONG, START, all, create, fetch, me, name, p, produce, record, values};
 
 const VALUE: &str = "a value of some length, so that segments are full after a few of them, and another few words";
 
@@ -212,7 +212,7 @@ async fn a_fenced_directory_is_not_compacted() {
     store(&engine, "t", &[("k", "1"), ("k", "2")]).await;
     disk.fail_sync(true);
     let produced = engine
-        .produce(&crate::support::me(), &crate::support::name("t"), crate::support::request(vec![record("k", "3")]))
+        .produce(&levada_harness::me(), &levada_harness::name("t"), levada_harness::request(vec![record("k", "3")]))
         .await
         .expect("judged");
     assert!(produced.records[0].is_err());

@@ -1,11 +1,11 @@
 //! Reads that begin at offsets whose records a compaction removed.
 
 use levada_engine::{FetchRequest, Isolation, StartPosition, TopicStart};
+use levada_harness::{Bench, LONG, all, fetch, me, name, p, produce, read_from, record};
 use levada_model::{Compression, Offset};
 use serde_json::json;
 
 use super::{compact, compacted_topic, store, tombstone};
-use crate::support::{Bench, LONG, all, fetch, me, name, p, produce, read_from, record};
 
 const KEYS: [&str; 10] = ["a", "b", "c", "d", "a", "b", "c", "a", "b", "c"];
 

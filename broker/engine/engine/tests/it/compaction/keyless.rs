@@ -7,13 +7,13 @@ use levada_engine::{
     Acks, AlterTopic, BatchesRequest, Engine, PartitionError, ProduceError, RecordFault, StartPosition, StoreError,
     TopicDescription, TopicError,
 };
+use levada_harness::{Bench, START, all, create, fetch, me, name, offsets, p, produce, record, request, to};
 use levada_log::{BatchBuilder, NewBatch};
 use levada_model::{Compression, Offset, Record};
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::{compact, compacted_topic, tombstone};
-use crate::support::{Bench, START, all, create, fetch, me, name, offsets, p, produce, record, request, to};
 
 async fn switch(engine: &Engine, topic: &str, policy: &str) -> Result<TopicDescription, TopicError> {
     let config = BTreeMap::from([("cleanup.policy".to_owned(), Some(json!(policy)))]);
@@ -166,7 +166,7 @@ async fn keyless(engine: &Engine, topic: &str) -> Option<Offset> {
 
 #[tokio::test]
 async fn a_policy_change_waits_for_a_running_append() {
-    use crate::gate::Gate;
+    use levada_harness::Gate;
     let (bench, disk) = Bench::sim();
     let gate = Gate::before(disk);
     let engine = bench.with(gate.clone()).open();
@@ -188,7 +188,7 @@ async fn a_policy_change_waits_for_a_running_append() {
 
 #[tokio::test]
 async fn concurrent_policy_changes_scan_the_topic_once() {
-    use crate::gate::Gate;
+    use levada_harness::Gate;
     let (bench, disk) = Bench::sim();
     let gate = Gate::before(disk);
     let engine = bench.with(gate.clone()).open();

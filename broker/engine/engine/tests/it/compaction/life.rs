@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use levada_engine::{AlterTopic, Engine, Idempotence, ProduceRecord, ProduceRequest, TopicError};
+use levada_harness::{Bench, Gate, LONG, all, create, me, name, offsets, p, produce, record, request, until};
 use levada_model::{ProducerEpoch, Sequence};
 use serde_json::json;
 
 use super::{compact, compacted_topic, store, try_compact};
-use crate::gate::Gate;
-use crate::support::{Bench, LONG, all, create, me, name, offsets, p, produce, record, request, until};
 
 /// An engine whose cleaner is blocked in a pass over partition 0, before its copy is synced.
 async fn in_a_pass(partitions: u32) -> (Gate, levada_log::SimStorage, Engine) {

@@ -3,14 +3,12 @@
 use std::time::Duration;
 
 use levada_engine::{CompactedPartition, Engine, EngineOptions};
+use levada_harness::{Bench, Gate, all, create, eventually, me, name, p, produce, record, simulate};
 use levada_log::UncompactedReason;
 use levada_model::Offset;
 use serde_json::{Value, json};
 
 use super::{compact, compacted_topic, state, store};
-use crate::cluster::{eventually, simulate};
-use crate::gate::Gate;
-use crate::support::{Bench, all, create, me, name, p, produce, record};
 
 /// Segments roll after a few records.
 fn small() -> (&'static str, Value) {

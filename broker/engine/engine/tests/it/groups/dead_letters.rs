@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use levada_engine::{Engine, GroupError, ProduceRecord, RejectRecords, StartPosition};
+use levada_harness::{Bench, all, create, fetch, me, name, p, produce, record, set};
 use levada_model::{GroupName, Header, MemberId, Offset, Record, TopicName};
 use serde_json::json;
 
 use super::{Member, filled, group, open, refused};
-use crate::support::{Bench, all, create, fetch, me, name, p, produce, record, set};
 
 fn rejecting(records: &[(&str, u32, u64)], reason: &str, attempts: Option<u32>) -> RejectRecords {
     let records = records.iter().map(|(topic, partition, offset)| (name(topic), p(*partition), Offset(*offset)));

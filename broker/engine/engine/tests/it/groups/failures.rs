@@ -4,13 +4,12 @@ use std::pin::pin;
 use std::time::Duration;
 
 use levada_engine::{Engine, GroupDescription, GroupError, GroupState, OffsetCommit, StartPosition};
+use levada_harness::{Bench, Gate, LONG, create, me, name, p, poll_times, until};
 use levada_log::{CrashPlan, SimStorage};
 use levada_model::{Offset, limits};
 use tokio::task::JoinSet;
 
 use super::{Member, committed, filled, group, joining, open};
-use crate::gate::Gate;
-use crate::support::{Bench, LONG, create, me, name, p, poll_times, until};
 
 #[tokio::test]
 async fn a_failed_sync_fails_running_requests_and_hides_their_changes() {

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use levada_engine::{CommitWhat, GroupCursor, GroupError, GroupFetch, GroupStart, JoinGroup, MemberState};
+use levada_harness::{Bench, LONG, START, create, me, name, p, simulate, until};
 use levada_model::{InstanceId, MemberId, Offset};
 use tokio::task::JoinSet;
 
 use super::{Member, SESSION_MS, committed, fill, filled, flat, group, joining, names, open, pass, refused};
-use crate::cluster::simulate;
-use crate::support::{Bench, LONG, START, create, me, name, p, until};
 
 #[tokio::test]
 async fn a_long_description_of_a_client_is_truncated() {
@@ -117,7 +116,7 @@ async fn a_waiting_fetch_ends_with_the_first_record_of_any_partition() {
         member.got
     });
     tokio::task::yield_now().await;
-    crate::support::produce(&engine, "t", vec![crate::support::to(2, "x")]).await;
+    levada_harness::produce(&engine, "t", vec![levada_harness::to(2, "x")]).await;
     assert_eq!(waiting.await.expect("it ends"), [("t".to_owned(), 2, 0, "x".to_owned())]);
 }
 

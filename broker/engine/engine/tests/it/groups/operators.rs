@@ -1,10 +1,10 @@
 //! Groups as an operator sees them.
 
 use levada_engine::{GroupError, GroupState, GroupStats, MemberState, OffsetCommit, RejectRecords, StartPosition};
+use levada_harness::{Bench, START, create, me, name, p, until};
 use levada_model::Offset;
 
 use super::{Member, committed, fill, filled, group, joining, names, open};
-use crate::support::{Bench, START, create, me, name, p, until};
 
 fn reset(offset: u64) -> Vec<OffsetCommit> {
     vec![OffsetCommit { topic: name("t"), partition: p(0), offset: StartPosition::Offset(Offset(offset)) }]

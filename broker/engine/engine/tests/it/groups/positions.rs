@@ -1,12 +1,12 @@
 //! Positions that have become invalid: they are reset, and the reset is reported.
 
 use levada_engine::{GroupFetch, JoinGroup, OffsetReset, ResetCause};
+use levada_harness::{Bench, LONG, create, me, name, p, produce, record};
 use levada_log::{CrashPlan, Damage};
 use levada_model::Offset;
 use serde_json::json;
 
 use super::{Member, committed, fill, filled, group, joining, open, pass};
-use crate::support::{Bench, LONG, create, me, name, p, produce, record};
 
 const HOUR_MS: i64 = 60 * 60 * 1_000;
 const WEEK_MS: i64 = 7 * 24 * HOUR_MS;
@@ -131,7 +131,7 @@ async fn a_clock_that_jumps_ends_no_session_and_expires_nothing() {
     let mut member = Member::join(&engine, "g", &["t"]).await;
     member.fetch_waiting().await;
     member.commit().await.expect("committed");
-    let start = crate::support::START.0;
+    let start = levada_harness::START.0;
     for wall in [start + 100 * WEEK_MS, start - 100 * WEEK_MS, start] {
         bench.clock.set(levada_model::Timestamp(wall));
         engine.run_maintenance().await;

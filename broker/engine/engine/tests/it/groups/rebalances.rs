@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use levada_engine::{GroupError, GroupFetch, MemberState};
+use levada_harness::{Bench, START, create, me, until};
 use levada_model::Timestamp;
 
 use super::{Member, REBALANCE_MS, committed, fill, filled, group, names, open, pass, quiet, refused, settle};
-use crate::support::{Bench, START, create, me, until};
 
 /// A member that owns both partitions of a topic, and another that has just joined.
 async fn torn(bench: &Bench) -> (levada_engine::Engine, Member, Member) {

@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use levada_engine::{Engine, GroupError, GroupFetch, MemberState};
+use levada_harness::{Bench, create, me, name, until};
 use levada_log::{CrashPlan, SimStorage};
 use levada_model::MemberId;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::{Member, SESSION_MS, committed, fill, filled, flat, group, joining, kill, open, pass, settle};
-use crate::support::{Bench, create, me, name, until};
 
 #[tokio::test]
 async fn a_settled_group_continues_after_stops_and_kills() {

@@ -1,11 +1,11 @@
 //! Committed offsets of groups, which are records in an internal topic.
 
 use levada_engine::{CommittedOffset, Engine, GroupError, OffsetCommit, StartPosition};
+use levada_harness::{Bench, START, all, create, me, name, p, produce, to, until};
 use levada_model::{Offset, Timestamp};
 use tokio::task::JoinSet;
 
 use super::{committed, group, partition_of};
-use crate::support::{Bench, START, all, create, me, name, p, produce, to, until};
 
 fn commit(topic: &str, partition: u32, offset: StartPosition) -> OffsetCommit {
     OffsetCommit { topic: name(topic), partition: p(partition), offset }
@@ -134,7 +134,7 @@ async fn groups_that_commit_at_once_do_not_disturb_each_other() {
 #[tokio::test]
 async fn a_commit_whose_future_is_dropped_is_in_the_view_when_it_is_in_the_log() {
     let (bench, disk) = Bench::sim();
-    let gate = crate::gate::Gate::before(disk);
+    let gate = levada_harness::Gate::before(disk);
     let engine = filled(&bench.with(gate.clone())).await;
     engine
         .commit_group_offsets(&me(), &group("g"), vec![commit("t", 0, StartPosition::Earliest)], false)

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use levada_engine::{AlterTopic, Engine, GroupStart, JoinGroup, OffsetCommit, OffsetReset, ResetCause, StartPosition};
+use levada_harness::{Bench, START, create, me, name, p, produce, to, until};
 use levada_model::{Offset, Timestamp};
 use proptest::prelude::{Just, ProptestConfig, Strategy, prop_oneof, proptest};
 use tokio::runtime::Builder;
 
 use super::{Member, committed, fill, filled, group, joining, kill, open, pass, settle};
-use crate::support::{Bench, START, create, me, name, p, produce, to, until};
 
 fn latest() -> JoinGroup {
     JoinGroup { start: GroupStart::Latest, ..joining(&["t"]) }

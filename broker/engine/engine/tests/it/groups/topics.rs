@@ -1,11 +1,11 @@
 //! Topics that are created, extended, shrunk and deleted during a subscription.
 
 use levada_engine::{AlterTopic, GroupError};
+use levada_harness::{Bench, create, me, name, p, set, until};
 use levada_model::Offset;
 use serde_json::json;
 
 use super::{Member, committed, fill, filled, group, open, pass, refused};
-use crate::support::{Bench, create, me, name, p, set, until};
 
 async fn alter(engine: &levada_engine::Engine, partitions: u32) {
     let change = AlterTopic { partitions: Some(partitions), ..AlterTopic::default() };

@@ -10,13 +10,12 @@ use levada_engine::{
     PartitionError, ProduceError, ProduceRequest, Produced, Producer, StartPosition, StoreError, TransactionError,
     TransactionHandle, TransactionOffset, TransactionOffsets,
 };
+use levada_harness::{me, to};
 use levada_history::{Broker, Found, Marks, Partition, Refusal, Setting, TransactionOutcome, Value, View, Workload};
 use levada_log::AppendError;
 use levada_model::{ClusterError, GroupName, Offset, ProducerEpoch, ProducerId, Sequence, TransactionalId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::support::{me, to};
 
 /// Most records in a read. It is small, so that reads end at many offsets.
 const READ_RECORDS_MAX: usize = 50;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use levada_engine::{Engine, EngineOptions, GroupOptions};
+use levada_harness::{Bench, START};
 use levada_history::{Event, History, Refusal};
 use levada_log::{CrashPlan, PlantedFaults, SimStorage};
 use levada_model::Timestamp;
@@ -14,7 +15,6 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::client::Engines;
-use crate::support::{Bench, START};
 
 /// How an engine stops.
 #[derive(Clone, Debug)]

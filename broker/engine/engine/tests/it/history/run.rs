@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::Engine;
+use levada_harness::{create, name, p, produce, to};
 use levada_history::{Dice, Event, Partition, Setting, View, Violation, Workload};
 use levada_log::{CrashPlan, PlantedFaults};
 use levada_model::{GroupName, Offset};
@@ -13,7 +14,6 @@ use tokio::time::Instant;
 
 use super::client::Client;
 use super::node::{End, Node};
-use crate::support::{create, name, p, produce, to};
 
 const PRODUCERS: u32 = 6;
 /// Some transactions hang until this time-out. Sometimes others reach it, too.

@@ -8,11 +8,11 @@ use levada_engine::{
     AssignorName, Engine, EngineOptions, GroupError, GroupFetch, GroupOptions, GroupStart, JoinGroup, MemberState,
     ModuleError, ModuleUse,
 };
+use levada_fake_host::{HostHandle, module};
+use levada_harness::modules::{named, of, put};
+use levada_harness::{Bench, create, me, name, until};
 use levada_model::{GroupName, InstanceId};
 use serde_json::json;
-
-use super::{HostHandle, module, named, of, put};
-use crate::support::{Bench, create, me, name, until};
 
 fn open() -> (Engine, HostHandle) {
     let (bench, _) = Bench::sim();

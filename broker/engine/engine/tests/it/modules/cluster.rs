@@ -2,21 +2,25 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use levada_engine::{
     Acks, BatchesRequest, Engine, FetchRequest, Idempotence, ModuleError, ModuleUse, ProduceError, ProduceRecord,
     ProduceRequest, Produced, StartPosition,
 };
 use levada_extension::ModuleWorld;
+use levada_fake_host::module;
+use levada_harness::modules::{named, of, put, start_cluster};
+use levada_harness::{
+    Calls, Cluster, Effect, START, create, eventually, me, name, p, pass, produce, read_from, record, request,
+    simulate, values,
+};
 use levada_log::Storage;
 use levada_model::{Offset, ProducerEpoch, ProducerId, Sequence};
 use serde_json::{Value, json};
 
 use super::assigning::{group, joining};
 use super::dry_runs::{dry_run, given};
-use super::*;
-use crate::cluster::{Calls, Cluster, Effect, eventually, pass, simulate};
 use crate::retries::batch;
-use crate::support::{START, create, name, p, produce, read_from, record, request, values};
 
 const TOPIC: &str = "__modules";
 

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use levada_engine::{ModuleError, StartPosition};
 use levada_extension::{ModuleCallError, ModuleWorld, Verdict};
+use levada_fake_host::{HostHandle, module};
+use levada_harness::modules::{engine, named, of, put};
+use levada_harness::{LONG, Node, START, all, create, me, name, p, produce, record, to};
 use levada_model::{InstanceId, MemberId, Offset, PartitionIndex, limits};
 use levada_processors::{DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunTopic};
 use serde_json::json;
-
-use super::{HostHandle, engine, module, named, of, put};
-use crate::support::{LONG, Node, START, all, create, me, name, p, produce, record, to};
 
 pub(super) fn given(records: &[(&str, &str)]) -> DryRunInput {
     DryRunInput::Records(records.iter().map(|(key, value)| (START, record(key, value).record)).collect())

@@ -9,13 +9,13 @@ use levada_engine::{
     StartPosition, TopicStart, TransactionOutcome,
 };
 use levada_extension::ModuleCallError;
+use levada_fake_host::{HostHandle, module};
+use levada_harness::modules::{engine, of, put};
+use levada_harness::{LONG, create, me, name, p, poll_times, produce, read_from, record, request, to, until, values};
 use levada_model::limits::FILTERED_READS_AT_ONCE_MAX;
 use levada_model::{Offset, TransactionalId};
 use serde_json::json;
 use tokio::task::JoinSet;
-
-use super::{engine, module, of, put};
-use crate::support::{LONG, create, me, name, p, poll_times, produce, read_from, record, request, to, until, values};
 
 async fn filter(engine: &Engine, config: &str) -> RecordFilter {
     engine.record_filter(&me(), &of("f"), config).await.expect("a filter")
@@ -26,7 +26,7 @@ async fn read(engine: &Engine, request: FetchRequest) -> Result<Fetched, FetchEr
 }
 
 /// An engine with a topic of one partition that holds these values, each in a batch of its own.
-async fn holding(values: &[&str], compression: &str) -> (Engine, super::HostHandle) {
+async fn holding(values: &[&str], compression: &str) -> (Engine, HostHandle) {
     let (engine, host) = engine();
     put(&engine, "f", module(&["transform"], json!({}))).await;
     create(&engine, "t", 1, &[("compression.type", json!(compression))]).await;

@@ -9,12 +9,12 @@ use levada_engine::{
     ProduceRequest, Produced, RecordFault, TransactionError,
 };
 use levada_extension::ModuleCallError;
+use levada_fake_host::{HostHandle, module};
+use levada_harness::modules::{engine, named, of, open, put};
+use levada_harness::{Bench, START, all, create, me, name, offsets, p, produce, record, request};
 use levada_log::{BatchBuilder, NewBatch};
 use levada_model::{Compression, LeaderEpoch, Offset, Record};
 use serde_json::{Value, json};
-
-use super::{HostHandle, engine, module, named, of, open, put};
-use crate::support::{Bench, START, all, create, me, name, offsets, p, produce, record, request};
 
 async fn alter(engine: &Engine, setting: &str, value: Value) {
     let config = BTreeMap::from([(setting.to_owned(), Some(value))]);

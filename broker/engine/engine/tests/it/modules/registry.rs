@@ -7,11 +7,11 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use levada_engine::{AlterTopic, CreateTopic, ModuleError, ModuleUse, TopicError};
 use levada_extension::{ModuleConfigError, ModuleDigest, ModuleLoadError, ModuleWorld};
+use levada_fake_host::{HostHandle, module};
+use levada_harness::modules::{engine, named, of, open, put};
+use levada_harness::{Bench, LONG, Node, START, create, me, name, set, until};
 use levada_model::limits;
 use serde_json::{Value, json};
-
-use super::{HostHandle, engine, module, named, of, open, put};
-use crate::support::{Bench, LONG, Node, START, create, me, name, set, until};
 
 const TRANSFORM: [&str; 1] = ["transform"];
 

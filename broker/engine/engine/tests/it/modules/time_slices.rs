@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use levada_engine::{FetchRequest, Isolation, StartPosition, TopicStart};
 use levada_extension::ModuleWork;
+use levada_fake_host::{HostHandle, module};
+use levada_harness::modules::{engine, of, put};
+use levada_harness::{all, create, me, name, p, produce, read_from, record, to, values};
 use levada_model::Offset;
 use levada_model::limits::MODULE_SLICE_RECORDS_FIRST;
 use serde_json::json;
-
-use super::{HostHandle, engine, module, of, put};
-use crate::support::{all, create, me, name, p, produce, read_from, record, to, values};
 
 /// A module that reports half a millisecond for each record.
 fn slow() -> bytes::Bytes {
@@ -86,7 +86,7 @@ async fn a_slow_validator_checks_a_large_request_in_many_short_jobs() {
     // The indexes of rejected records refer to the whole request.
     let mut records: Vec<_> = (0..200).map(|i| record("k", &i.to_string())).collect();
     records[150] = record("k", "reject");
-    let refused = engine.produce(&me(), &name("t"), crate::support::request(records)).await;
+    let refused = engine.produce(&me(), &name("t"), levada_harness::request(records)).await;
     match refused {
         Err(levada_engine::ProduceError::Records(faults)) => assert_eq!((faults.len(), faults[0].0), (1, 150)),
         other => panic!("{other:?}"),

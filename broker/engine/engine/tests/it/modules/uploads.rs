@@ -1,11 +1,11 @@
 //! A kill or power cut at any write of an upload leaves the active version or the complete new one.
 
 use levada_engine::ModuleInfo;
+use levada_fake_host::{HostHandle, module};
+use levada_harness::modules::{named, of, open};
+use levada_harness::{Bench, Node, me};
 use levada_log::{CrashPlan, SimStorage};
 use serde_json::json;
-
-use super::{HostHandle, module, named, of, open};
-use crate::support::{Bench, Node, me};
 
 const TRANSFORM: [&str; 1] = ["transform"];
 

@@ -1,13 +1,13 @@
 //! Changes of processors: dropped requests, concurrent changes, and the state when a change returns.
 
 use levada_engine::StartPosition;
+use levada_fake_host::{HostHandle, module};
+use levada_harness::{Bench, Node, create, modules, poll_times, produce, record};
 use levada_log::CrashPlan;
 use levada_model::Offset;
 use serde_json::json;
 
 use super::*;
-use crate::modules::{self, HostHandle, module};
-use crate::support::{Bench, Node, create, poll_times, produce, record};
 
 async fn prepared() -> Node {
     let (engine, _) = modules::engine();

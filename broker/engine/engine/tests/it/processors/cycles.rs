@@ -1,11 +1,10 @@
 //! Processors that form a cycle.
 
 use levada_engine::StartPosition;
+use levada_harness::{Node, create, modules};
 use levada_processors::{ProcessorSpec, Then};
 
 use super::*;
-use crate::modules;
-use crate::support::{Node, create};
 
 /// A processor from one topic to another that skips failed records.
 fn between(source: &str, sink: &str) -> ProcessorSpec {

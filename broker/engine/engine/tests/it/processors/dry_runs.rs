@@ -4,6 +4,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use levada_engine::StartPosition;
+use levada_fake_host::module;
+use levada_harness::{create, modules, produce, to};
 use levada_model::Offset;
 use levada_processors::ProcessorDryRun;
 use serde_json::json;
@@ -11,8 +13,6 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::*;
-use crate::modules::{self, module};
-use crate::support::{create, produce, to};
 
 fn rows(tried: &ProcessorDryRun) -> Vec<(u32, u64, String)> {
     let text = |record: &levada_model::Record| {

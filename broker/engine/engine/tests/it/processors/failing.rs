@@ -3,13 +3,13 @@
 use std::sync::atomic::Ordering;
 
 use levada_engine::StartPosition;
+use levada_fake_host::{HostHandle, module};
+use levada_harness::{Node, START, create, fetch, modules, produce, record, request};
 use levada_model::{Offset, limits};
 use levada_processors::{Guarantee, ProcessorSpec, ProcessorState, Then};
 use serde_json::json;
 
 use super::*;
-use crate::modules::{self, HostHandle, module};
-use crate::support::{Node, START, create, fetch, produce, record, request};
 
 /// An engine whose topic `in` holds these values in one batch, with a module `f`.
 pub(super) async fn holding(values: &[&str]) -> (Node, HostHandle) {
@@ -159,7 +159,7 @@ async fn a_processor_waits_for_a_busy_host_and_loses_nothing() {
 
 #[tokio::test]
 async fn without_a_host_a_processor_waits_for_the_next_start() {
-    let (bench, _) = crate::support::Bench::sim();
+    let (bench, _) = levada_harness::Bench::sim();
     let host = HostHandle::default();
     let engine = modules::open(&bench, &host);
     modules::put(&engine, "f", module(&["transform"], json!({}))).await;

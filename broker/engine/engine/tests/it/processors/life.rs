@@ -5,13 +5,13 @@ use std::sync::atomic::Ordering;
 
 use levada_engine::{ModuleError, ModuleUse, StartPosition};
 use levada_extension::JsonTest;
+use levada_fake_host::module;
+use levada_harness::{Node, START, create, fetch, modules, produce, record, to};
 use levada_model::{Header, Offset, PartitionIndex, Record, Timestamp, limits};
 use levada_processors::{Guarantee, ProcessorError, ProcessorSpec, ProcessorState, Then};
 use serde_json::json;
 
 use super::*;
-use crate::modules::{self, module};
-use crate::support::{Node, START, create, fetch, produce, record, to};
 
 #[tokio::test]
 async fn records_that_pass_a_filter_go_to_the_sink_as_they_are_and_in_order() {
@@ -155,7 +155,7 @@ async fn users_can_read_the_group_of_a_processor_but_not_change_it() {
 
 #[tokio::test]
 async fn positions_do_not_expire_with_time() {
-    let (bench, _) = crate::support::Bench::sim();
+    let (bench, _) = levada_harness::Bench::sim();
     let engine = modules::open(&bench, &modules::HostHandle::default());
     create(&engine, "in", 1, &[("retention.ms", json!(-1))]).await;
     create(&engine, "out", 1, &[("retention.ms", json!(-1))]).await;

@@ -1,13 +1,13 @@
 //! Pauses, resets, new documents and new versions, while records arrive.
 
 use levada_engine::{ModuleError, StartPosition};
+use levada_fake_host::module;
+use levada_harness::{Bench, Node, create, modules, produce, record, to};
 use levada_model::Offset;
 use levada_processors::{ProcessorReset, ProcessorState};
 use serde_json::json;
 
 use super::*;
-use crate::modules::{self, module};
-use crate::support::{Bench, Node, create, produce, record, to};
 
 async fn reset(engine: &Node, start: StartPosition, dry_run: bool) -> Result<Vec<u64>, ProcessorError> {
     let reset = engine.processors.reset_processor(&me(), &called(P), ProcessorReset { start, dry_run }).await?;

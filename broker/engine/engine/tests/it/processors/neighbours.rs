@@ -3,12 +3,12 @@
 use std::sync::atomic::Ordering;
 
 use levada_engine::{StartPosition, TopicError};
+use levada_fake_host::{HostHandle, module};
+use levada_harness::{Node, Wait, create, modules, produce, record, to};
 use levada_model::{Offset, limits};
 use serde_json::json;
 
 use super::*;
-use crate::modules::{self, HostHandle, module};
-use crate::support::{Node, create, produce, record, spin_until, to};
 
 /// More partitions than batches may run at once.
 const MANY: u32 = 20;
@@ -36,11 +36,12 @@ async fn poisoned_tasks_report_their_record_and_block_no_others() {
     let (engine, _) = many("trap", json!({})).await;
     let on_error = OnError { attempts: 100, then: Then::Pause };
     put(&engine, ProcessorSpec { on_error, ..spec(vec![transform("f")]) }).await;
-    spin_until("all tasks try again", async || {
-        let tasks = info(&engine).await.tasks;
-        tasks.len() == MANY as usize && tasks.iter().all(|task| task.waiting.is_some())
-    })
-    .await;
+    Wait::busy()
+        .until("all tasks try again", async || {
+            let tasks = info(&engine).await.tasks;
+            tasks.len() == MANY as usize && tasks.iter().all(|task| task.waiting.is_some())
+        })
+        .await;
     let reported = info(&engine).await;
     assert_eq!(reported.state, ProcessorState::Running);
     let waiting = reported.tasks[7].waiting.clone().expect("it waits");
@@ -158,7 +159,7 @@ async fn a_validator_that_traps_on_a_record_is_a_fault_of_that_record() {
 
 #[tokio::test]
 async fn a_sink_deleted_during_a_batch_is_not_created_again() {
-    let (bench, _) = crate::support::Bench::sim();
+    let (bench, _) = levada_harness::Bench::sim();
     let host = HostHandle::default();
     let options = levada_engine::EngineOptions {
         modules: Some(std::sync::Arc::new(host.clone())),

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use levada_fake_host::{HostHandle, module};
+use levada_harness::{Bench, Node, Wait, create, modules, pause_between_checks, produce, to};
 use levada_log::{CrashPlan, SimStorage};
 use levada_processors::Guarantee;
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::*;
-use crate::modules::{self, HostHandle, module};
-use crate::support::{Bench, Node, create, pause_between_checks, produce, spin_until, to};
 
 const PARTITIONS: u32 = 3;
 const CUTS: u64 = 6;
@@ -68,7 +68,7 @@ async fn feed(engine: Node, next: Arc<AtomicU64>, stop: Arc<AtomicBool>) {
         let n = next.fetch_add(5, Ordering::Relaxed);
         let records =
             (n..n + 5).flat_map(|n| (0..PARTITIONS).map(move |partition| to(partition, &value(partition, n))));
-        let request = crate::support::request(records.collect());
+        let request = levada_harness::request(records.collect());
         // While the engine closes none of them, or some, are stored.
         drop(engine.produce(&me(), &name("in"), request).await);
     }
@@ -162,7 +162,9 @@ async fn a_broker_that_is_closed_at_any_moment_continues_where_it_was() {
             let mut feeders = JoinSet::new();
             feeders.spawn(feed(engine.clone(), next.clone(), stop.clone()));
             let goal = u64::from(round * 13 % 50);
-            spin_until("something is processed", async || engine.processors.stats().processor_records_in >= goal).await;
+            Wait::busy()
+                .until("something is processed", async || engine.processors.stats().processor_records_in >= goal)
+                .await;
             engine.close().await.expect("closed");
             stop.store(true, Ordering::Relaxed);
             feeders.join_all().await;

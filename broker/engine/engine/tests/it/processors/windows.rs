@@ -21,6 +21,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use levada_engine::{AlterTopic, EngineOptions, ProduceRecord, TransactionOutcome};
+use levada_fake_host::{HostHandle, module};
+use levada_harness::{Bench, Node, START, create, fetch, modules, offsets, p, produce, record};
 use levada_log::{CrashPlan, SimStorage};
 use levada_model::{Offset, Record, Timestamp};
 use levada_processors::{
@@ -30,8 +32,6 @@ use levada_processors::{
 use serde_json::json;
 
 use super::*;
-use crate::modules::{self, HostHandle, module};
-use crate::support::{Bench, Node, START, create, fetch, offsets, p, produce, record};
 
 const STATE: &str = "__processor.p.state";
 const GROUPS: &str = "__processor.p.groups";

@@ -10,10 +10,10 @@ use levada_engine::{
     Engine, Idempotence, ProduceError, ProduceRequest, Producer, StoreError, TransactionError, TransactionHandle,
     TransactionOffset, TransactionOffsets, TransactionOutcome,
 };
+use levada_harness::{Bench, all, me, name, p, request, to};
 use levada_model::{GroupName, Offset, TransactionalId};
 
 use super::{ABORT, COMMIT};
-use crate::support::{Bench, all, me, name, p, request, to};
 
 /// Time-out of the transactions of the tests, in milliseconds.
 const TIMEOUT_MS: i64 = 10_000;

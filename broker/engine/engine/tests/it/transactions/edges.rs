@@ -3,11 +3,11 @@
 use bytes::{Bytes, BytesMut};
 use levada_coordinator::TransactionHandle;
 use levada_engine::{Acks, BatchesRequest, EngineOptions, ProduceError, TransactionError};
+use levada_harness::{Bench, START, create, record, to};
 use levada_log::{BatchBuilder, NewBatch};
 use levada_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Record};
 
 use super::*;
-use crate::support::{Bench, START, create, record, to};
 
 /// A request of one built batch: of the transaction, or of this producer outside of any.
 fn built(

@@ -4,12 +4,12 @@ use levada_engine::{
     AssignorName, GroupError, GroupStart, JoinGroup, OffsetCommit, TransactionError, TransactionOffset,
     TransactionOffsets,
 };
+use levada_harness::{Bench, until};
 use levada_log::CrashPlan;
 use levada_model::{MemberId, Offset};
 
 use super::*;
 use crate::groups::{committed, filled, group, open, partition_of, pass};
-use crate::support::{Bench, until};
 
 /// A group with the partition of the group `g`, so that one marker is for both.
 fn neighbour() -> String {
@@ -64,7 +64,7 @@ async fn offsets_are_pending_until_the_end_and_count_with_the_commit_in_all_grou
     let next = neighbour();
     plain(&engine, "g", 2).await;
     let mut one = Transactor::start(&engine, "one").await;
-    one.send("t", vec![crate::support::to(0, "made of what was read")]).await;
+    one.send("t", vec![levada_harness::to(0, "made of what was read")]).await;
     one.add("g", &[(0, 3)]).await;
     one.add("g", &[(0, 4), (1, 1)]).await;
     for of in [next.as_str(), "elsewhere"] {

@@ -1,6 +1,7 @@
 //! Any interleaving of producers and readers, against a list of all that was ever stored.
 
 use levada_engine::FetchRequest;
+use levada_harness::{Bench, create, offsets, produce, to};
 use levada_model::Offset;
 use proptest::prelude::{Just, ProptestConfig, Strategy, any, prop, proptest};
 use proptest::prop_oneof;
@@ -8,7 +9,6 @@ use serde_json::json;
 use tokio::runtime;
 
 use super::*;
-use crate::support::{Bench, create, offsets, produce, to};
 
 const PRODUCERS: usize = 3;
 const PARTITIONS: u32 = 2;

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use levada_harness::{Bench, all, create, to, until};
 use levada_log::{CrashPlan, SimStorage};
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::*;
-use crate::support::{Bench, all, create, to, until};
 
 const PARTITIONS: u32 = 3;
 const PRODUCERS: usize = 4;

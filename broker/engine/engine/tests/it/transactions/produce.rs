@@ -4,12 +4,12 @@ use bytes::BytesMut;
 use levada_engine::{
     Acks, AlterTopic, BatchesRequest, PartitionError, PartitionState, ProduceError, StoreError, TransactionError,
 };
+use levada_harness::{Bench, START, create, offsets, produce, record, to};
 use levada_log::{AppendError, BatchBuilder, Marker, NewBatch, TransactionEnd};
 use levada_model::{LeaderEpoch, Offset, ProducerEpoch, Record, Timestamp};
 use serde_json::json;
 
 use super::*;
-use crate::support::{Bench, START, create, offsets, produce, record, to};
 
 /// The bytes of a batch of a transaction, with these values.
 pub(super) fn built(transaction: TransactionHandle, sequence: i32, values: &[&str]) -> BytesMut {
@@ -273,7 +273,7 @@ async fn a_retiring_partition_accepts_the_markers_of_its_transactions() {
     let retiring = &described.partitions[1];
     assert_eq!((retiring.state, retiring.last_stable_offset), (PartitionState::Retiring, Offset(2)));
     assert_eq!(
-        crate::support::all(&engine, "t", 1, 0).await,
+        levada_harness::all(&engine, "t", 1, 0).await,
         [(0, "a".to_owned())],
         "it was not decided, so it stayed"
     );

@@ -5,11 +5,11 @@ use std::time::Duration;
 use levada_engine::{
     AssignorName, EngineOptions, FetchRequest, GroupFetch, GroupOptions, GroupStart, JoinGroup, TopicReader, TopicStart,
 };
+use levada_harness::{Bench, LONG, START, create, produce, to};
 use levada_log::AbortedTransaction;
 use levada_model::{GroupName, Offset, Timestamp};
 
 use super::*;
-use crate::support::{Bench, LONG, START, create, produce, to};
 
 async fn reader(engine: &Engine, from: StartPosition, isolation: Isolation) -> TopicReader {
     engine.topic_reader(&me(), &name("t"), TopicStart::From(from), isolation).await.expect("a reader")

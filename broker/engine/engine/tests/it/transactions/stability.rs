@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use levada_engine::AlterTopic;
+use levada_harness::{Bench, LONG, all, create, produce, record, set, to};
 use levada_log::CrashPlan;
 use levada_model::Offset;
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::*;
-use crate::support::{Bench, LONG, all, create, produce, record, set, to};
 
 #[tokio::test]
 async fn committed_records_survive_a_power_cut_in_every_topic_and_no_others_become_visible() {

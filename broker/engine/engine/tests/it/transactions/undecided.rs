@@ -2,13 +2,13 @@
 //! ended, and no longer, so they read no record that it has processed.
 
 use levada_engine::{GroupFetch, JoinGroup};
+use levada_harness::{Bench, LONG, all, create, until};
 use levada_log::CrashPlan;
 use tokio::task::JoinHandle;
 
 use super::groups::{offsets, plain, stand};
 use super::*;
 use crate::groups::{Member, SESSION_MS, fill, filled, group, kill, open, pass, quiet};
-use crate::support::{Bench, LONG, all, create, until};
 
 /// The time-out of the transactions of `Transactor`, in milliseconds.
 const TIMEOUT_MS: i64 = 60_000;
@@ -61,7 +61,7 @@ async fn scene(bench: &Bench, loss: Loss) -> Scene {
         Loss::Left | Loss::SessionEnded => 0,
     };
     let (mut one, two) = (Transactor::start(&engine, "one").await, Transactor::start(&engine, "two").await);
-    one.send("out", (0..3).map(|n| crate::support::to(0, &format!("t/{lost}/{n}"))).collect()).await;
+    one.send("out", (0..3).map(|n| levada_harness::to(0, &format!("t/{lost}/{n}"))).collect()).await;
     one.try_add(offsets("g", Some(&a.id), &[(lost, 3)])).await.expect("A holds it");
     match loss {
         Loss::Left => engine.leave_group(&me(), &group("g"), &a.id).await.expect("it leaves"),
@@ -101,7 +101,7 @@ impl Scene {
     async fn each_counts_once(mut self, first: u64) {
         let expected: Vec<_> = (0..5).map(|n| format!("t/{}/{n}", self.lost)).collect();
         assert_eq!(got(&self.b), expected[first as usize..], "B begins at what is committed");
-        self.two.send("out", got(&self.b).iter().map(|value| crate::support::to(0, value)).collect()).await;
+        self.two.send("out", got(&self.b).iter().map(|value| levada_harness::to(0, value)).collect()).await;
         self.two.try_add(offsets("g", Some(&self.b.id), &[(self.lost, 5)])).await.expect("B holds it");
         self.two.end(COMMIT).await;
         let out: Vec<_> = all(&self.engine, "out", 0, 0).await.into_iter().map(|(_, value)| value).collect();

@@ -3,10 +3,10 @@
 use futures_util::future::join_all;
 use levada_access::{AccessChange, AuditEntry, Grant, Subject};
 use levada_backup::list_backups;
+use levada_harness::simulate;
 use levada_model::Operation;
 
 use super::*;
-use crate::cluster::simulate;
 
 #[test]
 fn the_default_store_stays_untouched_until_a_topic_needs_it() {

@@ -3,11 +3,11 @@
 use levada_backup::{BadObject, ObjectKind, StoreDescription, Verified, VerifyOptions};
 use levada_engine::{ColdReadError, FetchError, TransactionOutcome};
 use levada_fake_host::module;
+use levada_harness::simulate;
 use levada_model::ModuleName;
 use levada_replication::STORE_CHECK_LEVEL;
 
 use super::*;
-use crate::cluster::simulate;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Damage {

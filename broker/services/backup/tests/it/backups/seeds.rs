@@ -2,11 +2,11 @@
 //! reaches must exist at every moment.
 
 use levada_engine::{CreateTopic, ProduceRecord};
+use levada_harness::simulate;
 use levada_history::Dice;
 use tokio::time::timeout;
 
 use super::*;
-use crate::cluster::simulate;
 
 const TOPICS: [&str; 3] = ["tier", "compacted", "table"];
 

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use levada_engine::{FetchError, OffsetQuery, StartPosition};
+use levada_harness::{Calls, Effect, all, eventually, fetch, me, name, p, pass, simulate, values};
 use levada_model::{LeaderEpoch, NodeId, Offset, Timestamp};
 use tokio::time::timeout;
 
 use super::{LATENCY, Member, SECOND, address, cool, create_on, find, records, set_latency, topic_reader, write};
-use crate::cluster::{Calls, Effect, eventually, pass, simulate};
-use crate::support::{Site, all, fetch, me, name, on_site, p, values};
+use crate::support::{Site, on_site};
 
 #[test]
 fn a_replay_at_any_node_continues_over_local_removals_and_a_failover() {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use levada_engine::{
     ColdReadError, FetchError, GroupError, KafkaReadError, OffsetCommit, OffsetQuery, RejectRecords, StartPosition,
 };
+use levada_harness::{all, fetch, me, name, p, pass, values};
 use levada_model::{Offset, Timestamp};
 use levada_object_store::Faults;
 use tokio::time::{Instant, timeout};
@@ -13,8 +14,7 @@ use tokio::time::{Instant, timeout};
 use super::{
     Member, SECOND, cool, create_on, end_of, find, group, kafka_fetch, records, set_latency, topic_reader, write,
 };
-use crate::cluster::pass;
-use crate::support::{Site, all, fetch, me, name, on_site, p, values};
+use crate::support::{Site, on_site};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Outage {

@@ -1,14 +1,14 @@
 //! Processors read cold records, wait while the store is down, and do not make other processors wait.
 
 use levada_engine::StartPosition;
+use levada_harness::{all, create, eventually, me, name, pass, produce, to};
 use levada_model::{ProcessorName, limits};
 use levada_object_store::Faults;
 use levada_processors::{Guarantee, OnError, ProcessorSpec, ProcessorState, SourceSpec, SqlSpec, Then};
 use tokio::time::Instant;
 
 use super::{SECOND, cool, set_latency, settings, value};
-use crate::cluster::{eventually, pass};
-use crate::support::{Node, all, create, me, name, on_site, produce, to};
+use crate::support::{Node, on_site};
 
 /// Starts a processor that copies a topic to `sink`, which is also its name.
 async fn copy(node: &Node, source: &str, sink: &str) -> ProcessorName {

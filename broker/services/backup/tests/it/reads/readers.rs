@@ -7,6 +7,9 @@ use levada_engine::{
     AlterTopic, Engine, EngineStore, FetchError, FetchRequest, Idempotence, Isolation, OffsetQuery, ProduceRecord,
     ProduceRequest, StartPosition, TransactionOutcome, VolumeRequest,
 };
+use levada_harness::{
+    START, all, create, fetch, me, name, offsets, p, produce, read_from, request, simulate, to, values,
+};
 use levada_history::Dice;
 use levada_model::{Offset, Timestamp, TransactionalId};
 use levada_object_store::{Faults, SimStore};
@@ -17,10 +20,7 @@ use super::{
     LATENCY, Member, address, cool, create_on, end_of, find, kafka_fetch, records, set_latency, settings, topic_reader,
     value, write,
 };
-use crate::cluster::simulate;
-use crate::support::{
-    START, Site, all, create, fetch, me, name, offsets, on_site, p, produce, read_from, request, to, values,
-};
+use crate::support::{Site, on_site};
 
 /// Later than the clock during the whole test.
 const FUTURE: Timestamp = Timestamp(START.0 + 1_800_000);

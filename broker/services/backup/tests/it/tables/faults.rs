@@ -2,13 +2,13 @@
 
 use levada_backup::{ArchiveOptions, ArchiveService, CatalogError};
 use levada_engine::{Election, Service, TransactionOutcome};
+use levada_harness::simulate;
 use levada_history::Dice;
 use levada_metadata::Command;
 use levada_model::Offset;
 use levada_object_store::{Call, Faults, SimStore};
 
 use super::*;
-use crate::cluster::simulate;
 
 const DOWN: Faults = Faults {
     fail_percent: 0,

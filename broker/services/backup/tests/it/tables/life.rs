@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use levada_backup::{CatalogError, TABLES_MEMORY_BYTES};
 use levada_engine::TransactionOutcome;
+use levada_harness::simulate;
 use levada_model::{Offset, Timestamp};
 use levada_object_store::Call;
 use levada_replication::TABLE_FORMS_LEVEL;
 
 use super::*;
-use crate::cluster::simulate;
 
 const NO_COMMIT_MS: u64 = 3_600_000;
 

@@ -1,12 +1,12 @@
 //! The objects of a compacted topic: when an upload continues them, and when it replaces them all.
 
 use levada_engine::ProduceRecord;
+use levada_harness::{eventually, pass};
 use levada_model::limits;
 use levada_object_store::Call;
 use serde_json::json;
 
 use super::{create_on, elect_unclean, hold_back, objects, row, set_store_down};
-use crate::cluster::{eventually, pass};
 use crate::support::*;
 
 async fn create_compacted(site: &Site, replicas: &[u32], segment_bytes: usize) {

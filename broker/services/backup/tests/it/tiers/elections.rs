@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use levada_engine::{Acks, Idempotence, ProduceRequest};
+use levada_harness::{Calls, Effect, eventually, me, name, p, pass, produce, request, simulate, to};
 use levada_log::Storage;
 use levada_model::{NodeId, Offset, TransactionalId};
 use levada_replication::PlantedFault;
@@ -12,8 +13,7 @@ use super::{
     assert_records, create_on, elect_unclean, hold_back, maintain, move_to_store, replica, row, set_store_down, starts,
     value, write,
 };
-use crate::cluster::{Calls, Effect, eventually, pass, simulate};
-use crate::support::{Site, me, name, on_site, p, produce, request, to};
+use crate::support::{Site, on_site};
 
 /// Checks that a scenario keeps the invariants, and with the fault breaks the one that is named.
 fn assert_found(fault: PlantedFault, invariant: &str, nodes: u32, scenario: impl AsyncFn(&Site) -> Result<(), String>) {

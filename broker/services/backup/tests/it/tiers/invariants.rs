@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use levada_harness::name;
 use levada_log::BatchHeader;
 use levada_metadata::{Image, TierRow};
 use levada_model::{LeaderEpoch, NodeId, Offset, PartitionIndex};
@@ -16,7 +17,7 @@ use levada_object_store::{Tier, names};
 use levada_partition::Partition;
 use serde_json::Value;
 
-use crate::support::{Site, name, paths};
+use crate::support::{Site, paths};
 
 #[derive(Default)]
 pub(super) struct Invariants(BTreeMap<PartitionIndex, Observed>);

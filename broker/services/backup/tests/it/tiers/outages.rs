@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use levada_backup::StoreState;
 use levada_engine::{ColdReadError, FetchError};
+use levada_harness::{eventually, pass, simulate};
 use levada_model::Offset;
 use levada_object_store::{Call, Faults, SimStore};
 use tokio::time::Instant;
 
 use super::invariants::Invariants;
 use super::{assert_records, create_on, maintain, move_to_store, row, starts, truncate, value, write};
-use crate::cluster::{eventually, pass, simulate};
 use crate::support::*;
 
 #[test]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use levada_engine::{OffsetCommit, StartPosition};
+use levada_harness::{eventually, me, name, p, pass, produce, to};
 use levada_model::{GroupName, Offset};
 use levada_object_store::Call;
 use serde_json::json;
@@ -11,8 +12,7 @@ use super::{
     SEGMENT_BYTES, assert_records, create_on, maintain, move_to_store, row, set_store_down, starts, truncate, value,
     write,
 };
-use crate::cluster::{eventually, pass};
-use crate::support::{Site, alter, me, name, on_site, p, produce, to};
+use crate::support::{Site, alter, on_site};
 
 const MINUTE_MS: i64 = 60_000;
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use levada_backup::ArchiveOptions;
 use levada_engine::{ClusterTiming, EngineOptions, Idempotence, ProduceRequest, TransactionOutcome};
+use levada_harness::{Calls, Effect, eventually, me, name, p, pass, request, simulate, to, try_all};
 use levada_history::Dice;
 use levada_model::{NodeId, Offset, TransactionalId};
 use levada_object_store::Faults;
@@ -19,10 +20,7 @@ use tokio::time::timeout;
 
 use super::invariants::Invariants;
 use super::{SEGMENT_BYTES, create_on, elect_unclean, hold_back, replica, row, tier, value};
-use crate::cluster::{Calls, Cluster, Effect, eventually, pass, simulate};
-use crate::support::{
-    SECOND, Site, is_soak, me, name, p, paths, request, seeds, set_archive_options, to, try_all, try_alter,
-};
+use crate::support::{Cluster, SECOND, Site, is_soak, paths, seeds, set_archive_options, try_alter};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const WRITE_INTERVAL: Duration = Duration::from_millis(400);

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use levada_engine::{CreateTopic, EngineOptions, TopicError};
+use levada_harness::{eventually, pass, simulate};
 use levada_model::Offset;
 use levada_object_store::{Call, SimStore};
 use levada_replication::STORE_LEVEL;
 use serde_json::{Value, json};
 
 use super::{assert_records, create_on, maintain, move_to_store, row, starts, write};
-use crate::cluster::{eventually, pass, simulate};
 use crate::support::*;
 
 const TIER: &str = "remote.storage.enable";

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use levada_backup::ArchiveOptions;
 use levada_engine::{Engine, StartPosition, TierDescription};
+use levada_harness::{Calls, Effect, eventually, pass};
 use levada_log::Damage;
 use levada_model::{Offset, limits};
 use levada_object_store::{Call, Faults};
@@ -15,7 +16,6 @@ use super::{
     SEGMENT_BYTES, assert_records, create_on, maintain, move_to_store, objects, row, set_store_down, starts, truncate,
     value, write,
 };
-use crate::cluster::{Calls, Effect, eventually, pass};
 use crate::support::*;
 
 /// The calls of an upload after its first GET of `store.json`.

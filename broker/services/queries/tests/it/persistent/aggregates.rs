@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use levada_engine::StartPosition;
+use levada_harness::{me, produce, simulate, to};
 use levada_history::Dice;
 use levada_model::Timestamp;
 use levada_processors::{ProcessorReset, StateQuery};
 use serde_json::{Value, json};
 
 use super::{column, crash, current, processor_name, results, run_for, seeds, total};
-use crate::cluster::{Cluster, simulate};
-use crate::support::{me, on_one_node, produce, record_at, to};
+use crate::support::{Cluster, on_one_node, record_at};
 
 const CITIES: [&str; 4] = ["Faro", "Lisboa", "Porto", "Évora"];
 

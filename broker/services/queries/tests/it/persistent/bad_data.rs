@@ -1,11 +1,11 @@
 //! Records that a query cannot use: each is counted once, and the warning names its cause.
 
+use levada_harness::{create, eventually};
 use levada_processors::ProcessorState;
 use serde_json::json;
 
 use super::{column, current, info, results, stored, total};
-use crate::cluster::eventually;
-use crate::support::{Node, create, on_one_node};
+use crate::support::{Node, on_one_node};
 
 async fn assert_warns(node: &Node, name: &str, parts: &[&str]) {
     let warning = info(node, name).await.warning.unwrap_or_default();

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use levada_harness::pass;
 use serde_json::{Value, json};
 
 use super::{Written, at_rest, results};
-use crate::cluster::pass;
 use crate::support::on_one_node;
 
 const SOURCES: &str = "

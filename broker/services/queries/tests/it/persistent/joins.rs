@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use levada_engine::ProduceRecord;
+use levada_harness::{eventually, me, name, p, pass, produce, simulate};
 use levada_history::Dice;
 use levada_processors::{ProcessorError, StateQuery};
 use serde_json::{Value, json};
 
 use super::{at_rest, column, crash, current, info, processor_name, results, run_for, seeds, stored, total};
-use crate::cluster::{Cluster, eventually, pass, simulate};
-use crate::support::{Node, me, name, on_one_node, p, produce, record_at, set_streams_memory};
+use crate::support::{Cluster, Node, on_one_node, record_at, set_streams_memory};
 
 /// Stores one record for each number.
 async fn write_numbered(

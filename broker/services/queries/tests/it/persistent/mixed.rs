@@ -1,12 +1,12 @@
 //! Windows and joins over topics whose writers put sorted records out of order: no record is late, and windows still close.
 
 use levada_engine::StartPosition;
+use levada_harness::{eventually, me, simulate};
 use levada_processors::{ProcessorSpec, to_spec};
 use serde_json::{Value, json};
 
 use super::{at_rest, current, info, processor_name, results, total};
-use crate::cluster::{Cluster, eventually, simulate};
-use crate::support::{Node, me, on_one_node, rows_of, sql_request, warnings_of};
+use crate::support::{Cluster, Node, on_one_node, rows_of, sql_request, warnings_of};
 
 const QUARTER_MS: i64 = 15 * 60_000;
 const DAY_MS: i64 = 96 * QUARTER_MS;

@@ -5,12 +5,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use levada_fake_host::{HostHandle, module};
+use levada_harness::{me, pass, simulate};
 use levada_model::ModuleName;
 use serde_json::{Value, json};
 
 use super::{column, crash, current, info, results, stored, total};
-use crate::cluster::{Cluster, pass, simulate};
-use crate::support::{Node, me};
+use crate::support::{Cluster, Node};
 
 /// A node with the function `shout` and the aggregate `tally`, which counts.
 async fn start() -> (Cluster, HostHandle) {

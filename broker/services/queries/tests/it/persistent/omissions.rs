@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use levada_engine::StartPosition;
+use levada_harness::{eventually, me, name, p, simulate};
 use levada_model::{GroupName, Offset};
 use levada_processors::ProcessorReset;
 use levada_replication::COMMITTED_COUNTS_LEVEL;
 
 use super::{at_rest, info, processor_name, results, total};
-use crate::cluster::{Cluster, eventually, simulate};
-use crate::support::{Node, me, name, on_one_node, p, sql_request, warnings_of};
+use crate::support::{Cluster, Node, on_one_node, sql_request, warnings_of};
 
 const STREAM: &str = "CREATE STREAM s (g STRING, n INT) WITH (PARTITIONS=3)";
 const GOOD: &str = r#"{"g":"a","n":1}"#;

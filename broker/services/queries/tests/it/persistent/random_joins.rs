@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use levada_engine::{Idempotence, ProduceRecord, ProduceRequest, TransactionOutcome};
+use levada_harness::{me, name, offsets, p, produce, request, simulate};
 use levada_history::Dice;
 use levada_model::TransactionalId;
 use serde_json::{Value, json};
 
 use super::{Written, crash, current, results, run_for, seeds, total};
-use crate::cluster::{Cluster, simulate};
-use crate::support::{Node, me, name, offsets, p, produce, record_at, request, set_streams_memory};
+use crate::support::{Cluster, Node, record_at, set_streams_memory};
 
 const KEYS: usize = 12;
 const WAVES: usize = 4;

@@ -1,12 +1,12 @@
 //! The times and the keys of the records that a query writes, and rows before 1970.
 
+use levada_harness::{me, simulate};
 use levada_processors::{ProcessorError, to_spec};
 use levada_replication::{FEATURE_LEVEL, SINK_TIME_LEVEL};
 use serde_json::json;
 
 use super::{column, current, processor_name, results, stored, total};
-use crate::cluster::{Cluster, simulate};
-use crate::support::{Node, me, on_one_node, rows_of, warnings_of};
+use crate::support::{Cluster, Node, on_one_node, rows_of, warnings_of};
 
 async fn times(node: &Node, topic: &str) -> Vec<i64> {
     results(node, topic).await.iter().map(|record| record.time).collect()

@@ -3,14 +3,14 @@
 use std::sync::atomic::AtomicU32;
 
 use levada_engine::ProduceError;
+use levada_harness::{create, me, name, simulate};
 use levada_model::NodeId;
 use levada_processors::ProcessorError;
 use levada_replication::{FEATURE_LEVEL, SQL_LEVEL};
 use levada_sql::SqlErrorKind::{Invalid, NameConflict, TooLarge};
 
 use super::*;
-use crate::cluster::simulate;
-use crate::support::{create, me, name, sql_request, warnings_of};
+use crate::support::{sql_request, warnings_of};
 
 #[test]
 fn a_declaration_creates_its_topic_is_listed_and_outlives_a_power_cut() {

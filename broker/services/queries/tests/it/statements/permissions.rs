@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use levada_access::{AccessChange, Grant, Pattern, Subject};
 use levada_engine::StartPosition;
+use levada_harness::{name, p, pass, read_from, simulate, values};
 use levada_model::{Operation, ResourceKind};
 use levada_processors::ProcessorState;
 
 use super::*;
-use crate::cluster::{pass, simulate};
-use crate::support::{name, p, read_from, rows_of, sql_request, values};
+use crate::support::{rows_of, sql_request};
 
 /// Statements in the order in which they run, each with all permissions that it needs.
 const STATEMENTS: [(&str, &str); 16] = [

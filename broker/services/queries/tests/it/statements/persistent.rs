@@ -1,12 +1,11 @@
 //! Persistent queries as processors: their names, their replacement, and their stages as one.
 
 use levada_engine::StartPosition;
+use levada_harness::{create, me, name, simulate};
 use levada_processors::{ProcessorError, ProcessorReset, ProcessorState, to_spec};
 use levada_sql::SqlErrorKind::{Invalid, NameConflict};
 
 use super::*;
-use crate::cluster::simulate;
-use crate::support::{create, me, name};
 
 const JOINED: &str =
     "CREATE STREAM joined AS SELECT o.total, c.city FROM orders o JOIN customers c ON o.customer = c.id";

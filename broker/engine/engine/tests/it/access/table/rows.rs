@@ -13,6 +13,10 @@ use levada_engine::{
     TransactionOffsets, TransactionOutcome, VolumeRequest,
 };
 use levada_extension::ModuleWorld;
+use levada_fake_host::module;
+use levada_harness::modules::{named, of};
+use levada_harness::processors::{called, failing, spec};
+use levada_harness::{START, name, p, record, request};
 use levada_log::NewBatch;
 use levada_model::{InstanceId, LeaderEpoch, NodeId, Offset, Operation, Sequence};
 use levada_processors::{
@@ -28,9 +32,6 @@ use crate::access::{from_start, group_fetch, id, new_token, new_topic, operator,
 use crate::batches::batch;
 use crate::cluster::groups::{classic_join, consumer_join};
 use crate::groups::{group, joining};
-use crate::modules::{module, named, of};
-use crate::processors::{called, failing, spec};
-use crate::support::{START, name, p, record, request};
 
 /// `NEEDS => CALL;` for each row. The call has the world as `$w` and the principal as `$who`.
 macro_rules! rows {

@@ -9,6 +9,8 @@ use levada_engine::{
     ConsumerHeartbeat, Engine, EngineOptions, GroupCursor, KafkaCaller, KafkaTransaction, OffsetCommit, Producer,
     StartPosition, TopicPartition, TransactionHandle,
 };
+use levada_harness::processors::{called, failing, spec, transform};
+use levada_harness::{Bench, Node, name, p, pass};
 use levada_model::{CredentialId, InstanceId, MemberId, Principal};
 use levada_processors::{AggregateSpec, AggregationSpec, EmitSpec, ProcessorSpec, SinkKey, Then};
 use serde_json::json;
@@ -17,10 +19,7 @@ use crate::access::{
     MOMENT, change, create, grant, group_fetch, id, join, operator, options, put_module, send, subject, token,
 };
 use crate::cluster::groups::{classic_join, consumer_join};
-use crate::cluster::pass;
 use crate::groups::{group, joining};
-use crate::processors::{called, failing, spec, transform};
-use crate::support::{Bench, Node, name, p};
 
 pub(super) struct World {
     pub(super) node: Node,

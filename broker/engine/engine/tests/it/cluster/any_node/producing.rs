@@ -6,13 +6,14 @@ use std::time::Duration;
 use levada_engine::{
     Acks, AlterTopic, ClusterCause, Idempotence, PartitionError, ProduceRequest, Produced, StoreError,
 };
+use levada_harness::{
+    Calls, Cluster, Effect, create, eventually, me, name, offsets, pass, produce, record, request, simulate, to,
+};
 use levada_model::{Offset, Sequence, limits};
 use serde_json::json;
 use tokio::time::Instant;
 
 use super::{PARTITIONS, Roles, keyed, send, start, stored};
-use crate::cluster::{Calls, Cluster, Effect, eventually, pass, simulate};
-use crate::support::{create, me, name, offsets, produce, record, request, to};
 
 /// Why the first record failed, and whether it may be stored.
 fn failure(produced: &Produced) -> (ClusterCause, bool) {

@@ -7,13 +7,15 @@ use levada_engine::{
     Engine, FetchError, FetchRequest, Idempotence, Isolation, ProduceRecord, ProduceRequest, StartPosition,
     TopicReader, TopicStart, TransactionOutcome, VolumeRequest,
 };
+use levada_harness::{
+    Calls, Cluster, Effect, LONG, create, fetch, me, name, offsets, p, pass, produce, read_from, request, simulate, to,
+    values,
+};
 use levada_model::{NodeId, Offset, Timestamp};
 use serde_json::json;
 use tokio::time::Instant;
 
 use super::{PARTITIONS, Roles, begin, roles, send, start, stored};
-use crate::cluster::{Calls, Cluster, Effect, pass, simulate};
-use crate::support::{LONG, create, fetch, me, name, offsets, p, produce, read_from, request, to, values};
 
 const WATCH: &str = "watch-marks";
 const EARLIEST: TopicStart = TopicStart::From(StartPosition::Earliest);

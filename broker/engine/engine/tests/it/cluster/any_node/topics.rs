@@ -6,12 +6,13 @@ use futures_util::future::join_all;
 use levada_engine::{
     AlterTopic, CreateTopic, Isolation, ProduceError, StartPosition, TopicError, TopicStart, TopicsStart, VolumeRequest,
 };
+use levada_harness::{
+    Calls, Cluster, Effect, LONG, create, fetch, me, name, offsets, p, pass, produce, record, set, simulate, to, values,
+};
 use levada_model::{NodeId, Offset};
 use serde_json::json;
 
 use super::{Roles, keyed, send, start, stored};
-use crate::cluster::{Calls, Cluster, Effect, pass, simulate};
-use crate::support::{LONG, create, fetch, me, name, offsets, p, produce, record, set, to, values};
 
 #[test]
 fn a_node_with_old_metadata_finds_new_topics_and_partitions() {
@@ -181,7 +182,7 @@ fn a_node_without_a_replica_checks_the_keys_and_compacts_all_replicas() {
         assert_eq!((compacted.is_done, compacted.partitions.len()), (true, 1));
         assert_eq!(engine.topic_compaction(&who, &topic).await.expect("its state")[0].1.cleaned_to, Offset(3));
         for node in 1..=4 {
-            assert_eq!(crate::support::all(&cluster.node(node), "t", 0, 1).await, [(2, "new".to_owned())]);
+            assert_eq!(levada_harness::all(&cluster.node(node), "t", 0, 1).await, [(2, "new".to_owned())]);
         }
     });
 }

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use levada_engine::Engine;
+use levada_harness::{Cluster, pass, random_seed};
 use levada_history::{Dice, Refusal};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use crate::cluster::harness::random_seed;
-use crate::cluster::{Cluster, pass};
 use crate::history::client::Engines;
 
 /// The longest pause before a request. It decides how much work a run has.

@@ -10,17 +10,15 @@ use levada_engine::{
     AlterTopic, CommitWhat, Engine, GroupCursor, GroupError, GroupFetch, GroupFetched, Idempotence, JoinGroup,
     ProduceRequest,
 };
+use levada_harness::{Cluster, all, create, eventually, me, name, p, pass, random_seed, record, request, values};
 use levada_history::{Dice, Refusal};
 use levada_model::{MemberId, PartitionIndex};
 use parking_lot::Mutex;
 
 use super::Load;
 use super::clients::RandomNodes;
-use crate::cluster::harness::random_seed;
-use crate::cluster::{Cluster, eventually, pass};
 use crate::groups::{group, joining};
 use crate::history::client::{Engines, of_group, offsets};
-use crate::support::{all, create, me, name, p, record, request, values};
 
 /// The name of the topic and of the group.
 pub(super) const KEYED: &str = "keyed";

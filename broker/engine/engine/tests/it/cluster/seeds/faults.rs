@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{AdminError, AlterTopic, Election, Engine};
+use levada_harness::{Calls, Cluster, Effect, Noise, eventually, me, name, p, pass, random_seed};
 use levada_history::Dice;
 use serde_json::json;
 use tokio::task::JoinHandle;
@@ -11,10 +12,6 @@ use tokio::task::JoinHandle;
 use super::consumers::KEYED;
 use super::invariants::Invariants;
 use super::writers::TOPICS;
-use crate::cluster::harness::random_seed;
-use crate::cluster::network::Noise;
-use crate::cluster::{Calls, Cluster, Effect, eventually, pass};
-use crate::support::{me, name, p};
 
 const FAULTS: usize = 8;
 /// The limits of the pauses between faults: within a request, within an election, and beyond a session.
@@ -41,7 +38,7 @@ impl<'a> Faults<'a> {
         // The clients store something first.
         pass(Duration::from_secs(1)).await;
         let noise = Noise { jitter_ms: *self.dice.pick(&[2, 10, 40]), faults_per_mille: *self.dice.pick(&[0, 2, 10]) };
-        self.cluster.network.set_noise(noise);
+        self.cluster.set_noise(noise);
         for _ in 0..FAULTS {
             self.invariants.check(self.cluster).unwrap_or_else(|broken| panic!("{broken}"));
             self.strike().await;
@@ -51,7 +48,7 @@ impl<'a> Faults<'a> {
                 self.pause().await;
             }
         }
-        self.cluster.network.set_noise(Noise::default());
+        self.cluster.set_noise(Noise::default());
         let dead = leaves_one_dead.then(|| *self.dice.pick(&self.cluster.machines()));
         dead.inspect(|node| self.cluster.kill(*node));
         self.heal(dead).await;

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use levada_harness::{Cluster, pass};
 use levada_log::BatchHeader;
 use levada_model::{LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, TopicName};
 use levada_partition::Partition;
@@ -18,7 +19,6 @@ use levada_replication::PartitionImage;
 use parking_lot::Mutex;
 
 use super::writers::{COMPACTED, SHORT};
-use crate::cluster::{Cluster, pass};
 
 /// The time between two checks. There is also one before each fault.
 const INTERVAL: Duration = Duration::from_millis(100);

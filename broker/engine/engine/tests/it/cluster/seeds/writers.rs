@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{Engine, FetchError, Idempotence, ProduceRecord, ProduceRequest, StartPosition};
+use levada_harness::{Cluster, create, me, name, p, pass, read_from, record, request, try_all, values};
 use levada_history::Refusal;
 use levada_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 use serde_json::json;
@@ -12,9 +13,7 @@ use tokio::time::timeout;
 
 use super::Load;
 use super::clients::{REQUEST_TIMEOUT, RandomNodes};
-use crate::cluster::{Cluster, pass};
 use crate::history::client::{Engines, offsets};
-use crate::support::{create, me, name, p, read_from, record, request, try_all, values};
 
 pub(super) const FSYNC: &str = "fsync";
 const PAGE_CACHE: &str = "page-cache";

@@ -1,10 +1,9 @@
 //! Processors in a simulated cluster. Not here: runs under random faults (`failover`).
 
 use levada_engine::ModuleError;
+use levada_harness::{Calls, Cluster, Effect, Node, eventually, pass, simulate};
 
 use super::*;
-use crate::cluster::{Calls, Cluster, Effect, eventually, pass, simulate};
-use crate::support::Node;
 
 /// Nodes with the topics `in` and `out`.
 pub(super) async fn start(nodes: u32, partitions: u32) -> Cluster {

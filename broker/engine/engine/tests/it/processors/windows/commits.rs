@@ -1,11 +1,11 @@
 //! When tasks commit, and how many writes a commit needs one after the other. All in simulated time.
 
+use levada_harness::{Cluster, pass, simulate};
 use levada_replication::RESERVATION_LEVEL;
 use tokio::time::Instant;
 
 use super::cluster::{catch_up, start};
 use super::*;
-use crate::cluster::{Cluster, pass, simulate};
 
 /// Each append waits this long for its sync, and nothing else takes time. So a duration is a number of rounds of syncs.
 const ROUND: Duration = Duration::from_millis(20);

@@ -3,10 +3,9 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use levada_engine::Health;
+use levada_harness::{Gate, Wait};
 
 use super::*;
-use crate::gate::Gate;
-use crate::support::spin_until;
 
 /// A number below `limit` that depends only on the seed.
 fn random(seed: impl Hash, limit: u32) -> u32 {
@@ -25,10 +24,11 @@ fn random_records(round: u32, spread_ms: u32) -> Vec<ProduceRecord> {
 /// Disturbs the processor after a random number of syncs of its work.
 async fn disturb(broker: &mut Broker, seed: (usize, u32)) {
     let goal = broker.disk.file_syncs() + u64::from(random((seed, "syncs"), 14));
-    spin_until("the moment has come", async || {
-        broker.disk.file_syncs() >= goal || info(broker).await.tasks.iter().map(|task| task.lag).max() == Some(0)
-    })
-    .await;
+    Wait::busy()
+        .until("the moment has come", async || {
+            broker.disk.file_syncs() >= goal || info(broker).await.tasks.iter().map(|task| task.lag).max() == Some(0)
+        })
+        .await;
     let disk = match random((seed, "kind"), 4) {
         0 => {
             broker.abort_transactions().await;

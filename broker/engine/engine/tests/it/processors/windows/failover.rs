@@ -2,12 +2,11 @@
 //! the same order, as on a single node without faults.
 
 use levada_engine::{Idempotence, ProduceRequest};
+use levada_harness::{Cluster, Node, eventually, pass, request, simulate};
 use levada_history::Dice;
 
 use super::cluster::{catch_up, start};
 use super::*;
-use crate::cluster::{Cluster, eventually, pass, simulate};
-use crate::support::{Node, request};
 
 /// Each round has one fault.
 const ROUNDS: i64 = 4;

@@ -1,12 +1,11 @@
 //! A running processor that regroups holds stream time back, so that sorted input is never late. All in simulated time.
 
 use levada_engine::{Idempotence, ProduceRequest};
+use levada_harness::{Cluster, Node, pass, simulate};
 use levada_model::TransactionalId;
 
 use super::cluster::{catch_up, process, start};
 use super::*;
-use crate::cluster::{Cluster, pass, simulate};
-use crate::support::Node;
 
 /// A cluster whose processor counts by the key in the value, and has no history to read.
 async fn running(nodes: u32, partitions: u32, aggregation: AggregationSpec) -> Cluster {

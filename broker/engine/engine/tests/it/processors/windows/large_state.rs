@@ -4,9 +4,8 @@ use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use levada_harness::Node;
 use levada_log::{File, Storage};
-
-use crate::support::Node;
 
 use super::*;
 

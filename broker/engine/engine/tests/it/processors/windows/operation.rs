@@ -3,9 +3,9 @@
 use std::io::{Read, Seek};
 
 use levada_engine::ModuleError;
+use levada_harness::simulate;
 
 use super::*;
-use crate::cluster::simulate;
 
 async fn conflict(broker: &Broker, spec: ProcessorSpec) -> String {
     match broker.processors.put_processor(&me(), &called(P), spec).await {

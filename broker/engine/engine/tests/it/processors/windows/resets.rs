@@ -1,11 +1,10 @@
 //! Resets and deletions in a simulated cluster, whose node is delayed or killed while another node changes the processor.
 
+use levada_harness::{Calls, Cluster, Effect, Node, eventually, pass, simulate};
 use tokio::task::JoinHandle;
 
 use super::cluster::{catch_up, one_each, process, reset, start, values};
 use super::*;
-use crate::cluster::{Calls, Cluster, Effect, eventually, pass, simulate};
-use crate::support::Node;
 
 /// The node that is delayed. It has no replicas, so it has no tasks and no coordinators.
 const SLOW: u32 = 4;

@@ -1,11 +1,10 @@
 //! Processors after an unclean election, when new records have the offsets of lost ones.
 
 use levada_engine::{Election, Engine};
+use levada_harness::{Cluster, Node, eventually, simulate};
 
 use super::cluster::{catch_up, process, reset, start, values};
 use super::*;
-use crate::cluster::{Cluster, eventually, simulate};
-use crate::support::Node;
 
 /// Three nodes, and a source whose two partitions have one replica each.
 async fn start_unreplicated() -> (Cluster, Node) {

@@ -4,14 +4,13 @@ use levada_engine::{
     Acks, AlterTopic, BatchesRequest, EngineOptions, ExecuteRecord, ExecuteRequest, Executed, ProduceRecord,
     RecordFault,
 };
+use levada_harness::{Gate, create, record, until};
 use levada_model::{Record, limits};
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::super::produce::built;
 use super::*;
-use crate::gate::Gate;
-use crate::support::{create, record, until};
 
 fn to_topic(topic: &str, record: ProduceRecord) -> ExecuteRecord {
     ExecuteRecord { topic: name(topic), record }

@@ -1,14 +1,13 @@
 //! Failing disks, full queues and dropped requests: acknowledged results remain, and no request hangs.
 
 use levada_engine::{OffsetCommit, StartPosition};
+use levada_harness::{Gate, LONG, create, poll_times, produce, until};
 use levada_log::CrashPlan;
 use levada_model::limits;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::*;
-use crate::gate::Gate;
-use crate::support::{LONG, create, poll_times, produce, until};
 
 #[tokio::test]
 async fn a_failed_disk_fails_all_waiting_requests_and_rejects_new_ones() {

@@ -1,9 +1,9 @@
 //! From the start of a producer to the end of its transactions.
 
+use levada_harness::{create, until};
 use levada_model::{ProducerEpoch, ProducerId};
 
 use super::*;
-use crate::support::{create, until};
 
 #[tokio::test]
 async fn each_transaction_has_an_epoch_and_its_end_returns_the_next_one() {

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use levada_engine::TransactionState;
+use levada_harness::{START, create, produce, until};
 use levada_model::{Timestamp, limits};
 
 use super::*;
-use crate::support::{START, create, produce, until};
 
 #[tokio::test]
 async fn an_operator_lists_open_transactions_and_may_abort_them() {

@@ -1,11 +1,10 @@
 //! Transactions continue in any state after a stop, a kill or a power cut.
 
 use levada_engine::{StartPosition, TransactionState};
+use levada_harness::{Gate, create, fetch, until};
 use levada_log::CrashPlan;
 
 use super::*;
-use crate::gate::Gate;
-use crate::support::{create, fetch, until};
 
 #[tokio::test]
 async fn a_transaction_continues_after_a_restart() {
@@ -66,7 +65,7 @@ async fn a_transaction_without_requests_is_aborted_after_its_remaining_time() {
     create(&engine, "t", 1, &[]).await;
     let transaction = begin(&engine, start(&engine, "a").await).await;
     send(&engine, transaction, "t", &["left"]).await;
-    crate::support::produce(&engine, "t", vec![to(0, "behind")]).await;
+    levada_harness::produce(&engine, "t", vec![to(0, "behind")]).await;
     drop(engine);
     bench.clock.advance(TIMEOUT_MS / 2);
     let engine = bench.open();

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::pass;
-use crate::support::Node;
+use crate::node::OpenNode;
+use crate::simulation::pass;
 
 /// Calls that nodes make all the time. They are logged at a lower level.
 const ROUTINE: [&str; 3] = ["fetch", "heartbeat", "quorum-raft"];
@@ -24,7 +24,7 @@ const LATE_MS_MAX: usize = 3_000;
 
 /// Selects calls.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Calls {
+pub struct Calls {
     from: Option<u32>,
     to: Option<u32>,
     name: Option<&'static str>,
@@ -32,7 +32,7 @@ pub(crate) struct Calls {
 
 /// What a rule does to the calls that it selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub enum Effect {
     /// The request does not arrive, and a call that has arrived before gets no response.
     Lose,
     /// The call runs, and its response does not arrive.
@@ -45,70 +45,71 @@ pub(crate) enum Effect {
 
 /// Identifies a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct RuleId(u64);
+pub struct RuleId(u64);
 
 /// Random faults of all links. The default has none: each message takes 1 ms.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Noise {
+pub struct Noise {
     /// The longest usual delay beyond 1 ms.
-    pub(crate) jitter_ms: usize,
+    pub jitter_ms: usize,
     /// How many of 1,000 messages are lost, how many are late, and how many are repeated.
-    pub(crate) faults_per_mille: usize,
+    pub faults_per_mille: usize,
 }
 
 /// One run of a node, from its start to its end. It is the node's transport.
 #[derive(Clone)]
-pub(super) struct Process {
-    network: Arc<Network>,
+pub struct Process<N> {
+    network: Arc<Network<N>>,
     node: u32,
-    state: Arc<WatchedValue<ProcessState>>,
+    state: Arc<WatchedValue<ProcessState<N>>>,
 }
 
 #[derive(Default)]
-enum ProcessState {
+enum ProcessState<N> {
     #[default]
     Starting,
-    Serving(Node),
+    Serving(N),
     Ended,
 }
 
-pub(super) struct Network {
+pub(crate) struct Network<N> {
     begun: Instant,
     rules: WatchedValue<BTreeMap<RuleId, (Calls, Effect)>>,
-    state: Mutex<State>,
+    state: Mutex<State<N>>,
 }
 
-struct State {
+struct State<N> {
     dice: Dice,
     noise: Noise,
     next_rule: u64,
-    processes: BTreeMap<u32, Arc<WatchedValue<ProcessState>>>,
+    processes: BTreeMap<u32, Arc<WatchedValue<ProcessState<N>>>>,
     counts: BTreeMap<&'static str, u64>,
     /// A digest of each message with its time.
     trace: Vec<(Duration, Call, u64)>,
 }
 
+/// Who calls whom, and with which kind of message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Call {
+pub struct Call {
     from: u32,
     to: u32,
     name: &'static str,
 }
 
 impl Calls {
-    pub(crate) fn all() -> Self {
+    pub fn all() -> Self {
         Self::default()
     }
 
-    pub(crate) fn from(self, node: u32) -> Self {
+    pub fn from(self, node: u32) -> Self {
         Self { from: Some(node), ..self }
     }
 
-    pub(crate) fn to(self, node: u32) -> Self {
+    pub fn to(self, node: u32) -> Self {
         Self { to: Some(node), ..self }
     }
 
-    pub(crate) fn named(self, name: &'static str) -> Self {
+    pub fn named(self, name: &'static str) -> Self {
         Self { name: Some(name), ..self }
     }
 
@@ -130,7 +131,7 @@ impl Call {
 }
 
 /// The address of a node.
-pub(crate) fn address(node: u32) -> String {
+pub fn address(node: u32) -> String {
     format!("node-{node}:8080")
 }
 
@@ -139,8 +140,8 @@ fn node_at(address: &str) -> Option<u32> {
     address.strip_prefix("node-")?.strip_suffix(":8080")?.parse().ok()
 }
 
-impl Network {
-    pub(super) fn new(dice: Dice) -> Self {
+impl<N: OpenNode> Network<N> {
+    pub(crate) fn new(dice: Dice) -> Self {
         let state = State {
             dice,
             noise: Noise::default(),
@@ -153,13 +154,13 @@ impl Network {
     }
 
     /// Begins a process that listens at the node's address.
-    pub(super) fn begin_process(self: &Arc<Self>, node: u32) -> Process {
-        let state = Arc::<WatchedValue<ProcessState>>::default();
+    pub(crate) fn begin_process(self: &Arc<Self>, node: u32) -> Process<N> {
+        let state = Arc::<WatchedValue<ProcessState<N>>>::default();
         self.state.lock().processes.insert(node, state.clone());
         Process { network: self.clone(), node, state }
     }
 
-    pub(super) fn block(&self, calls: Calls, effect: Effect) -> RuleId {
+    pub(crate) fn block(&self, calls: Calls, effect: Effect) -> RuleId {
         let mut state = self.state.lock();
         state.next_rule += 1;
         let id = RuleId(state.next_rule);
@@ -168,31 +169,31 @@ impl Network {
         id
     }
 
-    pub(super) fn lift(&self, id: RuleId) {
+    pub(crate) fn lift(&self, id: RuleId) {
         tracing::info!(target: "sim", ?id, "rule lifted");
         self.rules.modify(|rules| rules.remove(&id));
     }
 
-    pub(super) fn lift_all(&self) {
+    pub(crate) fn lift_all(&self) {
         tracing::info!(target: "sim", "all rules lifted");
         self.rules.modify(BTreeMap::clear);
     }
 
     /// Whether a rule selects all calls to a node.
-    pub(super) fn is_cut_off(&self, node: u32) -> bool {
+    pub(crate) fn is_cut_off(&self, node: u32) -> bool {
         let any = Call { from: 0, to: node, name: "" };
         self.rules.read(|rules| rules.values().any(|(calls, _)| calls.contains(any)))
     }
 
-    pub(super) fn set_noise(&self, noise: Noise) {
+    pub(crate) fn set_noise(&self, noise: Noise) {
         self.state.lock().noise = noise;
     }
 
-    pub(super) fn count(&self, name: &str) -> u64 {
+    pub(crate) fn count(&self, name: &str) -> u64 {
         self.state.lock().counts.get(name).copied().unwrap_or(0)
     }
 
-    pub(super) fn trace(&self) -> Vec<(Duration, Call, u64)> {
+    pub(crate) fn trace(&self) -> Vec<(Duration, Call, u64)> {
         self.state.lock().trace.clone()
     }
 
@@ -264,8 +265,8 @@ impl Network {
     }
 }
 
-impl ProcessState {
-    fn engine(&self) -> Option<Node> {
+impl<N: OpenNode> ProcessState<N> {
+    fn engine(&self) -> Option<N> {
         match self {
             Self::Serving(engine) => Some(engine.clone()),
             Self::Starting | Self::Ended => None,
@@ -273,23 +274,23 @@ impl ProcessState {
     }
 }
 
-impl Process {
+impl<N: OpenNode> Process<N> {
     /// Begins to answer calls.
-    pub(super) fn serve(&self, engine: Node) {
+    pub(crate) fn serve(&self, engine: N) {
         self.state.modify(|state| *state = ProcessState::Serving(engine));
     }
 
-    pub(super) fn engine(&self) -> Option<Node> {
+    pub(crate) fn engine(&self) -> Option<N> {
         self.state.read(ProcessState::engine)
     }
 
     /// Breaks the connections of the process. What is left of its engine reaches no other node.
-    pub(super) fn end(&self) {
+    pub(crate) fn end(&self) {
         drop(self.state.modify(|state| std::mem::replace(state, ProcessState::Ended)));
     }
 
     /// Runs work of this process. Returns none if the process ends first.
-    pub(super) async fn run<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+    pub async fn run<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
             () = until_ended(&self.state) => None,
@@ -298,7 +299,7 @@ impl Process {
     }
 }
 
-impl Peers for Process {
+impl<N: OpenNode> Peers for Process<N> {
     fn call(&self, address: &str, name: &'static str, message: PeerMessage) -> PeerFuture {
         let call = Call { from: self.node, to: node_at(address).unwrap_or(0), name };
         let Self { network, state, .. } = self.clone();
@@ -321,15 +322,15 @@ impl Peers for Process {
     }
 }
 
-async fn repeat(network: Arc<Network>, call: Call, request: PeerMessage) {
+async fn repeat<N: OpenNode>(network: Arc<Network<N>>, call: Call, request: PeerMessage) {
     let delay_ms = network.state.lock().dice.below(LATE_MS_MAX);
     pass(Duration::from_millis(delay_ms as u64)).await;
     let (caller, _response) = oneshot::channel();
     network.carry(call, request, caller).await;
 }
 
-async fn serve(
-    process: &WatchedValue<ProcessState>,
+async fn serve<N: OpenNode>(
+    process: &WatchedValue<ProcessState<N>>,
     name: &'static str,
     request: PeerMessage,
 ) -> Result<PeerMessage, PeerError> {
@@ -337,7 +338,7 @@ async fn serve(
     Ok(Box::pin(engine.serve_peer(name, request)).await?)
 }
 
-async fn until_ended(process: &WatchedValue<ProcessState>) {
+async fn until_ended<N: OpenNode>(process: &WatchedValue<ProcessState<N>>) {
     process.wait_for(|state| matches!(state, ProcessState::Ended).then_some(())).await;
 }
 

@@ -16,24 +16,29 @@ use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-use super::network::{Calls, Effect, Network, Process, RuleId, address};
-use super::{PATIENCE, pause_since};
-use crate::support::{Bench, Node, START, name, p};
+use crate::calls::{name, p};
+use crate::network::{Call, Calls, Effect, Network, Noise, Process, RuleId, address};
+use crate::node::{Bench, Node, OpenNode, START};
+use crate::wait::{PATIENCE, Wait};
 
 /// Changes the options of a node at each of its starts.
 type Configure = Box<dyn Fn(u32, &mut EngineOptions) + Send + Sync>;
 
-pub(crate) struct Cluster {
-    pub(super) network: Arc<Network>,
-    machines: Arc<Mutex<BTreeMap<u32, Machine>>>,
+/// A cluster whose nodes have the processors and no other service.
+pub type Cluster = ClusterOf<Node>;
+
+/// Whole engines on one thread, with paused time, simulated disks and a simulated network. It runs within `simulate`.
+pub struct ClusterOf<N: OpenNode> {
+    network: Arc<Network<N>>,
+    machines: Arc<Mutex<BTreeMap<u32, Machine<N>>>>,
     configure: Configure,
     begun: Instant,
 }
 
-struct Machine {
+struct Machine<N> {
     disk: SimStorage,
     clock: Arc<MachineClock>,
-    process: Option<Process>,
+    process: Option<Process<N>>,
     /// Whether the process serves clients.
     is_ready: bool,
     /// The id of the last process that became ready.
@@ -58,16 +63,13 @@ impl Clock for MachineClock {
 }
 
 /// Starting and ending nodes.
-impl Cluster {
-    pub(crate) async fn start(nodes: u32) -> Self {
+impl<N: OpenNode> ClusterOf<N> {
+    pub async fn start(nodes: u32) -> Self {
         Self::start_with(nodes, |_, _| {}).await
     }
 
     /// Node 1 founds the cluster, and the others join in order. Returns when the voters are complete.
-    pub(crate) async fn start_with(
-        nodes: u32,
-        configure: impl Fn(u32, &mut EngineOptions) + Send + Sync + 'static,
-    ) -> Self {
+    pub async fn start_with(nodes: u32, configure: impl Fn(u32, &mut EngineOptions) + Send + Sync + 'static) -> Self {
         let network = Arc::new(Network::new(Dice::new(random_seed())));
         let cluster = Self { network, machines: Arc::default(), configure: Box::new(configure), begun: Instant::now() };
         for _ in 0..nodes {
@@ -78,14 +80,14 @@ impl Cluster {
     }
 
     /// Starts a node on a new machine.
-    pub(crate) async fn add_node(&self) -> u32 {
+    pub async fn add_node(&self) -> u32 {
         let node = self.add_machine();
         self.restart(node).await;
         node
     }
 
     /// Adds a machine with an empty disk, on which no node runs yet.
-    pub(crate) fn add_machine(&self) -> u32 {
+    pub fn add_machine(&self) -> u32 {
         let clock = Arc::new(MachineClock { begun: self.begun, jumped_ms: AtomicI64::new(0) });
         let (disk, mut machines) = (SimStorage::new(clock.clone()), self.machines.lock());
         let node = machines.len() as u32 + 1;
@@ -94,7 +96,7 @@ impl Cluster {
     }
 
     /// The options of the node's next start, without a transport.
-    pub(crate) fn options(&self, node: u32) -> EngineOptions {
+    pub fn options(&self, node: u32) -> EngineOptions {
         let mut options = Bench::on(self.disk(node), "data").options();
         options.clock = self.with(node, |machine| machine.clock.clone());
         options.groups.initial_rebalance_delay = Duration::ZERO;
@@ -106,12 +108,12 @@ impl Cluster {
     }
 
     /// Starts a node that is down, and waits until it serves clients. That needs a quorum.
-    pub(crate) async fn restart(&self, node: u32) {
+    pub async fn restart(&self, node: u32) {
         self.try_restart(node).await.unwrap_or_else(|error| panic!("node {node} did not start: {error}"));
     }
 
     /// As [`restart`](Self::restart). The error is the message with which the node failed, or what it still waits for.
-    pub(crate) async fn try_restart(&self, node: u32) -> Result<(), String> {
+    pub async fn try_restart(&self, node: u32) -> Result<(), String> {
         let started = timeout(PATIENCE, self.launch(node)).await;
         let result = started
             .map_or_else(|_| Err(self.node(node).waiting_for().unwrap_or_default()), |task| task.expect("no panic"));
@@ -119,13 +121,13 @@ impl Cluster {
     }
 
     /// Starts a node that is down. The task ends when the node serves clients, or has failed.
-    pub(crate) fn launch(&self, node: u32) -> JoinHandle<Result<(), String>> {
+    pub fn launch(&self, node: u32) -> JoinHandle<Result<(), String>> {
         tracing::info!(target: "sim", node, "start");
         let (process, mut options) = (self.network.begin_process(node), self.options(node));
         options.cluster.peers = Some(Arc::new(process.clone()));
         let before = self.with(node, |machine| machine.process.replace(process.clone()));
         assert!(before.is_none(), "node {node} still runs");
-        let opened = Node::open(options).inspect(|engine| process.serve(engine.clone()));
+        let opened = N::open(options).inspect(|engine| process.serve(engine.clone()));
         let machines = self.machines.clone();
         tokio::spawn(async move {
             let engine = opened.map_err(|error| error.to_string())?;
@@ -139,32 +141,32 @@ impl Cluster {
     }
 
     /// Like kill -9: what was written stays, synced or not.
-    pub(crate) fn kill(&self, node: u32) {
+    pub fn kill(&self, node: u32) {
         self.end(node, "kill", self.disk(node).restart());
     }
 
     /// All that was not synced is lost.
-    pub(crate) fn power_cut(&self, node: u32) {
+    pub fn power_cut(&self, node: u32) {
         self.end(node, "power cut", self.disk(node).crash(&CrashPlan::all_lost()));
     }
 
     /// Of what was not synced, random parts are lost or torn.
-    pub(crate) fn tearing_power_cut(&self, node: u32) {
+    pub fn tearing_power_cut(&self, node: u32) {
         self.end(node, "power cut", self.disk(node).crash(&CrashPlan::seeded(random_seed(), 512)));
     }
 
     /// Ends the node and gives its machine an empty disk, with which it joins as a new node.
-    pub(crate) fn lose_disk(&self, node: u32) {
+    pub fn lose_disk(&self, node: u32) {
         self.set_disk(node, SimStorage::new(self.with(node, |machine| machine.clock.clone())));
     }
 
     /// Ends the node and gives its machine another disk.
-    pub(crate) fn set_disk(&self, node: u32, disk: SimStorage) {
+    pub fn set_disk(&self, node: u32, disk: SimStorage) {
         self.end(node, "other disk", disk);
     }
 
     /// Like SIGTERM.
-    pub(crate) async fn stop(&self, node: u32) {
+    pub async fn stop(&self, node: u32) {
         tracing::info!(target: "sim", node, "stop");
         self.node(node).close().await.expect("the disk works");
         self.kill(node);
@@ -183,130 +185,139 @@ impl Cluster {
         self.resume(node);
     }
 
-    fn with<T>(&self, node: u32, work: impl FnOnce(&mut Machine) -> T) -> T {
+    fn with<T>(&self, node: u32, work: impl FnOnce(&mut Machine<N>) -> T) -> T {
         work(self.machines.lock().get_mut(&node).expect("a machine of the cluster"))
     }
 }
 
 /// Faults of links and clocks.
-impl Cluster {
+impl<N: OpenNode> ClusterOf<N> {
     /// Holds all messages from and to the node. For the other nodes this is like SIGSTOP, but the node's own timers run.
-    pub(crate) fn pause(&self, node: u32) {
+    pub fn pause(&self, node: u32) {
         for calls in [Calls::all().from(node), Calls::all().to(node)] {
             let rules = [Effect::Hold, Effect::HoldResponse].map(|effect| self.block(calls, effect));
             self.with(node, |machine| machine.pause.extend(rules));
         }
     }
 
-    pub(crate) fn resume(&self, node: u32) {
+    pub fn resume(&self, node: u32) {
         self.with(node, |machine| std::mem::take(&mut machine.pause)).into_iter().for_each(|rule| self.lift(rule));
     }
 
     /// Cuts all links of a node.
-    pub(crate) fn isolate(&self, node: u32) {
+    pub fn isolate(&self, node: u32) {
         self.block(Calls::all().from(node), Effect::Lose);
         self.block(Calls::all().to(node), Effect::Lose);
     }
 
-    pub(crate) fn cut(&self, one: u32, other: u32) {
+    pub fn cut(&self, one: u32, other: u32) {
         self.cut_one_way(one, other);
         self.cut_one_way(other, one);
     }
 
     /// Loses the calls of `from` to `to`. Calls in the other direction still get their responses.
-    pub(crate) fn cut_one_way(&self, from: u32, to: u32) {
+    pub fn cut_one_way(&self, from: u32, to: u32) {
         self.block(Calls::all().from(from).to(to), Effect::Lose);
     }
 
-    pub(crate) fn block(&self, calls: Calls, effect: Effect) -> RuleId {
+    pub fn block(&self, calls: Calls, effect: Effect) -> RuleId {
         self.network.block(calls, effect)
     }
 
-    pub(crate) fn lift(&self, rule: RuleId) {
+    pub fn lift(&self, rule: RuleId) {
         self.network.lift(rule);
     }
 
     /// Ends all cuts, pauses and other rules.
-    pub(crate) fn heal(&self) {
+    pub fn heal(&self) {
         self.network.lift_all();
     }
 
+    pub fn set_noise(&self, noise: Noise) {
+        self.network.set_noise(noise);
+    }
+
     /// Moves the time of day of one machine.
-    pub(crate) fn jump_clock(&self, node: u32, by_ms: i64) {
+    pub fn jump_clock(&self, node: u32, by_ms: i64) {
         tracing::info!(target: "sim", node, by_ms, "clock jump");
         self.with(node, |machine| machine.clock.jumped_ms.fetch_add(by_ms, Ordering::Relaxed));
     }
 }
 
 /// The state of the cluster.
-impl Cluster {
+impl<N: OpenNode> ClusterOf<N> {
     /// A node that was started, ready or not.
-    pub(crate) fn node(&self, node: u32) -> Node {
+    pub fn node(&self, node: u32) -> N {
         self.process(node).and_then(|process| process.engine()).unwrap_or_else(|| panic!("node {node} is down"))
     }
 
-    pub(super) fn process(&self, node: u32) -> Option<Process> {
+    pub fn process(&self, node: u32) -> Option<Process<N>> {
         self.with(node, |machine| machine.process.clone())
     }
 
-    pub(crate) fn id(&self, node: u32) -> NodeId {
+    pub fn id(&self, node: u32) -> NodeId {
         self.with(node, |machine| machine.id).expect("the node has joined")
     }
 
-    pub(crate) fn disk(&self, node: u32) -> SimStorage {
+    pub fn disk(&self, node: u32) -> SimStorage {
         self.with(node, |machine| machine.disk.clone())
     }
 
     /// How many calls of this name all nodes have made.
-    pub(crate) fn calls(&self, name: &str) -> u64 {
+    pub fn calls(&self, name: &str) -> u64 {
         self.network.count(name)
     }
 
-    pub(crate) fn machines(&self) -> Vec<u32> {
+    /// The time, the call and a digest of each message so far.
+    pub fn trace(&self) -> Vec<(Duration, Call, u64)> {
+        self.network.trace()
+    }
+
+    pub fn machines(&self) -> Vec<u32> {
         self.machines.lock().keys().copied().collect()
     }
 
     /// The nodes that serve clients.
-    pub(crate) fn running(&self) -> Vec<u32> {
+    pub fn running(&self) -> Vec<u32> {
         self.machines.lock().iter().filter(|(_, machine)| machine.is_ready).map(|(node, _)| *node).collect()
     }
 
     /// The first running node that is none of these.
-    pub(crate) fn other_than(&self, nodes: &[u32]) -> u32 {
+    pub fn other_than(&self, nodes: &[u32]) -> u32 {
         self.running().into_iter().find(|node| !nodes.contains(node)).expect("another node runs")
     }
 
     /// A partition in the image of a node.
-    pub(crate) fn replicas(&self, node: u32, topic: &str, partition: u32) -> PartitionReplicas {
+    pub fn replicas(&self, node: u32, topic: &str, partition: u32) -> PartitionReplicas {
         self.node(node).describe_cluster().partition(&name(topic), p(partition)).expect("the node knows the partition")
     }
 
     /// Waits until all reachable nodes name the same reachable leader.
-    pub(crate) async fn leader(&self, topic: &str, partition: u32) -> u32 {
+    pub async fn leader(&self, topic: &str, partition: u32) -> u32 {
         let what = format!("leader of {topic}/{partition}");
         self.wait(&|| self.agreed(&what, &|view| view.partition(&name(topic), p(partition))?.leader)).await
     }
 
     /// Waits until all reachable nodes name the same reachable controller.
-    pub(crate) async fn controller(&self) -> u32 {
+    pub async fn controller(&self) -> u32 {
         self.wait(&|| self.agreed("controller", &|view| view.controller)).await
     }
 
     /// Waits until the started nodes are ready and exactly the reachable ones are live, all their replicas are in sync, and
     /// all their images say so.
-    pub(crate) async fn in_sync(&self) {
+    pub async fn in_sync(&self) {
         self.wait(&|| self.check_sync()).await;
     }
 
     /// Waits until `find` succeeds. Panics with its last error after [`PATIENCE`].
-    pub(crate) async fn wait<T>(&self, find: &(dyn Fn() -> Result<T, String> + Sync)) -> T {
-        let begun = Instant::now();
+    pub async fn wait<T>(&self, find: &(dyn Fn() -> Result<T, String> + Sync)) -> T {
+        let wait = Wait::simulated();
         loop {
             let missing = match find() {
                 Ok(found) => return found,
                 Err(missing) => missing,
             };
-            assert!(pause_since(begun).await, "timed out: {missing}");
+            wait.pause(&format!("this has changed: {missing}")).await;
         }
     }
 
@@ -350,7 +361,7 @@ impl Cluster {
     }
 }
 
-impl Drop for Cluster {
+impl<N: OpenNode> Drop for ClusterOf<N> {
     fn drop(&mut self) {
         // An engine and its transport refer to each other.
         self.machines().into_iter().filter_map(|node| self.process(node)).for_each(|process| process.end());
@@ -368,6 +379,6 @@ fn is_in_sync(partition: &PartitionReplicas, live: &[NodeId]) -> bool {
 }
 
 /// The next number that follows from the seed of the simulation.
-pub(super) fn random_seed() -> u64 {
+pub fn random_seed() -> u64 {
     random_id().as_u64_pair().0
 }

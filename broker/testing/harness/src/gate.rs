@@ -11,11 +11,11 @@ use levada_log::{File, Storage};
 use levada_model::Timestamp;
 use parking_lot::{Condvar, Mutex};
 
-use crate::support::LONG;
+use crate::wait::LONG;
 
 /// Blocks syncs, reads or segment swaps while it is shut for them. Once it is broken, writes of segments panic.
 #[derive(Clone)]
-pub(crate) struct Gate {
+pub struct Gate {
     inner: Arc<dyn Storage>,
     shared: Arc<GateShared>,
 }
@@ -76,44 +76,44 @@ impl GateShared {
 }
 
 impl Gate {
-    pub(crate) fn before(inner: impl Storage) -> Self {
+    pub fn before(inner: impl Storage) -> Self {
         Self { inner: Arc::new(inner), shared: Arc::default() }
     }
 
     /// From now on syncs of records wait.
-    pub(crate) fn shut(&self) {
+    pub fn shut(&self) {
         self.shared.state.lock().shut = true;
     }
 
     /// From now on syncs of records wait, but only in logs below a folder of this name.
-    pub(crate) fn shut_within(&self, folder: &str) {
+    pub fn shut_within(&self, folder: &str) {
         let mut state = self.shared.state.lock();
         (state.shut, state.shut_within) = (true, Some(folder.to_owned()));
         self.shared.changed.notify_all();
     }
 
     /// From now on syncs of a compaction's new segments wait.
-    pub(crate) fn shut_for_copies(&self) {
+    pub fn shut_for_copies(&self) {
         self.shared.state.lock().shut_for_copies = true;
     }
 
     /// From now on each segment swap of a compaction waits.
-    pub(crate) fn shut_for_swaps(&self) {
+    pub fn shut_for_swaps(&self) {
         self.shared.state.lock().shut_for_swaps = true;
     }
 
     /// From now on reads of log files wait.
-    pub(crate) fn shut_for_reads(&self) {
+    pub fn shut_for_reads(&self) {
         self.shared.state.lock().shut_for_reads = true;
     }
 
     /// Number of reads of log files since the last call.
-    pub(crate) fn take_log_reads(&self) -> usize {
+    pub fn take_log_reads(&self) -> usize {
         std::mem::take(&mut self.shared.state.lock().log_reads)
     }
 
     /// Allows one segment swap, and returns when it has begun.
-    pub(crate) async fn let_one_swap_go(&self) {
+    pub async fn let_one_swap_go(&self) {
         self.until_waiting(1).await;
         self.shared.state.lock().swaps_let = 1;
         self.shared.changed.notify_all();
@@ -121,7 +121,7 @@ impl Gate {
     }
 
     /// Unblocks all operations.
-    pub(crate) fn open(&self) {
+    pub fn open(&self) {
         let mut state = self.shared.state.lock();
         (state.shut, state.shut_for_copies) = (false, false);
         state.shut_within = None;
@@ -131,17 +131,17 @@ impl Gate {
     }
 
     /// From now on writes of segments panic, like a bug in the broker.
-    pub(crate) fn break_writes(&self) {
+    pub fn break_writes(&self) {
         self.shared.state.lock().broken = true;
     }
 
     /// Names of the threads that have synced files or directories since the last call.
-    pub(crate) fn take_sync_threads(&self) -> BTreeSet<String> {
+    pub fn take_sync_threads(&self) -> BTreeSet<String> {
         std::mem::take(&mut self.shared.state.lock().sync_threads)
     }
 
     /// Returns when this number of syncs, reads or swaps is waiting.
-    pub(crate) async fn until_waiting(&self, count: usize) {
+    pub async fn until_waiting(&self, count: usize) {
         self.until("nothing came to wait", move |state| state.waiting >= count).await;
     }
 

@@ -1,4 +1,4 @@
-//! Runs a test in simulated time, and waits in it. The tests of `levada_queries` share this file, `harness` and `network`.
+//! Runs a test in simulated time.
 
 use std::cell::Cell;
 use std::sync::Once;
@@ -12,8 +12,6 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 
-/// The simulated time within which a cluster must reach a state that a test waits for.
-pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 /// The simulated time after which a test has hung.
 const TEST_TIME_MAX: Duration = Duration::from_secs(30 * 60);
 
@@ -30,7 +28,7 @@ impl FormatTime for SimulatedTime {
 }
 
 /// Runs a test in a simulation. Time moves only when all tasks wait. The same seed gives the same run.
-pub(crate) fn simulate<T>(seed: u64, test: impl Future<Output = T>) -> T {
+pub fn simulate<T>(seed: u64, test: impl Future<Output = T>) -> T {
     let _simulation = Simulation::begin(seed);
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().expect("a runtime");
     let begun = runtime.block_on(async { Instant::now() });
@@ -59,20 +57,6 @@ fn notice_panics() {
 }
 
 /// Lets simulated time pass.
-pub(crate) async fn pass(duration: Duration) {
+pub async fn pass(duration: Duration) {
     sleep_until(Instant::now() + duration).await;
-}
-
-/// Lets simulated time pass until a condition is true. Panics after [`PATIENCE`].
-pub(crate) async fn eventually(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
-    let begun = Instant::now();
-    while !is_true().await {
-        assert!(pause_since(begun).await, "timed out waiting until {what}");
-    }
-}
-
-/// Waits between two checks, longer as the wait gets longer. Returns false after [`PATIENCE`].
-pub(super) async fn pause_since(begun: Instant) -> bool {
-    pass(Duration::from_millis(5) + begun.elapsed() / 20).await;
-    begun.elapsed() < PATIENCE
 }

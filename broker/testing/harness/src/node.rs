@@ -1,0 +1,108 @@
+//! A single engine on any disk, with a clock that the test moves. Not here: clusters.
+
+use std::any::Any;
+use std::ops::Deref;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_engine::{Engine, EngineOptions, OpenError};
+use levada_log::{SimStorage, Storage};
+use levada_model::{ManualClock, Timestamp};
+use levada_processors::ProcessorService;
+
+use crate::gate::Gate;
+
+/// The time at which tests begin.
+pub const START: Timestamp = Timestamp(1_700_000_000_000);
+
+/// A disk, a clock and the options of the engines that run on them.
+pub struct Bench {
+    pub clock: Arc<ManualClock>,
+    pub storage: Arc<dyn Storage>,
+    pub data_dir: PathBuf,
+    /// A gate blocks the syncs of single logs, so these must not share a journal.
+    pub is_gated: bool,
+}
+
+impl Bench {
+    /// On a simulated disk.
+    pub fn sim() -> (Self, SimStorage) {
+        let clock = Arc::new(ManualClock::at(START));
+        let disk = SimStorage::new(clock.clone());
+        (Self { clock, storage: Arc::new(disk.clone()), data_dir: "data".into(), is_gated: false }, disk)
+    }
+
+    /// On any disk.
+    pub fn on(storage: impl Storage, data_dir: impl Into<PathBuf>) -> Self {
+        Self {
+            clock: Arc::new(ManualClock::at(START)),
+            storage: Arc::new(storage),
+            data_dir: data_dir.into(),
+            is_gated: false,
+        }
+    }
+
+    /// The same clock, another disk.
+    pub fn with(&self, storage: impl Storage) -> Self {
+        let is_gated = (&storage as &dyn Any).is::<Gate>();
+        Self { clock: self.clock.clone(), storage: Arc::new(storage), data_dir: self.data_dir.clone(), is_gated }
+    }
+
+    pub fn options(&self) -> EngineOptions {
+        let options = EngineOptions::for_tests(self.storage.clone(), self.clock.clone());
+        EngineOptions {
+            journal_bytes: if self.is_gated { 0 } else { options.journal_bytes },
+            data_dir: self.data_dir.clone(),
+            producer_expiration: Duration::from_secs(24 * 60 * 60),
+            maintenance_interval: Duration::from_secs(60 * 60),
+            ..options
+        }
+    }
+
+    pub fn open(&self) -> Engine {
+        Engine::open(self.options()).expect("the engine opens")
+    }
+
+    pub fn open_node(&self) -> Node {
+        Node::open(self.options()).expect("the engine opens")
+    }
+}
+
+/// An engine with the services that a test needs above it. A simulated cluster opens one at each start of a node.
+pub trait OpenNode: Clone + Deref<Target = Engine> + Send + Sync + 'static {
+    fn open(options: EngineOptions) -> Result<Self, OpenError>;
+}
+
+/// An engine with the processors above it.
+#[derive(Clone)]
+pub struct Node {
+    pub processors: Arc<ProcessorService>,
+    pub engine: Engine,
+}
+
+impl Node {
+    pub fn open(options: EngineOptions) -> Result<Self, OpenError> {
+        OpenNode::open(options)
+    }
+
+    /// With this much memory for the state of processors.
+    pub fn open_with_memory(options: EngineOptions, bytes: u64) -> Result<Self, OpenError> {
+        let (engine, processors) = Engine::open_with(options, |engine| ProcessorService::new(engine, bytes))?;
+        Ok(Self { processors, engine })
+    }
+}
+
+impl OpenNode for Node {
+    fn open(options: EngineOptions) -> Result<Self, OpenError> {
+        Self::open_with_memory(options, 1 << 30)
+    }
+}
+
+impl Deref for Node {
+    type Target = Engine;
+
+    fn deref(&self) -> &Engine {
+        &self.engine
+    }
+}

@@ -1,0 +1,54 @@
+//! Short forms for the specs of processors, and for putting them.
+
+use levada_engine::StartPosition;
+use levada_model::ProcessorName;
+use levada_processors::{Guarantee, OnError, ProcessorInfo, ProcessorSpec, ProcessorStep, SourceSpec, Then};
+
+use crate::calls::{me, name};
+use crate::modules::of;
+use crate::node::Node;
+
+/// The name of the processor of most tests.
+pub const P: &str = "p";
+
+pub fn called(text: &str) -> ProcessorName {
+    ProcessorName::new(text).expect("a processor's name")
+}
+
+/// From topic `in` to topic `out`.
+pub fn spec(steps: Vec<ProcessorStep>) -> ProcessorSpec {
+    ProcessorSpec {
+        sources: vec![from("in", StartPosition::Earliest)],
+        timestamp: None,
+        time_unit: None,
+        steps,
+        aggregation: None,
+        sink: name("out"),
+        on_error: OnError { attempts: 2, then: Then::DeadLetter(None) },
+        guarantee: Guarantee::ExactlyOnce,
+        commit_interval_ms: 2,
+        sql: levada_processors::SqlSpec::default(),
+        document: r#"{"a":  "document"}"#.to_owned(),
+    }
+}
+
+pub fn failing(then: Then, spec: ProcessorSpec) -> ProcessorSpec {
+    ProcessorSpec { on_error: OnError { then, ..spec.on_error.clone() }, ..spec }
+}
+
+pub fn from(topic: &str, start: StartPosition) -> SourceSpec {
+    SourceSpec { topic: name(topic), start }
+}
+
+pub fn transform(module: &str) -> ProcessorStep {
+    ProcessorStep::Transform { module: of(module), config: "{}".to_owned() }
+}
+
+pub async fn put(engine: &Node, spec: ProcessorSpec) -> (ProcessorInfo, bool) {
+    put_as(engine, P, spec).await
+}
+
+/// The same for another processor.
+pub async fn put_as(engine: &Node, name: &str, spec: ProcessorSpec) -> (ProcessorInfo, bool) {
+    engine.processors.put_processor(&me(), &called(name), spec).await.expect("the processor is taken")
+}
