@@ -19,7 +19,6 @@ mod once;
 mod open_files;
 mod panics;
 mod power_cut;
-mod processors;
 mod produce_and_fetch;
 mod readers;
 mod retries;

@@ -1,4 +1,4 @@
-//! Processors: their output, failed records, and that no record is lost or duplicated.
+//! Tests of processors: their output, failed records, and that no record is lost or duplicated.
 
 mod changes;
 mod cycles;
@@ -15,10 +15,10 @@ use levada_engine::StartPosition;
 use levada_extension::JsonTest;
 use levada_harness::processors::{P, called, failing, from, put, put_as, spec, transform};
 use levada_harness::{Node, all, me, name, until};
-use levada_model::{GroupName, ProcessorName};
+use levada_model::GroupName;
 use levada_processors::{
     Guarantee, OnError, ProcessorError, ProcessorInfo, ProcessorSpec, ProcessorState, ProcessorStep, ProcessorTask,
-    SourceSpec, Then,
+    Then,
 };
 use serde_json::Value;
 

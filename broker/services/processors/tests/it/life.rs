@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 
 use levada_engine::{ModuleError, ModuleUse, StartPosition};
 use levada_extension::JsonTest;
-use levada_fake_host::module;
+use levada_fake_host::{HostHandle, module};
+use levada_harness::modules::of;
 use levada_harness::{Node, START, create, fetch, modules, produce, record, to};
 use levada_model::{Header, Offset, PartitionIndex, Record, Timestamp, limits};
 use levada_processors::{Guarantee, ProcessorError, ProcessorSpec, ProcessorState, Then};
@@ -156,7 +157,7 @@ async fn users_can_read_the_group_of_a_processor_but_not_change_it() {
 #[tokio::test]
 async fn positions_do_not_expire_with_time() {
     let (bench, _) = levada_harness::Bench::sim();
-    let engine = modules::open(&bench, &modules::HostHandle::default());
+    let engine = modules::open(&bench, &HostHandle::default());
     create(&engine, "in", 1, &[("retention.ms", json!(-1))]).await;
     create(&engine, "out", 1, &[("retention.ms", json!(-1))]).await;
     put(&engine, spec(vec![])).await;
@@ -169,7 +170,7 @@ async fn positions_do_not_expire_with_time() {
     }
     engine.close().await.expect("closed");
     drop(engine);
-    let engine = modules::open(&bench, &modules::HostHandle::default());
+    let engine = modules::open(&bench, &HostHandle::default());
     engine.run_maintenance().await;
     pause(&engine, false).await;
     produce(&engine, "in", vec![record("k", "b")]).await;

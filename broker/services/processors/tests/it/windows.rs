@@ -22,6 +22,7 @@ use std::time::{Duration, Instant};
 
 use levada_engine::{AlterTopic, EngineOptions, ProduceRecord, TransactionOutcome};
 use levada_fake_host::{HostHandle, module};
+use levada_harness::modules::of;
 use levada_harness::{Bench, Node, START, create, fetch, modules, offsets, p, produce, record};
 use levada_log::{CrashPlan, SimStorage};
 use levada_model::{Offset, Record, Timestamp};

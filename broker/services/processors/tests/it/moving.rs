@@ -1,7 +1,7 @@
 //! Pauses, resets, new documents and new versions, while records arrive.
 
 use levada_engine::{ModuleError, StartPosition};
-use levada_fake_host::module;
+use levada_fake_host::{HostHandle, module};
 use levada_harness::{Bench, Node, create, modules, produce, record, to};
 use levada_model::Offset;
 use levada_processors::{ProcessorReset, ProcessorState};
@@ -17,7 +17,7 @@ async fn reset(engine: &Node, start: StartPosition, dry_run: bool) -> Result<Vec
 #[tokio::test]
 async fn a_pause_survives_a_restart_and_a_resumed_processor_continues() {
     let (bench, _) = Bench::sim();
-    let engine = modules::open(&bench, &modules::HostHandle::default());
+    let engine = modules::open(&bench, &HostHandle::default());
     create(&engine, "in", 1, &[]).await;
     create(&engine, "out", 1, &[]).await;
     put(&engine, spec(vec![])).await;
@@ -27,7 +27,7 @@ async fn a_pause_survives_a_restart_and_a_resumed_processor_continues() {
     produce(&engine, "in", vec![record("k", "b")]).await;
     engine.close().await.expect("closed");
     drop(engine);
-    let engine = modules::open(&bench, &modules::HostHandle::default());
+    let engine = modules::open(&bench, &HostHandle::default());
     let paused = info(&engine).await;
     assert_eq!((paused.state, paused.tasks[0].lag, paused.version), (ProcessorState::Paused, 1, 1));
     assert_eq!(out(&engine, "out", 0).await, ["a"]);
