@@ -133,6 +133,8 @@ pub(crate) fn thread_cpu() -> Duration {
 mod tests {
     use std::sync::mpsc::channel;
 
+    use levada_harness::Wait;
+
     use super::*;
 
     #[test]
@@ -144,9 +146,7 @@ mod tests {
             // More ticks than an idle ticker has before it sleeps.
             (0..2 * IDLE_TICKS_MAX).for_each(|_| ticks.recv().expect("a tick"));
             drop(call);
-            while !ticker.shared.sleeping.load(Ordering::SeqCst) {
-                thread::yield_now();
-            }
+            Wait::busy().block_until("the ticker sleeps", || ticker.shared.sleeping.load(Ordering::SeqCst));
             while ticks.try_recv().is_ok() {}
         }
         drop(ticker);

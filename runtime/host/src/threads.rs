@@ -292,6 +292,8 @@ mod tests {
     use std::sync::mpsc::channel;
     use std::time::Duration;
 
+    use levada_harness::Wait;
+
     use super::*;
 
     const LONG: Duration = Duration::from_secs(60);
@@ -302,9 +304,7 @@ mod tests {
             let pool = Pool::new(ModuleWork::Read);
             let (one, other) = (pool.add_queue(), pool.add_queue());
             one.run(Box::new(|| ())).expect("the queue has space");
-            while pool.shared.state.lock().idle == 0 {
-                thread::yield_now();
-            }
+            Wait::busy().block_until("a thread is idle", || pool.shared.state.lock().idle != 0);
             // The first job lasts until the second has run.
             let (sender, receiver) = channel();
             let (done, is_done) = channel();
@@ -327,9 +327,7 @@ mod tests {
             .run(Box::new(move || done.send(receiver.recv_timeout(LONG)).expect("the test receives")))
             .expect("the queue has space");
         queue.run(Box::new(move || sender.send(()).expect("the first job receives"))).expect("the queue has space");
-        while pool.usage() != (1, 1) {
-            thread::yield_now();
-        }
+        Wait::busy().block_until("one job runs and one waits", || pool.usage() == (1, 1));
         queue.report_deadline(true);
         assert_eq!(is_done.recv().expect("it runs"), Ok(()), "the second runs beside the first");
         pool.stop();
@@ -347,9 +345,7 @@ mod tests {
                 let gate = Arc::clone(&gate);
                 queues.run(busy, Box::new(move || drop(gate.lock()))).expect("the queue has space");
             }
-            while pools.usage().0 != threads_max {
-                thread::yield_now();
-            }
+            Wait::busy().block_until("all threads are busy", || pools.usage().0 == threads_max);
             for other in KINDS.into_iter().filter(|work| *work != busy) {
                 let (done, is_done) = channel();
                 let queues = pools.add_queues();
@@ -359,9 +355,7 @@ mod tests {
                 assert_eq!(is_done.recv_timeout(LONG), Ok(()), "{other:?} beside {busy:?}");
             }
             drop(closed);
-            while pools.usage().0 != 0 {
-                thread::yield_now();
-            }
+            Wait::busy().block_until("no thread is busy", || pools.usage().0 == 0);
         }
         pools.stop();
     }

@@ -28,7 +28,7 @@ pub mod processors;
 mod simulation;
 mod wait;
 
-pub use self::wait::{LONG, PATIENCE, Pace, Wait, eventually, pause_between_checks, poll_times, until};
+pub use self::wait::{LONG, PATIENCE, Pace, Wait, eventually, patiently, pause_between_checks, poll_times, until};
 #[cfg(feature = "engine")]
 pub use self::{
     calls::{all, create, fetch, me, name, offsets, p, produce, read_from, record, request, set, to, try_all, values},

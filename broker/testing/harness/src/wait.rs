@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 /// The real time within which a condition must become true, unless the test gives another.
 pub const LONG: Duration = Duration::from_secs(30);
-/// The simulated time within which a cluster must reach a state that a test waits for.
+/// The same for a cluster, for other processes and for work that needs the cores. In a simulation it is simulated time.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 
-/// One wait, which begins when it is created. [`until`] and [`eventually`] are its short forms.
+/// One wait, which begins when it is created. [`until`], [`patiently`] and [`eventually`] are its short forms.
 ///
-/// A test that needs a value, or has more to say when it fails, writes its own loop around [`pause`](Self::pause).
+/// A test that has more to do between the checks writes its own loop around [`pause`](Self::pause).
 #[derive(Clone, Copy, Debug)]
 pub struct Wait {
     begun: Begun,
@@ -42,6 +42,12 @@ impl Wait {
         Self { begun: Begun::Real(Instant::now()), limit, pace: Pace::Every(Duration::from_millis(1)) }
     }
 
+    /// Fails after [`PATIENCE`] of real time. Its pauses grow to 50 ms, which leaves the cores to the work that it waits for.
+    pub fn patient() -> Self {
+        let pace = Pace::Slowing { first: Duration::from_millis(1), divisor: 4, max: Duration::from_millis(50) };
+        Self::within(PATIENCE).at(pace)
+    }
+
     /// Fails after [`LONG`], and checks without pauses.
     pub fn busy() -> Self {
         Self::within(LONG).at(Pace::Busy)
@@ -62,6 +68,16 @@ impl Wait {
     pub async fn until(self, what: &str, mut is_true: impl AsyncFnMut() -> bool) {
         while !is_true().await {
             self.pause(what).await;
+        }
+    }
+
+    /// Returns the result of the first check that succeeds. A failed test shows the last error.
+    pub async fn until_ok<T>(self, mut check: impl AsyncFnMut() -> Result<T, String>) -> T {
+        loop {
+            match check().await {
+                Ok(found) => return found,
+                Err(error) => self.pause(&format!("this has changed: {error}")).await,
+            }
         }
     }
 
@@ -104,6 +120,11 @@ impl Wait {
 /// Waits in real time until a condition is true. Panics after [`LONG`].
 pub async fn until(what: &str, is_true: impl AsyncFnMut() -> bool) {
     Wait::within(LONG).until(what, is_true).await;
+}
+
+/// Waits in real time for another process, or for much work. Panics after [`PATIENCE`].
+pub async fn patiently(what: &str, is_true: impl AsyncFnMut() -> bool) {
+    Wait::patient().until(what, is_true).await;
 }
 
 /// Lets simulated time pass until a condition is true. Panics after [`PATIENCE`].

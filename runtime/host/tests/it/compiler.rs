@@ -6,6 +6,7 @@ use std::{io, thread};
 
 use bytes::Bytes;
 use levada_extension::{ModuleConfigError, ModuleHost, ModuleLoadError, StopCause, Verdicts};
+use levada_harness::Wait;
 use levada_host::{Compiler, Host, HostOptions};
 
 use crate::hostile::{Guest, with_schema};
@@ -102,9 +103,7 @@ fn known_modules_are_loaded_while_another_compiles() {
     let other = Bytes::from(Guest::transform("nop").build());
     thread::scope(|scope| {
         let compiling = scope.spawn(|| host.compile(&other).is_err());
-        while !fifo.exists() {
-            thread::yield_now();
-        }
+        Wait::busy().block_until("the compiler has started", || fifo.exists());
         assert!(host.load(digest, &|| Err(io::ErrorKind::NotFound.into())).is_ok());
         assert!(host.compile(&wasm).is_ok());
         drop(OpenOptions::new().write(true).open(&fifo).expect("the compiler reads it"));

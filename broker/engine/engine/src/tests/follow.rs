@@ -3,16 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use levada_extension::{ModuleDigest, ModuleHost, ModuleWorld};
 use levada_fake_host::{HostHandle, module};
+use levada_harness::Wait;
 use levada_log::{SimStorage, Storage};
 use levada_metadata::{Command, ModuleVersionImage};
 use levada_model::{ManualClock, ModuleName, Principal, Timestamp, TopicId};
 use serde_json::json;
-use tokio::task::yield_now;
-use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::{create_topic, open, topic};
@@ -20,15 +18,6 @@ use crate::engine::{Engine, EngineOptions};
 
 async fn propose(engine: &Engine, command: Command) {
     engine.parts.context.metadata.propose(command).await.expect("the command is applied");
-}
-
-async fn until(what: &str, is_true: impl Fn() -> bool) {
-    let poll = async {
-        while !is_true() {
-            yield_now().await;
-        }
-    };
-    timeout(Duration::from_secs(30), poll).await.unwrap_or_else(|_| panic!("it never happened: {what}"));
 }
 
 #[tokio::test]
@@ -40,7 +29,7 @@ async fn topics_are_created_changed_and_deleted() {
         Command::CreateTopic { name: topic(), id, partitions: 1, config: BTreeMap::new(), assignments: Vec::new() },
     )
     .await;
-    until("the topic exists", || partition_count(&engine) == 1).await;
+    Wait::busy().until("the topic exists", async || partition_count(&engine) == 1).await;
     let resize = Command::AlterTopic {
         name: topic(),
         if_version: None,
@@ -49,10 +38,12 @@ async fn topics_are_created_changed_and_deleted() {
         assignments: Vec::new(),
     };
     propose(&engine, resize).await;
-    until("it has more partitions", || partition_count(&engine) == 3).await;
+    Wait::busy().until("it has more partitions", async || partition_count(&engine) == 3).await;
     propose(&engine, Command::DeleteTopic { name: topic() }).await;
-    until("it is deleted", || partition_count(&engine) == 0).await;
-    until("its files are deleted", || engine.parts.context.metadata.image().deletions.is_empty()).await;
+    Wait::busy().until("it is deleted", async || partition_count(&engine) == 0).await;
+    Wait::busy()
+        .until("its files are deleted", async || engine.parts.context.metadata.image().deletions.is_empty())
+        .await;
 }
 
 fn partition_count(engine: &Engine) -> u32 {
@@ -85,12 +76,13 @@ async fn modules_are_loaded_and_removed_but_not_during_an_upload() {
     let owner = Principal::anonymous();
     propose(&engine, Command::PutModule { name: name.clone(), owner, version, activate: true }).await;
     modules.end_upload(digest);
-    until("it is loaded", || host.0.loaded.load(Ordering::SeqCst) == 1).await;
+    Wait::busy().until("it is loaded", async || host.0.loaded.load(Ordering::SeqCst) == 1).await;
     propose(&engine, Command::DeleteModule { name }).await;
-    until("its files are removed", || {
-        disk.list("data/modules".as_ref()).expect("a directory").is_empty() && host.0.artifacts.lock().is_empty()
-    })
-    .await;
+    Wait::busy()
+        .until("its files are removed", async || {
+            disk.list("data/modules".as_ref()).expect("a directory").is_empty() && host.0.artifacts.lock().is_empty()
+        })
+        .await;
 
     modules.begin_upload(digest);
     host.compile(&wasm).expect("a module");
@@ -106,5 +98,5 @@ async fn a_dropped_engine_is_released() {
     create_topic(&engine, &topic(), 1).await;
     let context = Arc::downgrade(&engine.parts.context);
     drop(engine);
-    until("all tasks have released it", || context.strong_count() == 0).await;
+    Wait::busy().until("all tasks have released it", async || context.strong_count() == 0).await;
 }

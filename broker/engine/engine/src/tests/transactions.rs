@@ -10,6 +10,7 @@ use levada_coordinator::{
 };
 use levada_engine_errors::TransactionError;
 use levada_extension::TopicPartition;
+use levada_harness::Wait;
 use levada_log::SimStorage;
 use levada_model::{ManualClock, PartitionIndex, Principal, ProducerId, Timestamp, TopicId, TransactionalId, limits};
 use parking_lot::Mutex;
@@ -71,12 +72,6 @@ async fn begun(
     (transactions, coordinator, transaction)
 }
 
-async fn until(holds: impl Fn() -> bool) {
-    while !holds() {
-        tokio::task::yield_now().await;
-    }
-}
-
 #[tokio::test]
 async fn markers_have_the_epoch_of_the_coordinator_and_are_sent_again_after_a_failure() {
     let (engine, clock) = open();
@@ -88,11 +83,12 @@ async fn markers_have_the_epoch_of_the_coordinator_and_are_sent_again_after_a_fa
 
     let ended = coordinator.step(|machine, now, _| machine.end(now, transaction, TransactionOutcome::Commit));
     assert!(matches!(ended.await.expect("durable"), Ok(Progress::Wait(_))));
-    until(|| {
-        let missing = coordinator.read_loaded(|machine| machine.transaction(&id, 10)?.markers_missing);
-        missing.flatten() == Some(1)
-    })
-    .await;
+    Wait::busy()
+        .until("one marker is missing", async || {
+            let missing = coordinator.read_loaded(|machine| machine.transaction(&id, 10)?.markers_missing);
+            missing.flatten() == Some(1)
+        })
+        .await;
     let sent = std::mem::take(&mut *sender.sent.lock());
     assert_eq!(sent.len(), 1);
     let topic = engine.parts.context.catalog.get(&TransactionKind::topic()).expect("created");
@@ -106,25 +102,31 @@ async fn markers_have_the_epoch_of_the_coordinator_and_are_sent_again_after_a_fa
         tokio::task::yield_now().await;
         assert!(sender.sent.lock().is_empty(), "too early");
         clock.advance(1);
-        until(|| {
-            transactions.tick();
-            !sender.sent.lock().is_empty()
-        })
-        .await;
+        Wait::busy()
+            .until("the marker is sent again", async || {
+                transactions.tick();
+                !sender.sent.lock().is_empty()
+            })
+            .await;
         let sent = std::mem::take(&mut *sender.sent.lock());
         assert_eq!(sent[0].participants.partitions, [at(1)].into());
-        until(|| {
-            coordinator
-                .read_loaded(TransactionCoordinator::next_due)
-                .flatten()
-                .is_some_and(|due| due.0 == transactions.now().tick.0 + limits::MARKER_RETRY_MS)
-        })
-        .await;
+        Wait::busy()
+            .until("its next retry is planned", async || {
+                coordinator
+                    .read_loaded(TransactionCoordinator::next_due)
+                    .flatten()
+                    .is_some_and(|due| due.0 == transactions.now().tick.0 + limits::MARKER_RETRY_MS)
+            })
+            .await;
     }
     sender.failing.lock().partitions.clear();
     clock.advance(limits::MARKER_RETRY_MS.cast_signed());
     transactions.tick();
-    until(|| transactions.read_loaded(TransactionCoordinator::open_count).sum::<usize>() == 0).await;
+    Wait::busy()
+        .until("the transaction has ended", async || {
+            transactions.read_loaded(TransactionCoordinator::open_count).sum::<usize>() == 0
+        })
+        .await;
     let ended = coordinator.step(|machine, now, _| machine.end(now, transaction, TransactionOutcome::Commit));
     assert!(matches!(ended.await.expect("durable"), Ok(Progress::Done(_))));
 }

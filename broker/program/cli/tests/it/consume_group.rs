@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::group_support::{Member, describe, expel, find};
-use crate::program::{ReservedPort, Running, Server, wait_for};
+use crate::program::{ReservedPort, Running, Server, slowly};
 
 /// So many records of 4 KB do not fit into a pipe.
 const LARGE: usize = 100;
@@ -32,7 +32,7 @@ type Share = (Option<String>, Vec<u32>);
 /// Waits until group `g` is stable and has so many members. Returns their partitions in order.
 fn shares_of(server: &Server, members: usize) -> Vec<Share> {
     let mut shares = Vec::new();
-    wait_for(|| {
+    slowly().block_until("the group is stable", || {
         let Some(group) = find(server, "g") else { return false };
         shares = group
             .members
@@ -245,7 +245,7 @@ fn after_an_interrupt_a_member_commits_and_leaves() {
         let args = ["consume", "t", "--group", "g", "--follow"];
         let mut member = Running::start(server.command(&args).stderr(Stdio::null()));
         numbers(&server, 0, 3..4);
-        wait_for(|| committed(&server, "g") > before);
+        slowly().block_until("more is committed", || committed(&server, "g") > before);
         member.signal(signal);
         assert!(member.wait().success());
         assert!(describe(&server, "g").members.is_empty(), "it has left");
@@ -279,7 +279,7 @@ fn a_removed_member_joins_again_and_continues() {
     numbers(&server, 0, 0..2);
     let member = Running::start(server.command(&["consume", "t", "--group", "g", "--follow"]).stderr(Stdio::null()));
     assert_eq!((member.line(), member.line()), ("0".to_owned(), "1".to_owned()));
-    wait_for(|| committed(&server, "g") == 2);
+    slowly().block_until("both records are committed", || committed(&server, "g") == 2);
     let id = describe(&server, "g").members[0].member_id.clone();
     expel(&server, "g", &id);
     numbers(&server, 0, 2..3);
@@ -294,7 +294,7 @@ fn a_second_member_with_the_same_instance_id_stops_the_first() {
     let args = ["consume", "t", "--group", "g", "--follow", "--instance-id", "one"];
     let mut first = Running::start(server.command(&args).stderr(Stdio::null()));
     assert_eq!(first.line(), "0");
-    wait_for(|| committed(&server, "g") == 1);
+    slowly().block_until("the record is committed", || committed(&server, "g") == 1);
     let second = Running::start(server.command(&args).stderr(Stdio::null()));
     assert_eq!(first.wait().code(), Some(1));
     numbers(&server, 0, 1..2);
@@ -308,7 +308,7 @@ fn a_member_continues_after_a_restart_of_the_broker() {
     numbers(&server, 0, 0..1);
     let member = Running::start(server.command(&["consume", "t", "--group", "g", "--follow"]).stderr(Stdio::null()));
     assert_eq!(member.line(), "0");
-    wait_for(|| committed(&server, "g") == 1);
+    slowly().block_until("the record is committed", || committed(&server, "g") == 1);
     assert!(server.terminate().0.success());
     let server = Server::on_port(dir.path(), &port, &[]);
     numbers(&server, 0, 1..2);

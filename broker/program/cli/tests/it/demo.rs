@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::program::{FEED, Server, wait_for};
+use crate::program::{FEED, Server, slowly};
 
 const WEEK_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 
@@ -37,7 +37,8 @@ fn follow(server: &Server, max: &str) -> Vec<Value> {
 
 /// Waits until the demo has created its topic.
 fn started(server: &Server) {
-    wait_for(|| server.levada(&["topic", "describe", "earthquakes"]).code == Some(0));
+    slowly()
+        .block_until("the demo has its topic", || server.levada(&["topic", "describe", "earthquakes"]).code == Some(0));
 }
 
 #[test]

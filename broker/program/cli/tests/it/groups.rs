@@ -6,7 +6,7 @@ use levada_api::{JoinGroup, MemberState};
 use serde_json::Value;
 
 use crate::group_support::{Member, describe, find};
-use crate::program::{Server, terminal, wait_for};
+use crate::program::{Server, slowly, terminal};
 
 /// A broker with the topic `t`. It has two partitions, and three records in the first.
 fn server() -> Server {
@@ -101,7 +101,7 @@ fn delete_asks_for_confirmation_on_a_terminal() {
 fn a_member_without_partitions_is_idle() {
     let server = server();
     let members: Vec<_> = (0..3).map(|_| Member::join(&server, "g", JoinGroup::new(vec!["t".into()]))).collect();
-    wait_for(|| {
+    slowly().block_until("one member is idle", || {
         members.iter().for_each(|member| drop(member.fetch(0)));
         let group = describe(&server, "g");
         group.members.iter().filter(|member| member.state == MemberState::Idle).count() == 1

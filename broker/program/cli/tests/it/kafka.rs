@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpListener};
 
+use levada_harness::patiently;
 use levada_kafka::TestClient;
 use levada_kafka::messages::{api_versions, fetch, metadata, produce};
 use levada_log::{Batch, BatchBuilder, NewBatch};
@@ -11,7 +12,6 @@ use rustix::process::{Resource, Signal, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::cluster::nodes::until;
 use crate::program::{Running, http_client, levada, program};
 
 const LISTEN: &str = "--kafka-listen=127.0.0.1:0";
@@ -132,7 +132,7 @@ async fn each_listener_gives_its_own_address_and_the_flags_of_the_disk_reach_the
     for (address, host) in [(broker.address(), "outer.example"), (inside, "inner.example")] {
         assert_eq!(TestClient::connect(address).await.call(&metadata::Request::default()).await.brokers[0].host, host);
     }
-    until("the node logs its disk", async || broker.log().contains("producers are rejected")).await;
+    patiently("the node logs its disk", async || broker.log().contains("producers are rejected")).await;
 }
 
 #[test]
@@ -166,7 +166,7 @@ async fn a_hostile_frame_ends_its_connection_with_a_clear_log_line() {
         let mut client = broker.client().await;
         client.send_bytes(bytes).await;
         assert_eq!(client.receive_frame().await, None);
-        until(words, async || broker.log().contains(words)).await;
+        patiently(words, async || broker.log().contains(words)).await;
     }
     broker.client().await.call(&api_versions::Request::default()).await;
 }

@@ -7,7 +7,7 @@ use levada_fixtures::CASES;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::program::{Printed, Server, http_client, levada, program, run, wait_for, write_file};
+use crate::program::{Printed, Server, http_client, levada, program, run, slowly, write_file};
 
 const QUAKES: &str =
     "{\"id\":\"a\",\"magnitude\":5.5}\n{\"id\":\"b\",\"magnitude\":1.0}\n{\"id\":\"c\",\"magnitude\":6}\n";
@@ -221,7 +221,7 @@ fn a_new_project_prints_its_next_commands() {
 fn the_demo_uploads_modules_and_a_broker_can_run_without() {
     let server = Server::new(&["--demo", "--demo-pace-ms=1000"]);
     let expected: Vec<_> = levada_examples::examples().iter().map(|example| example.name.to_owned()).collect();
-    wait_for(|| module_names(&server) == expected);
+    slowly().block_until("the broker has these modules", || module_names(&server) == expected);
     let (status, dir) = server.terminate();
     assert!(status.success());
     let dir = dir.expect("it is its own");

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use self::Kind::{Number, Time};
 use self::Meaning::{Invalid, Is, Null, OtherUnit};
-use crate::program::{Server, wait_for};
+use crate::program::{Server, slowly};
 
 /// 2026-01-01T00:00:05Z
 const TIME: f64 = 1_767_225_605_000.0;
@@ -222,7 +222,7 @@ fn sql(input: &Input<'_>, query: &str) -> Reading {
 /// Reads the table's only file, in the default store.
 fn table(input: &Input<'_>) -> Option<Reading> {
     let mut status = Value::Null;
-    wait_for(|| {
+    slowly().block_until("the table has the row", || {
         status = input.server.levada(&["topic", "describe", &input.topic, "--output=json"]).json()["table"].take();
         status["rows"] == 1
     });

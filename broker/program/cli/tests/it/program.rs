@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use levada_client::{AcksWord, Client, NewRecord};
+use levada_harness::{Pace, Wait};
 use rustix::process::{Pid, Signal, kill_process};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use serde_json::Value;
@@ -274,13 +275,7 @@ pub(crate) async fn pause_between_checks() {
     tokio::time::sleep(Duration::from_millis(20)).await;
 }
 
-/// Waits until a condition is true. A check usually starts a process, so the pauses grow with the wait.
-#[track_caller]
-#[expect(clippy::disallowed_methods, reason = "a pause between two checks of a condition")]
-pub(crate) fn wait_for(mut is_true: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !is_true() {
-        assert!(begun.elapsed() < 5 * PATIENCE, "the condition never became true");
-        std::thread::sleep((begun.elapsed() / 4).min(Duration::from_secs(1)));
-    }
+/// A wait whose checks usually start a process, so its pauses grow.
+pub(crate) fn slowly() -> Wait {
+    Wait::within(5 * PATIENCE).at(Pace::Slowing { first: Duration::ZERO, divisor: 4, max: Duration::from_secs(1) })
 }

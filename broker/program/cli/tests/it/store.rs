@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::program::{ReservedPort, Running, Server, http_client, levada, program, run, wait_for, write_file};
+use crate::program::{ReservedPort, Running, Server, http_client, levada, program, run, slowly, write_file};
 
 /// Each key has this word, which no output may have.
 const SECRET: &str = "hunter2";
@@ -44,7 +44,9 @@ fn records_leave_the_disk_and_come_back_with_a_restore_that_takes_the_store_over
     old.levada(&["topic", "create", "orders", "--config", "local.retention.ms=1"]).ok();
     old.levada(&["topic", "create", "clicks", "--config", "remote.storage.enable=false"]).ok();
     old.pipe(&["produce", "orders"], "1\n2\n3\n").ok();
-    wait_for(|| describe(&old, &["topic", "describe", "orders"])["partitions"][0]["tier"]["local_start_offset"] == 3);
+    slowly().block_until("the records have left the disk", || {
+        describe(&old, &["topic", "describe", "orders"])["partitions"][0]["tier"]["local_start_offset"] == 3
+    });
     assert_eq!(old.levada(&["consume", "orders"]).ok(), "1\n2\n3\n");
     assert!(old.levada(&["topic", "describe", "orders"]).ok().contains("LOCAL START"));
 
@@ -110,7 +112,9 @@ fn a_member_of_a_group_says_that_the_store_is_unavailable() {
     let server = Server::on(&dir.path().join("data"), &[&url, "--maintenance-interval-ms=20"]);
     server.levada(&["topic", "create", "t", "--config", "local.retention.ms=1"]).ok();
     server.pipe(&["produce", "t"], "1\n").ok();
-    wait_for(|| describe(&server, &["topic", "describe", "t"])["partitions"][0]["tier"]["local_start_offset"] == 1);
+    slowly().block_until("the record has left the disk", || {
+        describe(&server, &["topic", "describe", "t"])["partitions"][0]["tier"]["local_start_offset"] == 1
+    });
     std::fs::rename(dir.path().join("bucket"), dir.path().join("away")).expect("it is moved");
     assert!(server.levada(&["consume", "t", "--group", "g"]).failed(1).contains("store-unavailable"));
 }
@@ -123,7 +127,9 @@ fn without_a_url_the_data_directory_has_the_store_once_a_topic_needs_it() {
     assert!(!server.dir.join("store").exists());
     let settings = ["iceberg.enable=true", "iceberg.commit.ms=1"].map(|setting| format!("--config={setting}"));
     server.levada(&["topic", "alter", "t", &settings[0], &settings[1]]).ok();
-    wait_for(|| server.levada(&["topic", "describe", "t"]).ok().contains("Iceberg table: 2 rows"));
+    slowly().block_until("the table has both rows", || {
+        server.levada(&["topic", "describe", "t"]).ok().contains("Iceberg table: 2 rows")
+    });
     assert!(server.dir.join("store").is_dir());
 }
 

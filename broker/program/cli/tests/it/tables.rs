@@ -3,11 +3,11 @@
 use levada_iceberg::{Files, Table, TableError, read_rows};
 use serde_json::{Value, json};
 
-use crate::program::{Server, wait_for};
+use crate::program::{Server, slowly};
 
 /// Waits until a table has so many rows, and reads these columns from its files in a directory. `describe` gives the topic.
 pub(crate) fn table_rows(describe: impl Fn() -> Value, count: usize, columns: &[&str]) -> Value {
-    wait_for(|| describe()["table"]["rows"] == count);
+    slowly().block_until("the table has the rows", || describe()["table"]["rows"] == count);
     let topic = describe();
     let url = topic["table"]["metadata_location"].as_str().expect("a commit");
     let (location, path) = url.split_at(url.rfind("/metadata/").expect("a folder"));

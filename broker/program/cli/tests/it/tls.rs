@@ -3,12 +3,12 @@
 use std::fs;
 use std::path::Path;
 
+use levada_harness::patiently;
 use levada_tls::testing::TestAuthority;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::cluster::nodes::until;
 use crate::program::{Printed, Server, http_client, levada, run, write_file};
 
 fn flag(name: &str, path: &Path) -> String {
@@ -56,7 +56,7 @@ async fn a_certificate_is_a_principal_and_new_files_are_used_without_a_restart()
     let token = fs::read_to_string(data.join("operator-token")).expect("it was written");
     let metrics = http_client().get(format!("http://127.0.0.1:{}/metrics", server.port())).bearer_auth(token.trim());
     write_file(&own, "half a file");
-    until("the error is shown", async || {
+    patiently("the error is shown", async || {
         let page = metrics.try_clone().expect("it has no body").send().await.expect("a response").text().await;
         page.expect("a page").contains("levada_tls_reload_failed 1")
     })
@@ -64,7 +64,7 @@ async fn a_certificate_is_a_principal_and_new_files_are_used_without_a_restart()
     command(&server, "topic list", &[&trust, &sensor]).ok();
     fs::rename(new.issue("server.pem", &["127.0.0.1"]), &own).expect("it is moved");
     let address = ([127, 0, 0, 1], server.port()).into();
-    until("the new certificate is used", async || new.connect(address, None).await.is_ok()).await;
+    patiently("the new certificate is used", async || new.connect(address, None).await.is_ok()).await;
 }
 
 #[tokio::test]

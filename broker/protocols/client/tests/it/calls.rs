@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use levada_api::{ErrorCode, LineAnswer, Problem};
 use levada_client::{AcksWord, Client, ClientError, ClientOptions, FetchQuery, NewRecord, RawOptions};
+use levada_harness::Wait;
 
 use crate::script::{Reply, Script};
 
@@ -161,9 +162,7 @@ async fn a_request_that_compiles_a_module_may_wait_longer() {
     let other = client.clone();
     let list = tokio::spawn(async move { other.modules().await });
     let put = tokio::spawn(async move { client.put_module("m", Bytes::from_static(b"wasm"), false).await });
-    while script.requests().len() < 2 {
-        tokio::task::yield_now().await;
-    }
+    Wait::busy().until("the second request has arrived", async || script.requests().len() >= 2).await;
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(600)).await;
     let listed = list.await.expect("it ends");

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use levada_api::{Effect, ErrorCode, Problem, TransactionOffsets};
 use levada_client::{Client, ClientError, ExecuteRecord, ExecuteTransaction, NewRecord, TransactionalProducer};
+use levada_harness::Wait;
 
 use crate::script::{Reply, Script};
 
@@ -109,11 +110,7 @@ async fn a_request_without_a_sequence_number_is_not_retried() {
 /// Drops a call when the server has received `count` requests.
 async fn drop_after<T>(script: &Script, count: usize, call: impl Future<Output = T>) {
     let mut call = std::pin::pin!(call);
-    let received = async {
-        while script.requests().len() < count {
-            tokio::task::yield_now().await;
-        }
-    };
+    let received = Wait::busy().until("the requests have arrived", async || script.requests().len() >= count);
     tokio::select! {
         _ = &mut call => panic!("the server does not respond"),
         () = received => {}

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use http::Method;
+use levada_harness::Wait;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -12,7 +13,8 @@ use crate::harness::Harness;
 use crate::modules::put_transform;
 use crate::processors::{document, put};
 use crate::produce::{read, store};
-use crate::ws::client::{Client, eventually};
+use crate::raw;
+use crate::ws::client::Client;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -126,12 +128,18 @@ async fn streams_are_listed_as_readers_until_they_disconnect() {
     let request = harness.request(Method::GET, "/v1/topics/out/records").header("accept", "text/event-stream");
     let events = harness.stream(request.header("user-agent", "board/1")).await;
     let kinds = json!(["event-stream", "group", "processor", "websocket"]);
-    eventually(async || readers(&harness, "", "kind").await == kinds).await;
+    Wait::within(raw::PATIENCE)
+        .until("each kind of reader is listed", async || readers(&harness, "", "kind").await == kinds)
+        .await;
     assert_eq!(readers(&harness, "?topic=out", "name").await, json!(["board/1"]));
     assert_eq!(readers(&harness, "?topic=t", "filter").await, json!([null, null, "f"]));
     assert_eq!(readers(&harness, "?topic=t", "lag").await[0], 4);
     drop((socket, events));
-    eventually(async || readers(&harness, "", "name").await == json!(["g", "p"])).await;
+    Wait::within(raw::PATIENCE)
+        .until("only the group and the processor are listed", async || {
+            readers(&harness, "", "name").await == json!(["g", "p"])
+        })
+        .await;
 }
 
 #[tokio::test]
@@ -144,18 +152,27 @@ async fn each_node_has_the_rates_streams_and_disks_of_all_and_names_those_that_a
     let second = Harness::start(|options| options.cluster.join.push(first.authority())).await;
     let request = second.request(Method::GET, "/v1/topics/t/records").header("accept", "text/event-stream");
     let events = second.stream(request).await;
-    eventually(async || readers(&first, "?topic=t", "node").await == json!([2])).await;
+    Wait::within(raw::PATIENCE)
+        .until("the first node lists the reader of the second", async || {
+            readers(&first, "?topic=t", "node").await == json!([2])
+        })
+        .await;
     assert_eq!(readers(&second, "?topic=t", "node").await, json!([2]));
-    eventually(async || {
-        store(&first, "t", &["1"]).await;
-        let list = first.get("/v1/samples").await.expect(200).json();
-        let last = list["samples"].as_array().and_then(|samples| samples.last()).expect("a sample");
-        let is_read_there =
-            last["broker"]["records_out"] == 0 && last["cluster"]["topics"][0]["records_out"].as_u64() > Some(0);
-        is_read_there && last["cluster"]["nodes"][1]["node"] == 2
-    })
-    .await;
-    eventually(async || first.get("/v1/cluster").await.json()["nodes"][1]["disk"]["total_bytes"].is_u64()).await;
+    Wait::within(raw::PATIENCE)
+        .until("a sample has the reads of the other node", async || {
+            store(&first, "t", &["1"]).await;
+            let list = first.get("/v1/samples").await.expect(200).json();
+            let last = list["samples"].as_array().and_then(|samples| samples.last()).expect("a sample");
+            let is_read_there =
+                last["broker"]["records_out"] == 0 && last["cluster"]["topics"][0]["records_out"].as_u64() > Some(0);
+            is_read_there && last["cluster"]["nodes"][1]["node"] == 2
+        })
+        .await;
+    Wait::within(raw::PATIENCE)
+        .until("the disk of the other node is known", async || {
+            first.get("/v1/cluster").await.json()["nodes"][1]["disk"]["total_bytes"].is_u64()
+        })
+        .await;
 
     drop(events);
     second.node.shutdown().await.expect("clean");

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use http::Method;
 use levada_engine::EngineOptions;
+use levada_harness::Wait;
 use levada_log::{BatchBuilder, NewBatch, SimStorage};
 use levada_model::{LeaderEpoch, Offset, Record, SystemClock, Timestamp};
 use serde_json::{Value, json};
 
 use crate::contract::Contract;
-use crate::harness::{Answer, Harness, event_names, pause_between_checks};
+use crate::harness::{Answer, Harness, event_names};
 use crate::produce::{produce, read, topic};
 use crate::raw::PATIENCE;
 
@@ -169,13 +170,14 @@ async fn tombstones_are_kept_for_the_configured_time() {
     compact(&harness).await;
     let at_once = read(&harness, "t", 0, "").await;
     assert_eq!((offsets(&at_once), &at_once["records"][0]["value"]), (vec![1], &Value::Null), "the mark is visible");
+    let wait = Wait::patient();
     loop {
         compact(&harness).await;
         let left = read(&harness, "t", 0, "").await;
         assert_eq!(left["next_offset"], 2);
         match offsets(&left).as_slice() {
             [] => break,
-            [1] => pause_between_checks().await,
+            [1] => wait.pause("the tombstone is removed").await,
             other => panic!("the old value is back: {other:?}"),
         }
     }

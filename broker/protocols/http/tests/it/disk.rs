@@ -7,13 +7,14 @@ use std::sync::{Arc, Mutex};
 
 use http::Method;
 use levada_engine::{EngineOptions, OpenError};
+use levada_harness::until;
 use levada_log::{CrashPlan, SimStorage};
 use levada_model::SystemClock;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::contract::Contract;
-use crate::harness::{Harness, pause_between_checks};
+use crate::harness::Harness;
 
 const PARTITIONS: u64 = 2;
 const CLIENTS: usize = 4;
@@ -148,9 +149,7 @@ async fn crashed_disks(plant: impl Fn(&SimStorage)) -> Vec<(Acknowledgements, Si
     let mut crashed_disks = Vec::new();
     for cut in 0..CUTS {
         let goal = usize::try_from(cut + 1).expect("small") * 20;
-        while answered.lock().expect("no panic").records.len() < goal {
-            pause_between_checks().await;
-        }
+        until("more records are acknowledged", async || answered.lock().expect("no panic").records.len() >= goal).await;
         let before = answered.lock().expect("no panic").clone();
         let plan = if cut == 0 { CrashPlan::all_lost() } else { CrashPlan::seeded(cut, 512) };
         crashed_disks.push((before, disk.crash(&plan)));

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode};
@@ -219,10 +218,4 @@ impl Harness {
     pub(crate) async fn topic(&self, name: &str) {
         self.json(Method::POST, "/v1/topics", &serde_json::json!({ "name": name })).await.expect(201);
     }
-}
-
-/// Waits between two checks of a condition, so that other threads and processes get the processor.
-#[expect(clippy::disallowed_methods, reason = "a pause between two checks of a condition")]
-pub(crate) async fn pause_between_checks() {
-    tokio::time::sleep(Duration::from_millis(1)).await;
 }

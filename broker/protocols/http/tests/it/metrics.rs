@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Method;
+use levada_harness::patiently;
 use levada_model::limits::METRIC_NAMES_MAX;
 use levada_node::Watermarks;
 use serde_json::{Value, json};
 
 use crate::contract::Contract;
 use crate::disk::{new_disk, on, start_on};
-use crate::harness::{Harness, pause_between_checks};
+use crate::harness::Harness;
 use crate::modules::store;
 use crate::processors::{document, post, put};
 
@@ -69,9 +70,7 @@ async fn topics_groups_and_processors_have_series_until_they_are_deleted() {
 
     put(&harness, "p", &document("in", "out", json!([]))).await.expect(201);
     let lag = r#"levada_processor_lag{processor="p",topic="in"}"#;
-    while Page::of(&harness).await.values(lag) != [0.0] {
-        pause_between_checks().await;
-    }
+    patiently("the lag is 0", async || Page::of(&harness).await.values(lag) == [0.0]).await;
     post(&harness, "p/pause").await.expect(200);
     store(&harness, "in", &["d"]).await;
     assert_eq!(Page::of(&harness).await.values(lag), [1.0]);
@@ -106,15 +105,12 @@ async fn the_disk_and_the_process_are_shown_also_while_a_commit_waits_for_the_di
     let topics = ["t".to_owned()];
     commit(&harness, "g", &topics, 0).await;
     disk.set_free_bytes(2 << 30);
-    while Page::of(&harness).await.values("levada_disk_low") != [1.0] {
-        pause_between_checks().await;
-    }
+    patiently("the disk is low", async || Page::of(&harness).await.values("levada_disk_low") == [1.0]).await;
 
     disk.hang();
     let scrape = async {
-        while harness.metric("levada_http_requests_in_flight").await < 2 {
-            pause_between_checks().await;
-        }
+        patiently("two requests are in flight", async || harness.metric("levada_http_requests_in_flight").await >= 2)
+            .await;
         Page::of(&harness).await
     };
     let scrape_and_heal = async {

@@ -1,9 +1,10 @@
 //! The border between two teams, `a` and `b`, each of which may do everything with the names of its own prefix.
 
 use http::Method;
+use levada_harness::patiently;
 use serde_json::{Value, json};
 
-use crate::harness::{Answer, pause_between_checks};
+use crate::harness::Answer;
 use crate::processors::document;
 use crate::produce::count;
 use crate::redrive::redrive;
@@ -118,9 +119,10 @@ async fn a_query_over_another_teams_topic_names_its_own_topic_for_dead_letters()
     let query = "CREATE STREAM a_copy WITH (DEAD_LETTER_TOPIC='a_dead') AS SELECT n FROM b_in";
     lines(teams.sql(&teams.a, query).await);
     produce(&teams.broker, "b_in", json!([{ "key": "k", "value_base64": "/w==", "headers": [["trace", "1"]] }])).await;
-    while teams.broker.get("/v1/topics/a_dead/records?from=earliest").await.json()["records"].get(0).is_none() {
-        pause_between_checks().await;
-    }
+    patiently("the dead letter is stored", async || {
+        teams.broker.get("/v1/topics/a_dead/records?from=earliest").await.json()["records"].get(0).is_some()
+    })
+    .await;
     teams.broker.get("/v1/topics/b_in.dead-letter").await.expect(404);
     assert_eq!(teams.redrive("a_dead", json!({ "to": "b_in" })).await, ["sent"]);
 }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use levada_engine::{
     ClusterOptions, ClusterTiming, Engine, OffsetCommit, PeerError, PeerFuture, PeerMessage, Peers, StartPosition,
 };
+use levada_harness::Wait;
 use levada_kafka::messages::create_topics::{CreatableReplicaAssignment, CreatableTopic};
 use levada_kafka::messages::{
     add_partitions_to_txn, alter_configs, alter_partition_reassignments as reassign, create_partitions, create_topics,
@@ -17,7 +17,7 @@ use levada_kafka::{ErrorCode, KafkaEndpoint, TestClient};
 use levada_model::GroupName;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::{Instant, interval};
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::admin::new_topic;
@@ -126,10 +126,9 @@ impl Cluster {
 
     /// Waits until node 1 describes the partitions of `t` so: leader, epoch, replicas, in-sync replicas, offline replicas.
     async fn wait_for(&self, expected: &[&str]) {
-        let (begun, mut ticks, mut client) =
-            (Instant::now(), interval(Duration::from_millis(10)), self.client(1).await);
+        let mut client = self.client(1).await;
+        let wait = Wait::within(LONG);
         loop {
-            ticks.tick().await;
             let found = topics(&mut client, &["t"], false).await.remove(0).partitions.into_iter().map(|it| {
                 format!(
                     "{} e{} {:?} {:?} {:?}",
@@ -140,7 +139,7 @@ impl Cluster {
             if found == expected {
                 return;
             }
-            assert!(begun.elapsed() < LONG, "expected {expected:?}, found {found:?}");
+            wait.pause(&format!("{found:?} is {expected:?}")).await;
         }
     }
 }
@@ -327,11 +326,11 @@ async fn a_client_gets_the_addresses_of_its_own_endpoint_for_the_nodes_that_have
                 .map(|(name, advertise)| KafkaEndpoint { name, listen, advertise: advertise.parse().ok() }),
         );
     });
-    let (begun, mut ticks) = (Instant::now(), interval(Duration::from_millis(10)));
-    while third.engine.describe_cluster().nodes[1].kafka_listeners.is_empty() {
-        assert!(begun.elapsed() < LONG, "node 2 has not published its listener");
-        ticks.tick().await;
-    }
+    Wait::within(LONG)
+        .until("node 2 has published its listener", async || {
+            !third.engine.describe_cluster().nodes[1].kafka_listeners.is_empty()
+        })
+        .await;
     assert_eq!(cluster.create(assigned(&[&[1]], &[])).await.0, 0);
     third.engine.confirm_metadata().await.expect("a quorum");
     let expected = [("node-1:9092 node-2:9092 node-3:9092", 1), ("inside-2:19092 inside-3:19092", 3)];

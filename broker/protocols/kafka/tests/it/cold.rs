@@ -1,13 +1,11 @@
 //! Fetch and ListOffsets for records that only the store has.
 
-use std::time::Duration;
-
 use levada_engine::EngineStore;
+use levada_harness::Wait;
 use levada_kafka::ErrorCode;
 use levada_log::NewBatch;
 use levada_object_store::SimStore;
 use serde_json::json;
-use tokio::time::{Instant, interval};
 
 use crate::harness::{Broker, LONG, START};
 use crate::records::{batch, batch_with, fetch, fetch_request, list_offset, outline, store};
@@ -26,12 +24,11 @@ async fn cold_records_are_fetched_and_found_and_a_missing_object_is_a_storage_er
     let mut client = broker.client().await;
     store(&mut client, 0, batch_with(NewBatch::default(), &[("a", START.0), ("b", START.0 + 5), ("c", START.0)])).await;
     broker.clock.advance(2_000);
-    let (begun, mut ticks) = (Instant::now(), interval(Duration::from_millis(2)));
+    let wait = Wait::within(LONG);
     while list_offset(&mut client, -4, 0).await != (3, -1) {
-        assert!(begun.elapsed() < LONG, "the records stay on the disk");
         broker.engine.run_maintenance().await;
         broker.engine.run_uploads().await;
-        ticks.tick().await;
+        wait.pause("the records have left the disk").await;
     }
     store(&mut client, 0, batch(&["d"])).await;
     for (time, offset) in [(-1, 4), (-2, 0), (-3, 1), (-5, 2), (-6, 3), (START.0 + 1, 1)] {

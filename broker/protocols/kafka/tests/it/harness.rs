@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{ClusterOptions, CreateTopic, Engine, EngineOptions, GroupOptions};
+use levada_harness::Wait;
 use levada_kafka::{KafkaEndpoint, KafkaListener, KafkaOptions, TestClient};
 use levada_log::SimStorage;
 use levada_model::{ManualClock, Principal, Timestamp, TopicName};
 use serde_json::{Value, json};
 use tokio::sync::SetOnce;
-use tokio::time::{Instant, interval};
 use uuid::Uuid;
 
 /// The time at which tests begin.
@@ -102,15 +102,14 @@ impl Broker {
 
     /// Waits until the metrics of the listener have this line, after their prefix.
     pub(crate) async fn wait_for_metric(&self, line: &str) {
-        let (begun, mut ticks) = (Instant::now(), interval(Duration::from_millis(2)));
+        let wait = Wait::within(LONG);
         loop {
-            ticks.tick().await;
             let mut page = String::new();
             prometheus_client::encoding::text::encode(&mut page, &self.listener.metrics()).expect("a text");
             if page.contains(&format!("\nlevada_kafka_{line}\n")) {
                 return;
             }
-            assert!(begun.elapsed() < LONG, "no {line} in {page}");
+            wait.pause(&format!("{line} is in {page}")).await;
         }
     }
 }

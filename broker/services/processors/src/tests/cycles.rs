@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{Engine, ProduceRecord, ProduceRequest};
+use levada_harness::Wait;
 use levada_log::SimStorage;
 use levada_membership::{ClusterOptions, ReplicatedMetadata};
 use levada_metadata::{Guarantee, OnError, ProcessorImage, ProcessorSpec, SourceSpec, StartPosition, Then};
@@ -82,11 +83,5 @@ async fn a_stored_cycle_does_not_run_and_other_processors_do() {
     service.delete_processor(&who, &processor("back"), false).await.expect("deleted");
     let resumed = service.pause_processor(&who, &processor("there"), false).await.expect("there");
     assert_eq!(resumed.state, ProcessorState::Running);
-    timeout(Duration::from_secs(30), async {
-        while end_of(&engine, "b") != 2 {
-            tokio::task::yield_now().await;
-        }
-    })
-    .await
-    .expect("it runs again");
+    Wait::busy().until("it runs again", async || end_of(&engine, "b") == 2).await;
 }

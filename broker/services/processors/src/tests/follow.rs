@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_engine::{Engine, ProduceRecord, ProduceRequest};
+use levada_harness::Wait;
 use levada_log::SimStorage;
 use levada_metadata::Command;
 use levada_model::{ManualClock, Principal, Record, Timestamp, TopicName};
-use tokio::task::yield_now;
 use tokio::time::timeout;
 
 use super::cycles::{between, end_of, processor};
@@ -18,15 +18,6 @@ use crate::service::ProcessorService;
 /// No runner is notified of it.
 async fn propose(service: &ProcessorService, command: Command) {
     service.engine.propose_if(&Principal::broker(), command, &|_| true).await.expect("the command is applied");
-}
-
-async fn until(what: &str, is_true: impl Fn() -> bool) {
-    let poll = async {
-        while !is_true() {
-            yield_now().await;
-        }
-    };
-    timeout(Duration::from_secs(30), poll).await.unwrap_or_else(|_| panic!("it never happened: {what}"));
 }
 
 /// Stores a record in the topic `a`.
@@ -57,17 +48,17 @@ async fn processors_are_started_changed_paused_and_removed() {
     }
     produce_to_source(&engine).await;
     put_processor(&service, "b").await;
-    until("it runs", || end_of(&engine, "b") == 1).await;
+    Wait::busy().until("it runs", async || end_of(&engine, "b") == 1).await;
     propose(&service, Command::PauseProcessor { name: processor("p"), paused: true }).await;
-    until("it is paused", || state(&service) == Some(ProcessorState::Paused)).await;
+    Wait::busy().until("it is paused", async || state(&service) == Some(ProcessorState::Paused)).await;
     produce_to_source(&engine).await;
     put_processor(&service, "c").await;
     propose(&service, Command::PauseProcessor { name: processor("p"), paused: false }).await;
-    until("it continues with its new document", || end_of(&engine, "c") == 1).await;
+    Wait::busy().until("it continues with its new document", async || end_of(&engine, "c") == 1).await;
     assert_eq!(end_of(&engine, "b"), 1);
     // So that the old document does not process the next record.
     propose(&service, Command::PauseProcessor { name: processor("p"), paused: true }).await;
-    until("it is paused again", || state(&service) == Some(ProcessorState::Paused)).await;
+    Wait::busy().until("it is paused again", async || state(&service) == Some(ProcessorState::Paused)).await;
     propose(&service, Command::DeleteProcessor { name: processor("p"), keep_state: false }).await;
     put_processor(&service, "b").await;
     // Until the runner has followed, it copies records as before.
@@ -78,7 +69,7 @@ async fn processors_are_started_changed_paused_and_removed() {
     };
     timeout(Duration::from_secs(30), created_again).await.expect("it runs after it was created again");
     propose(&service, Command::DeleteProcessor { name: processor("p"), keep_state: false }).await;
-    until("it is removed", || state(&service).is_none()).await;
+    Wait::busy().until("it is removed", async || state(&service).is_none()).await;
 }
 
 #[tokio::test]
@@ -92,7 +83,7 @@ async fn a_dropped_engine_with_a_running_processor_is_released() {
     }
     produce_to_source(&engine).await;
     put_processor(&service, "b").await;
-    until("it runs", || end_of(&engine, "b") == 1).await;
+    Wait::busy().until("it runs", async || end_of(&engine, "b") == 1).await;
     drop((engine, service));
-    until("all tasks have released the storage", || storage.strong_count() == 0).await;
+    Wait::busy().until("all tasks have released the storage", async || storage.strong_count() == 0).await;
 }

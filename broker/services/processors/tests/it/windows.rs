@@ -18,12 +18,12 @@ mod unclean;
 mod warnings;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use levada_engine::{AlterTopic, EngineOptions, ProduceRecord, TransactionOutcome};
 use levada_fake_host::{HostHandle, module};
 use levada_harness::modules::of;
-use levada_harness::{Bench, Node, START, create, fetch, modules, offsets, p, produce, record};
+use levada_harness::{Bench, Node, Pace, START, Wait, create, fetch, modules, offsets, p, produce, record};
 use levada_log::{CrashPlan, SimStorage};
 use levada_model::{Offset, Record, Timestamp};
 use levada_processors::{
@@ -103,7 +103,7 @@ impl Broker {
     }
 
     async fn catch_up(&self) {
-        eventually("the processor has caught up", async || has_caught_up(self).await).await;
+        long_wait().until("the processor has caught up", async || has_caught_up(self).await).await;
     }
 
     /// The committed records of a topic's first partition.
@@ -125,7 +125,7 @@ impl Broker {
 
     /// The entries of a query, written like rows.
     async fn query(&self, query: StateQuery) -> (Vec<String>, bool) {
-        eventually("the state is restored", async || !info(self).await.tasks.is_empty()).await;
+        long_wait().until("the state is restored", async || !info(self).await.tasks.is_empty()).await;
         let (entries, has_more) = self.processors.processor_state(&me(), &called(P), query).await.expect("an answer");
         let entries = entries.into_iter().map(|entry| {
             let (window, value) = (entry.window.expect("a window"), entry.value.expect("a value"));
@@ -159,7 +159,7 @@ impl Broker {
 
     /// Waits until the sink has rows that are not committed.
     async fn until_uncommitted_rows(&self) {
-        eventually("a row is stored", async || self.has_uncommitted_rows()).await;
+        long_wait().until("a row is stored", async || self.has_uncommitted_rows()).await;
     }
 
     fn has_uncommitted_rows(&self) -> bool {
@@ -192,14 +192,10 @@ async fn has_caught_up(engine: &Node) -> bool {
     !info.tasks.is_empty() && info.tasks.iter().all(|task| task.lag == 0)
 }
 
-/// Like `until`, for work that needs the cores and may take long on a busy machine.
-#[expect(clippy::disallowed_methods, reason = "a pause between two checks of the condition")]
-async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let start = Instant::now();
-    while !holds().await {
-        assert!(start.elapsed() < Duration::from_secs(240) * soak(), "it never came that {what}");
-        tokio::time::sleep(Duration::from_millis(1) + start.elapsed() / 50).await;
-    }
+/// A wait for work that needs the cores, and may take long on a busy machine.
+fn long_wait() -> Wait {
+    let pace = Pace::Slowing { first: Duration::from_millis(1), divisor: 50, max: Duration::from_secs(5) };
+    Wait::within(Duration::from_secs(240) * soak()).at(pace)
 }
 
 /// By how much `LEVADA_SOAK` makes the random and the large tests longer.

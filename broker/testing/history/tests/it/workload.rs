@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::thread;
 
+use levada_harness::{Pace, Wait};
 use levada_history::{Event, Rule, Setting, View, Violation, Workload};
 use levada_model::{GroupName, Offset};
 
@@ -48,9 +49,9 @@ fn violations(seed: u64, bug: Bug) -> Vec<Violation> {
             }
         }
         for crash in 1..=3 {
-            while workload.ended().0 < 15 * crash || workload.ended().1 < 4 * crash {
-                thread::yield_now();
-            }
+            Wait::patient().at(Pace::Busy).block_until("more transactions have ended", || {
+                workload.ended().0 >= 15 * crash && workload.ended().1 >= 4 * crash
+            });
             workload.history().note(Event::Down("killed"));
             workload.broker().crash();
             workload.history().note(Event::Up);

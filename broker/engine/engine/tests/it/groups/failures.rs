@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use levada_engine::{Engine, GroupDescription, GroupError, GroupState, OffsetCommit, StartPosition};
-use levada_harness::{Bench, Gate, LONG, create, me, name, p, poll_times, until};
+use levada_harness::{Bench, Gate, LONG, Wait, create, me, name, p, poll_times, until};
 use levada_log::{CrashPlan, SimStorage};
 use levada_model::{Offset, limits};
 use tokio::task::JoinSet;
@@ -148,14 +148,10 @@ async fn nothing_is_stored_after_a_failed_append() {
     let (mut first, mut second) = (pin!(commit(1)), pin!(commit(2)));
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
     assert!(first.as_mut().poll(&mut context).is_pending());
-    while engine.stats().waiting_appends > 0 {
-        std::thread::yield_now();
-    }
+    Wait::busy().block_until("the owner has taken the append", || engine.stats().waiting_appends == 0);
     // The maintenance waits for the owner. An await would let the coordinator's task run.
     let mut maintenance = pin!(tokio::task::unconstrained(engine.run_maintenance()));
-    while maintenance.as_mut().poll(&mut context).is_pending() {
-        std::thread::yield_now();
-    }
+    Wait::busy().block_until("the maintenance has ended", || maintenance.as_mut().poll(&mut context).is_ready());
     disk.heal();
     assert!(second.as_mut().poll(&mut context).is_pending());
     let (first, second) = (first.await, second.await);

@@ -2,8 +2,10 @@
 
 use std::process::Command;
 
+use levada_harness::patiently;
+
 use super::links::Links;
-use super::nodes::{Nodes, until};
+use super::nodes::Nodes;
 use crate::program::{run, write_file};
 
 #[tokio::test]
@@ -42,11 +44,11 @@ async fn a_member_that_the_controller_cannot_call_says_so() {
     nodes.start(2);
     let words = "the controller cannot call this node; check --advertise and the network";
     // The node sends heartbeats only until it forgets the silent controller. On a busy machine it may miss that time.
-    until(words, async || {
+    patiently(words, async || {
         links.cut(&[]);
         nodes.until("node 2 is alive", |cluster| cluster.nodes[1].alive).await;
         links.cut(&[(nodes.address(1), nodes.address(2))]);
-        until("a node notices the cut", async || {
+        patiently("a node notices the cut", async || {
             nodes.log(2).contains(words) || nodes.at(1).client.cluster().await.is_ok_and(|it| !it.nodes[1].alive)
         })
         .await;
@@ -80,7 +82,7 @@ async fn a_node_of_another_cluster_stops_and_keeps_its_records() {
     nodes.flags.insert(2, format!("--join={}", nodes.address(1)));
     nodes.start(2);
     assert_eq!(nodes.levada(2, "consume t").ok(), "1\n");
-    until("it warns", async || nodes.log(2)[earlier..].contains("cannot check --join")).await;
+    patiently("it warns", async || nodes.log(2)[earlier..].contains("cannot check --join")).await;
 }
 
 #[tokio::test]
@@ -117,6 +119,6 @@ async fn the_only_eligible_replica_gets_its_deleted_log_back_from_another_node()
     nodes.wait_until_in_sync();
     assert_eq!(nodes.levada(1, "consume t").ok(), "1\n");
     for words in ["the directory of a replica is missing", "another replica has a longer log and takes over"] {
-        until(words, async || nodes.log(1).contains(words)).await;
+        patiently(words, async || nodes.log(1).contains(words)).await;
     }
 }

@@ -8,10 +8,11 @@ use std::collections::HashMap;
 use std::fs::{self, File};
 
 use levada_client::NewRecord;
+use levada_harness::Wait;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::nodes::{Nodes, until_ok};
+use super::nodes::Nodes;
 use crate::module_proofs::broker::{Broker, texts};
 use crate::program::http_client;
 
@@ -72,7 +73,7 @@ async fn repeat_exchanges(nodes: &Nodes, release: &str) {
     for (line, node) in exchanges.lines().zip((1..=3).cycle()) {
         let exchange: Exchange = serde_json::from_str(line).expect("an exchange");
         // After a start, high watermarks must catch up, and coordinators and tasks must load their state.
-        until_ok(async || exchange.repeat(nodes.at(node)).await).await;
+        Wait::patient().until_ok(async || exchange.repeat(nodes.at(node)).await).await;
     }
 }
 
@@ -80,13 +81,18 @@ async fn commit_the_open_transaction(broker: &Broker) {
     let open = broker.client.transactions().await.expect("a list");
     let open = open.iter().find(|open| open.transactional_id == "open").expect("it is still open");
     broker.client.commit_transaction(&open.transaction).await.expect("it commits");
-    until_ok(async || {
-        let values: Vec<_> = texts(&broker.all("invoices").await).into_iter().flatten().collect();
-        let offsets = broker.client.committed_offsets("invoicing").await.expect("the group exists");
-        let found = format!("{} {:?}", values.join(" "), Vec::from_iter(offsets.values()));
-        if found == r#""executed" "committed" "open" "plain" "committed" "open" [1, 3]"# { Ok(()) } else { Err(found) }
-    })
-    .await;
+    Wait::patient()
+        .until_ok(async || {
+            let values: Vec<_> = texts(&broker.all("invoices").await).into_iter().flatten().collect();
+            let offsets = broker.client.committed_offsets("invoicing").await.expect("the group exists");
+            let found = format!("{} {:?}", values.join(" "), Vec::from_iter(offsets.values()));
+            if found == r#""executed" "committed" "open" "plain" "committed" "open" [1, 3]"# {
+                Ok(())
+            } else {
+                Err(found)
+            }
+        })
+        .await;
 }
 
 async fn continue_the_open_windows(broker: &Broker) {
@@ -106,11 +112,12 @@ async fn write_to_an_old_and_a_new_topic(broker: &Broker) {
     broker.topic("new", 1, json!({})).await;
     for (topic, expected) in [("customers", vec![2, 3, 4, 5, 6]), ("new", vec![0])] {
         broker.store(topic, &[NewRecord::text("Eve").with_key("c-5")]).await;
-        until_ok(async || {
-            let offsets: Vec<_> = broker.all(topic).await.iter().map(|record| record.offset).collect();
-            if offsets == expected { Ok(()) } else { Err(format!("{topic} has the offsets {offsets:?}")) }
-        })
-        .await;
+        Wait::patient()
+            .until_ok(async || {
+                let offsets: Vec<_> = broker.all(topic).await.iter().map(|record| record.offset).collect();
+                if offsets == expected { Ok(()) } else { Err(format!("{topic} has the offsets {offsets:?}")) }
+            })
+            .await;
     }
 }
 

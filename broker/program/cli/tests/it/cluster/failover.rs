@@ -6,11 +6,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use levada_api::{Partition, Placement};
 use levada_client::{AcksWord, Client, NewRecord, Record};
+use levada_harness::patiently;
 use serde_json::Value;
 use tokio::task::JoinSet;
 
 use super::gate::Gate;
-use super::nodes::{Nodes, until};
+use super::nodes::Nodes;
 use crate::program::{PATIENCE, Running, program};
 
 const CREATE: &str = "topic create orders --partitions 6 --replication-factor 3";
@@ -38,7 +39,7 @@ impl Producers {
 
     async fn make_progress(&self) {
         let enough = self.requests.load(Ordering::Relaxed) + 20;
-        until("records are stored", async || self.requests.load(Ordering::Relaxed) >= enough).await;
+        patiently("records are stored", async || self.requests.load(Ordering::Relaxed) >= enough).await;
     }
 
     /// Returns all acknowledged records. It panics if a request has failed.
@@ -84,7 +85,7 @@ async fn check_records(nodes: &Nodes, node: u32, acknowledged: &Places, keyless:
 /// The partition whose leader coordinates the only group.
 async fn partition_of_group(nodes: &Nodes) -> Partition {
     let mut found = None;
-    until("a leader has the group", async || {
+    patiently("a leader has the group", async || {
         let partitions = nodes.at(1).client.topic(OFFSETS).await.expect("a topic").partitions;
         found = partitions.into_iter().find(|partition| partition.high_watermark > 0);
         found.is_some()
@@ -112,9 +113,9 @@ async fn kill_9_under_load_loses_and_doubles_nothing_and_the_node_returns_to_the
     let gate = Gate::start(nodes.address(2), BENCH_BYTES).await;
     let line = format!("{BENCH} --linger-ms 0 --connections 3 --url http://{}", gate.address);
     let bench = Running::start(program().args(line.split(' ')));
-    until("the bench runs", async || gate.bytes_left() < BENCH_BYTES * 9 / 10).await;
+    patiently("the bench runs", async || gate.bytes_left() < BENCH_BYTES * 9 / 10).await;
     // On a busy machine, the leader may have moved again.
-    until("node 1 coordinates the group", async || {
+    patiently("node 1 coordinates the group", async || {
         let coordinates = partition_of_group(&nodes).await.leader == Some(1);
         if !coordinates {
             nodes.levada(1, &format!("cluster elect {of_group}")).ok();
@@ -135,7 +136,7 @@ async fn kill_9_under_load_loses_and_doubles_nothing_and_the_node_returns_to_the
     nodes
         .until("node 1 is missing", |it| !it.nodes[0].alive && it.partitions.under_replicated == it.partitions.total)
         .await;
-    until("the metrics show the next controller and the dead node", async || {
+    patiently("the metrics show the next controller and the dead node", async || {
         let metrics = nodes.metrics(2).await;
         [2, 3].iter().any(|node| metrics.contains(&format!("\nlevada_controller {node}\n")))
             && metrics.contains("\nlevada_nodes_dead 1\n")

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use levada_harness::patiently;
 use levada_history::{Dice, Event, Setting, Workload};
 use rustix::process::Signal;
 
 use super::links::Links;
-use super::nodes::{Nodes, until};
+use super::nodes::Nodes;
 use crate::kill_transactions::{HttpBroker, judge, prepare, start};
 use crate::program::{seed, soak};
 
@@ -41,7 +42,7 @@ async fn transactions_keep_all_guarantees_under_kills_pauses_and_cut_links() {
     let faults = [Fault::CutIncoming, Fault::Kill, Fault::Pause, Fault::Cut, Fault::CutOutgoing];
     for fault in (0..soak()).flat_map(|_| faults) {
         let enough = load.ended().0 + PACE;
-        until("transactions commit", async || load.ended().0 >= enough).await;
+        patiently("transactions commit", async || load.ended().0 >= enough).await;
         nodes.wait_until_in_sync();
         nodes.levada(1, "cluster elect").ok();
         let mut order = [1, 2, 3];
@@ -68,7 +69,7 @@ async fn fail_and_repair(nodes: &mut Nodes, links: &Links, broker: &HttpBroker, 
         Fault::CutIncoming => links.cut(&incoming),
         Fault::CutOutgoing => links.cut(&outgoing),
     }
-    until(&format!("the cluster reacts to {fault:?} of node {victim}"), async || {
+    patiently(&format!("the cluster reacts to {fault:?} of node {victim}"), async || {
         nodes.at(witness).client.cluster().await.is_ok_and(|cluster| !cluster.out_of_sync.is_empty())
     })
     .await;

@@ -3,12 +3,13 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
+use levada_harness::patiently;
 use levada_kafka::TestClient;
 use levada_kafka::messages::{metadata, sasl_authenticate, sasl_handshake};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
-use super::nodes::{Nodes, until};
+use super::nodes::Nodes;
 use crate::program::{Printed, ReservedPort, http_client, run, write_file};
 use crate::security::{JWKS, JWT};
 
@@ -119,7 +120,7 @@ async fn a_node_that_was_down_learns_newer_keys_and_a_removed_node_loses_its_key
     nodes.stop(3);
     nodes.start(4);
     as_operator(&nodes, 4, "cluster drain 1").ok();
-    until("node 4 has the vote of node 1", async || {
+    patiently("node 4 has the vote of node 1", async || {
         let cluster = as_operator(&nodes, 4, "cluster describe --output json").json();
         cluster["nodes"][0]["voter"] == false && cluster["nodes"][3]["voter"] == true && cluster["controller"] != 1
     })
@@ -128,12 +129,12 @@ async fn a_node_that_was_down_learns_newer_keys_and_a_removed_node_loses_its_key
     nodes.kill(2);
     nodes.start(3);
     nodes.start(2);
-    until("node 1 is removed", async || {
+    patiently("node 1 is removed", async || {
         operator_command(&nodes, 3, "cluster remove 1").output().is_ok_and(|it| it.status.success())
     })
     .await;
     nodes.kill(1);
-    until("its key is gone", async || {
+    patiently("its key is gone", async || {
         let file = nodes.path("probe");
         drop(fs::remove_file(&file));
         as_operator(&nodes, 3, &format!("cluster invite {}", file.display())).ok();
@@ -191,7 +192,7 @@ async fn a_running_cluster_moves_from_its_secret_to_tls_and_a_login_without_a_st
     let mut connections = Vec::new();
     for (node, port) in (1..).zip(&kafka_ports) {
         // A node that was slow for a second applies the grant later.
-        until("the JWT is granted", async || produce(&nodes, node, JWT).await == StatusCode::OK).await;
+        patiently("the JWT is granted", async || produce(&nodes, node, JWT).await == StatusCode::OK).await;
         stored += 1;
         kafka_client(port, JWT).await.expect("the JWT logs in");
         assert_eq!(kafka_client(port, &JWT.replace("._7MK", "._8MK")).await.err(), Some(58));

@@ -5,9 +5,9 @@ use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use levada_api::Cluster;
+use levada_harness::patiently;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
@@ -15,8 +15,6 @@ use crate::module_proofs::broker::Broker;
 use crate::program::{PATIENCE, Printed, ReservedPort, Running, Server, http_client, program};
 
 const NODES_MAX: usize = 4;
-/// The time between two checks of a condition, which leaves the CPU to the nodes.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How much of each node's log a failed test shows.
 const LOG_LINES_SHOWN: usize = 60;
 
@@ -96,7 +94,7 @@ impl Nodes {
     pub(super) async fn start_until_logged(&self, node: u32, words: &str) -> Running {
         let before = self.log(node).len();
         let running = Running::start(&mut self.command(node));
-        until(words, async || self.log(node)[before..].contains(words)).await;
+        patiently(words, async || self.log(node)[before..].contains(words)).await;
         running
     }
 
@@ -116,8 +114,10 @@ impl Nodes {
     /// Waits until each running node has reported a condition. A report with a warning may be old, and does not count.
     pub(super) async fn until(&self, what: &str, is_true: impl Fn(&Cluster) -> bool) {
         for broker in self.running.values() {
-            until(what, async || broker.client.cluster().await.is_ok_and(|it| it.warning.is_none() && is_true(&it)))
-                .await;
+            patiently(what, async || {
+                broker.client.cluster().await.is_ok_and(|it| it.warning.is_none() && is_true(&it))
+            })
+            .await;
         }
     }
 
@@ -125,7 +125,7 @@ impl Nodes {
     pub(super) async fn until_metrics_show(&self, topic: &str, partition: u32, condition: &str) {
         let labels = format!(r#"topic="{topic}",partition="{partition}",condition="{condition}""#);
         for node in self.running.keys() {
-            until(&labels, async || {
+            patiently(&labels, async || {
                 let metrics = self.metrics(*node).await;
                 let count = metrics.matches(&format!(r#"condition="{condition}""#)).count();
                 metrics.contains(&format!("levada_partition_condition{{{labels}}} 1\n"))
@@ -168,19 +168,5 @@ impl Drop for Nodes {
                 assert!(!log.contains("panicked"), "node {node}: {log}");
             }
         }
-    }
-}
-
-/// Waits until a condition is true.
-pub(crate) async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
-    until_ok(async || if is_true().await { Ok(()) } else { Err(format!("it never happened: {what}")) }).await;
-}
-
-/// Waits until a check succeeds. A failed test shows its last error.
-pub(super) async fn until_ok(mut check: impl AsyncFnMut() -> Result<(), String>) {
-    let begun = Instant::now();
-    while let Err(error) = check().await {
-        assert!(begun.elapsed() < PATIENCE, "{error}");
-        tokio::time::sleep_until(tokio::time::Instant::now() + POLL_INTERVAL).await;
     }
 }

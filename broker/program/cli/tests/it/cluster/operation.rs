@@ -3,11 +3,12 @@
 use std::fs;
 
 use levada_api::{Effect, ErrorCode};
+use levada_harness::patiently;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use super::nodes::{Nodes, until};
-use crate::program::{Running, levada, program, run, wait_for};
+use super::nodes::Nodes;
+use crate::program::{Running, levada, program, run, slowly};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_node_grows_to_a_cluster_and_is_then_replaced_and_cannot_return() {
@@ -29,7 +30,7 @@ async fn a_single_node_grows_to_a_cluster_and_is_then_replaced_and_cannot_return
     nodes.wait_until_in_sync();
     assert_eq!(nodes.levada(2, "topic describe single --output json").json()["partitions"][0]["replicas"], json!([4]));
     nodes.levada(2, "cluster remove 1").ok();
-    until("node 1 stops", async || nodes.log(1).contains("\nerror: ")).await;
+    patiently("node 1 stops", async || nodes.log(1).contains("\nerror: ")).await;
     assert_eq!(nodes.take(1).ended().0.code(), Some(1));
     assert_eq!(nodes.start_until_logged(1, "was removed").await.wait().code(), Some(1));
     nodes.until("the others vote", |it| it.nodes.len() == 3 && it.nodes.iter().all(|node| node.voter)).await;
@@ -56,7 +57,7 @@ async fn a_node_without_a_quorum_says_so_and_can_found_a_new_cluster_with_its_re
     let described = nodes.levada(3, "cluster describe --wait 0");
     assert!(described.code == Some(1) && described.out.contains("quorum"), "{described:?}");
     assert_eq!(described.out.matches("unknown").count(), 2, "{described:?}");
-    until("node 3 names the voters", async || nodes.log(3).contains("needs 2 of the voters")).await;
+    patiently("node 3 names the voters", async || nodes.log(3).contains("needs 2 of the voters")).await;
     nodes.kill(3);
 
     assert!(levada(&recover[..3]).failed(2).contains("--accept-loss"));
@@ -218,6 +219,8 @@ async fn one_command_starts_three_nodes_and_starts_them_again_with_their_records
         let pid = serde_json::from_str::<Value>(&lines[2]).expect("JSON")["pid"].to_string().parse().expect("a number");
         kill_process(Pid::from_raw(pid).expect("it is positive"), Signal::TERM).expect("the node runs");
         let ended = format!("the node at http://{} has ended (exit status: 0); to start it again", addresses[2]);
-        wait_for(|| fs::read_to_string(&notes).expect("it is read").contains(&ended));
+        slowly().block_until("the notes report the end", || {
+            fs::read_to_string(&notes).expect("it is read").contains(&ended)
+        });
     }
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use levada_api::{Problem, Processor, ProcessorState};
 use levada_client::{AcksWord, Client, FetchQuery, NewRecord, Record};
+use levada_harness::{Pace, Wait};
 use serde_json::{Value, json};
 
 use crate::program::{PATIENCE, Server, http_client};
@@ -152,16 +153,14 @@ impl Broker {
 
     /// Waits until a condition is true for a running processor.
     pub(crate) async fn processor_that(&self, name: &str, is: impl Fn(&Processor) -> bool) -> Processor {
-        let (begun, mut ticks) = (Instant::now(), tokio::time::interval(POLL_INTERVAL));
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let wait = Wait::patient().at(Pace::Every(POLL_INTERVAL));
         loop {
-            ticks.tick().await;
             let processor = self.processor_info(name).await;
             if is(&processor) {
                 return processor;
             }
             assert_eq!(processor.state, ProcessorState::Running, "{processor:?}");
-            assert!(begun.elapsed() < PATIENCE, "{processor:?}");
+            wait.pause(&format!("this has changed: {processor:?}")).await;
         }
     }
 }

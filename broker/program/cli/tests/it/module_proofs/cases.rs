@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 
 use levada_client::{AcksWord, FetchQuery, NewRecord};
 use levada_fixtures::{CASES, Guest, embed, stamp};
+use levada_harness::Wait;
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::broker::{Broker, document, header, says, texts};
-use crate::program::{PATIENCE, Server, pause_between_checks, soak, write_file};
+use crate::program::{Server, soak, write_file};
 
 /// Size of the header of a record batch (v2).
 const BATCH_HEAD_BYTES: usize = 61;
@@ -64,14 +65,13 @@ async fn with_pause_a_failing_record_stops_the_processor_and_is_named() {
     with_poison(&broker).await;
     broker.topic("out", 2, json!({})).await;
     broker.processor("p", &document("in", "cases", "out", json!({ "on_error": { "then": "pause" } }))).await;
-    let begun = std::time::Instant::now();
+    let wait = Wait::patient();
     let failed = loop {
         let processor_info = broker.processor_info("p").await;
         if processor_info.state.as_str() == "failed" {
             break processor_info;
         }
-        assert!(begun.elapsed() < PATIENCE, "{processor_info:?}");
-        pause_between_checks().await;
+        wait.pause(&format!("it has failed: {processor_info:?}")).await;
     };
     let failure = failed.failure.expect("it says why");
     assert_eq!((failure.topic.as_deref(), failure.partition, failure.offset), (Some("in"), Some(0), Some(1)));

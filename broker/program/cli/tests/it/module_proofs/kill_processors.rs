@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use levada_client::{AcksWord, Client, NewRecord, Record};
 use levada_fixtures::CASES;
+use levada_harness::patiently;
 use levada_history::Dice;
 use rustix::process::Signal;
 use serde_json::json;
@@ -13,7 +14,7 @@ use tokio::task::JoinSet;
 
 use super::broker::{Broker, counted, document};
 use super::report;
-use crate::program::{Server, pause_between_checks, seed, soak};
+use crate::program::{Server, seed, soak};
 
 const KILLS: u64 = 8;
 const PARTITIONS: u32 = 2;
@@ -114,9 +115,7 @@ async fn processors_lose_no_record_and_with_exactly_once_repeat_none_after_kill_
             let client = Client::new(&broker.server.url).expect("a valid address");
             producers.spawn(produce(client, partition, kill, 100));
         }
-        while broker.sunk("exactly").await < enough {
-            pause_between_checks().await;
-        }
+        patiently("more is processed", async || broker.sunk("exactly").await >= enough).await;
         broker.server.running.signal(Signal::KILL);
         producers.join_all().await;
         drop(broker);

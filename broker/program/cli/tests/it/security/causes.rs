@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use levada_access::{SCRAM_ITERATIONS, ScramMechanism};
+use levada_harness::patiently;
 use levada_kafka::TestClient;
 use levada_kafka::messages::{alter_user_scram_credentials as passwords, sasl_authenticate, sasl_handshake};
 use levada_model::{Clock, SystemClock, Timestamp};
@@ -10,7 +11,6 @@ use levada_tls::testing::TestAuthority;
 use serde_json::{Value, json};
 
 use super::{Broker, Home, JWKS, JWT};
-use crate::cluster::nodes::until;
 use crate::program::write_file;
 
 fn address(broker: &Broker<'_>, listener: &str) -> SocketAddr {
@@ -49,7 +49,8 @@ async fn each_listener_logs_why_it_rejects_a_certificate() {
             open.push(ours.connect(address(&broker, listener), Some(&certificate)).await.expect("it learns it later"));
         }
         for listener in ["levada_http", "levada_kafka"] {
-            until(words, async || home.read("log").lines().any(|it| it.contains(listener) && it.contains(words))).await;
+            patiently(words, async || home.read("log").lines().any(|it| it.contains(listener) && it.contains(words)))
+                .await;
         }
     }
     assert!(home.read("log").lines().any(|line| line.contains("WARN") && line.contains("rejected the certificate")));
@@ -88,7 +89,7 @@ async fn a_password_shows_in_lists_and_only_the_operator_learns_why_it_fails() {
         let challenge = authenticate(&mut client, format!("n,,n={user},r=abc")).await.auth_bytes;
         let nonce = str::from_utf8(&challenge).expect("text").split(',').next().expect("a nonce");
         replies.push(authenticate(&mut client, format!("c=biws,{nonce},p=AAAA")).await.error_message);
-        until(cause, async || home.read("log").contains(cause)).await;
+        patiently(cause, async || home.read("log").contains(cause)).await;
     }
     assert!(replies[0].is_some() && replies[0] == replies[1] && !home.read("log").contains("pasted-secret"));
     assert_eq!(broker.levada("token create Ada").failed(1).matches("invalid name").count(), 1);

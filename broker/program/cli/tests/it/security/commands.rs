@@ -4,11 +4,11 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 use std::thread;
 
+use levada_harness::patiently;
 use rustix::process::Signal;
 use serde_json::json;
 
 use super::Home;
-use crate::cluster::nodes::until;
 use crate::program::{Running, run, write_file};
 
 #[tokio::test]
@@ -58,7 +58,7 @@ async fn a_token_is_created_granted_rotated_and_revoked() {
     assert_eq!(lifetime_ms.map(|ms| ms / 3_600_000), Some(48));
 
     let entry = format!("done    operator: revoke token {id} of sensor  (from 127.0.0.1)");
-    until(&entry, async || broker.levada("audit").out.contains(&entry)).await;
+    patiently(&entry, async || broker.levada("audit").out.contains(&entry)).await;
     let entries = broker.levada("audit --from earliest --output json").json();
     assert!(entries.as_array().is_some_and(|all| all.iter().any(|entry| entry["action"] == "grant")), "{entries}");
     assert_eq!(broker.levada("audit --follow --max 1").ok().lines().count(), 1);
@@ -132,11 +132,13 @@ async fn grants_groups_quotas_and_owners_are_changed_and_shown() {
     broker.levada("quota set-storage full 1").ok();
     broker.levada("produce full").ok();
     assert!(broker.levada("produce full").failed(1).contains("storage quota of 1 bytes"));
-    until("the log has the request", async || home.read("log").contains("status=429")).await;
+    patiently("the log has the request", async || home.read("log").contains("status=429")).await;
     assert_eq!(home.read("log").matches("status=429").count(), 1);
     assert!(broker.levada("processor set-owner p a").ok().starts_with("processor p has the permissions of a, and is "));
-    until("the processor stops", async || broker.levada("processor describe p").ok().contains("a may not write topic"))
-        .await;
+    patiently("the processor stops", async || {
+        broker.levada("processor describe p").ok().contains("a may not write topic")
+    })
+    .await;
 
     broker.levada("grant a read --topic out").ok();
     let ticket = broker.levada_as(&token, "ticket in --lifetime 1m").ok();

@@ -3,6 +3,7 @@
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::{SinkExt as _, StreamExt as _};
 use levada_access::Invitation;
+use levada_harness::patiently;
 use levada_kafka::TestClient;
 use levada_kafka::messages::{sasl_authenticate, sasl_handshake};
 use reqwest::redirect::Policy;
@@ -15,7 +16,6 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 use super::provider::Provider;
 use super::start::JWT_FLAGS;
 use super::{Broker, Home, JWT};
-use crate::cluster::nodes::until;
 use crate::program::{http_client, run, write_file};
 
 const OIDC_SECRET: &str = "the-brokers-own-secret-at-its-provider-7f3a9c1e5b";
@@ -71,7 +71,7 @@ async fn case_23_no_secret_is_shown_after_every_kind_of_credential_was_sent_to_e
     let (invitation, invited_logs) = invite_node(&broker);
     others.extend(invitation.into_iter().chain([OIDC_SECRET, CLUSTER_SECRET].map(str::to_owned)));
     for words in ["denied", "jwt:bob", "accept invited node"] {
-        until(words, async || broker.levada("audit --from earliest").out.contains(words)).await;
+        patiently(words, async || broker.levada("audit --from earliest").out.contains(words)).await;
     }
     let audit = broker.levada("audit --from earliest --output ndjson").ok();
     assert!(metrics.contains("levada_ready") && printed.contains("oidc-secret") && log.contains("/v1/whoami"));

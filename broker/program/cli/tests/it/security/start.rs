@@ -5,8 +5,9 @@ use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::process::Stdio;
 
+use levada_harness::patiently;
+
 use super::{Home, JWT};
-use crate::cluster::nodes::until;
 use crate::program::{Running, run, terminal, write_file};
 
 pub(super) const JWT_FLAGS: &str = "--jwt-keys=jwks.json --jwt-issuer=https://login.example --jwt-audience=levada";
@@ -83,7 +84,7 @@ async fn the_link_goes_to_a_terminal_but_not_to_a_pipe_or_the_journal() {
     let mut serve = home.serve("--auth=on --output=json");
     let mut child =
         serve.env("JOURNAL_STREAM", stream).stdout(journal).stderr(Stdio::null()).spawn().expect("it starts");
-    until("the ready line", async || home.read("journal").ends_with('\n')).await;
+    patiently("the ready line", async || home.read("journal").ends_with('\n')).await;
     child.kill().and_then(|()| child.wait()).expect("it ends");
     assert!(home.read("journal").contains(r#""login_link":null"#), "{}", home.read("journal"));
 }

@@ -4,16 +4,14 @@ use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Instant;
 
 use levada_client::NewRecord;
 use levada_examples::example;
+use levada_harness::{Wait, patiently};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::program::{
-    PATIENCE, ReservedPort, Running, Server, http_client, pause_between_checks, program, terminal, write_file,
-};
+use crate::program::{PATIENCE, ReservedPort, Running, Server, http_client, program, terminal, write_file};
 
 /// The program, started by a shell after a command.
 fn after(prelude: &str, program: impl AsRef<std::ffi::OsStr>) -> Command {
@@ -81,9 +79,10 @@ async fn a_broker_that_cannot_print_its_address_says_so_and_continues() {
     command.args(["serve", &format!("--listen={}", port.address()), "--data-dir"]).arg(dir.path());
     command.stdout(closed_pipe()).stderr(File::create_new(&log).expect("a log"));
     let mut child = command.spawn().expect("it starts");
+    let wait = Wait::patient();
     while !fs::read_to_string(&log).expect("the log").contains("was not printed") {
         assert_eq!(child.try_wait().expect("its status"), None);
-        pause_between_checks().await;
+        wait.pause("the log has the warning").await;
     }
     let ready = http_client().get(format!("http://{}/readyz", port.address())).send().await;
     child.kill().and_then(|()| child.wait()).expect("it ends");
@@ -110,11 +109,9 @@ async fn a_reason_that_quotes_a_record_stays_in_its_line_of_the_log_and_of_the_t
     server.levada(&["processor", "put", "p", processor.to_str().expect("text")]).ok();
     let record = r#"{"a\u001b[2J\nFORGED":1}"#;
     server.pipe(&["produce", "in"], record).ok();
-    let (noted, begun) = (server.pipe(&["produce", "out"], record).failed(1), Instant::now());
-    while !fs::read_to_string(&log).expect("the log").contains("FORGED") {
-        assert!(begun.elapsed() < PATIENCE, "the processor does not stop");
-        pause_between_checks().await;
-    }
+    let noted = server.pipe(&["produce", "out"], record).failed(1);
+    patiently("the processor has stopped", async || fs::read_to_string(&log).expect("the log").contains("FORGED"))
+        .await;
     for text in [noted, fs::read_to_string(log).expect("the log")] {
         assert!(text.contains("\\nFORGED") && !text.contains("\nFORGED") && !text.contains('\x1b'), "{text}");
     }

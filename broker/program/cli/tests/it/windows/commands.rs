@@ -1,14 +1,12 @@
 //! `levada processor` with windows, the memory limit, and the processors of the demo.
 
-use std::time::Instant;
-
 use levada_client::{NewRecord, StateQuery};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::at;
 use crate::module_proofs::broker::Broker;
-use crate::program::{FEED, PATIENCE, pause_between_checks, write_file};
+use crate::program::{FEED, slowly, write_file};
 
 fn document(size_ms: u64, grace_ms: u64) -> String {
     let window = json!({ "tumbling": { "size_ms": size_ms, "grace_ms": grace_ms } });
@@ -111,12 +109,10 @@ async fn above_the_memory_limit_a_processor_waits_and_names_the_option() {
 #[tokio::test]
 async fn the_demo_aggregates_its_feed() {
     let broker = Broker::new(&["--demo", "--demo-pace-ms=3600000"]);
-    let begun = Instant::now();
     // This is the last processor that the demo creates, after it has compiled their modules.
-    while broker.client.processor("energy-per-day").await.is_err() {
-        assert!(begun.elapsed() < 5 * PATIENCE, "the demo creates its processors");
-        pause_between_checks().await;
-    }
+    slowly()
+        .until("the demo has its processors", async || broker.client.processor("energy-per-day").await.is_ok())
+        .await;
     // The demo writes its record 101 at once, and the next one an hour later.
     broker.server.levada(&["consume", "earthquakes", "--follow", "--from=earliest", "--max=101"]).ok();
     let quakes: Vec<Value> = FEED.lines().take(101).map(|line| serde_json::from_str(line).expect("JSON")).collect();

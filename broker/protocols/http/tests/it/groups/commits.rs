@@ -1,5 +1,6 @@
 //! Commits by cursor and by offsets, of partitions that a member owns or does not own.
 
+use levada_harness::patiently;
 use levada_model::limits::GROUP_OFFSETS_MAX;
 use serde_json::{Value, json};
 
@@ -27,7 +28,10 @@ async fn a_new_instance_begins_at_the_commit_of_the_one_that_expired() {
     let place = json!({ "topic": "t", "partition": 0, "offset": 10 });
     assert_eq!(answer.expect(200).json(), json!({ "committed": [place], "refused": [] }));
     timed.advance(45_001).await;
-    while harness.get("/v1/groups/g").await.expect(200).json()["members"] != json!([]) {}
+    patiently("the group has no member", async || {
+        harness.get("/v1/groups/g").await.expect(200).json()["members"] == json!([])
+    })
+    .await;
 
     let mut second = Member::join(harness, "g", &["t"]).await;
     timed.advance(500).await;

@@ -1,6 +1,7 @@
 //! Fetches that wait, and clients that disconnect meanwhile.
 
 use http::Method;
+use levada_harness::patiently;
 use serde_json::json;
 
 use super::member::{Member, store_in};
@@ -34,7 +35,7 @@ async fn a_waiting_fetch_ends_with_the_first_record_and_also_if_its_client_disco
     }
     let mut kept = polls.pop().expect("one of them");
     drop(polls);
-    while in_flight(&harness).await > 2 {}
+    patiently("at most two requests are in flight", async || in_flight(&harness).await <= 2).await;
     store_in(&harness, "t", 0, 1).await;
     let answer = kept.answer().await.expect("an answer").expect(200);
     assert_eq!(answer.json()["records"][0]["offset"], 0);

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use http::Method;
 use levada_engine::EngineOptions;
+use levada_harness::{pause_between_checks, until};
 use levada_log::{CrashPlan, SimStorage};
 use levada_model::SystemClock;
 use serde_json::json;
@@ -15,7 +16,7 @@ use tokio::task::JoinSet;
 
 use super::member::{Member, ReadCounts, store, work};
 use crate::contract::Contract;
-use crate::harness::{Harness, pause_between_checks};
+use crate::harness::Harness;
 
 const PARTITIONS: u64 = 6;
 const WORKERS: usize = 3;
@@ -121,9 +122,7 @@ async fn crashed_disks() -> Vec<(Acknowledgements, SimStorage)> {
     let mut crashed_disks = Vec::new();
     for cut in 0..CUTS {
         let goal = usize::try_from(cut + 1).expect("small") * PACE;
-        while answered.lock().expect("no panic").commits < goal {
-            pause_between_checks().await;
-        }
+        until("more commits are acknowledged", async || answered.lock().expect("no panic").commits >= goal).await;
         let before = answered.lock().expect("no panic").clone();
         let plan = if cut == 0 { CrashPlan::all_lost() } else { CrashPlan::seeded(cut, 512) };
         crashed_disks.push((before, disk.crash(&plan)));

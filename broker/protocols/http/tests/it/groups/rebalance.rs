@@ -1,6 +1,7 @@
 //! A member processes a batch for a long time while others join.
 
 use http::Method;
+use levada_harness::patiently;
 use serde_json::{Value, json};
 
 use super::member::{Member, store_in};
@@ -100,7 +101,8 @@ async fn a_member_that_misses_the_deadline_loses_only_the_revoked_partition() {
         timed.advance(2_000).await;
         alive(&[&a, &b, &c]).await;
     }
-    while a.heartbeat().await.expect(200).json()["revoked"] != json!([]) {}
+    patiently("no partition is being revoked", async || a.heartbeat().await.expect(200).json()["revoked"] == json!([]))
+        .await;
     let committed = a.commit().await.expect(200).json();
     assert_eq!(committed["refused"][0]["partition"], revoked, "{committed}");
     assert_eq!(committed["committed"].as_array().map(Vec::len), Some(1), "{committed}");
@@ -137,7 +139,7 @@ async fn both_timeouts_remove_a_member() {
     assert_eq!((gone.status.as_u16(), gone.code().as_str()), (404, "unknown-member"));
     assert!(gone.json()["detail"].as_str().is_some_and(|detail| detail.contains("join again")));
     timed.advance(2_000).await;
-    while idler.heartbeat().await.status != 404 {}
+    patiently("the member is removed", async || idler.heartbeat().await.status == 404).await;
     let group = harness.get("/v1/groups/g").await;
     assert!(group.status == 404 || group.json()["members"] == json!([]));
     harness.send(harness.request(Method::GET, "/v1/groups")).await.expect(200);

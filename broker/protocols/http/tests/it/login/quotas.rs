@@ -1,10 +1,11 @@
 //! The quotas that the gate counts: requests and connections.
 
 use http::Method;
+use levada_harness::patiently;
 use serde_json::json;
 
 use super::{bearer, get_with};
-use crate::harness::{Answer, event_names, pause_between_checks};
+use crate::harness::{Answer, event_names};
 use crate::raw::{PATIENCE, Raw};
 use crate::secured::Secured;
 use crate::ws::client::Client;
@@ -61,9 +62,10 @@ async fn a_connection_counts_once_until_it_is_closed_also_as_a_websocket() {
     ask(&mut older, &token).await.expect(200);
     drop(socket);
     let freed = async {
-        while ask(&mut Raw::connect(address).await, &token).await.status != 200 {
-            pause_between_checks().await;
-        }
+        patiently("another connection is accepted", async || {
+            ask(&mut Raw::connect(address).await, &token).await.status == 200
+        })
+        .await;
     };
     tokio::time::timeout(PATIENCE, freed).await.expect("the place of the WebSocket is free again");
 }

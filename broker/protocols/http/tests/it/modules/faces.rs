@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use http::Method;
+use levada_harness::Wait;
 use levada_log::NewBatch;
 use serde_json::{Value, json};
 
@@ -270,9 +271,7 @@ async fn a_subscription_delivers_all_records_before_one_on_which_its_filter_fail
             "a" => first = call_count(&harness),
             // It reads further records while half of them are sent.
             "c" => {
-                while call_count(&harness) == first {
-                    tokio::task::yield_now().await
-                }
+                Wait::busy().until("the module is called again", async || call_count(&harness) != first).await;
             }
             _ => {}
         }

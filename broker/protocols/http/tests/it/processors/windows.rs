@@ -1,8 +1,7 @@
 //! Processors with state: their rows, queries, logs and dry runs.
 
-use std::time::{Duration, Instant};
-
 use http::Method;
+use levada_harness::Wait;
 use serde_json::{Value, json};
 
 use super::{document, put};
@@ -40,13 +39,13 @@ pub(crate) async fn produce(harness: &Harness, topic: &str, records: &str) {
 
 /// Repeats a request until its response meets a condition.
 pub(super) async fn get_until(harness: &Harness, path: &str, is_done: impl Fn(&Value) -> bool) -> Value {
-    let begun = Instant::now();
+    let wait = Wait::patient();
     loop {
         let response = harness.get(path).await.json();
         if is_done(&response) {
             return response;
         }
-        assert!(begun.elapsed() < Duration::from_secs(120), "{path}: {response}");
+        wait.pause(&format!("{path} has changed: {response}")).await;
     }
 }
 

@@ -1,9 +1,10 @@
 //! The Iceberg catalog: what engines ask for, and its errors.
 
 use http::Method;
+use levada_harness::Wait;
 use serde_json::json;
 
-use crate::harness::{Answer, Harness, pause_between_checks};
+use crate::harness::{Answer, Harness};
 
 const TABLES: &str = "/iceberg/v1/namespaces/topics/tables";
 
@@ -37,8 +38,9 @@ async fn reads(harness: &Harness) {
 
     harness.json(Method::POST, "/v1/topics/tabled/values", &json!([{ "n": 1 }, { "n": "a" }])).await.expect(200);
     let mut status = json!({ "rows": 0 });
+    let wait = Wait::patient();
     while status["rows"] == 0 {
-        pause_between_checks().await;
+        wait.pause("the table has rows").await;
         status = harness.get("/v1/topics/tabled").await.json()["table"].take();
     }
     assert_eq!([&status["rows"], &status["bad_rows"], &status["lag"]], [2, 1, 0]);

@@ -4,10 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use http::Method;
+use levada_harness::Wait;
 use levada_object_store::StoreUrl;
 use serde_json::{Value, json};
 
-use crate::harness::{Answer, Harness, pause_between_checks};
+use crate::harness::{Answer, Harness};
 use crate::modules::store;
 
 /// Runs the scenario.
@@ -103,11 +104,12 @@ async fn while_it_is_damaged(harness: &Harness, bucket: &Path) {
 async fn with_a_table(harness: &Harness) {
     let change = json!({ "config": { "iceberg.enable": true, "iceberg.commit.ms": 1 } });
     harness.json(Method::PATCH, "/v1/topics/local", &change).await.expect(200);
+    let wait = Wait::patient();
     let table = loop {
         let table = describe(harness, "/v1/topics?limit=1000").await["topics"].as_array().expect("topics").clone();
         match table.into_iter().find(|topic| topic["table"]["rows"] == 2) {
             Some(topic) => break topic["table"].clone(),
-            None => pause_between_checks().await,
+            None => wait.pause("the table has both rows").await,
         }
     };
     assert_eq!((&table["lag"], table.get("error")), (&json!(0), None));

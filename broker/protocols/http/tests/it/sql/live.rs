@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use http::Method;
 use levada_access::Quota;
+use levada_harness::Wait;
 use serde_json::{Value, json};
 
 use super::{lines, path, produce, run};
+use crate::raw::PATIENCE;
 use crate::read::users::{Lines, Loss};
 use crate::secured::Secured;
-use crate::ws::client::{Client, eventually};
+use crate::ws::client::Client;
 use crate::ws::logins::open;
 
 const PUSH: &str = "SELECT n FROM t EMIT CHANGES";
@@ -53,7 +55,7 @@ async fn a_page_follows_a_query_as_long_as_its_user_may() {
     a_ticket_only_queries_its_topics(&node).await;
     a_quota_pauses_a_query(&node).await;
     a_query_ends_with_the_access_also_while_it_waits(&node).await;
-    eventually(async || node.metric("levada_sql_queries").await == 0).await;
+    Wait::within(PATIENCE).until("no query is left", async || node.metric("levada_sql_queries").await == 0).await;
 }
 
 async fn an_event_stream_continues_at_its_last_id(node: &Secured) {

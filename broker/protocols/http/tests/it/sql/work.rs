@@ -1,13 +1,14 @@
 //! Queries of one principal that would compute for hours: those of another one continue, and each ends when it is no longer wanted.
 
 use http::Method;
+use levada_harness::Wait;
 use serde_json::json;
 
 use super::{lines, path, produce, rows};
 use crate::harness::Answer;
+use crate::raw::PATIENCE;
 use crate::read::users::{Loss, User, new_token};
 use crate::secured::Secured;
-use crate::ws::client::eventually;
 
 /// It stays just below the limit of the work for one record.
 const HEAVY: &str = "LEN(REGEXP_REPLACE(RPAD('a', n, 'a'), '.*[^a]|a', ''))";
@@ -48,7 +49,7 @@ async fn heavy_queries_of_each_kind_stop_no_other_principal_and_end_with_their_c
 
     lines(run_as(&node, &a, "TERMINATE a_1; TERMINATE a_2").await);
     streams.truncate(2);
-    eventually(async || node.metric("levada_sql_queries").await == 2).await;
+    Wait::within(PATIENCE).until("both queries run", async || node.metric("levada_sql_queries").await == 2).await;
     node.lose(&a, Loss::Revocation).await;
-    eventually(async || node.metric("levada_sql_queries").await == 0).await;
+    Wait::within(PATIENCE).until("no query is left", async || node.metric("levada_sql_queries").await == 0).await;
 }

@@ -1,12 +1,14 @@
 //! What operators see and do, and transactions that never end.
 
 use http::Method;
+use levada_harness::Wait;
 use serde_json::{Value, json};
 
 use super::{add_offsets, begin, committed, committed_offset, end, group_offsets, store_in, transaction, try_begin};
 use crate::groups::timed::Timed;
 use crate::harness::Harness;
 use crate::produce::{store, topic};
+use crate::raw::PATIENCE;
 
 #[tokio::test]
 async fn open_transactions_are_listed_by_transactional_id() {
@@ -117,7 +119,9 @@ async fn metrics_count_transactions() {
         "levada_transactions_aborted_total 2",
         "levada_transactions_open 2",
     ] {
-        crate::ws::client::eventually(async || has_metric_line(harness, line).await).await;
+        Wait::within(PATIENCE)
+            .until(&format!("the metrics have {line}"), async || has_metric_line(harness, line).await)
+            .await;
     }
 }
 
@@ -151,10 +155,11 @@ async fn a_transaction_without_an_end_is_aborted_after_its_timeout() {
     assert_eq!(committed_offset(harness, "g").await, Some(1));
 
     timed.advance(6_000).await;
-    crate::ws::client::eventually(async || {
-        harness.get("/v1/transactions").await.expect(200).json()["transactions"] == json!([])
-    })
-    .await;
+    Wait::within(PATIENCE)
+        .until("no transaction is open", async || {
+            harness.get("/v1/transactions").await.expect(200).json()["transactions"] == json!([])
+        })
+        .await;
     assert_eq!(committed(harness, "t").await, [json!(1), json!(2)]);
     assert_eq!(committed_offset(harness, "g").await, Some(1));
     assert_eq!(end(harness, &open, "commit").await.expect(409).code(), "transaction-ended");

@@ -1,6 +1,7 @@
 //! Reads of transactions, in every kind of read.
 
 use http::Method;
+use levada_harness::patiently;
 use serde_json::{Value, json};
 
 use super::{begin, committed, end, init, store_in, transaction, values};
@@ -176,7 +177,7 @@ async fn a_reader_reaches_the_end_after_markers_and_aborted_records() {
             let group = harness.get(&format!("/v1/groups/{topic}")).await.expect(200).json();
             group["offsets"][0]["lag"].as_u64()
         };
-        while lag(&mut member).await != Some(0) {}
+        patiently("the lag is 0", async || lag(&mut member).await == Some(0)).await;
         assert!(records.len() <= count);
     }
 }

@@ -1,7 +1,5 @@
 //! A small WebSocket client for tests, with JSON frames.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt};
 use http::{HeaderValue, StatusCode};
@@ -14,7 +12,7 @@ use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 
-use crate::harness::{Harness, pause_between_checks, read_json};
+use crate::harness::{Harness, read_json};
 use crate::raw::PATIENCE;
 
 /// A socket.
@@ -179,14 +177,4 @@ impl Client {
 /// Offsets of records.
 pub(crate) fn offsets(records: &[Value]) -> Vec<u64> {
     records.iter().map(|record| record["offset"].as_u64().expect("an offset")).collect()
-}
-
-/// Repeats the request until `is_so` returns true.
-pub(crate) async fn eventually(mut is_so: impl AsyncFnMut() -> bool) {
-    let asking = async {
-        while !is_so().await {
-            pause_between_checks().await;
-        }
-    };
-    timeout(PATIENCE.max(Duration::from_secs(20)), asking).await.expect("it becomes so in time");
 }

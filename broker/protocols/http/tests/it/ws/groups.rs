@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use levada_harness::Wait;
 use serde_json::{Value, json};
 
-use super::client::{Client, eventually, offsets};
+use super::client::{Client, offsets};
 use crate::groups::member::{Member, partitions, places, store, store_in};
 use crate::harness::Harness;
 use crate::produce::topic;
+use crate::raw::PATIENCE;
 use crate::transactions::{add_offsets, end, group_offsets, transaction};
 
 /// A member with its own socket, and the records that it has received.
@@ -341,7 +343,7 @@ async fn a_member_without_topics_reads_those_of_its_group() {
     client.send(json!({ "type": "unsubscribe", "id": "s" })).await;
     client.until("unsubscribed").await;
     drop(one);
-    eventually(async || members(&harness).await == 0).await;
+    Wait::within(PATIENCE).until("the group has no member", async || members(&harness).await == 0).await;
     client.send(json!({ "type": "subscribe", "id": "s", "group": "billing" })).await;
     client.expect("subscribed").await;
     assert_eq!(committed(&harness).await, BTreeMap::from([(0, 3)]));

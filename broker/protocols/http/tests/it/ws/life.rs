@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
 use http::Method;
+use levada_harness::Wait;
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
@@ -11,7 +12,7 @@ use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 
-use super::client::{Client, eventually, offsets};
+use super::client::{Client, offsets};
 use crate::harness::Harness;
 use crate::produce::{store, topic};
 use crate::raw::{PATIENCE, Raw};
@@ -63,17 +64,22 @@ async fn a_client_without_pongs_is_disconnected_and_its_resources_are_freed() {
     let frame = br#"{"type":"subscribe","id":1,"topics":["t"]}"#;
     let head = [0x81, 0x80 | u8::try_from(frame.len()).expect("short"), 0, 0, 0, 0];
     // On a busy machine, the connection can be closed before it has subscribed.
-    eventually(async || {
-        let mut raw = open_bare(&harness).await;
-        raw.send([&head[..], frame].concat()).await;
-        assert!(raw.ends().await, "the connection is closed");
-        raw.has_received(r#""subscribed""#)
-    })
-    .await;
-    eventually(async || gauge(&harness, "levada_websockets").await == 0).await;
-    eventually(async || gauge(&harness, "levada_websocket_subscriptions").await == 0).await;
+    Wait::within(PATIENCE)
+        .until("a connection has subscribed before it is closed", async || {
+            let mut raw = open_bare(&harness).await;
+            raw.send([&head[..], frame].concat()).await;
+            assert!(raw.ends().await, "the connection is closed");
+            raw.has_received(r#""subscribed""#)
+        })
+        .await;
+    Wait::within(PATIENCE).until("no socket is left", async || gauge(&harness, "levada_websockets").await == 0).await;
+    Wait::within(PATIENCE)
+        .until("no subscription is left", async || gauge(&harness, "levada_websocket_subscriptions").await == 0)
+        .await;
     // The request for the metrics is a connection, too.
-    eventually(async || gauge(&harness, "levada_http_connections").await <= 1).await;
+    Wait::within(PATIENCE)
+        .until("the connections are closed", async || gauge(&harness, "levada_http_connections").await <= 1)
+        .await;
 }
 
 #[tokio::test]
@@ -98,7 +104,9 @@ async fn a_client_that_never_reads_is_closed_with_a_reason_and_does_not_slow_oth
     };
     // The slow client begins to read after its subscriptions have ended.
     let reading = async {
-        eventually(async || gauge(&harness, "levada_websocket_subscriptions").await == 1).await;
+        Wait::within(PATIENCE)
+            .until("it has subscribed", async || gauge(&harness, "levada_websocket_subscriptions").await == 1)
+            .await;
         let (mut read_bytes, mut cursor, mut count) = (0, Value::Null, 0);
         loop {
             match slow.message().await.expect("a close with a reason") {
@@ -138,8 +146,10 @@ async fn a_client_that_does_not_read_the_close_frame_is_disconnected() {
     let mut client = Client::open(&harness).await;
     client.subscribe(json!({ "from": 0 })).await;
     client.credit(100).await;
-    eventually(async || gauge(&harness, "levada_websockets").await == 0).await;
-    eventually(async || gauge(&harness, "levada_websocket_subscriptions").await == 0).await;
+    Wait::within(PATIENCE).until("no socket is left", async || gauge(&harness, "levada_websockets").await == 0).await;
+    Wait::within(PATIENCE)
+        .until("no subscription is left", async || gauge(&harness, "levada_websocket_subscriptions").await == 0)
+        .await;
 }
 
 #[tokio::test]
@@ -154,9 +164,13 @@ async fn a_close_on_a_full_connection_stops_the_reads_of_the_log() {
     let mut client = Client::open(&harness).await;
     client.subscribe(json!({ "from": 0 })).await;
     client.credit(100).await;
-    eventually(async || gauge(&harness, "levada_read_bytes_total").await > VALUE_BYTES).await;
+    Wait::within(PATIENCE)
+        .until("the broker has read more than one value", async || {
+            gauge(&harness, "levada_read_bytes_total").await > VALUE_BYTES
+        })
+        .await;
     client.inner.send(Message::Close(None)).await.expect("the server reads");
-    eventually(async || gauge(&harness, "levada_websockets").await == 0).await;
+    Wait::within(PATIENCE).until("no socket is left", async || gauge(&harness, "levada_websockets").await == 0).await;
     let read_bytes = gauge(&harness, "levada_read_bytes_total").await;
     assert!(read_bytes < 15 * VALUE_BYTES, "{read_bytes}");
 }
@@ -171,7 +185,7 @@ async fn a_client_that_sends_pings_and_reads_no_pongs_is_disconnected() {
         sent += 1;
     }
     assert!(sent < PINGS_MAX, "all {sent} pings were read, and their answers kept");
-    eventually(async || gauge(&harness, "levada_websockets").await == 0).await;
+    Wait::within(PATIENCE).until("no socket is left", async || gauge(&harness, "levada_websockets").await == 0).await;
 }
 
 #[tokio::test]
@@ -212,7 +226,7 @@ async fn a_close_is_confirmed_with_its_code() {
     let close = CloseFrame { code: 4321.into(), reason: "enough".into() };
     client.inner.send(Message::Close(Some(close))).await.expect("the server reads");
     assert_eq!(client.closed().await, Some((4321, "enough".to_owned())));
-    eventually(async || gauge(&harness, "levada_websockets").await == 0).await;
+    Wait::within(PATIENCE).until("no socket is left", async || gauge(&harness, "levada_websockets").await == 0).await;
 }
 
 #[tokio::test]

@@ -2,11 +2,13 @@
 
 use http::Method;
 use levada_access::Quota;
+use levada_harness::Wait;
 use levada_model::{Clock, Principal, ResourceKind, Timestamp};
 use serde_json::{Value, json};
 
-use super::client::{Client, eventually, offsets};
+use super::client::{Client, offsets};
 use crate::harness::Harness;
+use crate::raw::PATIENCE;
 use crate::read::users::{LIFETIME_MS, Loss, User, new_token};
 use crate::secured::Secured;
 
@@ -37,7 +39,11 @@ async fn expect_end(client: &mut Client, loss: Loss) {
 }
 
 async fn has_no_member(node: &Secured) {
-    eventually(async || node.get("/v1/groups/g").await.expect(200).json()["members"] == json!([])).await;
+    Wait::within(PATIENCE)
+        .until("the group has no member", async || {
+            node.get("/v1/groups/g").await.expect(200).json()["members"] == json!([])
+        })
+        .await;
 }
 
 async fn authenticate(client: &mut Client, user: &User) -> Value {
@@ -84,9 +90,15 @@ async fn case_18_a_socket_whose_peer_reads_nothing_is_dropped() {
         client.send(json!({ "type": "credit", "id": id, "records": 1 })).await;
     }
     let has = async |line: &str| String::from_utf8_lossy(&node.get("/metrics").await.body).contains(line);
-    eventually(async || has("levada_websocket_subscriptions 30\n").await).await;
+    Wait::within(PATIENCE)
+        .until("all have subscribed", async || has("levada_websocket_subscriptions 30\n").await)
+        .await;
     node.lose(&user, Loss::Revocation).await;
-    eventually(async || has("levada_websocket_subscriptions 0\n").await && has("levada_websockets 0\n").await).await;
+    Wait::within(PATIENCE)
+        .until("the socket and its subscriptions have ended", async || {
+            has("levada_websocket_subscriptions 0\n").await && has("levada_websockets 0\n").await
+        })
+        .await;
 }
 
 #[tokio::test]

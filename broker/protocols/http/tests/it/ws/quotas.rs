@@ -2,10 +2,12 @@
 
 use http::StatusCode;
 use levada_access::Quota;
+use levada_harness::Wait;
 use serde_json::json;
 
-use super::client::{Client, eventually, offsets};
+use super::client::{Client, offsets};
 use super::logins::{join, open};
+use crate::raw::PATIENCE;
 use crate::read::users::assert_exceeds;
 use crate::secured::Secured;
 
@@ -102,5 +104,7 @@ async fn a_socket_counts_as_a_connection_until_it_is_closed() {
     let headers = [("authorization", bearer.as_str())];
     assert_eq!(Client::open_with(&node.harness, &headers).await.err(), Some(StatusCode::TOO_MANY_REQUESTS));
     drop(first);
-    eventually(async || Client::open_with(&node.harness, &headers).await.is_ok()).await;
+    Wait::within(PATIENCE)
+        .until("another socket can be opened", async || Client::open_with(&node.harness, &headers).await.is_ok())
+        .await;
 }

@@ -40,7 +40,7 @@ async fn disturb(broker: &mut Broker, seed: (usize, u32)) {
     *broker = broker.start_on(disk, u64::MAX);
     // Otherwise most of the following kills would hit the restore.
     if random((seed, "restore"), 3) > 0 {
-        eventually("the state is restored", async || !info(broker).await.tasks.is_empty()).await;
+        long_wait().until("the state is restored", async || !info(broker).await.tasks.is_empty()).await;
     }
 }
 
@@ -149,7 +149,7 @@ async fn the_blocks_of_a_commit_that_is_aborted_at_its_end_do_not_count() {
         broker.abort_transactions().await
     };
     let (_, aborted, ()) = tokio::join!(pause(&broker, true), abort, async {
-        eventually("the sink has the marker", async || !broker.has_uncommitted_rows()).await;
+        long_wait().until("the sink has the marker", async || !broker.has_uncommitted_rows()).await;
         gate.open();
     });
     assert_eq!((aborted, broker.state().await), (1, vec!["a[0,10)=1".to_owned()]));
@@ -168,11 +168,12 @@ async fn a_position_is_shown_only_when_the_outputs_before_it_can_be_read() {
         // The pause commits. The group gets its marker, and the sink waits for the disk.
         gate.shut_within(&broker.describe_topic(&me(), &name("out")).expect("there").id.to_string());
         let (_, (lag, disk)) = tokio::join!(pause(&broker, true), async {
-            eventually("the group has the position", async || {
-                let group = broker.describe_group(&me(), &group()).await;
-                group.is_ok_and(|group| group.offsets.iter().any(|it| it.offset.committed == Offset(1)))
-            })
-            .await;
+            long_wait()
+                .until("the group has the position", async || {
+                    let group = broker.describe_group(&me(), &group()).await;
+                    group.is_ok_and(|group| group.offsets.iter().any(|it| it.offset.committed == Offset(1)))
+                })
+                .await;
             let seen = (broker.total(|task| task.lag).await, broker.disk.crash(&CrashPlan::all_lost()));
             gate.open();
             seen
@@ -197,7 +198,7 @@ async fn a_reset_that_is_interrupted_at_any_write_has_happened_as_a_whole_or_not
         broker.disk.fail_after(writes);
         let is_complete = tokio::select! {
             reset = broker.reset(StartPosition::Tail(1), false) => reset.is_ok(),
-            () = eventually("the disk fails", async || broker.health() != Health::Serving) => false,
+            () = long_wait().until("the disk fails", async || broker.health() != Health::Serving) => false,
         };
         broker = broker.start_on(broker.disk.crash(&CrashPlan::seeded(writes, 512)), u64::MAX);
         pause(&broker, false).await;

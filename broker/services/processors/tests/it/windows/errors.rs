@@ -96,7 +96,7 @@ async fn a_busy_host_is_no_error_of_a_record() {
     put(&broker, aggregating(by_module("m", count()))).await;
     broker.host.0.busy.store(true, Ordering::SeqCst);
     produce(&broker, "in", records("a@1")).await;
-    eventually("the task waits", async || info(&broker).await.tasks[0].waiting.is_some()).await;
+    long_wait().until("the task waits", async || info(&broker).await.tasks[0].waiting.is_some()).await;
     broker.host.0.busy.store(false, Ordering::SeqCst);
     broker.process("a@2").await;
     assert_eq!(broker.rows().await, ["a[0,10)=1", "a[0,10)=2"]);
@@ -111,7 +111,7 @@ async fn above_the_memory_limit_the_large_processor_waits_and_a_small_one_contin
     produce(&broker, "in", (0..1_000).map(|n| event(&format!("k{n}"), 1)).collect()).await;
     broker.catch_up().await;
     produce(&broker, "in", records("a@10")).await;
-    eventually("the task waits", async || info(&broker).await.tasks[0].waiting.is_some()).await;
+    long_wait().until("the task waits", async || info(&broker).await.tasks[0].waiting.is_some()).await;
     let waiting = info(&broker).await;
     for message in [&waiting.warning.expect("a warning"), &waiting.tasks[0].waiting.as_ref().expect("it waits").reason]
     {

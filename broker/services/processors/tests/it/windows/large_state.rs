@@ -33,7 +33,7 @@ async fn a_state_of_five_times_the_limit_is_updated_queried_restored_and_closed(
     produce(&broker, "in", (0..KEYS).map(|key| event(&format!("k{key:03}"), 1_000)).collect()).await;
     check_final_rows(&broker, 2).await;
     broker.processors.delete_processor(&me(), &called(P), false).await.expect("deleted");
-    eventually("the files are removed", async || scratch_files(&broker).is_empty()).await;
+    long_wait().until("the files are removed", async || scratch_files(&broker).is_empty()).await;
 }
 
 /// Each commit is one block of the change log or more, and all changes of a commit were in memory at once.
@@ -197,12 +197,13 @@ fn windows(count: usize) -> Vec<String> {
 
 async fn check_state(broker: &Broker, count: usize) {
     broker.catch_up().await;
-    eventually("most of the state is evicted", async || {
-        broker.total(|task| task.state_bytes).await < LIMIT_BYTES
-            && broker.total(|task| task.evicted_bytes).await > 5 * LIMIT_BYTES
-            && info(broker).await.warning.is_none()
-    })
-    .await;
+    long_wait()
+        .until("most of the state is evicted", async || {
+            broker.total(|task| task.state_bytes).await < LIMIT_BYTES
+                && broker.total(|task| task.evicted_bytes).await > 5 * LIMIT_BYTES
+                && info(broker).await.warning.is_none()
+        })
+        .await;
     assert!(!scratch_files(broker).is_empty());
     assert_eq!(
         broker.query(StateQuery { limit: KEYS * WINDOWS, ..StateQuery::default() }).await,
@@ -211,15 +212,16 @@ async fn check_state(broker: &Broker, count: usize) {
 }
 
 async fn until_scratch_fails(broker: &Broker) {
-    eventually("the task waits", async || {
-        info(broker)
-            .await
-            .tasks
-            .iter()
-            .filter_map(|task| task.waiting.as_ref())
-            .any(|it| it.reason.contains("scratch file"))
-    })
-    .await;
+    long_wait()
+        .until("the task waits", async || {
+            info(broker)
+                .await
+                .tasks
+                .iter()
+                .filter_map(|task| task.waiting.as_ref())
+                .any(|it| it.reason.contains("scratch file"))
+        })
+        .await;
 }
 
 async fn check_final_rows(broker: &Broker, count: usize) {

@@ -19,10 +19,16 @@ async fn history_of_several_partitions_and_sources_is_merged_by_time_and_no_reco
         },
     )
     .await;
-    eventually("a part is regrouped", async || {
-        broker.describe_topic(&me(), &name(GROUPS)).expect("there").partitions.iter().any(|it| it.high_watermark.0 > 0)
-    })
-    .await;
+    long_wait()
+        .until("a part is regrouped", async || {
+            broker
+                .describe_topic(&me(), &name(GROUPS))
+                .expect("there")
+                .partitions
+                .iter()
+                .any(|it| it.high_watermark.0 > 0)
+        })
+        .await;
     broker.cut_power();
     broker.process("a@12000").await;
     let wanted: Vec<_> = (0..12).map(|n| format!("a[{},{})=1110", n * 1_000, (n + 1) * 1_000)).collect();

@@ -10,10 +10,11 @@ fn idle(idle_ms: u64) -> AggregationSpec {
 }
 
 async fn until_stream_time(broker: &Broker, time: i64) {
-    eventually("stream time has moved", async || {
-        info(broker).await.tasks.first().is_some_and(|task| task.stream_time == Some(Timestamp(time)))
-    })
-    .await;
+    long_wait()
+        .until("stream time has moved", async || {
+            info(broker).await.tasks.first().is_some_and(|task| task.stream_time == Some(Timestamp(time)))
+        })
+        .await;
 }
 
 #[tokio::test]
@@ -131,7 +132,7 @@ async fn downtime_is_idle_time_also_behind_the_regroup_task() {
         let disk = broker.disk.restart();
         broker.bench.clock.advance(8);
         broker = broker.start_on(disk, u64::MAX);
-        eventually("the window closes", async || broker.rows().await == ["a[0,10)=2"]).await;
+        long_wait().until("the window closes", async || broker.rows().await == ["a[0,10)=2"]).await;
     }
 }
 
@@ -144,7 +145,7 @@ async fn a_skipped_time_that_is_too_large_does_not_end_idle_time_after_a_restart
     let disk = broker.disk.restart();
     broker.bench.clock.advance(20);
     broker = broker.start_on(disk, u64::MAX);
-    eventually("the window closes", async || broker.rows().await == ["a[0,10)=1"]).await;
+    long_wait().until("the window closes", async || broker.rows().await == ["a[0,10)=1"]).await;
 }
 
 #[tokio::test]

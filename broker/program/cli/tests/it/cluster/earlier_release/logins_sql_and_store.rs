@@ -6,12 +6,13 @@ use std::path::Path;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use levada_access::ScramMechanism;
+use levada_harness::Wait;
 use levada_kafka::messages::{metadata, sasl_authenticate, sasl_handshake};
 use levada_kafka::{ErrorCode, TestClient};
 use serde_json::json;
 
 use super::{repeat_exchanges, unpack};
-use crate::cluster::nodes::{Nodes, until_ok};
+use crate::cluster::nodes::Nodes;
 use crate::program::{PATIENCE, Printed, ReservedPort, Server, levada, run};
 use crate::tables::table_rows;
 
@@ -117,12 +118,13 @@ async fn continue_the_queries(ada: &User<'_>) {
         ("* FROM located", "1,Funchal 2,Funchal 3,Funchal 4,Funchal 5,Funchal"),
         ("id, item FROM settled", "1,tea 2,cake"),
     ] {
-        until_ok(async || {
-            let printed = ada.pipe("sql --output=csv", &format!("SELECT {query} ORDER BY 1, 2"));
-            let rows = Vec::from_iter(printed.out.lines().skip(1)).join(" ");
-            if rows == expected { Ok(()) } else { Err(format!("{query}: {printed:?}")) }
-        })
-        .await;
+        Wait::patient()
+            .until_ok(async || {
+                let printed = ada.pipe("sql --output=csv", &format!("SELECT {query} ORDER BY 1, 2"));
+                let rows = Vec::from_iter(printed.out.lines().skip(1)).join(" ");
+                if rows == expected { Ok(()) } else { Err(format!("{query}: {printed:?}")) }
+            })
+            .await;
     }
 }
 
