@@ -3,9 +3,6 @@
 #![no_main]
 #![expect(clippy::disallowed_methods, reason = "the macro of libFuzzer writes a file for debugging")]
 
-#[path = "../statements.rs"]
-mod statements;
-
 libfuzzer_sys::fuzz_target!(|text: &str| {
-    statements::check(text);
+    levada_sql_fuzz::check(text);
 });

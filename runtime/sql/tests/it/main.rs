@@ -6,7 +6,5 @@ mod plans;
 mod records;
 mod rejections;
 mod rows;
-#[path = "../../fuzz/statements.rs"]
-mod statements;
 mod syntax;
 mod work;

@@ -5,11 +5,11 @@ use levada_model::Offset;
 use levada_sql::limits::SQL_DEPTH_MAX;
 use levada_sql::plan::{CreatePlan, NewTopic, OpenFields, Plan, QueryPlan, Settings, Stage};
 use levada_sql::{RowChain, SqlErrorKind};
+use levada_sql_fuzz::plans;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::records::batch;
-use crate::statements::plans;
 
 fn plan_with(text: &str, settings: &Settings<'_>) -> Plan {
     plans(text, settings).unwrap_or_else(|error| panic!("{text}: {error}")).pop().expect("a statement")

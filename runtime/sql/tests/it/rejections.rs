@@ -2,8 +2,7 @@
 
 use levada_sql::Span;
 use levada_sql::plan::Settings;
-
-use crate::statements::plans;
+use levada_sql_fuzz::plans;
 
 #[test]
 fn a_rejected_statement_has_a_place_and_a_remedy() {

@@ -6,11 +6,10 @@ use levada_sql::syntax::{
     split_statements,
 };
 use levada_sql::{Position, Span, SqlErrorKind, Type};
+use levada_sql_fuzz::check;
 use proptest::collection::vec;
 use proptest::prelude::{any, proptest};
 use proptest::test_runner::{Config, RngSeed};
-
-use crate::statements::check;
 
 /// The tree with parentheses around each operation.
 fn grouped(expr: &Expr) -> String {
@@ -263,7 +262,7 @@ fn corpus() -> Vec<(String, String)> {
 #[test]
 fn the_corpus_of_the_fuzz_target_has_the_results_that_its_names_say() {
     for (name, text) in corpus() {
-        let plans = crate::statements::plans(&text, &levada_sql::plan::Settings::default());
+        let plans = levada_sql_fuzz::plans(&text, &levada_sql::plan::Settings::default());
         assert_eq!(check(&text), name.starts_with("valid-"), "{name}: {:?}", plans.err());
     }
 }

@@ -3,7 +3,4 @@
 #![no_main]
 #![expect(clippy::disallowed_methods, reason = "the macro of libFuzzer writes a file for debugging")]
 
-#[path = "../parse.rs"]
-mod parse;
-
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| parse::parse(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| levada_access_fuzz::parse(bytes));

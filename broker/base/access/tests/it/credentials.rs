@@ -111,6 +111,6 @@ proptest! {
             prop_assert!(kind.error_for(&text) != LoginError::UnknownToken);
             prop_assert!(kind.id_in(&text).is_none_or(|id| text[4..].starts_with(&id.to_string())));
         }
-        crate::fuzz::parse(text.as_bytes());
+        levada_access_fuzz::parse(text.as_bytes());
     }
 }

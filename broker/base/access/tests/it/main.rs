@@ -3,8 +3,6 @@
 mod authorization;
 mod changes;
 mod credentials;
-#[path = "../../fuzz/parse.rs"]
-mod fuzz;
 mod jwts;
 mod quotas;
 mod trust;

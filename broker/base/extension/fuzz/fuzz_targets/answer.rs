@@ -3,9 +3,6 @@
 #![no_main]
 #![expect(clippy::disallowed_methods, reason = "the macro of libFuzzer writes a file for debugging")]
 
-#[path = "../answer.rs"]
-mod answer;
-
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    answer::answer(bytes);
+    levada_extension_fuzz::answer(bytes);
 });

@@ -3,9 +3,6 @@
 #![no_main]
 #![expect(clippy::disallowed_methods, reason = "the macro of libFuzzer writes a file for debugging")]
 
-#[path = "../decode.rs"]
-mod decode;
-
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    decode::decode(bytes);
+    levada_kafka_fuzz::decode(bytes);
 });

@@ -3,9 +3,6 @@
 #![no_main]
 #![expect(clippy::disallowed_methods, reason = "the macro of libFuzzer writes a file for debugging")]
 
-#[path = "../sasl.rs"]
-mod sasl;
-
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    sasl::parse(bytes);
+    levada_kafka_fuzz::parse(bytes);
 });

@@ -1,8 +1,5 @@
 //! Every version of every message, compared with two other implementations; and the decoder on hostile bytes.
 
-#[path = "../../fuzz/decode.rs"]
-mod fuzz;
-
 use std::fmt::Debug;
 
 use bytes::{Bytes, BytesMut};
@@ -103,12 +100,14 @@ impl ApiVisitor for HostileLengths {
     fn visit<R: ApiRequest>(&mut self) {
         for version in R::API.versions.clone() {
             let frame = &TestClient::frame(version, 1, &Sample::message::<R>(version))[4..];
-            assert!(fuzz::decode(frame));
+            assert!(levada_kafka_fuzz::decode(frame));
             // At every position, and so at the length of every array and text.
             for at in 0..frame.len() {
-                assert!(!fuzz::decode(&frame[..at]), "{} {version} ends after {at} bytes", R::API.name);
+                assert!(!levada_kafka_fuzz::decode(&frame[..at]), "{} {version} ends after {at} bytes", R::API.name);
                 for length in if R::API.is_flexible(version) { &LENGTHS[6..] } else { &LENGTHS[..6] } {
-                    fuzz::decode(&[&frame[..at], length, frame.get(at + length.len()..).unwrap_or_default()].concat());
+                    levada_kafka_fuzz::decode(
+                        &[&frame[..at], length, frame.get(at + length.len()..).unwrap_or_default()].concat(),
+                    );
                 }
             }
         }
@@ -132,7 +131,7 @@ fn no_length_at_any_position_makes_the_decoder_panic_or_reserve_memory() {
 fn a_request_with_too_many_elements_is_rejected() {
     for (count, is_accepted) in [(KAFKA_ELEMENTS_MAX, true), (KAFKA_ELEMENTS_MAX + 1, false)] {
         let request = delete_groups::Request { groups_names: vec![String::new(); count] };
-        assert_eq!(fuzz::decode(&TestClient::frame(2, 1, &request)[4..]), is_accepted);
+        assert_eq!(levada_kafka_fuzz::decode(&TestClient::frame(2, 1, &request)[4..]), is_accepted);
     }
 }
 
@@ -151,6 +150,6 @@ fn the_corpus_of_the_fuzz_target_has_the_results_that_its_names_say() {
     assert!(files.len() > APIS.len());
     for file in files {
         let is_valid = !file.file_name().to_string_lossy().starts_with("invalid-");
-        assert_eq!(fuzz::decode(&std::fs::read(file.path()).expect("readable")), is_valid, "{file:?}");
+        assert_eq!(levada_kafka_fuzz::decode(&std::fs::read(file.path()).expect("readable")), is_valid, "{file:?}");
     }
 }

@@ -1,8 +1,5 @@
 //! TLS, the mechanisms of SASL, what is possible before a login, and how a login ends.
 
-#[path = "../../fuzz/sasl.rs"]
-mod fuzz;
-
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -314,9 +311,11 @@ fn scram_has_the_messages_of_the_example_in_rfc_7677() {
     let (mechanism, salt) =
         (ScramMechanism::Sha256, BASE64_STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").expect("Base64"));
     let start = ScramStart::parse(b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO").expect("a first message");
-    let challenge = start.challenge(fuzz::SERVER_NONCE, &salt, SCRAM_ITERATIONS);
-    let last =
-        format!("c=biws,r=rOprNGfwEbeRWgbNEkqO{},p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=", fuzz::SERVER_NONCE);
+    let challenge = start.challenge(levada_kafka_fuzz::SERVER_NONCE, &salt, SCRAM_ITERATIONS);
+    let last = format!(
+        "c=biws,r=rOprNGfwEbeRWgbNEkqO{},p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=",
+        levada_kafka_fuzz::SERVER_NONCE
+    );
     let proof = challenge.parse_proof(last.as_bytes()).expect("a last message");
     let salted = mechanism.salt_password(b"pencil", &salt, SCRAM_ITERATIONS);
     let signature =
@@ -331,11 +330,15 @@ fn the_corpus_of_the_fuzz_target_has_the_results_that_its_names_say_and_survives
     assert!(files.len() > 10);
     for file in files {
         let bytes = std::fs::read(file.path()).expect("readable");
-        assert_eq!(fuzz::parse(&bytes), !file.file_name().to_string_lossy().starts_with("invalid-"), "{file:?}");
+        assert_eq!(
+            levada_kafka_fuzz::parse(&bytes),
+            !file.file_name().to_string_lossy().starts_with("invalid-"),
+            "{file:?}"
+        );
         for at in 0..bytes.len() {
-            fuzz::parse(&bytes[..at]);
+            levada_kafka_fuzz::parse(&bytes[..at]);
             for other in [&b""[..], b"\0", b"\x01", b",", b"=", b"\xff", "ü".as_bytes()] {
-                fuzz::parse(&[&bytes[..at], other, &bytes[at + 1..]].concat());
+                levada_kafka_fuzz::parse(&[&bytes[..at], other, &bytes[at + 1..]].concat());
             }
         }
     }

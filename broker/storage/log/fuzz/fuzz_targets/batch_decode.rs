@@ -3,7 +3,4 @@
 #![no_main]
 #![expect(clippy::disallowed_methods, reason = "the macro of libFuzzer writes a file for debugging")]
 
-#[path = "../decode.rs"]
-mod decode;
-
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| decode::decode(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| levada_log_fuzz::decode(bytes));

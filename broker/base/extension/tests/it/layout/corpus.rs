@@ -1,9 +1,6 @@
 //! Runs the corpus of the fuzz target as an ordinary test. The name of a file says as which results it must be
 //! accepted.
 
-#[path = "../../../fuzz/answer.rs"]
-mod answer;
-
 use std::fs;
 use std::path::Path;
 
@@ -26,7 +23,7 @@ fn corpus() -> Vec<(String, Vec<u8>)> {
 fn corpus_files_are_accepted_as_their_names_say() {
     let corpus = corpus();
     for (name, bytes) in &corpus {
-        let taken = answer::answer(bytes);
+        let taken = levada_extension_fuzz::answer(bytes);
         match name.split_once('-').expect("a kind and a name") {
             ("bad", _) => assert_eq!(taken[..2], [false; 2], "{name} was accepted"),
             (kind, _) => {
@@ -41,7 +38,7 @@ fn corpus_files_are_accepted_as_their_names_say() {
 proptest! {
     #[test]
     fn any_bytes_are_decoded_without_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
-        answer::answer(&bytes);
+        levada_extension_fuzz::answer(&bytes);
     }
 
     #[test]
@@ -62,6 +59,6 @@ proptest! {
         if cuts {
             bytes.truncate(cut.index(bytes.len() + 1));
         }
-        answer::answer(&bytes);
+        levada_extension_fuzz::answer(&bytes);
     }
 }

@@ -1,8 +1,5 @@
 //! The fuzz target's corpus, run as an ordinary test. A file's name has the expected result.
 
-#[path = "../../../fuzz/decode.rs"]
-mod decode;
-
 use std::fs;
 use std::path::Path;
 
@@ -26,7 +23,7 @@ fn every_file_of_the_corpus_has_the_result_in_its_name() {
         let path = entry.expect("a file").path();
         let name = path.file_name().expect("a name").to_string_lossy().into_owned();
         let bytes = fs::read(&path).expect("readable");
-        decode::decode(&bytes);
+        levada_log_fuzz::decode(&bytes);
         let verdict = verdict(&bytes);
         match name.split_once('-') {
             Some(("valid", _)) => assert_eq!(verdict, Ok(()), "{name}"),

@@ -9,7 +9,7 @@ use levada_model::Timestamp;
 const KEYS: &[u8] = br#"{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}"#;
 
 /// No parser panics, and nothing that was not signed is accepted.
-pub(crate) fn parse(bytes: &[u8]) {
+pub fn parse(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     for kind in [SecretKind::Token, SecretKind::Session, SecretKind::LoginCode] {
         drop((kind.id_in(&text), kind.error_for(&text)));

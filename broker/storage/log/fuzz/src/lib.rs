@@ -12,7 +12,7 @@ const ATTRIBUTES_AT: usize = 21;
 const UNPACKED_BYTES_MAX: usize = 1 << 20;
 
 /// Decodes `bytes` as they are, and as one batch whose length and CRC are right: no fuzzer guesses a CRC.
-pub(super) fn decode(bytes: &[u8]) {
+pub fn decode(bytes: &[u8]) {
     walk(bytes);
     if let Some(sealed) = seal(bytes) {
         walk(&sealed);

@@ -1,6 +1,4 @@
 //! What must hold for any bytes: the decoder never panics, and a request that it accepts survives a round trip.
-//!
-//! The fuzz target and the ordinary tests share this file.
 
 use levada_kafka::codec::{ApiRequest, Decoder, Encoder, RequestHeader};
 use levada_kafka::{ApiVisitor, visit_apis};
@@ -12,7 +10,7 @@ struct Attempt<'a> {
 }
 
 /// Returns whether a frame without its length is a request.
-pub(crate) fn decode(frame: &[u8]) -> bool {
+pub fn decode(frame: &[u8]) -> bool {
     let Ok((header, body)) = RequestHeader::decode(frame.into()) else { return false };
     let mut attempt = Attempt { header, body: &body, is_accepted: false };
     visit_apis(&mut attempt);

@@ -1,16 +1,14 @@
 //! What must hold for any bytes as messages of SASL: no parser panics, and a proof of SCRAM is read only with the server's nonce.
-//!
-//! The fuzz target and the ordinary tests share this file.
 
 use std::num::NonZeroU32;
 
 use levada_kafka::sasl::{ScramStart, bearer_token, plain_password};
 
 /// That of the example in RFC 7677.
-pub(crate) const SERVER_NONCE: &str = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
+pub const SERVER_NONCE: &str = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
 
 /// Returns whether the bytes are all messages of a client in one mechanism. A line break separates the two of SCRAM.
-pub(crate) fn parse(bytes: &[u8]) -> bool {
+pub fn parse(bytes: &[u8]) -> bool {
     let is_single = plain_password(bytes).is_ok() | bearer_token(bytes).is_ok();
     let mut messages = bytes.splitn(2, |byte| *byte == b'\n');
     let (first, last) = (messages.next().unwrap_or_default(), messages.next().unwrap_or_default());

@@ -22,7 +22,7 @@ const LIMITS: ModuleResultLimits = ModuleResultLimits {
 
 /// Decodes the bytes as each kind of result. The first byte is the expected number of items. Returns whether they were
 /// accepted as verdicts, as JSON verdicts, as the indexes of kept records, as accumulators and as values.
-pub(super) fn answer(bytes: &[u8]) -> [bool; 5] {
+pub fn answer(bytes: &[u8]) -> [bool; 5] {
     let Some((expected, rest)) = bytes.split_first() else { return [false; 5] };
     let expected = usize::from(*expected);
     let shared = Bytes::copy_from_slice(rest);

@@ -1,4 +1,4 @@
-//! Parses and plans any text against a small catalog, and checks the results. The fuzz target and the ordinary tests share this file.
+//! Parses and plans any text against a small catalog, and checks the results. The fuzz target and the ordinary tests share this crate.
 
 use std::sync::LazyLock;
 
@@ -41,12 +41,12 @@ struct Examples {
 }
 
 /// Plans the statements in order. Each sees the examples, and what those before it declare.
-pub(crate) fn plans(text: &str, settings: &Settings<'_>) -> Result<Vec<Plan>, SqlError> {
+pub fn plans(text: &str, settings: &Settings<'_>) -> Result<Vec<Plan>, SqlError> {
     EXAMPLES.clone().run(text, settings)
 }
 
 /// Returns whether the text is valid.
-pub(crate) fn check(text: &str) -> bool {
+pub fn check(text: &str) -> bool {
     if let Ok(expr) = parse_expression(text) {
         let printed = expr.to_string();
         match parse_expression(&printed) {
