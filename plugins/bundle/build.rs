@@ -5,7 +5,7 @@ use std::env;
 use std::fmt::Write as _;
 use std::fs;
 
-mod wasm;
+use levada_wasm_build as wasm;
 
 /// The directories in `plugins/examples` with modules in Rust, sorted by name.
 const EXAMPLES: &[&str] = &[

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::{env, fs};
 
-mod npm;
+use levada_npm_build as npm;
 
 #[expect(clippy::disallowed_methods, reason = "not a file of the broker")]
 fn main() {

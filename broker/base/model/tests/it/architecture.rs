@@ -292,6 +292,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levada-dashboard", &[]),
     ("levada-examples", &[]),
     ("levada-templates", &[]),
+    // For build scripts.
+    ("levada-npm-build", &[]),
+    ("levada-wasm-build", &[]),
 ];
 
 /// Libraries that only some crates may name.

@@ -1,14 +1,11 @@
 //! The build of the dashboard, with a script in place of Node.js, and the result of the real build.
 
-#[path = "../../npm.rs"]
-mod npm;
-
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::{env, fs};
 
 use levada_dashboard::FILES;
-use npm::Build;
+use levada_npm_build::Build;
 use tempfile::TempDir;
 
 /// A machine with some tools and small sources.

@@ -2,7 +2,9 @@
 //! settings of the outer build. All profiles of the outer build, and clippy, share the directory, so modules are built once. If
 //! Rust's target for WebAssembly is missing, rustup adds it.
 //!
-//! The build scripts of this crate and of `runtime/fixtures` use this file. Not here: the list of modules.
+//! The build scripts of `plugins/bundle` and `runtime/fixtures` use this crate. Not here: the list of modules.
+
+#![expect(clippy::print_stdout, reason = "a build script prints its instructions for cargo")]
 
 use std::env;
 use std::ffi::OsString;
@@ -20,13 +22,12 @@ const SOURCES: &[&str] = &["Cargo.toml", "Cargo.lock", "rust-toolchain.toml", "p
 
 /// Builds modules and returns the directory of the `.wasm` files. `arguments` of `cargo build` select the modules, and `sources`
 /// are their directories. Errors name the modules as `subject`.
-pub(crate) fn build(subject: &str, arguments: &[String], sources: &[String]) -> PathBuf {
+pub fn build(subject: &str, arguments: &[String], sources: &[String]) -> PathBuf {
     let manifest_dir = PathBuf::from(cargo_variable("CARGO_MANIFEST_DIR"));
     let root = manifest_dir.join("../..").canonicalize().expect("the root of the workspace");
     for source in SOURCES.iter().copied().chain(sources.iter().map(String::as_str)) {
         println!("cargo::rerun-if-changed={}", root.join(source).display());
     }
-    println!("cargo::rerun-if-changed={}", root.join("plugins/bundle/wasm.rs").display());
     if !ensure_target() {
         fail(&format!(
             "{subject} need Rust's {TARGET} target, and rustup could not add it: run `rustup target add {TARGET}`"
@@ -48,7 +49,7 @@ pub(crate) fn build(subject: &str, arguments: &[String], sources: &[String]) -> 
 
 /// Adds Rust's target for WebAssembly if it is missing, and returns whether it is there now. If it is not, the build script runs
 /// again when the toolchain gets a target.
-pub(crate) fn ensure_target() -> bool {
+pub fn ensure_target() -> bool {
     if has_target() || (add_target() && has_target()) {
         return true;
     }
@@ -61,7 +62,7 @@ pub(crate) fn ensure_target() -> bool {
 
 /// The directory for the output of the build script. It is read at run time, because the target directory may move after the
 /// script was built.
-pub(crate) fn out_dir() -> PathBuf {
+pub fn out_dir() -> PathBuf {
     PathBuf::from(cargo_variable("OUT_DIR"))
 }
 

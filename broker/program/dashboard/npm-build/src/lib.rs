@@ -1,4 +1,4 @@
-//! Runs npm in a copy of `web/`, so that a build never writes into the sources. The build script and its tests use this file.
+//! Runs npm in a copy of `web/`, so that a build never writes into the sources. The build script and its tests use this crate.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -15,18 +15,18 @@ const SOURCE_FOLDERS: [&str; 2] = ["examples", "src"];
 const ERROR_LINES: usize = 20;
 
 /// A build of the dashboard.
-pub(crate) struct Build {
+pub struct Build {
     /// The sources.
-    pub(crate) web: PathBuf,
+    pub web: PathBuf,
     /// Where they are copied to. The installed packages stay there for the next build.
-    pub(crate) copy: PathBuf,
+    pub copy: PathBuf,
     /// Where `node` and `npm` are searched, as in `PATH`.
-    pub(crate) search_path: OsString,
+    pub search_path: OsString,
 }
 
 impl Build {
     /// Returns the built files with their paths in URLs, sorted.
-    pub(crate) fn run(&self) -> io::Result<Vec<(String, PathBuf)>> {
+    pub fn run(&self) -> io::Result<Vec<(String, PathBuf)>> {
         fs::create_dir_all(&self.copy)?;
         self.check_tools()?;
         self.copy_sources()?;
@@ -44,7 +44,7 @@ impl Build {
     }
 
     /// Checks that Node.js is new enough, and that npm is there.
-    pub(crate) fn check_tools(&self) -> io::Result<()> {
+    pub fn check_tools(&self) -> io::Result<()> {
         let version = self.output("node", &["--version"])?;
         let major = version.trim_start_matches('v').split('.').next().and_then(|major| major.parse().ok());
         if major < Some(NODE_VERSION_MIN) {
@@ -86,7 +86,7 @@ impl Build {
 }
 
 /// The files and folders in `web/` that the build depends on.
-pub(crate) fn sources(web: &Path) -> io::Result<Vec<PathBuf>> {
+pub fn sources(web: &Path) -> io::Result<Vec<PathBuf>> {
     let mut sources = entries(web)?;
     sources.retain(|path| path.is_file() || SOURCE_FOLDERS.iter().any(|folder| path.ends_with(folder)));
     Ok(sources)
