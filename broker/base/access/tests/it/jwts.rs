@@ -85,7 +85,7 @@ fn each_algorithm_accepts_the_jwt_of_another_library_if_it_is_allowed() {
 
 /// Pulsar CVE-2021-22160: a JWT with `alg: none` was accepted.
 #[test]
-fn case_19_a_jwt_without_a_signature_or_with_the_public_key_as_its_secret_is_rejected() {
+fn a_jwt_without_a_signature_or_with_the_public_key_as_its_secret_is_rejected() {
     let issuer = issuer(&[1], rules());
     for alg in [json!("none"), json!("None"), json!(""), json!(null), json!("HS256")] {
         let message = message(&json!({ "alg": alg }), &json!({}));
@@ -103,7 +103,7 @@ fn case_19_a_jwt_without_a_signature_or_with_the_public_key_as_its_secret_is_rej
 
 /// Grafana CVE-2023-3128: an e-mail address, which any user could set, identified the account.
 #[test]
-fn case_20_only_sub_identifies_the_user() {
+fn only_sub_identifies_the_user() {
     let mut claims = json!({ "email": "root", "preferred_username": "root", "name": "root", "sub": "operator" });
     assert_eq!(verify(&claims).expect("valid").principal, subject("jwt:operator"));
     for sub in [json!(null), json!(""), json!(7), json!("a\nb")] {

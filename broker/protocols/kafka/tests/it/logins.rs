@@ -179,7 +179,7 @@ async fn a_failed_login_gets_the_reason_and_closes_the_connection() {
 
 /// Kafka CVE-2024-56128.
 #[tokio::test]
-async fn case_21_a_right_proof_with_another_nonce_is_rejected() {
+async fn a_right_proof_with_another_nonce_is_rejected() {
     let (broker, mechanism) = (start(&["a"]).await, ScramMechanism::Sha256);
     let (id, token) = broker.token("a", None).await;
     let earlier = Scram::begin(&mut broker.client().await, mechanism, &id.to_string()).await;
@@ -217,7 +217,7 @@ async fn scram_does_not_reveal_whether_a_user_exists() {
 
 /// Kafka CVE-2022-34917. Each client declares a frame and sends no more of it. So a broker that reads it does not close in time.
 #[tokio::test]
-async fn case_24_a_large_frame_before_the_login_is_rejected_by_its_first_bytes() {
+async fn a_large_frame_before_the_login_is_rejected_by_its_first_bytes() {
     let broker = start(&["a"]).await.with_options(|options| options.read_timeout = Duration::from_hours(1));
     let length = (2 * limits::CREDENTIAL_BYTES_MAX as u32).to_be_bytes();
     // ApiVersions, SaslHandshake, SaslAuthenticate, Metadata and Produce.
@@ -252,7 +252,7 @@ async fn a_client_that_does_not_log_in_loses_its_connection_to_the_time_limit_or
 
 /// Pulsar CVE-2023-31007.
 #[tokio::test]
-async fn case_18_idle_and_waiting_connections_close_when_their_login_ends() {
+async fn idle_and_waiting_connections_close_when_their_login_ends() {
     for end in ["login on", "revocation", "expiry"] {
         let broker = start(if end == "login on" { &[] } else { &["a"] }).await;
         let token = if end == "login on" { None } else { Some(broker.token("a", Some(5_000)).await) };

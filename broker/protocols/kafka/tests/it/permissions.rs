@@ -414,7 +414,7 @@ async fn a_waiting_fetch_that_loses_its_permission_gets_the_error_and_keeps_its_
 
 /// Kafka CVE-2018-1288.
 #[tokio::test]
-async fn case_03_a_client_that_names_a_replica_is_a_consumer() {
+async fn a_client_that_names_a_replica_is_a_consumer() {
     let broker = start().await;
     let (mut writer, pair) = producer(&broker, "writer").await;
     assert_eq!(produce(&mut writer, &produce_as(Some("writer"), pair, true)).await.error_code, ErrorCode::NONE);
@@ -431,7 +431,7 @@ async fn case_03_a_client_that_names_a_replica_is_a_consumer() {
 
 /// kafka-rest#525.
 #[tokio::test]
-async fn case_07_each_connection_has_its_own_principal() {
+async fn each_connection_has_its_own_principal() {
     let broker = start().await;
     let (mut writer, _) = broker.user("writer", &[(Topic, Write)]).await;
     let (mut reader, _) = broker.user("reader", &[(Topic, Read)]).await;
@@ -444,7 +444,7 @@ async fn case_07_each_connection_has_its_own_principal() {
 
 /// Kafka CVE-2018-17196.
 #[tokio::test]
-async fn case_14_no_produce_writes_into_the_transaction_of_another_principal() {
+async fn no_produce_writes_into_the_transaction_of_another_principal() {
     let broker = start().await;
     let ((mut owner, pair), (mut other, _)) = (producer(&broker, "owner").await, producer(&broker, "other").await);
     let denied = produce(&mut other, &produce_as(Some("owner"), pair, true)).await;
@@ -462,7 +462,7 @@ async fn case_14_no_produce_writes_into_the_transaction_of_another_principal() {
 
 /// Pulsar CVE-2026-105931.
 #[tokio::test]
-async fn case_15_a_client_lists_only_its_own_transactional_ids() {
+async fn a_client_lists_only_its_own_transactional_ids() {
     let broker = start().await;
     let (_, (mut client, _)) = (producer(&broker, "other").await, producer(&broker, "own").await);
     let listed = client.call(&m::list_transactions::Request::default()).await.transaction_states;
@@ -471,7 +471,7 @@ async fn case_15_a_client_lists_only_its_own_transactional_ids() {
 
 /// NATS CVE-2026-33215.
 #[tokio::test]
-async fn case_16_no_client_acts_for_the_member_of_another_principal() {
+async fn no_client_acts_for_the_member_of_another_principal() {
     let broker = start().await;
     let ((mut owner, _), (mut other, _)) =
         (broker.user("a", &[(Group, Read)]).await, broker.user("b", &[(Group, Read)]).await);

@@ -1,4 +1,4 @@
-//! Failures that comparable products had. Case 5 needs a cluster, and is in `cluster`.
+//! Failures that comparable products had. Those that need several nodes are in `cluster`.
 
 use bytes::Bytes;
 use levada_engine::{
@@ -22,7 +22,7 @@ const OTHER_MEMBER: &str = "the member belongs to another principal";
 
 /// Pulsar CVE-2026-105927: a reader names the dead-letter topic of another owner.
 #[test]
-fn case_09_a_processor_cannot_write_dead_letters_to_the_topic_of_another_owner() {
+fn a_processor_cannot_write_dead_letters_to_the_topic_of_another_owner() {
     simulate(1, async {
         let (node, _) = open(&["in", "out", "theirs"]).await;
         let who = grant(&node, "a", "read topic in, write topic out, create processor p").await;
@@ -37,7 +37,7 @@ fn case_09_a_processor_cannot_write_dead_letters_to_the_topic_of_another_owner()
 
 /// Pulsar CVE-2026-105937: the setting of a topic names the source of another owner.
 #[test]
-fn case_10_a_topic_cannot_name_the_module_of_another_owner_whether_that_exists_or_not() {
+fn a_topic_cannot_name_the_module_of_another_owner_whether_that_exists_or_not() {
     simulate(1, async {
         let (node, _) = open(&["own"]).await;
         let who = grant(&node, "a", "create topic own*, alter topic own*").await;
@@ -53,7 +53,7 @@ fn case_10_a_topic_cannot_name_the_module_of_another_owner_whether_that_exists_o
 
 /// Pulsar CVE-2026-105935: the trial of a function writes with the permissions of the worker.
 #[test]
-fn case_11_a_dry_run_reads_as_the_caller_and_writes_nothing() {
+fn a_dry_run_reads_as_the_caller_and_writes_nothing() {
     simulate(1, async {
         let (node, _) = open(&["in", "out", "theirs"]).await;
         for value in ["1", "reject"] {
@@ -71,7 +71,7 @@ fn case_11_a_dry_run_reads_as_the_caller_and_writes_nothing() {
 
 /// Pulsar CVE-2026-105934: truncating needs only the permission to write.
 #[test]
-fn case_12_a_producer_cannot_truncate_its_topic() {
+fn a_producer_cannot_truncate_its_topic() {
     simulate(1, async {
         let (node, _) = open(&["t"]).await;
         let who = grant(&node, "a", "write topic t, read topic t, alter topic t").await;
@@ -83,7 +83,7 @@ fn case_12_a_producer_cannot_truncate_its_topic() {
 
 /// Kafka CVE-2018-17196: a crafted produce skips the check of the transactional id.
 #[test]
-fn case_14_no_produce_reaches_the_transaction_of_another_principal() {
+fn no_produce_reaches_the_transaction_of_another_principal() {
     simulate(1, async {
         let (node, _) = open(&["t"]).await;
         let owner = grant(&node, "owner", "write topic t, write id secret").await;
@@ -121,7 +121,7 @@ fn case_14_no_produce_reaches_the_transaction_of_another_principal() {
 
 /// Pulsar CVE-2026-105931: any client lists all transactions.
 #[test]
-fn case_15_pages_of_transactions_name_only_the_ids_of_the_caller() {
+fn pages_of_transactions_name_only_the_ids_of_the_caller() {
     simulate(1, async {
         let (node, _) = open(&[]).await;
         let who = grant(&node, "a", "write id m*").await;
@@ -141,7 +141,7 @@ fn case_15_pages_of_transactions_name_only_the_ids_of_the_caller() {
 
 /// NATS CVE-2026-33215: a client takes over the session of another client by its id.
 #[test]
-fn case_16_only_the_principal_that_joined_uses_a_member_or_its_instance_id_also_after_a_restart() {
+fn only_the_principal_that_joined_uses_a_member_or_its_instance_id_also_after_a_restart() {
     simulate(1, async {
         let (node, bench) = open(&["t"]).await;
         let owner = grant(&node, "owner", "read topic t, read group *").await;
@@ -186,7 +186,7 @@ fn case_16_only_the_principal_that_joined_uses_a_member_or_its_instance_id_also_
 
 /// NATS CVE-2026-33217: permissions are not applied to internal names.
 #[test]
-fn case_17_no_grant_on_topics_matches_a_topic_of_the_broker() {
+fn no_grant_on_topics_matches_a_topic_of_the_broker() {
     simulate(1, async {
         let (node, _) = open(&["t", "__own"]).await;
         let who = grant(&node, "a", "read topic *, write topic *, alter topic *, read group *").await;

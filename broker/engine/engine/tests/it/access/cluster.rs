@@ -101,7 +101,7 @@ fn a_snapshot_carries_principals_and_revocations_to_a_node_that_was_cut_off() {
 
 /// Pulsar CVE-2026-105942: a forwarded call gets the permissions of the node that forwards it.
 #[test]
-fn case_05_a_request_that_another_node_executes_has_the_permissions_of_its_client() {
+fn a_request_that_another_node_executes_has_the_permissions_of_its_client() {
     simulate(1, async {
         let cluster = start_cluster(3).await;
         let first = cluster.node(1);

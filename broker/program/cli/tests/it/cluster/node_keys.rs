@@ -70,7 +70,7 @@ fn rejected_start(nodes: &Nodes, node: u32) -> String {
 
 /// NATS's advisory 2026-16: the port of nodes accepted commands before a login.
 #[tokio::test]
-async fn case_04_with_a_login_only_an_unused_invitation_makes_a_node() {
+async fn with_a_login_only_an_unused_invitation_makes_a_node() {
     let mut nodes = Nodes::new();
     nodes.flags.insert(1, "--auth=on".to_owned());
     nodes.start(1);

@@ -24,7 +24,7 @@ const CLUSTER_SECRET: &str = "what-all-nodes-of-this-cluster-share-2d8e6a4c0f";
 
 /// RabbitMQ logged the `Authorization` header (CVE-2025-50200), and Grafana let a token in a URL leak (CVE-2023-1387).
 #[tokio::test]
-async fn case_23_no_secret_is_shown_after_every_kind_of_credential_was_sent_to_every_place() {
+async fn no_secret_is_shown_after_every_kind_of_credential_was_sent_to_every_place() {
     let (home, provider) = (Home::new(), Provider::start());
     write_file(&home.path("oidc-secret"), OIDC_SECRET);
     write_file(&home.path("cluster-secret"), CLUSTER_SECRET);

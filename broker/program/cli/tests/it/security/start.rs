@@ -15,7 +15,7 @@ const TOKEN_FILE: &str = "levada-data/operator-token";
 
 /// The console of kafka-ui was open to the network by default (google/tsunami-security-scanner-plugins#510).
 #[tokio::test]
-async fn case_25_a_network_address_needs_a_login_and_the_broker_creates_the_first_credentials() {
+async fn a_network_address_needs_a_login_and_the_broker_creates_the_first_credentials() {
     let home = Home::new();
     let broker = home.start("--listen=0.0.0.0:0");
     for (path, status) in [("/v1/topics", 401), ("/metrics", 401), ("/v1/cluster", 401), ("/readyz", 200)] {

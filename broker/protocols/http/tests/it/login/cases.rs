@@ -12,7 +12,7 @@ use crate::ws::client::Client;
 
 /// Pulsar CVE-2026-105869: a bad token counted as anonymous, and its roles were accepted.
 #[tokio::test]
-async fn case_01_an_invalid_credential_is_not_anonymous_and_the_next_one_is_not_tried() {
+async fn an_invalid_credential_is_not_anonymous_and_the_next_one_is_not_tried() {
     let broker = Secured::start(|_| {}).await;
     broker.grant("everyone", "admin", "").await;
     let token = broker.token("a").await.secret;
@@ -32,7 +32,7 @@ async fn case_01_an_invalid_credential_is_not_anonymous_and_the_next_one_is_not_
 
 /// Karapace CVE-2025-61673: the check was skipped for a request without `Authorization`.
 #[tokio::test]
-async fn case_02_without_a_credential_every_route_but_the_open_ones_is_401() {
+async fn without_a_credential_every_route_but_the_open_ones_is_401() {
     let broker = Secured::start(|_| {}).await;
     let mut open = Vec::new();
     for (path, method, operation) in broker.contract.operations() {
@@ -56,7 +56,7 @@ async fn case_02_without_a_credential_every_route_but_the_open_ones_is_401() {
 
 /// Pulsar CVE-2023-30428: a header made the REST producer act as an administrator.
 #[tokio::test]
-async fn case_06_no_header_names_a_principal() {
+async fn no_header_names_a_principal() {
     let broker = Secured::start(|_| {}).await;
     let token = bearer(&broker.token("a").await.secret);
     for name in [
@@ -77,7 +77,7 @@ async fn case_06_no_header_names_a_principal() {
 
 /// kafka-rest#525: all users of the REST interface shared one identity.
 #[tokio::test]
-async fn case_07_each_request_of_one_connection_has_its_own_principal() {
+async fn each_request_of_one_connection_has_its_own_principal() {
     let broker = Secured::start(|_| {}).await;
     broker.topic("t").await;
     broker.grant("a", "consume", "t").await;
@@ -92,7 +92,7 @@ async fn case_07_each_request_of_one_connection_has_its_own_principal() {
 
 /// redpanda#3634: a login on a secondary interface gave all permissions.
 #[tokio::test]
-async fn case_08_every_way_to_log_in_has_the_same_permissions() {
+async fn every_way_to_log_in_has_the_same_permissions() {
     let broker = Secured::start(|_| {}).await;
     broker.topic("own").await;
     broker.topic("other").await;
@@ -121,7 +121,7 @@ async fn case_08_every_way_to_log_in_has_the_same_permissions() {
 
 /// RabbitMQ CVE-2024-51988: a deletion over HTTP skipped the check of the permission.
 #[tokio::test]
-async fn case_13_a_deletion_needs_its_permission_and_does_not_reveal_the_topic() {
+async fn a_deletion_needs_its_permission_and_does_not_reveal_the_topic() {
     let broker = Secured::start(|_| {}).await;
     broker.topic("t").await;
     for preset in ["produce", "consume", "monitor"] {
@@ -138,7 +138,7 @@ async fn case_13_a_deletion_needs_its_permission_and_does_not_reveal_the_topic()
 
 /// Grafana CVE-2023-1387: a token in the URL was accepted, and leaked.
 #[tokio::test]
-async fn case_22_a_token_in_the_url_is_rejected_and_neither_logged_nor_repeated() {
+async fn a_token_in_the_url_is_rejected_and_neither_logged_nor_repeated() {
     let broker = Secured::start(|_| {}).await;
     let token = broker.token("a").await.secret;
     let (mut log, mut shown) = (Log::record(), String::new());
@@ -159,7 +159,7 @@ async fn case_22_a_token_in_the_url_is_rejected_and_neither_logged_nor_repeated(
 
 /// RabbitMQ CVE-2025-50200: the node logged the header `Authorization`.
 #[tokio::test]
-async fn case_23_no_log_metric_error_or_list_has_a_secret() {
+async fn no_log_metric_error_or_list_has_a_secret() {
     let mut log = Log::record();
     let broker = Secured::start(|_| {}).await;
     broker.topic("t").await;

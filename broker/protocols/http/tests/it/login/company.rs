@@ -59,7 +59,7 @@ async fn start_with_jwts() -> Secured {
 
 /// Pulsar CVE-2021-22160: a JWT with `alg: none` was accepted.
 #[tokio::test]
-async fn case_19_a_jwt_counts_only_with_its_signature_and_until_it_expires() {
+async fn a_jwt_counts_only_with_its_signature_and_until_it_expires() {
     let broker = start_with_jwts().await;
     broker.topic("t").await;
     broker.grant("group:readers", "consume", "t").await;
@@ -73,7 +73,7 @@ async fn case_19_a_jwt_counts_only_with_its_signature_and_until_it_expires() {
 
 /// Grafana CVE-2023-3128: an e-mail address, which any user could set, identified the account.
 #[tokio::test]
-async fn case_20_a_jwt_has_only_the_grants_of_its_sub() {
+async fn a_jwt_has_only_the_grants_of_its_sub() {
     let broker = start_with_jwts().await;
     broker.grant("jwt:ada@example.org", "admin", "").await;
     broker.grant("ada", "admin", "").await;

@@ -26,7 +26,7 @@ async fn start() -> Secured {
 
 /// Pulsar CVE-2023-31007: a connection outlives its credential.
 #[tokio::test]
-async fn case_18_an_event_stream_ends_with_a_problem_while_it_waits_and_while_it_is_paused() {
+async fn an_event_stream_ends_with_a_problem_while_it_waits_and_while_it_is_paused() {
     let node = start().await;
     node.store("t", 1).await;
     let losses = Loss::OF_TOPIC.into_iter().chain([Loss::Grant(ResourceKind::Module, "m")]);
@@ -49,7 +49,7 @@ async fn case_18_an_event_stream_ends_with_a_problem_while_it_waits_and_while_it
 
 /// Pulsar CVE-2023-31007: a connection outlives its credential.
 #[tokio::test]
-async fn case_18_a_stream_of_a_log_ends_with_a_problem_also_while_it_is_paused() {
+async fn a_stream_of_a_log_ends_with_a_problem_also_while_it_is_paused() {
     let node = start().await;
     let steps = json!([{ "transform": { "module": "m", "config": {} } }]);
     let put = node.request(Method::PUT, "/v1/processors/p").json(&document("t", "other", steps));
@@ -81,7 +81,7 @@ async fn case_18_a_stream_of_a_log_ends_with_a_problem_also_while_it_is_paused()
 
 /// Pulsar CVE-2023-31007: a connection outlives its credential.
 #[tokio::test]
-async fn case_18_a_long_poll_of_a_partition_a_topic_or_a_group_ends_with_its_status() {
+async fn a_long_poll_of_a_partition_a_topic_or_a_group_ends_with_its_status() {
     let (mut log, node) = (Log::record(), start().await);
     for loss in Loss::OF_TOPIC {
         let user = node.user("user").await;
@@ -108,7 +108,7 @@ async fn case_18_a_long_poll_of_a_partition_a_topic_or_a_group_ends_with_its_sta
 
 /// Pulsar CVE-2023-31007: a connection outlives its credential.
 #[tokio::test]
-async fn case_18_an_upload_ends_with_a_last_problem_while_it_is_idle_and_while_it_is_paused() {
+async fn an_upload_ends_with_a_last_problem_while_it_is_idle_and_while_it_is_paused() {
     let node = start().await;
     let mut stored = 0;
     for loss in [Loss::Expiry, Loss::Revocation] {
@@ -145,7 +145,7 @@ async fn an_upload_rejects_its_lines_while_the_permission_is_missing() {
 
 /// Pulsar CVE-2023-31007: a connection outlives its credential.
 #[tokio::test]
-async fn case_18_a_slow_body_that_outlives_its_credential_stores_nothing() {
+async fn a_slow_body_that_outlives_its_credential_stores_nothing() {
     let node = start().await;
     for loss in Loss::OF_TOPIC {
         let user = node.user("user").await;

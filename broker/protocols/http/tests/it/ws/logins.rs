@@ -53,7 +53,7 @@ async fn authenticate(client: &mut Client, user: &User) -> Value {
 
 /// Pulsar CVE-2023-31007: a connection outlives its credential.
 #[tokio::test]
-async fn case_18_a_socket_is_closed_whether_it_is_idle_waits_has_no_credit_or_is_a_member() {
+async fn a_socket_is_closed_whether_it_is_idle_waits_has_no_credit_or_is_a_member() {
     let node = Secured::with_topics(|_| {}).await;
     node.store("t", 1).await;
     for loss in [Loss::Expiry, Loss::Revocation] {
@@ -77,7 +77,7 @@ async fn case_18_a_socket_is_closed_whether_it_is_idle_waits_has_no_credit_or_is
 
 /// Pulsar CVE-2023-31007: a connection outlives its credential.
 #[tokio::test]
-async fn case_18_a_socket_whose_peer_reads_nothing_is_dropped() {
+async fn a_socket_whose_peer_reads_nothing_is_dropped() {
     let node =
         Secured::with_topics(|options| options.server.ws_slow_reader_timeout = std::time::Duration::from_secs(600))
             .await;
