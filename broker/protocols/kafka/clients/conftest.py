@@ -10,6 +10,11 @@ def pytest_addoption(parser):
     parser.addoption("--levada", help="absolute path of the built program")
 
 
+def pytest_collection_modifyitems(items):
+    """A test that names a release runs only if that release is installed."""
+    items[:] = [item for item in items if not hasattr(item, "callspec") or item.callspec.params.get("release", "newest") in RELEASES]
+
+
 @pytest.fixture(params=RELEASES)
 def release(request):
     return request.param

@@ -9,7 +9,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 TARGET = HERE.parents[3] / "target/kafka-clients"
-RELEASES = ["newest", "old"]
+RELEASES = ["newest", "old"] if os.environ.get("LEVADA_SOAK") else ["newest"]
 # The bench and the migration run Kafka's broker, in the release whose protocol Levada has.
 KAFKA = {"newest": "4.4.0", "old": "3.9.1", "broker": "4.3.1"}
 KAFKAJS = {"newest": "2.2.4", "old": "1.16.0"}

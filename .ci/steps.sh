@@ -1,0 +1,97 @@
+# shellcheck shell=bash
+# The first part of .ci/run and .ci/release, which source this file. It installs missing tools by the ordinary clients of the
+# registries, or says in one line what is missing. It also has the functions that run the steps.
+# No check depends on how full the disk of this machine is.
+export LEVADA_DISK_WARN_FREE_BYTES=0 LEVADA_DISK_MIN_FREE_BYTES=0
+# Go's compiler needs less CPU time if it collects garbage less often.
+export GOGC=400
+# With huge pages for its allocator, rustc has fewer page faults.
+export MALLOC_CONF=thp:always,metadata_thp:always
+cd "$(dirname "$0")/.." || exit
+
+missing() {
+  echo "ci: $*" >&2
+  exit 1
+}
+
+channel=$(sed -n 's/^channel = "\(.*\)"/\1/p' rust-toolchain.toml)
+targets=(wasm32-unknown-unknown wasm32-wasip1 wasm32-wasip2)
+if command -v rustup >/dev/null; then
+  # Machines that forbid rustup to install by itself still get what rust-toolchain.toml asks for, or one clear line.
+  if ! rustup run "$channel" cargo clippy --version >/dev/null 2>&1 || ! rustup run "$channel" cargo fmt --version >/dev/null 2>&1; then
+    rustup toolchain install "$channel" --profile minimal --component clippy,rustfmt ||
+      missing "Rust $channel with clippy and rustfmt is needed and could not be installed"
+  fi
+  rustup target add --toolchain "$channel" "${targets[@]}" ||
+    missing "the targets ${targets[*]} of Rust $channel are needed and could not be added by rustup"
+else
+  for name in "${targets[@]}"; do
+    [ -d "$(rustc --print target-libdir --target "$name")" ] ||
+      missing "the target $name of Rust is needed, and there is no rustup to add it"
+  done
+fi
+
+# For modules in JavaScript, Python and C, and for generated clients.
+has_node() {
+  node -e 'process.exit(Number(process.versions.node.split(".")[0] < 18))' && npm --version
+} >/dev/null 2>&1
+has_java() {
+  javac --release 17 --version && mvn --version
+} >/dev/null 2>&1
+has_python() {
+  python3 -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 10))'
+} >/dev/null 2>&1
+install() {
+  { apt-get update && apt-get install -y --no-install-recommends "$@"; } || missing "$* could not be installed by apt-get"
+}
+has_node || install nodejs npm
+has_node || missing "Node.js 18 with npm is needed; this system has an older one"
+has_python || install python3 python3-venv
+has_python || missing "Python 3.10 with venv is needed; this system has an older one"
+has_java || install default-jdk-headless maven
+has_java || missing "Java 17 with Maven is needed"
+# For Kafka's client in Go. From 1.21 on, Go gets the release that a module needs by itself.
+has_go() {
+  go env GOTOOLCHAIN | grep .
+} >/dev/null 2>&1
+has_go || install golang-go
+has_go || missing "Go 1.21 is needed; this system has an older one"
+# For libFuzzer.
+command -v c++ >/dev/null || install g++
+
+step() {
+  echo "== $*"
+  local TIMEFORMAT="== $*: %0R s, with %0U + %0S s of CPU time"
+  { time "$@"; } 2>&1
+}
+
+target=$(cargo metadata --no-deps --format-version 1 | python3 -c 'import json, sys; print(json.load(sys.stdin)["target_directory"])')
+folder=$target/ci
+mkdir -p "$folder"
+# The caller copies the program here. The next build would replace the file that cargo has written.
+program=$folder/levada
+
+# Runs scripts of this folder one after the other in the background, with the program, also after a failure. `finish` prints their
+# output in one piece.
+lanes=()
+start() {
+  (
+    failure=0
+    for script; do
+      step ".ci/$script" "$program" || failure=$?
+    done
+    exit "$failure"
+  ) >"$folder/$1.log" &
+  lanes+=("$!:$folder/$1.log")
+}
+
+# Waits for all of them, and fails if one has failed, or if the caller's own step has.
+finish() {
+  local status=$1 lane
+  for lane in "${lanes[@]}"; do
+    wait "${lane%%:*}" || status=$?
+    cat "${lane#*:}"
+  done
+  lanes=()
+  return "$status"
+}
