@@ -1,5 +1,7 @@
 //! The broker's log: one line on standard error for each event, also for a panic. Not here: the queue of the lines (`output`).
 
+mod aliases;
+
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, IsTerminal as _};
 use std::panic::{self, PanicHookInfo};
@@ -46,10 +48,19 @@ impl LogFilter {
     /// The library reads each unknown word as the name of a module, and then logs nothing else.
     pub(super) fn new(text: &str) -> Result<Self, Usage> {
         let invalid = |rule: String| Usage(OptionError::new("--log-level", text, rule).to_string());
-        let directives: Vec<_> = text.trim_end_matches(',').split(',').map(str::trim).collect();
-        directives.iter().try_for_each(|directive| check_directive(directive)).map_err(invalid)?;
-        // A later directive replaces an earlier one.
-        let filter = EnvFilter::try_new(format!("{RAFT}=off,{},{PANIC}=error", directives.join(",")));
+        let directives = text.trim_end_matches(',').split(',').map(|directive| read_directive(directive.trim()));
+        let mut directives = directives.collect::<Result<Vec<_>, _>>().map_err(invalid)?;
+        // A later directive replaces an earlier one. So a module comes after the crate whose alias covers it too.
+        directives.sort_by_key(|(target, _)| target.matches("::").count());
+        let mut filter = format!("{RAFT}=off,");
+        for (target, level) in directives {
+            if target.is_empty() {
+                filter += &format!("{level},");
+            } else {
+                filter.extend(aliases::resolve(target).iter().map(|target| format!("{target}={level},")));
+            }
+        }
+        let filter = EnvFilter::try_new(format!("{filter}{PANIC}=error"));
         filter.map(Self).map_err(|_| invalid(LEVELS.to_owned()))
     }
 }
@@ -97,11 +108,13 @@ impl io::Write for EventWriter {
     }
 }
 
-/// `LEVEL`, `TARGET=LEVEL`, or one of the broker's own targets alone, which logs everything.
-fn check_directive(directive: &str) -> Result<(), String> {
+/// Returns the target and the level of `TARGET=LEVEL`. A level alone has an empty target. One of the broker's own targets alone logs
+/// everything.
+fn read_directive(directive: &str) -> Result<(&str, &str), String> {
     match directive.split_once('=') {
-        None if is_level(directive) || (directive.starts_with("levada") && check_target(directive).is_ok()) => Ok(()),
-        Some((target, level)) if is_level(level) => check_target(target),
+        None if is_level(directive) => Ok(("", directive)),
+        None if directive.starts_with("levada") && check_target(directive).is_ok() => Ok((directive, "trace")),
+        Some((target, level)) if is_level(level) => check_target(target).map(|()| (target, level)),
         _ => Err(LEVELS.to_owned()),
     }
 }
@@ -116,8 +129,8 @@ fn check_target(target: &str) -> Result<(), String> {
         crates.map(|name| if name == "levada-cli" { "levada" } else { name }.replace('-', "_")).collect();
     let known =
         if target.starts_with("levada::") { OWN_TARGETS.to_vec() } else { crates.iter().map(String::as_str).collect() };
-    let mut rests = known.iter().filter_map(|name| target.strip_prefix(name));
-    if rests.any(|rest| rest.is_empty() || rest.starts_with("::")) {
+    let path = &aliases::resolve(target)[0];
+    if known.iter().any(|name| aliases::is_within(path, name)) {
         return Ok(());
     }
     let similar = closest(target, &known).unwrap_or("levada_http");
@@ -177,6 +190,17 @@ mod tests {
                 let error = LogFilter::new(text).err().expect(text).0;
                 assert!(error.contains(words) && error.contains("--log-level"), "{error}");
             }
+        }
+    }
+
+    #[test]
+    fn a_filter_of_a_release_selects_the_same_events() {
+        let LogFilter(filter) =
+            LogFilter::new("levada_engine::catalog=off,warn,levada_engine=debug,levada_server").expect("valid");
+        let text = filter.to_string();
+        let directives: Vec<_> = text.split(',').collect();
+        for wanted in ["warn", "levada_http=trace", "levada_module_registry=debug", "levada_topic_catalog=off"] {
+            assert!(directives.contains(&wanted), "{wanted} is not in {text}");
         }
     }
 
