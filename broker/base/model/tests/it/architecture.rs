@@ -1,5 +1,6 @@
 //! Dependencies of crates and modules, module docs and the pages, compared with the repository.
 
+mod layers;
 mod markdown;
 mod module_order;
 mod pages;
@@ -337,8 +338,8 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..").canonicalize().expect("the crate lies in the workspace")
 }
 
-/// The names that each crate depends on outside of its tests.
-fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
+/// The crates of the workspace, as `cargo metadata` describes them.
+fn packages() -> Vec<Value> {
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--no-deps", "--format-version", "1"])
         .current_dir(root())
@@ -346,6 +347,11 @@ fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
         .expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let metadata: Value = serde_json::from_slice(&output.stdout).expect("cargo writes JSON");
+    list_of(&metadata["packages"])
+}
+
+/// The names that each crate depends on outside of its tests.
+fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
     let of = |package: &Value| {
         list_of(&package["dependencies"])
             .iter()
@@ -353,7 +359,7 @@ fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
             .map(|dependency| text_of(&dependency["name"]))
             .collect()
     };
-    list_of(&metadata["packages"]).iter().map(|package| (text_of(&package["name"]), of(package))).collect()
+    packages().iter().map(|package| (text_of(&package["name"]), of(package))).collect()
 }
 
 fn text_of(value: &Value) -> String {

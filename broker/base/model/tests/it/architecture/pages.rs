@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use super::layers::LAYERS;
 use super::markdown::{anchors, code_spans, items, links};
 use super::{root, rust_files};
 
@@ -92,7 +93,7 @@ fn the_pages_for_developers_name_only_what_exists() {
 #[test]
 fn the_architecture_page_names_every_crate() {
     let text = read(&root().join(ARCHITECTURE));
-    for top in ["broker", "runtime", "plugins"] {
+    for top in LAYERS {
         for entry in fs::read_dir(root().join(top)).expect("a folder of the repository") {
             let entry = entry.expect("an entry");
             let path = format!("{top}/{}", entry.file_name().to_str().expect("plain text"));
