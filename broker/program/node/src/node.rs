@@ -266,11 +266,11 @@ fn start_kafka(
 
 /// Opens the engine with the processors, the queries and the archive above it. Blocks.
 fn open(options: EngineOptions, settings: &EngineSettings, backups: ArchiveOptions) -> Result<Backend, OpenError> {
-    let (engine, processors, archive) = Engine::open_with_both(
-        options,
-        |engine| ProcessorService::new(engine, settings.streams_memory_bytes as u64),
-        |engine| ArchiveService::new(engine, backups),
-    )?;
+    let (engine, (processors, archive)) = Engine::open_with_all(options, |engine| {
+        let processors = Arc::new(ProcessorService::new(engine.clone(), settings.streams_memory_bytes as u64));
+        let archive = Arc::new(ArchiveService::new(engine, backups));
+        (vec![processors.clone(), archive.clone()], (processors, archive))
+    })?;
     let queries = QueryService::new(processors.clone(), settings.sql_memory_bytes as u64);
     Ok(Backend { engine, processors, queries, archive })
 }

@@ -72,32 +72,33 @@ impl Engine {
         options: EngineOptions,
         new_service: impl FnOnce(EngineHandle) -> S,
     ) -> Result<(Self, Arc<S>), OpenError> {
-        let (directory, mut service) = (LogDirectory::new(options.directory_options()), None);
-        let engine = Self::open_in(
-            &options,
-            Arc::new(directory),
-            Box::new(|handle| vec![keep(&mut service, new_service(handle))]),
-        )?;
-        Ok((engine, service.expect("an open engine has created its service")))
+        Self::open_with_all(options, |handle| {
+            let service = Arc::new(new_service(handle));
+            (vec![service.clone()], service)
+        })
     }
 
-    /// As [`open_with`](Self::open_with), with two services. The first one stops first.
+    /// As [`open_with`](Self::open_with), with several services. `new_services` returns two values: the services for the engine, in
+    /// the order in which they stop, and the caller's own references to them.
     ///
     /// # Errors
     /// As [`open`](Self::open).
-    pub fn open_with_both<A: Service, B: Service>(
+    pub fn open_with_all<T>(
         options: EngineOptions,
-        new_first: impl FnOnce(EngineHandle) -> A,
-        new_second: impl FnOnce(EngineHandle) -> B,
-    ) -> Result<(Self, Arc<A>, Arc<B>), OpenError> {
-        let (directory, mut first, mut second) = (LogDirectory::new(options.directory_options()), None, None);
+        new_services: impl FnOnce(EngineHandle) -> (Vec<Arc<dyn Service>>, T),
+    ) -> Result<(Self, T), OpenError> {
+        let directory = LogDirectory::new(options.directory_options());
+        let mut kept = None;
         let engine = Self::open_in(
             &options,
             Arc::new(directory),
-            Box::new(|handle| vec![keep(&mut first, new_first(handle.clone())), keep(&mut second, new_second(handle))]),
+            Box::new(|handle| {
+                let (services, for_caller) = new_services(handle);
+                kept = Some(for_caller);
+                services
+            }),
         )?;
-        let (first, second) = first.zip(second).expect("an open engine has created its services");
-        Ok((engine, first, second))
+        Ok((engine, kept.expect("an open engine has created its services")))
     }
 
     /// As [`open`](Self::open), with planted bugs in its logs that a test must find.
@@ -180,11 +181,6 @@ impl Engine {
 
 fn load_stopped(storage: &dyn Storage, data_dir: &Path) -> Result<ReplicatedMetadata, OpenError> {
     Ok(ReplicatedMetadata::load(storage, data_dir, false, ClusterOptions::default(), Box::new(|_| ()))?)
-}
-
-/// Keeps a service with its type for the caller, and returns it for the engine.
-fn keep<S: Service>(place: &mut Option<Arc<S>>, service: S) -> Arc<dyn Service> {
-    place.insert(Arc::new(service)).clone()
 }
 
 fn open_journal(

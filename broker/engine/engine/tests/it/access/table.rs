@@ -23,7 +23,7 @@ const OMITTED: &str = "omitted";
 const WITHOUT_ROW: &[(&str, &str)] = &[
     (
         "only the program that owns the engine calls it",
-        "new open open_with open_with_both open_with_faults recover dry_run_recovery ready waiting_for failed hand_over close \
+        "new open open_with open_with_all open_with_faults recover dry_run_recovery ready waiting_for failed hand_over close \
          logs_dir run_maintenance run_compaction run_uploads",
     ),
     (
