@@ -19,6 +19,7 @@ use levada_kafka::{KafkaEndpoint, KafkaListener, KafkaOptions};
 use levada_model::SystemClock;
 use levada_processors::ProcessorService;
 use levada_queries::QueryService;
+use levada_tables::TableService;
 use levada_threads::boxed;
 use thiserror::Error;
 use tokio::sync::{SetOnce, oneshot};
@@ -264,15 +265,16 @@ fn start_kafka(
         .map_err(|(address, error)| StartError::Kafka { address, error })
 }
 
-/// Opens the engine with the processors, the queries and the archive above it. Blocks.
+/// Opens the engine with the processors, the queries, the backups and the tables above it. Blocks.
 fn open(options: EngineOptions, settings: &EngineSettings, backups: ArchiveOptions) -> Result<Backend, OpenError> {
-    let (engine, (processors, archive)) = Engine::open_with_all(options, |engine| {
+    let (engine, (processors, archive, tables)) = Engine::open_with_all(options, |engine| {
         let processors = Arc::new(ProcessorService::new(engine.clone(), settings.streams_memory_bytes as u64));
-        let archive = Arc::new(ArchiveService::new(engine, backups));
-        (vec![processors.clone(), archive.clone()], (processors, archive))
+        let archive = Arc::new(ArchiveService::new(engine.clone(), backups));
+        let tables = Arc::new(TableService::new(engine));
+        (vec![processors.clone(), archive.clone(), tables.clone()], (processors, archive, tables))
     })?;
     let queries = QueryService::new(processors.clone(), settings.sql_memory_bytes as u64);
-    Ok(Backend { engine, processors, queries, archive })
+    Ok(Backend { engine, processors, queries, archive, tables })
 }
 
 /// Gives the engine to other nodes when it is open, and to clients when it is ready.

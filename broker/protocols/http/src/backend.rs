@@ -6,6 +6,7 @@ use levada_backup::ArchiveService;
 use levada_engine::Engine;
 use levada_processors::ProcessorService;
 use levada_queries::QueryService;
+use levada_tables::TableService;
 
 /// An open engine, with the services above it; cheap to clone.
 #[derive(Clone)]
@@ -16,6 +17,8 @@ pub struct Backend {
     pub processors: Arc<ProcessorService>,
     /// Statements and queries of SQL, and look-ups by key.
     pub queries: Arc<QueryService>,
-    /// Backups and tables.
+    /// Backups, and the health of the store.
     pub archive: Arc<ArchiveService>,
+    /// Topics as Iceberg tables.
+    pub tables: Arc<TableService>,
 }

@@ -273,7 +273,10 @@ impl EncodeMetric for FilledHistogram {
     }
 }
 
-fn backend_registry(Backend { engine, processors, queries, archive }: &Backend, topics: &TopicMetrics) -> Registry {
+fn backend_registry(
+    Backend { engine, processors, queries, archive, tables }: &Backend,
+    topics: &TopicMetrics,
+) -> Registry {
     let (stats, replication, streams) = (engine.stats(), engine.replication_stats(), processors.stats());
     let (modules, sql) = (engine.module_usage().unwrap_or_default(), queries.stats());
     let serving = u64::from(engine.health() == Health::Serving);
@@ -316,7 +319,7 @@ fn backend_registry(Backend { engine, processors, queries, archive }: &Backend, 
     cluster::register(&mut registry, &engine.describe_cluster());
     disk::register(&mut registry, engine);
     topics.register(&mut registry, engine);
-    store::register(&mut registry, &stats, archive);
+    store::register(&mut registry, &stats, archive, tables);
     registry.register("groups", "Consumer groups", groups(&stats.groups));
     registry.register(
         "processor_commit_seconds",

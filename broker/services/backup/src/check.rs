@@ -17,7 +17,6 @@ use tokio::sync::Semaphore;
 
 use crate::format::{Backup, CALLS_MAX};
 use crate::reach::{Content, Needed, Reached, Row, list_topic};
-use crate::table;
 
 /// Most objects that a check has in memory.
 const READS_MAX: usize = 4;
@@ -194,7 +193,7 @@ impl<'a> Check<'a> {
             Content::Records(topic, partition, object) => {
                 self.store.tier(*topic, *partition).download(object).await.map(drop)
             }
-            Content::Table if !has_references(key) => table::check_file(self.store, key).await.map(drop),
+            Content::Table if !has_references(key) => levada_tables::check_file(self.store, key).await.map(drop),
             Content::Module(digest) => get_module(self.store, *digest).await.map(drop),
             _ => Ok(()),
         }

@@ -1,15 +1,14 @@
-//! What a cluster keeps in the object store besides its tiers: backups and tables. It also checks that the store is whole,
-//! deletes what no backup needs, and builds a new cluster from a backup.
+//! Backups of a cluster in the object store. This crate also checks that the store is whole, deletes what no backup needs, and
+//! builds a new cluster from a backup.
 //!
 //! [`ArchiveService`] stands above the engine and has the calls of clients; [`restore`] and [`list_backups`] need no engine.
-//! Not here: uploads and cold reads (the engine), the store's client (`levada_object_store`), and the files of a table (`levada_iceberg`).
+//! Not here: uploads and cold reads (the engine), the store's client (`levada_object_store`), and the tasks of tables (`levada_tables`).
 
 // What is in the store.
 mod check;
 mod error;
 mod format;
 mod reach;
-mod table;
 
 // Who may change it, and the changes.
 mod backup;
@@ -35,4 +34,3 @@ pub use restore::{
 };
 pub use schedule::ArchiveOptions;
 pub use service::ArchiveService;
-pub use table::{CatalogError, LoadedTable, TABLES_MEMORY_BYTES, TableStatus};

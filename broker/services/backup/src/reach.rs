@@ -7,8 +7,6 @@ use levada_metadata::{Image, ObjectKind, TableRow, TierRow};
 use levada_model::{ModuleDigest, Offset, PartitionIndex, Timestamp, TopicId};
 use levada_object_store::{Entry, Listed, ManifestFacts, Store, StoreError, names};
 
-use crate::table;
-
 /// The row of a partition's tier, or of a table.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Row<'a> {
@@ -83,7 +81,7 @@ impl<'a> Row<'a> {
         match self {
             Self::Tier(topic, partition, row) => reach_tier(store, topic, partition, row).await,
             Self::Table(topic, row) => {
-                let files = table::reached(store, topic, row).await?.into_iter().map(|(key, read)| {
+                let files = levada_tables::reached(store, topic, row).await?.into_iter().map(|(key, read)| {
                     let bytes = read.clone().ok().flatten();
                     (key, Needed { content: Content::Table, bytes, error: read.err() })
                 });

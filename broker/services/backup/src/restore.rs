@@ -19,6 +19,7 @@ use levada_metadata::{FinishedBackup, HealthChange, ObjectKind, StoreImage};
 use levada_model::{BackupId, Clock, ModuleDigest, StoreId, Timestamp};
 use levada_object_store::names::BackupKind;
 use levada_object_store::{Entry, Store, StoreError, StoreRoot, Tier};
+use levada_tables::without_objects;
 use levada_threads::{boxed, run_blocking};
 
 use self::plan::{Download, Plan};
@@ -28,7 +29,6 @@ use crate::error::RestoreError;
 use crate::format::{self, BackupObject};
 use crate::owner::{check_floors, claim, withdraw};
 use crate::reach::manifest_facts;
-use crate::table::without_objects;
 
 /// What an empty data directory may have: its lock, the folder of a file system's root, the default store, and the metadata
 /// that a failed restore did not finish.

@@ -11,13 +11,11 @@ use tokio::task::JoinSet;
 
 use crate::health::Health;
 use crate::schedule::{ArchiveOptions, back_up_regularly, check_owner_once, follow_sightings, sweep_regularly};
-use crate::table::Tables;
 
-/// The backups, sweeps and tables of a node. [`Engine::open_with`](levada_engine::Engine::open_with) creates it; it starts and
+/// The backups and sweeps of a node. [`Engine::open_with`](levada_engine::Engine::open_with) creates it; it starts and
 /// stops with that engine.
 pub struct ArchiveService {
     pub(crate) engine: EngineHandle,
-    pub(crate) tables: Tables,
     pub(crate) health: Arc<Health>,
     /// Locked by the check on request that runs, which bounds their memory.
     pub(crate) verifying: tokio::sync::Mutex<()>,
@@ -31,7 +29,6 @@ impl ArchiveService {
     #[must_use]
     pub fn new(engine: EngineHandle, options: ArchiveOptions) -> Self {
         Self {
-            tables: Tables::new(engine.clone()),
             health: Arc::new(Health::new(engine.clone())),
             verifying: ().into(),
             engine,
@@ -61,16 +58,15 @@ impl ArchiveService {
 impl Service for ArchiveService {
     fn follow_image(&self) -> bool {
         self.start_tasks();
-        self.tables.follow_image();
         true
     }
 
     fn serve_peer<'a>(
         &'a self,
         name: &'a str,
-        message: PeerMessage,
+        _message: PeerMessage,
     ) -> BoxFuture<'a, Result<PeerMessage, PeerRejection>> {
-        self.tables.serve_peer(name, message)
+        Box::pin(async move { Err(PeerRejection::UnknownCall(name.to_owned())) })
     }
 
     fn stop(&self) -> BoxFuture<'_, ()> {
@@ -79,12 +75,10 @@ impl Service for ArchiveService {
             if let Some(mut tasks) = tasks {
                 tasks.shutdown().await;
             }
-            self.tables.stop().await;
         })
     }
 
     fn abort(&self) {
         self.tasks.lock().take();
-        self.tables.abort();
     }
 }

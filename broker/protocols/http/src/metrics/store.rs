@@ -1,8 +1,9 @@
 //! The metrics of the object store, of backups and of tables. Only the node with the task of a table reports that table.
 
-use levada_backup::{ArchiveService, StoreState, TableStatus};
+use levada_backup::{ArchiveService, StoreState};
 use levada_engine::Stats;
 use levada_model::Timestamp;
+use levada_tables::{TableService, TableStatus};
 use prometheus_client::registry::Registry;
 
 use super::bounded::{BoundedMetric, Rest};
@@ -19,7 +20,7 @@ const TABLE_GAUGES: [TableGauge; 5] = [
     ("table_failing", "1 while an error stops the table", |table| table.error.is_some().into()),
 ];
 
-pub(super) fn register(registry: &mut Registry, engine: &Stats, archive: &ArchiveService) {
+pub(super) fn register(registry: &mut Registry, engine: &Stats, archive: &ArchiveService, tables: &TableService) {
     let (state, store) = (archive.store_state(), archive.store_stats());
     let health = archive.store_health();
     for (name, help, value) in [
@@ -53,7 +54,7 @@ pub(super) fn register(registry: &mut Registry, engine: &Stats, archive: &Archiv
             engine.store_pending_bytes,
         ),
         ("store_cache_bytes", "Bytes of objects in memory, for cold reads", store.cached_bytes),
-        ("table_memory_bytes", "Memory of rows that wait for a commit", archive.table_memory_bytes()),
+        ("table_memory_bytes", "Memory of rows that wait for a commit", tables.table_memory_bytes()),
     ] {
         registry.register(name, help, gauge(value));
     }
@@ -68,7 +69,7 @@ pub(super) fn register(registry: &mut Registry, engine: &Stats, archive: &Archiv
         let help = "Age of the newest backup; absent before the first one";
         registry.register("backup_age_seconds", help, gauge(age.as_secs()));
     }
-    let tables = archive.local_tables();
+    let tables = tables.local_tables();
     for (name, help, value) in TABLE_GAUGES {
         let series = tables.iter().map(|(topic, table)| (vec![topic.to_string()], value(table)));
         registry.register(name, help, BoundedMetric::gauge(&["topic"], Rest::Sum, series.collect()));

@@ -9,8 +9,8 @@ use axum::response::{IntoResponse, Response};
 use http::request::Parts;
 use http::{Method, StatusCode};
 use levada_api::{ErrorCode, Problem, echo};
-use levada_backup::CatalogError;
 use levada_model::TopicName;
+use levada_tables::CatalogError;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -154,7 +154,7 @@ async fn list_tables(
     Caller(who): Caller,
     _: KnownNamespace,
 ) -> Json<IcebergTableList> {
-    let names = backend.archive.table_names(&who).into_iter();
+    let names = backend.tables.table_names(&who).into_iter();
     let identifiers = names.map(|name| IcebergIdentifier { namespace: vec![NAMESPACE], name: name.to_string() });
     Json(IcebergTableList { identifiers: identifiers.collect() })
 }
@@ -178,10 +178,10 @@ async fn load_table(
     TablePath(name): TablePath,
 ) -> Result<Response, ProblemResponse> {
     if method == Method::HEAD {
-        backend.archive.find_table(&who, &name).await?;
+        backend.tables.find_table(&who, &name).await?;
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    let table = backend.archive.load_table(&who, &name).await?;
+    let table = backend.tables.load_table(&who, &name).await?;
     let (metadata_location, metadata) = (table.metadata_location, raw_json(table.metadata.into()));
     Ok(Json(IcebergLoadedTable { metadata_location, metadata, config: BTreeMap::new() }).into_response())
 }

@@ -12,10 +12,11 @@ use levada_api::{
     AlterTopic, CreateTopic, ErrorCode, IcebergTable, Partition, PartitionState, PartitionerFallbacks, Problem, Tier,
     Topic, TopicList, TopicSetting, TopicSettingList, TruncateTopic, TruncatedPartition, TruncatedTopic, echo,
 };
-use levada_backup::{ArchiveService, TableStatus};
+use levada_backup::StoreHealth;
 use levada_engine::{Engine, TopicDescription, TopicError};
 use levada_model::{ConfigKey, NodeId, Offset, PartitionIndex, Principal, TopicId, TopicName};
 use levada_processors::Freshness;
+use levada_tables::{TableService, TableStatus};
 use serde_json::Value;
 
 use crate::backend::Backend;
@@ -68,7 +69,7 @@ async fn create(
     params(PageParams),
     responses((status = 200, description = "A page of topics", body = TopicList)))]
 async fn list(
-    OpenBackend(Backend { engine, archive, .. }): OpenBackend,
+    OpenBackend(Backend { engine, archive, tables, .. }): OpenBackend,
     Caller(who): Caller,
     mut params: Params,
 ) -> Result<Json<TopicList>, ProblemResponse> {
@@ -76,7 +77,8 @@ async fn list(
     params.finish()?;
     let page = engine.inspect_topics(&who, after.as_ref(), limit).await;
     let next_cursor = page.next_after.map(|name| next_cursor(name.as_str()));
-    let topics = join_all(page.topics.into_iter().map(|description| topic(&archive, description))).await;
+    let health = archive.store_health();
+    let topics = join_all(page.topics.into_iter().map(|description| topic(&tables, &health, description))).await;
     Ok(Json(TopicList { topics, next_cursor }))
 }
 
@@ -234,13 +236,13 @@ fn truncate_problem(error: TopicError, request: &TruncateTopic) -> ProblemRespon
 
 /// The topic with its ETag: its id and version, so that a new topic with the same name has another.
 async fn described(
-    Backend { engine, archive, processors, .. }: &Backend,
+    Backend { engine, archive, processors, tables, .. }: &Backend,
     who: &Principal,
     description: TopicDescription,
 ) -> Response {
     let etag = HeaderValue::try_from(etag(&description)).expect("id and number are plain text");
     let name = description.name.clone();
-    let mut topic = topic(archive, description).await;
+    let mut topic = topic(tables, &archive.store_health(), description).await;
     compaction::add_compaction(engine, who, &name, &mut topic).await;
     let omissions = processors.topic_omissions(who, &name, Freshness::Recent).await;
     topic.omissions = omissions.into_iter().map(|omission| omission.text).collect();
@@ -274,12 +276,12 @@ async fn matched_version(
     Ok(Some((topic.id, topic.version)))
 }
 
-async fn topic(archive: &ArchiveService, description: TopicDescription) -> Topic {
+async fn topic(tables: &TableService, health: &StoreHealth, description: TopicDescription) -> Topic {
     let has_retiring = description.partitions.len() > description.partition_count as usize;
     let warning = "Kafka clients still see the retiring partitions, and their producers still write to them. Such a \
                    partition stays until these producers have stopped and retention has emptied it and all later ones.";
     Topic {
-        table: archive.table_status(&description.name).await.map(table),
+        table: tables.table_status(&description.name, health).await.map(table),
         warning: has_retiring.then(|| warning.to_owned()),
         omissions: Vec::new(),
         name: description.name.to_string(),

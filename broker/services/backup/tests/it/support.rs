@@ -18,6 +18,7 @@ use levada_metadata::Image;
 use levada_model::{BackupId, Principal, TopicId, TransactionalId};
 use levada_object_store::SimStore;
 use levada_processors::ProcessorService;
+use levada_tables::{TableService, TableStatus};
 use serde_json::Value;
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
@@ -32,10 +33,11 @@ thread_local! {
 /// A cluster of one node is a single broker that can be killed and started again.
 pub(crate) type Cluster = ClusterOf<Node>;
 
-/// An engine with the processors and the archive above it.
+/// An engine with the processors, the backups and the tables above it.
 #[derive(Clone)]
 pub(crate) struct Node {
     pub(crate) archive: Arc<ArchiveService>,
+    pub(crate) tables: Arc<TableService>,
     pub(crate) processors: Arc<ProcessorService>,
     pub(crate) engine: Engine,
 }
@@ -108,12 +110,13 @@ pub(crate) fn is_soak() -> bool {
 
 impl OpenNode for Node {
     fn open(options: EngineOptions) -> Result<Self, OpenError> {
-        let (engine, processors, archive) = Engine::open_with_both(
-            options,
-            |engine| ProcessorService::new(engine, 1 << 30),
-            |engine| ArchiveService::new(engine, ARCHIVE_OPTIONS.get()),
-        )?;
-        Ok(Self { archive, processors, engine })
+        let (engine, (processors, archive, tables)) = Engine::open_with_all(options, |engine| {
+            let processors = Arc::new(ProcessorService::new(engine.clone(), 1 << 30));
+            let archive = Arc::new(ArchiveService::new(engine.clone(), ARCHIVE_OPTIONS.get()));
+            let tables = Arc::new(TableService::new(engine));
+            (vec![processors.clone(), archive.clone(), tables.clone()], (processors, archive, tables))
+        })?;
+        Ok(Self { archive, tables, processors, engine })
     }
 }
 
@@ -124,6 +127,10 @@ impl Node {
 
     pub(crate) fn image(&self) -> Arc<Image> {
         self.handle().image()
+    }
+
+    pub(crate) async fn table_status(&self, topic: &str) -> Option<TableStatus> {
+        self.tables.table_status(&name(topic), &self.archive.store_health()).await
     }
 
     pub(crate) fn topic_id(&self, topic: &str) -> TopicId {

@@ -5,10 +5,10 @@ mod life;
 
 use std::time::Duration;
 
-use levada_backup::TableStatus;
 use levada_engine::{AlterTopic, Engine, ProduceRecord};
 use levada_harness::{eventually, pass};
 use levada_iceberg::{Files, Table, TableError, read_rows};
+use levada_tables::TableStatus;
 use serde_json::{Map, Value, json};
 
 use crate::support::*;
@@ -43,7 +43,7 @@ async fn write(engine: &Engine, partition: u32, numbers: impl IntoIterator<Item 
 
 async fn status(node: &Node) -> TableStatus {
     node.describe_topic(&me(), &name("t")).expect("it exists");
-    node.archive.table_status(&name("t")).await.expect("it has a table")
+    node.table_status("t").await.expect("it has a table")
 }
 
 /// Waits until the table has all that can be read.
@@ -61,7 +61,7 @@ async fn fails_with(node: &Node, text: &str) {
 
 /// The table that the catalog names, and its folder in the bucket.
 async fn open(site: &Site, node: &Node) -> (Table, String) {
-    let url = node.archive.load_table(&me(), &name("t")).await.expect("it has a table").metadata_location;
+    let url = node.tables.load_table(&me(), &name("t")).await.expect("it has a table").metadata_location;
     let (location, path) = url.split_at(url.rfind("/metadata/").expect("a folder"));
     let (folder, mut files) = (location.strip_prefix("s3://sim/").expect("the bucket"), Files::new());
     loop {

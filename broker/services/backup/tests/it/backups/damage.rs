@@ -239,7 +239,7 @@ fn a_table_says_that_it_lacks_the_rows_of_a_lost_file_and_continues_without_it_a
 
         site.bucket.remove(&objects_of(&site, "rows", ".parquet")[0]);
         assert_eq!(site.back_up().await.bad.len(), 1);
-        let status = node.archive.table_status(&name("rows")).await.expect("a table");
+        let status = node.table_status("rows").await.expect("a table");
         assert!(status.error.is_some_and(|error| error.starts_with("it lacks rows")));
 
         let (new, report) = restore_rest(&site).await;
@@ -247,7 +247,7 @@ fn a_table_says_that_it_lacks_the_rows_of_a_lost_file_and_continues_without_it_a
         write(&new.node(1), "rows", 8..9).await;
         pass(3 * SECOND).await;
         assert_eq!(new.back_up().await.bad, []);
-        let status = new.node(1).archive.table_status(&name("rows")).await.expect("a table");
+        let status = new.node(1).table_status("rows").await.expect("a table");
         assert_eq!((status.rows, status.skipped, status.error), (6, 3, None));
     });
 }
@@ -268,7 +268,7 @@ fn a_restore_gives_a_table_without_its_last_manifest_the_snapshot_before_and_bui
             let (new, _) = restore_rest(&site).await;
             pass(5 * SECOND).await;
             assert_eq!(new.back_up().await.bad, [], "{ending}");
-            let status = new.node(1).archive.table_status(&name("rows")).await.expect("a table");
+            let status = new.node(1).table_status("rows").await.expect("a table");
             assert_eq!((status.rows, status.skipped, status.error), (rows, skipped, None), "{ending}");
         });
     }

@@ -1,12 +1,12 @@
 //! A table has each committed record once, whatever fails.
 
-use levada_backup::{ArchiveOptions, ArchiveService, CatalogError};
 use levada_engine::{Election, Service, TransactionOutcome};
 use levada_harness::simulate;
 use levada_history::Dice;
 use levada_metadata::Command;
 use levada_model::Offset;
 use levada_object_store::{Call, Faults, SimStore};
+use levada_tables::{CatalogError, TableService};
 
 use super::*;
 
@@ -30,7 +30,7 @@ fn of_two_tasks_that_have_read_the_same_records_one_commits() {
         let paused = site.bucket.pause_after(Call::Put, ".metadata.json");
         write(&node, 0, [1, 2]).await;
         paused.reached().await;
-        let second = ArchiveService::new(node.handle().clone(), ArchiveOptions::default());
+        let second = TableService::new(node.handle().clone());
         second.follow_image();
         write(&node, 0, [3]).await;
         let first = caught_up(&node).await;
@@ -82,7 +82,7 @@ fn during_an_outage_retention_waits_for_the_table_and_truncation_counts_as_skipp
         write(&node, 0, 0..3).await;
         write(&node, 1, 3..6).await;
         fails_with(&node, "s3://sim").await;
-        assert!(matches!(node.archive.load_table(&me(), &name("t")).await, Err(CatalogError::Store(_))));
+        assert!(matches!(node.tables.load_table(&me(), &name("t")).await, Err(CatalogError::Store(_))));
         site.jump_clock(1, 60_000);
         node.run_maintenance().await;
         node.truncate_topic(&me(), &name("t"), vec![(p(1), Offset(2))]).await.expect("it exists");
@@ -169,7 +169,7 @@ fn damaged_files_are_named_and_only_metadata_stop_the_table() {
 
         site.bucket.damage(metadata, 100);
         assert!(
-            matches!(node.archive.load_table(&me(), &name("t")).await, Err(CatalogError::Store(it)) if it.is_damage())
+            matches!(node.tables.load_table(&me(), &name("t")).await, Err(CatalogError::Store(it)) if it.is_damage())
         );
         site.kill(1);
         site.restart(1).await;

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use levada_backup::{CatalogError, TABLES_MEMORY_BYTES};
 use levada_engine::TransactionOutcome;
 use levada_harness::simulate;
 use levada_model::{Offset, Timestamp};
 use levada_object_store::Call;
 use levada_replication::TABLE_FORMS_LEVEL;
+use levada_tables::{CatalogError, TABLES_MEMORY_BYTES};
 
 use super::*;
 
@@ -35,7 +35,7 @@ fn a_table_has_committed_records_only_and_keeps_those_that_do_not_fit() {
         let status = caught_up(&node).await;
         assert_eq!((status.rows, status.bad_rows, status.skipped), (5, 1, 0));
         assert!(whole_rows(&site, &node).await.iter().any(|row| row["record_value"] == "{"));
-        assert_eq!(node.archive.local_tables(), [(name("t"), status)]);
+        assert_eq!(node.tables.local_tables(), [(name("t"), status)]);
     });
 }
 
@@ -48,7 +48,7 @@ fn records_wait_in_the_log_until_a_commit_is_due_and_an_idle_table_calls_no_stor
         caught_up(&node).await;
         write(&node, 0, [2, 3]).await;
         pass(25 * SECOND).await;
-        assert_eq!((status(&node).await.lag, node.archive.table_memory_bytes()), (2, 0));
+        assert_eq!((status(&node).await.lag, node.tables.table_memory_bytes()), (2, 0));
         pass(7 * SECOND).await;
         assert_eq!(status(&node).await.rows, 3);
         let calls = [Call::Put, Call::Get].map(|call| site.bucket.calls(call));
@@ -102,7 +102,7 @@ fn tables_wait_for_memory_and_one_that_gets_no_more_commits_early() {
         }
         write(&node, 1, [61]).await;
         pass(5 * SECOND).await;
-        assert_eq!((status(&node).await.lag, node.archive.table_memory_bytes()), (1, TABLES_MEMORY_BYTES as u64));
+        assert_eq!((status(&node).await.lag, node.tables.table_memory_bytes()), (1, TABLES_MEMORY_BYTES as u64));
         paused.pop();
         assert_eq!(caught_up(&node).await.rows, 62);
     });
@@ -118,14 +118,14 @@ fn a_table_follows_its_schema_and_partitions_and_begins_again_when_it_is_turned_
         let schema = json!({ "properties": { "n": { "type": "integer" }, "added": { "type": "string" } } });
         alter(&node, Some(2), &[("iceberg.schema", schema)]).await;
         pass(2 * SECOND).await;
-        let metadata = node.archive.load_table(&me(), &name("t")).await.expect("it has a table").metadata;
+        let metadata = node.tables.load_table(&me(), &name("t")).await.expect("it has a table").metadata;
         assert!(String::from_utf8_lossy(&metadata).contains("\"added\""), "without a new record");
         write(&node, 1, [3]).await;
         assert_eq!(numbers(&site, &node).await, [1, 2, 3]);
 
         alter(&node, None, &[("iceberg.enable", json!(false))]).await;
-        assert!(matches!(node.archive.load_table(&me(), &name("t")).await, Err(CatalogError::NotFound(_))));
-        assert_eq!((node.archive.table_status(&name("t")).await, node.archive.table_names(&me())), (None, vec![]));
+        assert!(matches!(node.tables.load_table(&me(), &name("t")).await, Err(CatalogError::NotFound(_))));
+        assert_eq!((node.table_status("t").await, node.tables.table_names(&me())), (None, vec![]));
         node.truncate_topic(&me(), &name("t"), vec![(p(0), Offset(1))]).await.expect("it exists");
         alter(&node, None, &[("iceberg.enable", json!(true))]).await;
         assert_eq!(numbers(&site, &node).await, [2, 3]);

@@ -11,30 +11,30 @@ pub const TABLES_MEMORY_BYTES: usize = 256 << 20;
 
 /// The budget; clones share it.
 #[derive(Clone)]
-pub(super) struct Memory(Arc<Semaphore>);
+pub(crate) struct Memory(Arc<Semaphore>);
 
 /// A part of the budget, until it is dropped.
-pub(super) struct Reservation(OwnedSemaphorePermit);
+pub(crate) struct Reservation(OwnedSemaphorePermit);
 
 impl Memory {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Arc::new(Semaphore::new(TABLES_MEMORY_BYTES)))
     }
 
     /// Waits for so many bytes, at most the whole budget. Tables get them in the order of their calls.
-    pub(super) async fn reserve(&self, bytes: usize) -> Reservation {
+    pub(crate) async fn reserve(&self, bytes: usize) -> Reservation {
         let permit = self.0.clone().acquire_many_owned(permits(bytes)).await;
         Reservation(permit.expect("the semaphore is never closed"))
     }
 
-    pub(super) fn used_bytes(&self) -> usize {
+    pub(crate) fn used_bytes(&self) -> usize {
         TABLES_MEMORY_BYTES - self.0.available_permits()
     }
 }
 
 impl Reservation {
     /// Takes more if it is free, and no other table waits.
-    pub(super) fn try_grow(&mut self, bytes: usize) -> bool {
+    pub(crate) fn try_grow(&mut self, bytes: usize) -> bool {
         self.0.semaphore().clone().try_acquire_many_owned(permits(bytes)).map(|more| self.0.merge(more)).is_ok()
     }
 }

@@ -13,7 +13,7 @@ use levada_object_store::{STORE_BACKOFF, Store, StoreError, names};
 use levada_threads::{CpuWork, boxed, random_id, run_cpu_work};
 use tokio::time::{Instant, sleep_until};
 
-use super::error::TaskError;
+use crate::error::TaskError;
 
 /// The folder of the metadata files, whose names the row has.
 const METADATA: &str = "metadata/";
@@ -23,30 +23,33 @@ const GETS_MAX: usize = 16;
 const TRIES_MAX: u32 = 3;
 
 /// The folder `tables/TOPIC_ID`.
-pub(super) struct Folder {
-    pub(super) store: Store,
+pub(crate) struct Folder {
+    pub(crate) store: Store,
     directory: String,
 }
 
 /// The path of the metadata file of a commit.
-pub(super) fn metadata_path(commit: &TableCommit) -> String {
+pub(crate) fn metadata_path(commit: &TableCommit) -> String {
     format!("{METADATA}{}", commit.metadata)
 }
 
 /// The name that a row has for the path of a metadata file.
-pub(super) fn metadata_name(path: &str) -> &str {
+pub(crate) fn metadata_name(path: &str) -> &str {
     path.strip_prefix(METADATA).unwrap_or(path)
 }
 
 /// Runs computing apart from the threads of requests, and so that they can pass it.
-pub(super) async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+pub(crate) async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     run_cpu_work(CpuWork::Parse, usize::MAX, || in_background(work)).await
 }
 
 /// The keys of all objects that a row reaches through any of its snapshots, with their sizes if they are known. A file that names
 /// others has its error instead, if it is missing or damaged. The version hint is not among them.
+///
+/// # Errors
+/// If the store fails.
 #[boxed]
-pub(crate) async fn reached(
+pub async fn reached(
     store: &Store,
     topic: TopicId,
     row: &TableRow,
@@ -76,8 +79,11 @@ pub(crate) async fn reached(
 }
 
 /// Reads and checks a file of a table. Returns its [`references`].
+///
+/// # Errors
+/// If the store fails, or the file is missing or damaged.
 #[boxed]
-pub(crate) async fn check_file(store: &Store, key: &str) -> Result<Vec<(String, Option<u64>)>, StoreError> {
+pub async fn check_file(store: &Store, key: &str) -> Result<Vec<(String, Option<u64>)>, StoreError> {
     let content = with_retries(&|| Box::pin(store.get(key))).await?;
     let path = key.to_owned();
     compute(move || references(&path, &content)).await.map_err(|error| match error {
@@ -92,7 +98,7 @@ pub(crate) async fn check_file(store: &Store, key: &str) -> Result<Vec<(String, 
 /// # Errors
 /// If the store fails.
 #[boxed]
-pub(crate) async fn without_objects(
+pub async fn without_objects(
     store: &Store,
     topic: TopicId,
     row: &TableRow,
@@ -119,7 +125,7 @@ pub(crate) async fn without_objects(
 
 impl Folder {
     /// None while the cluster has no store.
-    pub(super) fn find(engine: &EngineHandle, image: &Image, topic: TopicId) -> Option<Self> {
+    pub(crate) fn find(engine: &EngineHandle, image: &Image, topic: TopicId) -> Option<Self> {
         Some(Self::new(engine.store()?.root.store(image.store.as_ref()?.id), topic))
     }
 
@@ -128,16 +134,16 @@ impl Folder {
     }
 
     /// The absolute URL of the table.
-    pub(super) fn location(&self) -> String {
+    pub(crate) fn location(&self) -> String {
         self.store.url_of(&self.directory)
     }
 
-    pub(super) fn key(&self, path: &str) -> String {
+    pub(crate) fn key(&self, path: &str) -> String {
         format!("{}/{path}", self.directory)
     }
 
     /// Reads the state of the table after a commit.
-    pub(super) async fn open(&self, commit: &TableCommit) -> Result<Table, TaskError> {
+    pub(crate) async fn open(&self, commit: &TableCommit) -> Result<Table, TaskError> {
         self.open_earlier(commit, 0).await
     }
 
@@ -164,7 +170,7 @@ impl Folder {
         }
     }
 
-    pub(super) async fn get_all(&self, paths: &[String]) -> Result<Files, StoreError> {
+    pub(crate) async fn get_all(&self, paths: &[String]) -> Result<Files, StoreError> {
         let mut files = Files::new();
         for paths in paths.chunks(GETS_MAX) {
             let contents = try_join_all(paths.iter().map(|path| self.get(path))).await?;
@@ -174,13 +180,13 @@ impl Folder {
     }
 
     /// Writes the files between two checks that this is the cluster's store.
-    pub(super) async fn put_all(&self, files: &[(String, Bytes)]) -> Result<(), StoreError> {
+    pub(crate) async fn put_all(&self, files: &[(String, Bytes)]) -> Result<(), StoreError> {
         self.store.confirm().await?;
         try_join_all(files.iter().map(|(path, content)| self.put(path, content.clone()))).await?;
         self.store.confirm().await
     }
 
-    pub(super) async fn put(&self, path: &str, content: Bytes) -> Result<(), StoreError> {
+    pub(crate) async fn put(&self, path: &str, content: Bytes) -> Result<(), StoreError> {
         let key = self.key(path);
         with_retries(&|| Box::pin(self.store.put(&key, content.clone()))).await
     }
@@ -205,6 +211,6 @@ async fn with_retries<T>(call: &StoreCall<'_, T>) -> Result<T, StoreError> {
     call().await
 }
 
-pub(super) async fn pause(wait: Duration) {
+pub(crate) async fn pause(wait: Duration) {
     sleep_until(Instant::now() + wait).await;
 }

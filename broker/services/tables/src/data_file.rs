@@ -8,10 +8,10 @@ use levada_iceberg::{DataWriter, RecordPlace, Table, TableError};
 use levada_log::Batch;
 use levada_model::{Offset, PartitionIndex, give_way};
 
-use super::files::compute;
-use super::memory::{Memory, Reservation};
-use super::positions::Positions;
-use super::reads::Reads;
+use crate::files::compute;
+use crate::memory::{Memory, Reservation};
+use crate::positions::Positions;
+use crate::reads::Reads;
 
 /// The memory for a file with few records, and the step by which it grows.
 const STEP_BYTES: usize = 4 << 20;
@@ -25,28 +25,28 @@ const CHECK_BYTES: usize = 64 << 10;
 const ROW_BYTES: usize = 64;
 
 /// A data file that is being written, and the positions after its last records.
-pub(super) struct DataFile {
-    pub(super) writer: DataWriter,
-    pub(super) positions: Positions,
+pub(crate) struct DataFile {
+    pub(crate) writer: DataWriter,
+    pub(crate) positions: Positions,
     /// It also covers the merge of small files. Keep it until the files are in the store.
-    pub(super) memory: Reservation,
+    pub(crate) memory: Reservation,
     /// The part of `memory` for the writer.
     allowed_bytes: usize,
     unchecked_bytes: usize,
     /// The partition in which the file became full, or its memory ended.
-    pub(super) full_in: Option<PartitionIndex>,
+    pub(crate) full_in: Option<PartitionIndex>,
 }
 
 impl DataFile {
     /// Waits for the memory to write about so many offsets, and to merge the small files of the table.
-    pub(super) async fn begin(table: &Table, positions: Positions, memory: &Memory, offsets: u64) -> Self {
+    pub(crate) async fn begin(table: &Table, positions: Positions, memory: &Memory, offsets: u64) -> Self {
         let allowed_bytes = (offsets as usize).saturating_mul(OFFSET_BYTES).min(FULL_BYTES - STEP_BYTES) + STEP_BYTES;
         let memory = memory.reserve(allowed_bytes + 2 * table.merge_bytes() as usize).await;
         Self { writer: table.writer(), positions, memory, allowed_bytes, unchecked_bytes: 0, full_in: None }
     }
 
     /// Adds records until the reads end or the file is full. The next read runs while the one before is written.
-    pub(super) async fn fill(mut self, reads: &mut Reads<'_>) -> Result<Self, TableError> {
+    pub(crate) async fn fill(mut self, reads: &mut Reads<'_>) -> Result<Self, TableError> {
         let mut next = reads.next().await;
         while let Some(fetched) = next.take().filter(|_| self.full_in.is_none()) {
             let added;

@@ -4,21 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use levada_iceberg::{Table, TableError};
 use levada_metadata::{Image, ObjectKind, StoreHealth, TopicImage};
 use levada_model::{Operation, Principal, Resource, TopicId, TopicName};
 use levada_object_store::StoreError;
-use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 use levada_threads::{CpuWork, boxed, run_cpu_work};
-use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
-use super::Tables;
-use super::error::CatalogError;
-use super::files::{Folder, metadata_path};
-use super::positions::Positions;
-use crate::ArchiveService;
+use crate::error::CatalogError;
+use crate::files::{Folder, metadata_path};
+use crate::positions::Positions;
+use crate::service::{ReadTableError, TableService};
 
 /// How long a description waits for the node of a task.
 const ERROR_WAIT: Duration = Duration::from_secs(1);
@@ -51,35 +47,26 @@ pub struct LoadedTable {
     pub metadata: Bytes,
 }
 
-/// Asks the node of a task for its error.
-#[derive(Serialize, Deserialize)]
-struct ReadTableError(TopicId);
-
-impl PeerCall for ReadTableError {
-    const NAME: &'static str = "read-table-error";
-    type Response = Option<String>;
-}
-
-impl ArchiveService {
+impl TableService {
     /// None if the topic has no table. It checks no permission, and uses the marks that this node knows: call it after the topic
-    /// was described.
+    /// was described. `health` is what the checks of the store have found.
     #[boxed]
-    pub async fn table_status(&self, name: &TopicName) -> Option<TableStatus> {
-        let image = self.tables.engine.image();
+    pub async fn table_status(&self, name: &TopicName, health: &StoreHealth) -> Option<TableStatus> {
+        let image = self.engine.image();
         let topic = topic_with_table(&image, name)?;
-        let status = self.tables.status(&image, topic);
-        let error = self.tables.ask_error(&image, topic).await.or_else(|| bad_file(&self.health.known(), name));
+        let status = self.status(&image, topic);
+        let error = self.ask_error(&image, topic).await.or_else(|| bad_file(health, name));
         Some(TableStatus { error, ..status })
     }
 
     /// The tables whose task runs on this node.
     #[must_use]
     pub fn local_tables(&self) -> Vec<(TopicName, TableStatus)> {
-        let (tables, image) = (&self.tables, self.tables.engine.image());
-        let names = Vec::from_iter(tables.running.lock().iter().flatten().map(|(_, running)| running.name.clone()));
+        let image = self.engine.image();
+        let names = Vec::from_iter(self.running.lock().iter().flatten().map(|(_, running)| running.name.clone()));
         let statuses = names.into_iter().filter_map(|name| {
             let topic = topic_with_table(&image, &name)?;
-            Some((name, TableStatus { error: tables.error(topic.id), ..tables.status(&image, topic) }))
+            Some((name, TableStatus { error: self.error(topic.id), ..self.status(&image, topic) }))
         });
         statuses.collect()
     }
@@ -87,13 +74,13 @@ impl ArchiveService {
     /// The part of [`TABLES_MEMORY_BYTES`](crate::TABLES_MEMORY_BYTES) that is reserved now.
     #[must_use]
     pub fn table_memory_bytes(&self) -> u64 {
-        self.tables.memory.used_bytes() as u64
+        self.memory.used_bytes() as u64
     }
 
     /// The tables whose topics `who` may read, by name.
     #[must_use]
     pub fn table_names(&self, who: &Principal) -> Vec<TopicName> {
-        let (engine, image) = (&self.tables.engine, self.tables.engine.image());
+        let (engine, image) = (&self.engine, self.engine.image());
         let names = image.topics.keys().filter(|name| topic_with_table(&image, name).is_some());
         names.filter(|name| engine.check_access(who, Operation::Read, Resource::Topic(name)).is_ok()).cloned().collect()
     }
@@ -104,7 +91,7 @@ impl ArchiveService {
     /// See [`CatalogError`].
     #[boxed]
     pub async fn find_table(&self, who: &Principal, name: &TopicName) -> Result<TopicId, CatalogError> {
-        let engine = &self.tables.engine;
+        let engine = &self.engine;
         engine.authorize(who, Operation::Read, Resource::Topic(name))?;
         if topic_with_table(&engine.image(), name).is_none() {
             engine.catch_up().await?;
@@ -120,39 +107,23 @@ impl ArchiveService {
     /// See [`CatalogError`].
     #[boxed]
     pub async fn load_table(&self, who: &Principal, name: &TopicName) -> Result<LoadedTable, CatalogError> {
-        let (engine, id) = (&self.tables.engine, self.find_table(who, name).await?);
+        let (engine, id) = (&self.engine, self.find_table(who, name).await?);
         let deadline = Instant::now() + FIRST_COMMIT_WAIT;
         loop {
             let image = engine.image();
             let topic = topic_with_table(&image, name).filter(|topic| topic.id == id);
             let topic = topic.ok_or_else(|| CatalogError::NotFound(name.clone()))?;
-            if let Some(table) = self.tables.load(&image, id).await? {
+            if let Some(table) = self.load(&image, id).await? {
                 return Ok(table);
             }
             let changed = engine.wait_for_image(|newer| newer.table(id) != image.table(id));
             // The wait also ends when the metadata are closed.
             if timeout_at(deadline, changed).await.is_err() || engine.image().table(id) == image.table(id) {
-                let cause = self.tables.ask_error(&image, topic).await;
+                let cause = self.ask_error(&image, topic).await;
                 let cause = cause.unwrap_or_else(|| "its first commit in this store is running; try again".to_owned());
                 return Err(CatalogError::NotReady { topic: name.clone(), cause });
             }
         }
-    }
-}
-
-impl Tables {
-    /// Answers the call of another node, or rejects it as unknown.
-    pub(crate) fn serve_peer<'a>(
-        &'a self,
-        name: &'a str,
-        message: PeerMessage,
-    ) -> BoxFuture<'a, Result<PeerMessage, PeerRejection>> {
-        Box::pin(async move {
-            if name != ReadTableError::NAME {
-                return Err(PeerRejection::UnknownCall(name.to_owned()));
-            }
-            self.engine.serve(message, |ReadTableError(topic)| async move { self.error(topic) }).await
-        })
     }
 
     /// Without the error.

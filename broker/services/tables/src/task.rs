@@ -18,12 +18,12 @@ use levada_threads::{boxed, random_id};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::data_file::DataFile;
-use super::error::TaskError;
-use super::files::{Folder, compute, metadata_name, metadata_path, pause};
-use super::memory::Memory;
-use super::positions::Positions;
-use super::reads::Reads;
+use crate::data_file::DataFile;
+use crate::error::TaskError;
+use crate::files::{Folder, compute, metadata_name, metadata_path, pause};
+use crate::memory::Memory;
+use crate::positions::Positions;
+use crate::reads::Reads;
 
 /// How often a waiting task looks for work, unless `iceberg.commit.ms` is shorter.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,7 +37,7 @@ const FILE_BYTES: u64 = 64 << 20;
 const FIRST_FILE_OFFSETS: u64 = 1 << 16;
 
 /// The task of one table.
-pub(super) struct Task {
+pub(crate) struct Task {
     engine: EngineHandle,
     memory: Memory,
     name: TopicName,
@@ -78,7 +78,7 @@ struct Turn {
 }
 
 impl Task {
-    pub(super) fn new(engine: EngineHandle, memory: Memory, name: TopicName, id: TopicId) -> Self {
+    pub(crate) fn new(engine: EngineHandle, memory: Memory, name: TopicName, id: TopicId) -> Self {
         Self {
             engine,
             memory,
@@ -96,7 +96,7 @@ impl Task {
 
     /// Runs until it is aborted. `shown` gets the reason why the table does not advance.
     #[boxed]
-    pub(super) async fn run(mut self, shown: Arc<Mutex<Option<String>>>) {
+    pub(crate) async fn run(mut self, shown: Arc<Mutex<Option<String>>>) {
         let mut backoff = STORE_BACKOFF;
         loop {
             let result = self.take_turn().await;

@@ -33,7 +33,7 @@ pub enum CatalogError {
 
 /// Why a task does not advance. It always tries again.
 #[derive(Debug, Error)]
-pub(super) enum TaskError {
+pub(crate) enum TaskError {
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(transparent)]

@@ -9,27 +9,27 @@ use levada_metadata::{TableCommit, TablePosition, TopicImage};
 use levada_model::{Offset, PartitionIndex};
 use levada_replication::{Nodes, Stage};
 
-use super::error::TaskError;
+use crate::error::TaskError;
 
 /// The positions that the next commit will have.
 #[derive(Clone, PartialEq)]
-pub(super) struct Positions {
+pub(crate) struct Positions {
     /// By number, for all partitions that the topic ever had.
-    pub(super) all: Vec<TablePosition>,
+    pub(crate) all: Vec<TablePosition>,
     /// The offsets that were gone before the table read them, since it was turned on.
-    pub(super) skipped: u64,
+    pub(crate) skipped: u64,
 }
 
 /// The partitions that can be read now.
-pub(super) struct Readable {
-    pub(super) partitions: Vec<Arc<PartitionHandle>>,
+pub(crate) struct Readable {
+    pub(crate) partitions: Vec<Arc<PartitionHandle>>,
     /// Why one of the others cannot.
-    pub(super) error: Option<TaskError>,
+    pub(crate) error: Option<TaskError>,
 }
 
 impl Positions {
     /// Those of a commit. A partition that was added later begins at its first offset.
-    pub(super) fn new(topic: &TopicImage, commit: Option<&TableCommit>) -> Self {
+    pub(crate) fn new(topic: &TopicImage, commit: Option<&TableCommit>) -> Self {
         let mut all = commit.map_or(Vec::new(), |commit| commit.positions.clone());
         for (number, row) in (0..).zip(&topic.partitions).skip(all.len()) {
             let partition = PartitionIndex(number);
@@ -39,17 +39,17 @@ impl Positions {
     }
 
     /// The position in a partition. None if the topic's state is newer than the image of these positions.
-    pub(super) fn of(&self, partition: PartitionIndex) -> Option<TablePosition> {
+    pub(crate) fn of(&self, partition: PartitionIndex) -> Option<TablePosition> {
         self.all.get(partition.0 as usize).copied()
     }
 
     /// The offsets that can be read, as far as this node knows.
-    pub(super) fn lag(&self, state: &TopicState) -> u64 {
+    pub(crate) fn lag(&self, state: &TopicState) -> u64 {
         state.partitions().filter_map(|it| Some(it.lag(self.of(it.index())?.next, Isolation::ReadCommitted))).sum()
     }
 
     /// Whether [`check`](Self::check) may move a position.
-    pub(super) fn may_be_invalid(&self, topic: &TopicImage, state: &TopicState) -> bool {
+    pub(crate) fn may_be_invalid(&self, topic: &TopicImage, state: &TopicState) -> bool {
         self.all.iter().zip(&topic.partitions).any(|(at, row)| match state.partition(at.partition) {
             Some(it) => at.next < it.log_start() || at.next > it.high_watermark() || is_unclean(it, *at),
             None => row.stage == Stage::Dropped && at.next < row.start_at,
@@ -58,7 +58,7 @@ impl Positions {
 
     /// Asks the leaders for their marks. It moves each position back to what an unclean election or a restore has left, and
     /// forward to the log start.
-    pub(super) async fn check(&mut self, topic: &TopicImage, nodes: &Nodes, state: &TopicState) -> Readable {
+    pub(crate) async fn check(&mut self, topic: &TopicImage, nodes: &Nodes, state: &TopicState) -> Readable {
         let (mut readable, mut known) = (Readable { partitions: Vec::new(), error: None }, Vec::new());
         for (at, row) in self.all.iter().zip(&topic.partitions) {
             match state.partition(at.partition) {
@@ -85,7 +85,7 @@ impl Positions {
     }
 
     /// Passes offsets that were removed, if there are any before `next`.
-    pub(super) fn skip_to(&mut self, partition: PartitionIndex, next: Offset) {
+    pub(crate) fn skip_to(&mut self, partition: PartitionIndex, next: Offset) {
         let at = &mut self.all[partition.0 as usize];
         let offsets = at.next..next;
         at.next = at.next.max(next);
@@ -93,19 +93,19 @@ impl Positions {
     }
 
     /// The range may be empty.
-    pub(super) fn count_skipped(&mut self, offsets: Range<Offset>) {
+    pub(crate) fn count_skipped(&mut self, offsets: Range<Offset>) {
         self.skipped += offsets.end.0.saturating_sub(offsets.start.0);
     }
 
     /// The positions that differ from earlier ones of the same image.
-    pub(super) fn moved_since(&self, before: &Self) -> Vec<(PartitionIndex, Offset)> {
+    pub(crate) fn moved_since(&self, before: &Self) -> Vec<(PartitionIndex, Offset)> {
         let moved = self.all.iter().zip(&before.all).filter(|(now, before)| now.next != before.next);
         moved.map(|(now, _)| (now.partition, now.next)).collect()
     }
 }
 
 /// Whether records before a position may be lost, so that their offsets can have other records.
-pub(super) fn is_unclean(partition: &PartitionHandle, at: TablePosition) -> bool {
+pub(crate) fn is_unclean(partition: &PartitionHandle, at: TablePosition) -> bool {
     at.epoch.is_some_and(|epoch| partition.is_unclean_since(epoch))
 }
 

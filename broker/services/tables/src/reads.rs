@@ -8,11 +8,11 @@ use levada_engine::{EngineHandle, FetchError, Fetched, PartitionHandle, Topic};
 use levada_metadata::TablePosition;
 use levada_model::{Offset, PartitionIndex, limits};
 
-use super::error::TaskError;
-use super::positions::{Positions, Readable, is_unclean};
+use crate::error::TaskError;
+use crate::positions::{Positions, Readable, is_unclean};
 
 /// What is left to read.
-pub(super) struct Reads<'a> {
+pub(crate) struct Reads<'a> {
     engine: &'a EngineHandle,
     topic: &'a Topic,
     /// The last one is read first.
@@ -29,7 +29,7 @@ struct Source {
 
 impl<'a> Reads<'a> {
     /// Begins with the partition `first`, and ends with those before it.
-    pub(super) fn new(
+    pub(crate) fn new(
         engine: &'a EngineHandle,
         topic: &'a Topic,
         positions: &Positions,
@@ -45,7 +45,7 @@ impl<'a> Reads<'a> {
     }
 
     /// The number of offsets that are left.
-    pub(super) fn offsets(&self) -> u64 {
+    pub(crate) fn offsets(&self) -> u64 {
         self.sources.iter().map(|source| source.end.0.saturating_sub(source.at.next.0)).sum()
     }
 
@@ -53,13 +53,13 @@ impl<'a> Reads<'a> {
     ///
     /// # Errors
     /// If a partition was left out.
-    pub(super) fn end(&mut self) -> Result<(), TaskError> {
+    pub(crate) fn end(&mut self) -> Result<(), TaskError> {
         self.sources.clear();
         self.error.take().map_or(Ok(()), Err)
     }
 
     /// The next committed batches. They begin where the last ones of their partition ended, or at a later log start.
-    pub(super) async fn next(&mut self) -> Option<Fetched> {
+    pub(crate) async fn next(&mut self) -> Option<Fetched> {
         loop {
             let source = self.sources.last_mut()?;
             match source.read(self.engine, self.topic).await {

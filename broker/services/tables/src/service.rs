@@ -1,0 +1,124 @@
+//! Which tasks of tables run on this node, and what the engine calls. Not here: the calls of clients (`calls`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use levada_engine::{EngineHandle, Service};
+use levada_metadata::Topics;
+use levada_model::{TopicId, TopicName};
+use levada_peers::{PeerCall, PeerMessage, PeerRejection};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
+
+use crate::memory::Memory;
+use crate::task::Task;
+
+/// The tasks of the tables whose partition 0 this node leads.
+///
+/// That rule only saves work. Two tasks of one table do no harm, because only one commit applies to each version of its row.
+pub struct TableService {
+    pub(crate) engine: EngineHandle,
+    pub(crate) memory: Memory,
+    /// None after the engine was closed.
+    pub(crate) running: Mutex<Option<BTreeMap<TopicId, Running>>>,
+    /// The topics that `running` matches.
+    followed: Mutex<Topics>,
+}
+
+pub(crate) struct Running {
+    pub(crate) name: TopicName,
+    /// Why the task does not advance.
+    error: Arc<Mutex<Option<String>>>,
+    task: JoinHandle<()>,
+}
+
+/// Asks the node of a task for its error.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ReadTableError(pub(crate) TopicId);
+
+impl PeerCall for ReadTableError {
+    const NAME: &'static str = "read-table-error";
+    type Response = Option<String>;
+}
+
+impl TableService {
+    /// The service starts and stops with the engine; see [`Engine::open_with`](levada_engine::Engine::open_with).
+    #[must_use]
+    pub fn new(engine: EngineHandle) -> Self {
+        Self { engine, memory: Memory::new(), running: Mutex::new(Some(BTreeMap::new())), followed: Mutex::default() }
+    }
+
+    /// Why the task of a table on this node does not advance.
+    pub(crate) fn error(&self, topic: TopicId) -> Option<String> {
+        let running = self.running.lock();
+        let Running { task, error, .. } = running.as_ref()?.get(&topic)?;
+        if task.is_finished() {
+            return Some("its task has ended, which is a bug of the broker; see its log".to_owned());
+        }
+        error.lock().clone()
+    }
+
+    fn start(&self, runtime: &Handle, name: &TopicName, id: TopicId) -> Running {
+        let error = Arc::default();
+        let task = Task::new(self.engine.clone(), self.memory.clone(), name.clone(), id);
+        Running { name: name.clone(), task: runtime.spawn(task.run(Arc::clone(&error))), error }
+    }
+
+    fn close(&self) -> Vec<JoinHandle<()>> {
+        let running = self.running.lock().take().unwrap_or_default();
+        running.into_values().map(|running| running.task).inspect(JoinHandle::abort).collect()
+    }
+}
+
+impl Service for TableService {
+    /// Makes the tasks match the metadata, if there is a runtime. A task can be ended at any await.
+    fn follow_image(&self) -> bool {
+        let mut running = self.running.lock();
+        let (Some(running), Ok(runtime)) = (running.as_mut(), Handle::try_current()) else { return true };
+        // Read while the list is locked, so that no later image was followed before.
+        let image = self.engine.image();
+        let (mut before, mut followed) = (std::mem::take(running), self.followed.lock());
+        let mut changed: BTreeSet<_> = before.keys().copied().collect();
+        // A table begins with a change of its topic, too.
+        changed.extend(image.topics.changes(&followed).filter_map(|(_, _, topic)| Some(topic?.id)));
+        for (name, topic) in changed.into_iter().filter_map(|id| image.topics.by_id(id)) {
+            if image.table(topic.id).is_some() && topic.partitions[0].leader == Some(self.engine.node()) {
+                let kept = before.remove(&topic.id).filter(|kept| !kept.task.is_finished());
+                running.insert(topic.id, kept.unwrap_or_else(|| self.start(&runtime, name, topic.id)));
+            }
+        }
+        *followed = image.topics.clone();
+        before.values().for_each(|ended| ended.task.abort());
+        true
+    }
+
+    fn serve_peer<'a>(
+        &'a self,
+        name: &'a str,
+        message: PeerMessage,
+    ) -> BoxFuture<'a, Result<PeerMessage, PeerRejection>> {
+        Box::pin(async move {
+            if name != ReadTableError::NAME {
+                return Err(PeerRejection::UnknownCall(name.to_owned()));
+            }
+            self.engine.serve(message, |ReadTableError(topic)| async move { self.error(topic) }).await
+        })
+    }
+
+    /// What is not committed is read again from the log.
+    fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            for task in self.close() {
+                // The result says that it was aborted.
+                let _ = task.await;
+            }
+        })
+    }
+
+    fn abort(&self) {
+        self.close();
+    }
+}
