@@ -94,7 +94,6 @@ pub(crate) use in_memory::{Cause, DRY_RUN_MOMENT, Steps, Tally, load_aggregator,
 pub use in_memory::{InputRole, MemoryRun, ReadSize, RunError, RunMode, RunStep, SinkRecord, StoredRecords};
 pub(crate) use input::Input;
 pub(crate) use log::{LineLog, TracedLine, TracedPage};
-pub(crate) use memory::return_free_memory;
 pub(crate) use note::UsedModule;
 pub(crate) use notices::NotifyRunner;
 pub use omissions::{Freshness, Omission};

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_engine::{
-    EngineHandle, FetchError, FetchRequest, ModuleError, ModuleUser, choose_partitions, config_error, host_error,
-    in_parts, judge,
+    EngineHandle, FetchError, FetchRequest, ModuleError, ModuleUser, Place, choose_partitions, config_error,
+    host_error, in_parts, judge,
 };
 use levada_extension::{
     Aggregator, CallBatch, CallSection, Group, Groups, KeyRecord, Keys, ModuleCallError, ModuleConfigError,
@@ -21,7 +21,7 @@ use levada_threads::run_blocking;
 use tokio::time::Instant;
 
 use super::assignor::AssignorRun;
-use super::slots::{DryRunSlot, DryRunSlots};
+use super::slots::DryRunSlots;
 use super::types::{DryRun, DryRunInput, DryRunOutput, DryRunRecord, DryRunReport, DryRunSide};
 
 /// The number of partitions for a partitioner, if neither a number nor a topic is given.
@@ -49,7 +49,7 @@ struct ModuleRun {
     partition_count: u32,
     moment: Moment,
     /// Here, because a job of the host continues after its request was dropped.
-    _slot: DryRunSlot,
+    _slot: Place,
 }
 
 /// Runs a version of a module on records or a group.

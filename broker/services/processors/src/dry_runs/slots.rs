@@ -9,17 +9,10 @@ use levada_model::limits::{DRY_RUN_WAIT_MS_MAX, DRY_RUNS_AT_ONCE_MAX, DRY_RUNS_W
 use thiserror::Error;
 use tokio::time::timeout;
 
-use crate::processors::return_free_memory;
-
 /// The permissions to run.
 pub(crate) struct DryRunSlots {
     running: Places,
     waiting: Places,
-}
-
-/// The permission for one dry run, until this is dropped.
-pub(crate) struct DryRunSlot {
-    _place: Place,
 }
 
 /// Why a dry run does not begin.
@@ -35,19 +28,13 @@ impl DryRunSlots {
         }
     }
 
-    /// Waits until a dry run may begin.
+    /// Waits until a dry run may begin. It may run until the place is dropped.
     ///
     /// # Errors
     /// If too many wait, or after [`DRY_RUN_WAIT_MS_MAX`].
-    pub(crate) async fn acquire(&self, who: &Principal) -> Result<DryRunSlot, DryRunsBusy> {
+    pub(crate) async fn acquire(&self, who: &Principal) -> Result<Place, DryRunsBusy> {
         let _waiting = self.waiting.try_take(who).map_err(|_| DryRunsBusy)?;
         let place = timeout(Duration::from_millis(DRY_RUN_WAIT_MS_MAX), self.running.take(who)).await;
-        Ok(DryRunSlot { _place: place.map_err(|_| DryRunsBusy)? })
-    }
-}
-
-impl Drop for DryRunSlot {
-    fn drop(&mut self) {
-        return_free_memory();
+        place.map_err(|_| DryRunsBusy)
     }
 }

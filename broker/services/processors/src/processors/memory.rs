@@ -4,8 +4,6 @@
 //! exceed the limit, these processors stop reading, and the others continue. Turns and uncommitted changes cannot be evicted, so
 //! each has a small part of the limit. Each owner has an equal share, which its processors divide.
 
-mod allocator;
-
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -15,8 +13,6 @@ use levada_model::limits::{self, PROCESSOR_BATCHES_EACH_MAX};
 use levada_streams::Windows;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
-
-pub(crate) use allocator::return_free_memory;
 
 /// A stopped task cannot free memory, because only new records close windows.
 const REMEDY: &str = "raise --streams-memory-bytes, or reset a processor";
@@ -144,6 +140,5 @@ impl Drop for MemoryShare {
             *count -= u64::from(*owner == self.owner);
             *count > 0
         });
-        return_free_memory();
     }
 }

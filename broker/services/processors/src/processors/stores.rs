@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use super::aggregation::Aggregation;
 use super::aggregator::LoadedAggregator;
-use super::memory::{MemoryShare, return_free_memory};
+use super::memory::MemoryShare;
 use super::note::Note;
 use super::positions::Position;
 use super::progress::{Progress, Report};
@@ -174,7 +174,6 @@ impl Store {
         let windows = self.state.lock().await.take();
         if windows.is_some() {
             run_blocking(move || drop(windows)).await;
-            return_free_memory();
         }
         self.release_memory();
     }
@@ -191,7 +190,6 @@ impl Store {
             0 => return Ok(()),
             bytes => state.operator.evict(usize::try_from(bytes).unwrap_or(usize::MAX)),
         };
-        return_free_memory();
         self.report_size(state, &mut self.progress.lock());
         result
     }
