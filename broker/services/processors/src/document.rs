@@ -1,9 +1,11 @@
 //! Converts the document of a processor to the form in which the metadata store it, and returns all its errors at once. Not here:
-//! errors that depend on the cluster, such as topics that do not exist, and the SQL in it (`processors::check`).
+//! errors that depend on the cluster, such as topics that do not exist, and the SQL in it (`changes::check`).
 
 mod aggregation;
 mod fields;
+pub(crate) mod permissions;
 mod sql;
+pub(crate) mod wording;
 
 use levada_api::{GuaranteeWord, ProcessorDocument, ProcessorTime, read_time};
 use levada_extension::JsonPointer;
@@ -12,7 +14,7 @@ use levada_model::limits::{JSON_INTEGER_MAX, PROCESSOR_COMMIT_INTERVAL_MS_DEFAUL
 
 use aggregation::aggregation;
 use fields::Errors;
-pub(crate) use sql::from_text;
+pub(crate) use sql::{from_text, has_sink_time, is_table, join_of};
 
 /// The rule for a start.
 pub const START_RULE: &str = "expected earliest, latest, time:MS, time:DATE or tail:N";

@@ -7,33 +7,58 @@
 //! Not here: what a window means (`levada_streams`), how a module runs (the host), and HTTP. The tests of the public calls are in
 //! `broker/engine/engine/tests/it`, where they share the simulated disks and clusters of the engine's tests.
 
-mod calls;
+// What a processor is.
+mod definition;
 mod document;
-mod dry_runs;
 mod error;
-mod node_reports;
-mod processors;
-mod service;
 mod stats;
+mod task_error;
+mod types;
+
+// What a document does with records.
+mod aggregation;
+mod steps;
+
+// A processor that runs: its state, its tasks, and their runner.
+mod registry;
+mod runner;
+mod state;
+mod status;
+mod tasks;
+
+// Changes of processors, and documents that run without tasks.
+mod changes;
+mod dry_runs;
+mod in_memory;
+
+// The service as a whole, and its calls.
+mod calls;
+mod node_reports;
+mod service;
 
 #[cfg(test)]
 mod tests;
 
+pub use changes::statements::StatementChange;
 pub use document::{START_RULE, named_start, to_spec};
 pub use dry_runs::{
     CompareWith, DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunRecord, DryRunReport, DryRunRow, DryRunSide,
     DryRunTopic, ExplainedRecord, Explanation, ProcessorDryRun,
 };
 pub use error::ProcessorError;
+pub use in_memory::{InputRole, MemoryRun, RunError, RunMode, RunStep, SinkRecord};
 pub use levada_metadata::{
     AggregateSpec, AggregationSpec, EmitSpec, FieldSource, Guarantee, KeyPointers, OnError, ProcessorSpec,
     ProcessorStep, QuerySpec, SinkKey, SourceSpec, SqlSpec, Then, WindowShape, WindowSpec,
 };
 pub use levada_streams::{StateEntry, StateQuery};
-pub use processors::{
-    FailedRecord, Freshness, InputRole, MemoryRun, Omission, PendingRows, ProcessorInfo, ProcessorReset,
-    ProcessorState, ProcessorTask, ProcessorWaiting, ReadSize, ResetOutcome, RunError, RunMode, RunStep, SinkRecord,
-    Slices, StatementChange, StoredRecords, WriterLag,
-};
 pub use service::ProcessorService;
 pub use stats::ProcessorStats;
+pub use status::omissions::Freshness;
+pub use status::writers::{PendingRows, WriterLag};
+pub use steps::slices::Slices;
+pub use steps::stored_records::{ReadSize, StoredRecords};
+pub use types::{
+    FailedRecord, Omission, ProcessorInfo, ProcessorReset, ProcessorState, ProcessorTask, ProcessorWaiting,
+    ResetOutcome,
+};

@@ -14,7 +14,8 @@ use levada_peers::PeerCall;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::processors::{LineLog, Processors, TracedLine, TracedPage};
+use crate::registry::log_lines::{LineLog, TracedLine, TracedPage};
+use crate::registry::processors::Processors;
 
 /// Most merged logs in memory. The one that was not read for the longest time is dropped first.
 const MERGED_LOGS_MAX: usize = 64;

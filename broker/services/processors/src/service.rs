@@ -12,10 +12,13 @@ use levada_threads::boxed;
 
 use crate::dry_runs::DryRunSlots;
 use crate::node_reports::{NodeReports, ReadLog, ReadModuleStats};
-use crate::processors::{
-    NotifyRunner, Processors, ReadSize, ReadTasks, ReadWindows, Slices, StoredRecords, read_stored,
-};
+use crate::registry::processors::Processors;
+use crate::registry::runner_notices::NotifyRunner;
 use crate::stats::ProcessorStats;
+use crate::status::description::ReadTasks;
+use crate::status::window_reads::ReadWindows;
+use crate::steps::slices::Slices;
+use crate::steps::stored_records::{ReadSize, StoredRecords, read_stored};
 
 /// The processors and dry runs of a node. [`Engine::open_with`](levada_engine::Engine::open_with) creates it; it starts and stops
 /// with that engine.

@@ -13,14 +13,18 @@ use levada_replication::{ACCESS_LEVEL, SQL_LEVEL};
 use levada_streams::{StateEntry, StateQuery};
 use levada_threads::boxed;
 
+use crate::changes::statements::StatementChange;
+use crate::document::permissions::{authorize_put, check_inputs, check_sources, why_denied};
+use crate::document::wording::in_words_of;
 use crate::dry_runs::{CompareWith, Explanation, ProcessorDryRun, dry_run_processor, explain_window};
 use crate::error::ProcessorError;
 use crate::node_reports::LogName;
-use crate::processors::{
-    Freshness, Omission, ProcessorInfo, ProcessorReset, ProcessorState, ResetOutcome, StatementChange, WriterLag,
-    authorize_put, check_inputs, check_sources, in_words_of, join_warnings, updates_warning, why_denied,
-};
 use crate::service::ProcessorService;
+use crate::status::double_counts::updates_warning;
+use crate::status::omissions::Freshness;
+use crate::status::writers::WriterLag;
+use crate::steps::findings::join_warnings;
+use crate::types::{Omission, ProcessorInfo, ProcessorReset, ProcessorState, ResetOutcome};
 
 /// Replaces a text that may quote records.
 const HIDDEN: &str = "the details need the permission to read the sources of the processor";

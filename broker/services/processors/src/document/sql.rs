@@ -1,7 +1,10 @@
-//! Converts the fields of a document that have SQL, and decides on which of them a state depends.
+//! Converts the fields of a document that have SQL, reads them again, and decides on which of them a state depends.
 
-use levada_api::{ProcessorDocument, ProcessorJoin, ProcessorStep, ProcessorTime, SqlAggregate};
-use levada_metadata::{AggregateSpec, SqlSpec};
+use levada_api::{
+    ProcessorDocument, ProcessorJoin, ProcessorRow, ProcessorStep, ProcessorTime, RowKindWord, SinkRow, SqlAggregate,
+};
+use levada_metadata::{AggregateSpec, ProcessorSpec, SqlSpec};
+use levada_model::TopicName;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -92,6 +95,25 @@ fn fixed_parts(document: &ProcessorDocument) -> Vec<(String, String)> {
         parts.push(("/row/timestamp", to_text(&[&row.timestamp, &row.timestamp_format])));
     }
     parts.into_iter().map(|(pointer, text)| (pointer.to_owned(), text)).collect()
+}
+
+pub(crate) fn join_of(spec: &ProcessorSpec) -> Option<ProcessorJoin> {
+    let AggregateSpec::Join { text, .. } = &spec.aggregation.as_ref()?.aggregate else { return None };
+    from_text(text)
+}
+
+/// Whether a processor with state reads a source as a table.
+pub(crate) fn is_table(spec: &ProcessorSpec, topic: &TopicName) -> bool {
+    let Some(join) = join_of(spec) else {
+        let row = spec.sql.row.as_deref().and_then(from_text::<ProcessorRow>);
+        return spec.has_state() && row.is_some_and(|row| row.kind == RowKindWord::Table);
+    };
+    [join.left, join.right].iter().any(|side| side.topic == topic.as_str() && side.row.kind == RowKindWord::Table)
+}
+
+/// Whether a column of its rows gives the timestamps of the sink's records.
+pub(crate) fn has_sink_time(spec: &ProcessorSpec) -> bool {
+    spec.sql.sink_row.as_deref().and_then(from_text::<SinkRow>).is_some_and(|row| row.timestamp.is_some())
 }
 
 fn selected_columns(step: &ProcessorStep) -> Option<&str> {

@@ -12,11 +12,16 @@ use levada_streams::{Calls, ProcessError, Recomputation, StateQuery};
 use super::history::History;
 use super::slots::DryRunSlots;
 use super::types::{ExplainedRecord, Explanation};
+use crate::aggregation::Aggregation;
+use crate::aggregation::aggregator::LoadedAggregator;
 use crate::error::ProcessorError;
-use crate::processors::{
-    Aggregation, DRY_RUN_MOMENT, LoadedAggregator, Output, Pipeline, Processors, Slices, Steps, UsedModule,
-    load_aggregator, source_location,
-};
+use crate::in_memory::{DRY_RUN_MOMENT, Steps, load_aggregator};
+use crate::registry::processors::Processors;
+use crate::state::commit_note::UsedModule;
+use crate::steps::outcome::Output;
+use crate::steps::pipeline::Pipeline;
+use crate::steps::slices::Slices;
+use crate::tasks::window::output::source_location;
 
 /// An explanation in progress.
 struct Replay {

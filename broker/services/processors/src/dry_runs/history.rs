@@ -10,7 +10,8 @@ use levada_metadata::StartPosition;
 use levada_model::{Offset, PartitionIndex};
 use levada_partition::Isolation;
 
-use crate::processors::{DRY_RUN_MOMENT, Input};
+use crate::in_memory::DRY_RUN_MOMENT;
+use crate::steps::input::Input;
 
 /// Consecutive records of a partition.
 pub(super) struct History {

@@ -11,7 +11,8 @@ use super::history::History;
 use super::report::Report;
 use super::types::ProcessorDryRun;
 use crate::error::ProcessorError;
-use crate::processors::{DRY_RUN_MOMENT, MemoryRun, RunError, RunMode, RunStep, Slices};
+use crate::in_memory::{DRY_RUN_MOMENT, MemoryRun, RunError, RunMode, RunStep};
+use crate::steps::slices::Slices;
 
 /// Runs a document that was checked, on the same number of records from each partition of its sources. A document to compare
 /// with gets the same records.

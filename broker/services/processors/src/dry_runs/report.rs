@@ -7,7 +7,7 @@ use levada_extension::GroupWindow;
 use levada_model::{Offset, PartitionIndex, limits};
 
 use super::types::{DryRunRow, ProcessorDryRun};
-use crate::processors::{Cause, SinkRecord, Tally};
+use crate::in_memory::{Cause, SinkRecord, Tally};
 
 /// The memory of a row or a failure without its bytes. Its other fields in a response are smaller.
 const ENTRY_BYTES: usize = size_of::<DryRunRow>() + size_of::<RowId>();

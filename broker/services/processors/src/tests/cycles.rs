@@ -12,8 +12,8 @@ use levada_model::{ManualClock, Principal, ProcessorName, Record, Timestamp, Top
 use tokio::time::timeout;
 
 use super::{create_topic, open_on};
-use crate::processors::ProcessorState;
 use crate::service::ProcessorService;
+use crate::types::ProcessorState;
 
 pub(super) fn processor(name: &str) -> ProcessorName {
     ProcessorName::new(name).expect("a name")

@@ -12,8 +12,8 @@ use tokio::time::timeout;
 
 use super::cycles::{between, end_of, processor};
 use super::{create_topic, open_on};
-use crate::processors::ProcessorState;
 use crate::service::ProcessorService;
+use crate::types::ProcessorState;
 
 /// No runner is notified of it.
 async fn propose(service: &ProcessorService, command: Command) {

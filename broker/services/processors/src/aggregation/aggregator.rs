@@ -1,0 +1,160 @@
+//! The aggregator of a document: a built-in one, a module, or the aggregates of an SQL query, which may call a module.
+
+use std::sync::{Arc, OnceLock};
+
+use levada_engine::{EngineHandle, Extension, ModuleUser, RecordLocation};
+use levada_extension::{Aggregator, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, NativeAggregator};
+use levada_metadata::{AggregateSpec, AggregationSpec, EmitSpec, WindowShape};
+use levada_replication::EXACT_SUM_LEVEL;
+use levada_sql::{AggregatePlan, Fault, SqlAggregator};
+use levada_threads::run_blocking;
+
+use crate::steps::counts::Counts;
+use crate::steps::findings::WarningRule;
+use crate::steps::outcome::{Locate, Output};
+use crate::steps::slices::Slices;
+
+/// What an aggregator is made of.
+#[derive(Clone)]
+pub(crate) struct AggregatorSource {
+    /// It is called only if there is no module and no plan.
+    native: Arc<dyn Aggregator>,
+    /// For final rows of sliding windows: the one that replaces it when all nodes can read its accumulators.
+    exact: Option<Arc<dyn Aggregator>>,
+    module: Option<Arc<Extension<dyn Aggregator>>>,
+    plan: Option<AggregatePlan>,
+}
+
+/// An aggregator that can be called. A module has one version.
+#[derive(Clone)]
+pub(crate) struct LoadedAggregator {
+    source: AggregatorSource,
+    version: Option<(Arc<dyn ModuleVersion>, ModuleUser)>,
+    /// That of a plan, once it is created. It gathers the expressions that fail.
+    sql: Arc<OnceLock<Arc<SqlAggregator>>>,
+}
+
+impl AggregatorSource {
+    pub(crate) fn new(aggregation: &AggregationSpec, plan: Option<AggregatePlan>) -> Self {
+        let spec = &aggregation.aggregate;
+        // The scan of the steps finds the number, and a built-in aggregator gets only that.
+        let number = "".parse().expect("the empty pointer is valid");
+        let native = match spec {
+            AggregateSpec::Sum(_) => NativeAggregator::Sum(number),
+            AggregateSpec::Min(_) => NativeAggregator::Min(number),
+            AggregateSpec::Max(_) => NativeAggregator::Max(number),
+            AggregateSpec::Avg(_) => NativeAggregator::Avg(number),
+            _ => NativeAggregator::Count,
+        };
+        let module = spec.module().map(|(module, config)| Arc::new(Extension::new(module.clone(), config)));
+        let is_sliding = aggregation.window.is_some_and(|window| matches!(window.shape, WindowShape::Sliding { .. }));
+        let exact = (is_sliding && aggregation.emit == EmitSpec::Final).then(|| native.clone().build_exact());
+        Self { native: native.build(), exact, module, plan }
+    }
+
+    pub(crate) async fn load(
+        &self,
+        engine: &EngineHandle,
+        digest: Option<ModuleDigest>,
+        user: &ModuleUser,
+    ) -> Result<LoadedAggregator, String> {
+        let mut loaded = LoadedAggregator { source: self.clone(), version: None, sql: Arc::default() };
+        if let Some(exact) = self.exact.as_ref().filter(|_| engine.image().nodes.feature_level() >= EXACT_SUM_LEVEL) {
+            loaded.source.native = exact.clone();
+        }
+        if let Some(mut module) = self.module.as_ref().map(|extension| extension.module().clone()) {
+            let number = digest.and_then(|digest| engine.image().modules.get(&module.name)?.number_of(digest));
+            module.version = number.or(module.version);
+            let version = engine.load_module(&module).await.map_err(|error| format!("module {module}: {error}"))?;
+            loaded.version = Some((version, user.clone()));
+        }
+        Ok(loaded)
+    }
+
+    /// The aggregator with this instance of its module.
+    pub(crate) fn around(&self, module: Arc<dyn Aggregator>) -> Arc<dyn Aggregator> {
+        match &self.plan {
+            Some(plan) => plan.aggregator(Some(module)),
+            None => module,
+        }
+    }
+}
+
+impl LoadedAggregator {
+    /// The version of its module.
+    pub(crate) fn version(&self) -> Option<&Arc<dyn ModuleVersion>> {
+        self.version.as_ref().map(|(version, _)| version)
+    }
+
+    /// The same with separate instances of its module. Blocks.
+    ///
+    /// # Errors
+    /// When one cannot be created.
+    pub(crate) fn for_dry_run(mut self, engine: &EngineHandle) -> Result<Self, ModuleLoadError> {
+        if let Some((version, _)) = &mut self.version {
+            *version = engine.dry_run_version(&**version)?;
+        }
+        Ok(Self { sql: Arc::default(), ..self })
+    }
+
+    /// Creates the aggregator. Blocks.
+    ///
+    /// # Errors
+    /// Why the module cannot be used now.
+    pub(crate) fn create(&self) -> Result<Arc<dyn Aggregator>, String> {
+        let module = self.source.module.as_ref().zip(self.version()).map(|(extension, version)| {
+            extension.create(&**version).map_err(|error| format!("module {}: {error}", extension.module()))
+        });
+        Ok(match (&self.source.plan, module.transpose()?) {
+            (Some(plan), module) => self.sql.get_or_init(|| plan.aggregator(module)).clone(),
+            (None, module) => module.unwrap_or_else(|| self.source.native.clone()),
+        })
+    }
+
+    /// The aggregator of an SQL query, after [`create`](Self::create).
+    pub(crate) fn sql(&self) -> Option<&SqlAggregator> {
+        self.sql.get().map(|sql| &**sql)
+    }
+
+    /// Runs a job on a thread that may call the aggregator.
+    ///
+    /// # Errors
+    /// Why the module cannot be used now; the job did not run.
+    pub(crate) async fn run<R: Send + 'static>(
+        &self,
+        work: ModuleWork,
+        job: impl FnOnce(&dyn Aggregator) -> R + Send + 'static,
+    ) -> Result<R, String> {
+        let this = self.clone();
+        match &self.version {
+            None if self.source.plan.is_some() => Slices::of_tasks().run(move || Ok(job(&*this.create()?))).await,
+            None => run_blocking(move || Ok(job(&*this.create()?))).await,
+            Some((version, user)) => user
+                .run(std::slice::from_ref(version), work, move || Ok(job(&*this.create()?)))
+                .await
+                .map_err(|busy| busy.reason)?,
+        }
+    }
+
+    /// Counts the expressions that have failed since the last call. `used` has the outputs that the operator has taken. Without any,
+    /// a warning names the record `last`.
+    pub(crate) fn count_faults(&self, used: &[Output], last: &RecordLocation, locate: Locate<'_>, counts: &mut Counts) {
+        let Some(faults) = self.sql().map(SqlAggregator::take_faults) else { return };
+        for mut fault in faults.of_records {
+            // The operator may have tried more records, and some of them twice.
+            fault.offsets.retain(|offset| used.last().is_some_and(|last| *offset <= last.offset));
+            fault.offsets.sort_unstable();
+            fault.offsets.dedup();
+            let first = fault.offsets.first().and_then(|first| used.iter().find(|output| output.offset == *first));
+            count_fault(fault, first.map_or_else(|| last.clone(), locate), counts);
+        }
+        for fault in faults.of_results {
+            count_fault(fault, used.last().map_or_else(|| last.clone(), locate), counts);
+        }
+    }
+}
+
+fn count_fault(Fault { cause, detail, offsets, .. }: Fault, location: RecordLocation, counts: &mut Counts) {
+    counts.failed_expressions += offsets.len() as u64;
+    counts.findings.count(&cause, WarningRule::Recent, offsets.len() as u64, || (location, detail));
+}

@@ -1,0 +1,115 @@
+//! The merge of several partitions by time. Not here: how their records are read, and where they go.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::sync::Arc;
+
+use levada_model::{Offset, Timestamp};
+
+use crate::steps::outcome::{Output, RowRole};
+
+/// The next outputs of a partition.
+pub(crate) struct Queue {
+    pub(crate) outputs: Arc<Vec<Output>>,
+    /// The index of the first one that is not taken.
+    pub(crate) next: usize,
+    /// See [`Output::advances_to`].
+    pub(crate) ahead_ms: i64,
+    /// Whether more records follow, which may be earlier than those of other partitions.
+    pub(crate) has_more: bool,
+    pub(crate) bounds: RoundBounds,
+}
+
+/// The part of a partition that belongs to a round.
+#[derive(Clone, Copy)]
+pub(crate) struct RoundBounds {
+    /// Records from here on wait for the next round. So do the later records of all partitions, unless one is overdue.
+    pub(crate) end: Offset,
+    /// Records before this have waited for a whole round. A partition that always has earlier ones must not block them forever.
+    pub(crate) overdue: Offset,
+}
+
+/// The place of a queue in the merge: the time of its next record, whether that is of a left side, and its index.
+type Head = Reverse<(Timestamp, bool, usize)>;
+
+impl RoundBounds {
+    /// Without rounds.
+    pub(crate) const ALL: Self = Self { end: Offset(u64::MAX), overdue: Offset(0) };
+}
+
+impl Queue {
+    pub(crate) fn new(outputs: Arc<Vec<Output>>, ahead_ms: i64, has_more: bool) -> Self {
+        Self { outputs, next: 0, ahead_ms, has_more, bounds: RoundBounds::ALL }
+    }
+
+    /// The first of all if the next record is not read yet, none if there is none.
+    fn head(&self, index: usize) -> Option<Head> {
+        let next = self
+            .outputs
+            .get(self.next)
+            .map(|output| (output.advances_to(self.ahead_ms), output.role != RowRole::Right));
+        let (time, is_left) = next.or(self.has_more.then_some((Timestamp(i64::MIN), false)))?;
+        Some(Reverse((time, is_left, index)))
+    }
+
+    fn is_overdue(&self) -> bool {
+        self.outputs.get(self.next).is_some_and(|output| output.offset < self.bounds.overdue)
+    }
+}
+
+/// Takes records in the order of time, until a partition must be read again. With equal times, the right side of a join is first.
+/// `take` gets the index of a queue, and the outputs of one input. Returns whether a record waits for the next round.
+pub(crate) fn merge_by_time(queues: &mut [Queue], take: &mut dyn FnMut(usize, &[Output])) -> bool {
+    let mut heads: BinaryHeap<_> = queues.iter().enumerate().filter_map(|(index, queue)| queue.head(index)).collect();
+    let mut is_blocked = false;
+    while let Some(Reverse((_, _, index))) = heads.pop() {
+        if is_blocked && !queues.iter().any(Queue::is_overdue) {
+            break;
+        }
+        let queue = &mut queues[index];
+        let Some(outputs) = queue.outputs[queue.next..].chunk_by(|a, b| a.offset == b.offset).next() else { break };
+        if outputs[0].offset >= queue.bounds.end {
+            is_blocked = true;
+            continue;
+        }
+        take(index, outputs);
+        queue.next += outputs.len();
+        heads.extend(queue.head(index));
+    }
+    is_blocked
+}
+
+#[cfg(test)]
+mod tests {
+    use levada_model::Record;
+
+    use super::*;
+
+    /// Records with these times, at the offsets from 0.
+    fn queue(times: &[i64], is_right: bool, end: u64, overdue: u64) -> Queue {
+        let outputs = (0..).zip(times).map(|(offset, time)| Output {
+            role: if is_right { RowRole::Right } else { RowRole::Left },
+            ..Output::new(Offset(offset), Timestamp(*time), Record::default())
+        });
+        let bounds = RoundBounds { end: Offset(end), overdue: Offset(overdue) };
+        Queue { bounds, ..Queue::new(Arc::new(outputs.collect()), 0, false) }
+    }
+
+    fn merged(mut queues: [Queue; 2]) -> (Vec<(usize, i64)>, bool) {
+        let mut taken = Vec::new();
+        let is_blocked = merge_by_time(&mut queues, &mut |index, outputs| taken.push((index, outputs[0].timestamp.0)));
+        (taken, is_blocked)
+    }
+
+    #[test]
+    fn with_equal_times_the_right_side_is_first() {
+        let taken = merged([queue(&[1, 2], false, 9, 0), queue(&[2, 3], true, 9, 0)]);
+        assert_eq!(taken, (vec![(0, 1), (1, 2), (0, 2), (1, 3)], false));
+    }
+
+    #[test]
+    fn a_record_beyond_the_round_blocks_later_ones_until_they_are_overdue() {
+        assert_eq!(merged([queue(&[1, 5, 6], false, 3, 0), queue(&[2], true, 0, 0)]), (vec![(0, 1)], true));
+        assert_eq!(merged([queue(&[1, 5, 6], false, 3, 2), queue(&[2], true, 0, 0)]), (vec![(0, 1), (0, 5)], true));
+    }
+}

@@ -1,0 +1,74 @@
+//! The results of an operator as records: the rows of an aggregate, joined rows, and the changes of a table. Not here: the steps
+//! that follow (`pipeline`), and how they are stored (`tasks::window`).
+
+use bytes::Bytes;
+use levada_extension::{CallBatch, SectionWriter};
+use levada_model::{Header, Offset};
+use levada_sql::RowJoin;
+use levada_streams::{Calls, Outcome, Pairs, Row, sink_records};
+
+use crate::steps::keys::{OLD_ROW, key_of};
+
+/// What a result is.
+pub(super) enum ResultForm {
+    /// A window's key and bounds, with its value. With `has_plain_key`, the key is that of the group.
+    Window {
+        has_plain_key: bool,
+    },
+    /// The same key, and only the value.
+    Row {
+        has_plain_key: bool,
+    },
+    Join,
+    Table,
+}
+
+impl ResultForm {
+    /// The offset of each record is the index of its row or pair. The batch may have no section.
+    pub(super) fn records(&self, outcome: &Outcome, calls: Calls<'_>) -> CallBatch {
+        let mut writer = SectionWriter::default();
+        match self {
+            Self::Window { has_plain_key } => {
+                let records = sink_records(&outcome.rows, *has_plain_key);
+                for (index, (row, record)) in (0..).zip(outcome.rows.iter().zip(records)) {
+                    writer.push(Offset(index), row.timestamp, record.key.as_deref(), record.value.as_deref(), &[]);
+                }
+            }
+            Self::Row { has_plain_key } => write_rows(&outcome.rows, *has_plain_key, &mut writer),
+            Self::Join => write_joined(&outcome.pairs, &mut writer),
+            Self::Table => write_changes(&outcome.pairs, &mut writer),
+        }
+        let section = writer.finish(calls.topic.clone(), calls.partition);
+        CallBatch { moment: calls.moment, sections: Vec::from_iter((section.record_count > 0).then_some(section)) }
+    }
+}
+
+fn write_rows(rows: &[Row], has_plain_key: bool, writer: &mut SectionWriter) {
+    let has_windows = !has_plain_key && rows.first().is_some_and(|row| row.window.is_some());
+    let with_window = if has_windows { sink_records(rows, false) } else { Vec::new() };
+    for (index, row) in rows.iter().enumerate() {
+        let key = with_window.get(index).map_or(Some(row.key.as_bytes()), |record| record.key.as_deref());
+        writer.push(Offset(index as u64), row.timestamp, key, row.value.as_deref(), &[]);
+    }
+}
+
+fn write_joined(pairs: &Pairs, writer: &mut SectionWriter) {
+    let (mut key, mut row) = (Vec::new(), Vec::new());
+    for (index, pair) in (0..).zip(pairs.iter()) {
+        row.clear();
+        let has_row = pair.left.is_some() || pair.right.is_some();
+        if has_row {
+            RowJoin::write(pair.left, pair.right, &mut row);
+        }
+        writer.push(Offset(index), pair.time, key_of(pair.key, &mut key), has_row.then_some(&row), &[]);
+    }
+}
+
+fn write_changes(pairs: &Pairs, writer: &mut SectionWriter) {
+    let (mut key, mut old) = (Vec::new(), [Header { name: OLD_ROW.to_owned(), value: None }]);
+    for (index, pair) in (0..).zip(pairs.iter()) {
+        old[0].value = pair.left.map(Bytes::copy_from_slice);
+        let headers = &old[..usize::from(pair.left.is_some())];
+        writer.push(Offset(index), pair.time, key_of(pair.key, &mut key), pair.right, headers);
+    }
+}

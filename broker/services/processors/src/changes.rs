@@ -1,0 +1,7 @@
+//! Creating, changing, pausing, resetting and deleting processors, with the checks before. A good place to start is `commands`.
+
+mod check;
+mod commands;
+mod generations;
+pub(crate) mod statements;
+mod version_check;

@@ -1,0 +1,370 @@
+//! Checks of a processor's document. Not here: its permissions (`permissions`).
+
+mod sql;
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use levada_engine::{EngineHandle, Extension, FromModule, ModuleError};
+use levada_extension::{
+    Aggregator, JsonPointer, ModuleCallError, ModuleConfigError, ModuleDigest, ModuleWork, Transform,
+};
+use levada_metadata::{
+    AggregateSpec, AggregationSpec, EmitSpec, FieldSource, KeyPointers, ProcessorSpec, ProcessorStep, Then,
+    WindowShape, WindowSpec,
+};
+use levada_model::{ModuleRef, Operation, Principal, Resource, TopicName, dead_letter, limits};
+use levada_replication::{PAYLOAD_LEVEL, SINK_TIME_LEVEL, SQL_LEVEL, STREAM_TIME_LEVEL};
+use levada_streams::supports_merge;
+use levada_threads::run_blocking;
+
+use crate::document::has_sink_time;
+use crate::document::permissions::is_between_stages;
+use crate::error::ProcessorError;
+use crate::steps::pipeline::Pipeline;
+
+const INTERNAL: &str = "it is the broker's own topic";
+const OLDER_NODE: &str = "a node of the cluster does not know this yet: upgrade all nodes first";
+const CYCLE: &str = "it is also a source, so the processor would read its own records again and again";
+
+/// JSON pointers into the document, each with what is wrong there.
+type WrongFields = Vec<(String, String)>;
+
+/// Checks that a document is valid, and that everything in it exists. Returns the active versions of its modules. A dry run needs
+/// no permission for the outputs, so they count as existing if `who` may not see them. So does `new_topic`, which is created together
+/// with the processor.
+///
+/// # Errors
+/// See [`ProcessorError`].
+pub(crate) async fn check(
+    engine: &EngineHandle,
+    who: &Principal,
+    spec: &ProcessorSpec,
+    new_topic: Option<&TopicName>,
+) -> Result<Vec<(ModuleRef, ModuleDigest)>, ProcessorError> {
+    if names_unknown_topic(engine, spec) {
+        engine.catch_up().await?;
+    }
+    let mut wrong = check_values(spec);
+    if wrong.is_empty() && spec.sql_field().is_some() {
+        let spec = spec.clone();
+        wrong.extend(run_blocking(move || Pipeline::check(&spec)).await.err());
+    }
+    let level = engine.image().nodes.feature_level();
+    let sink_time = (level < SINK_TIME_LEVEL && has_sink_time(spec)).then(|| "/sink/row/timestamp".to_owned());
+    let unknown = spec.sql_field().filter(|_| level < SQL_LEVEL).or(sink_time);
+    if let Some(field) = unknown.or_else(|| spec.newer_field().filter(|_| level < STREAM_TIME_LEVEL)) {
+        wrong.push((field, OLDER_NODE.to_owned()));
+    }
+    if level < PAYLOAD_LEVEL {
+        sql::reject_payloads(spec, &mut wrong);
+    }
+    check_topics(engine, who, spec, new_topic, &mut wrong);
+    let checked = check_modules(engine, spec, &mut wrong).await?;
+    if wrong.is_empty() { Ok(checked) } else { Err(ProcessorError::Document(wrong)) }
+}
+
+fn names_unknown_topic(engine: &EngineHandle, spec: &ProcessorSpec) -> bool {
+    let mut topics = spec.sources.iter().map(|source| &source.topic).chain([&spec.sink]).chain(spec.late_topic());
+    topics.any(|topic| engine.topic(topic).is_none())
+}
+
+fn check_topics(
+    engine: &EngineHandle,
+    who: &Principal,
+    spec: &ProcessorSpec,
+    new_topic: Option<&TopicName>,
+    wrong: &mut WrongFields,
+) {
+    let mut named = BTreeSet::new();
+    let sources = spec.sources.iter().enumerate();
+    for (index, source) in sources.filter(|(_, source)| !is_between_stages(spec, &source.topic)) {
+        let at = format!("/sources/{index}/topic");
+        if source.topic.is_internal() {
+            wrong.push((at, INTERNAL.to_owned()));
+        } else if engine.topic(&source.topic).is_none() {
+            wrong.push((at, format!("there is no topic {}", source.topic)));
+        } else if !named.insert(&source.topic) {
+            wrong.push((at, "the topic is named twice".to_owned()));
+        }
+    }
+    if new_topic != Some(&spec.sink) && !is_between_stages(spec, &spec.sink) {
+        wrong.extend(unusable_output(engine, who, &spec.sink, &named).map(|detail| ("/sink/topic".to_owned(), detail)));
+    }
+    let late = spec.late_topic().and_then(|late| match *late == spec.sink {
+        true => Some("it is also the sink, so late records would be mixed with the rows".to_owned()),
+        false => unusable_output(engine, who, late, &named),
+    });
+    wrong.extend(late.map(|detail| ("/late/topic".to_owned(), detail)));
+    let letters = match &spec.on_error.then {
+        Then::DeadLetter(Some(topic)) if named.contains(topic) => Some(CYCLE.to_owned()),
+        Then::DeadLetter(Some(topic)) if topic.is_internal() => Some(INTERNAL.to_owned()),
+        Then::DeadLetter(None) => {
+            let mut names = spec.sources.iter().map(|source| dead_letter::topic_of(&source.topic));
+            names.find_map(Result::err).map(|error| error.to_string())
+        }
+        Then::DeadLetter(Some(_)) | Then::Skip | Then::Pause => None,
+    };
+    wrong.extend(letters.map(|detail| ("/on_error/topic".to_owned(), detail)));
+}
+
+/// Why a processor that reads `sources` cannot write to this topic.
+fn unusable_output(
+    engine: &EngineHandle,
+    who: &Principal,
+    topic: &TopicName,
+    sources: &BTreeSet<&TopicName>,
+) -> Option<String> {
+    if topic.is_internal() {
+        Some(INTERNAL.to_owned())
+    } else if engine.topic(topic).is_none()
+        && engine.check_access(who, Operation::Describe, Resource::Topic(topic)).is_ok()
+    {
+        Some(format!("there is no topic {topic}"))
+    } else {
+        sources.contains(topic).then(|| CYCLE.to_owned())
+    }
+}
+
+async fn check_modules(
+    engine: &EngineHandle,
+    spec: &ProcessorSpec,
+    wrong: &mut WrongFields,
+) -> Result<Vec<(ModuleRef, ModuleDigest)>, ProcessorError> {
+    let mut checked = Vec::new();
+    for (at, step) in all_steps(spec) {
+        let Some((module, config)) = step.module() else { continue };
+        let at = format!("{at}/{}", if matches!(step, ProcessorStep::Call { .. }) { "call" } else { "transform" });
+        let usable = check_module::<dyn Transform>(engine, module, config, &at, wrong).await?;
+        checked.extend(usable.map(|(_, digest)| (module.clone(), digest)));
+    }
+    let Some(aggregation) = &spec.aggregation else { return Ok(checked) };
+    let is_sql = matches!(aggregation.aggregate, AggregateSpec::Sql { .. });
+    let at = if is_sql { "/aggregate/sql/module" } else { "/aggregate" };
+    if let Some((module, config)) = aggregation.aggregate.module()
+        && let Some((aggregator, digest)) = check_module(engine, module, config, at, wrong).await?
+    {
+        checked.push((module.clone(), digest));
+        if aggregation.window.is_some_and(|window| matches!(window.shape, WindowShape::Session { .. })) {
+            check_merge(engine, &aggregator, at, wrong).await?;
+        }
+    }
+    Ok(checked)
+}
+
+/// The lists of steps, each with its JSON pointer.
+fn step_lists(spec: &ProcessorSpec) -> [(&'static str, &[ProcessorStep]); 3] {
+    let [left, right] = spec.join_steps();
+    [("/join/left/steps", left), ("/join/right/steps", right), ("/steps", &spec.steps)]
+}
+
+/// All steps, each with its JSON pointer.
+fn all_steps(spec: &ProcessorSpec) -> Vec<(String, &ProcessorStep)> {
+    let mut all = Vec::new();
+    for (at, steps) in step_lists(spec) {
+        all.extend(steps.iter().enumerate().map(|(index, step)| (format!("{at}/{index}"), step)));
+    }
+    all
+}
+
+/// Checks that a module has the extension point and accepts the config. Returns none if it adds an error below `at`.
+async fn check_module<E: FromModule + ?Sized>(
+    engine: &EngineHandle,
+    module: &ModuleRef,
+    config: &str,
+    at: &str,
+    wrong: &mut WrongFields,
+) -> Result<Option<(Arc<Extension<E>>, ModuleDigest)>, ProcessorError> {
+    if config.len() > limits::MODULE_CONFIG_BYTES_MAX {
+        wrong.push((format!("{at}/config"), format!("a config has at most {} bytes", limits::MODULE_CONFIG_BYTES_MAX)));
+        return Ok(None);
+    }
+    let extension = Arc::new(Extension::new(module.clone(), config));
+    let (field, detail) = match engine.check_module(&extension, ModuleWork::Process).await {
+        Ok(digest) => return Ok(Some((extension, digest))),
+        Err(ModuleError::Closing) => return Err(ProcessorError::Closing),
+        Err(ModuleError::Storage(error)) => return Err(ProcessorError::Storage(error)),
+        Err(ModuleError::Cluster(error)) => return Err(error.into()),
+        Err(ModuleError::NoHost) => return Err(ProcessorError::NoHost),
+        Err(ModuleError::Busy(reason)) => return Err(ProcessorError::busy(reason)),
+        Err(ModuleError::Config { error: error @ ModuleConfigError::World { .. }, .. }) => {
+            ("module", error.to_string())
+        }
+        Err(ModuleError::Config { error, .. }) => ("config", error.to_string()),
+        Err(error) => ("module", error.to_string()),
+    };
+    wrong.push((format!("{at}/{field}"), detail));
+    Ok(None)
+}
+
+/// Checks that an aggregator can join two sessions.
+async fn check_merge(
+    engine: &EngineHandle,
+    aggregator: &Arc<Extension<dyn Aggregator>>,
+    at: &str,
+    wrong: &mut WrongFields,
+) -> Result<(), ProcessorError> {
+    let moment = engine.moment(None);
+    let merges = engine.call_module(aggregator, ModuleWork::Process, move |it, _| supports_merge(it, moment));
+    let detail = match merges.await {
+        Ok(true) => return Ok(()),
+        Ok(false) => "session windows need a module that implements merge".to_owned(),
+        Err(ModuleCallError::Busy(busy)) => return Err(ProcessorError::busy(busy.reason)),
+        Err(error) => format!("session windows need merge, which failed: {error}"),
+    };
+    wrong.push((format!("{at}/module"), detail));
+    Ok(())
+}
+
+/// Checks the values that depend on nothing else.
+fn check_values(spec: &ProcessorSpec) -> WrongFields {
+    let (sources_max, steps_max) = (limits::PROCESSOR_SOURCES_MAX, limits::PROCESSOR_STEPS_MAX);
+    let (attempts, interval_max) = (limits::PROCESSOR_ATTEMPTS, limits::PROCESSOR_COMMIT_INTERVAL_MS_MAX);
+    let bytes_max = limits::PROCESSOR_DOCUMENT_BYTES_MAX;
+    let checks = [
+        (
+            (1..=sources_max).contains(&spec.sources.len()),
+            "/sources",
+            format!("a processor has 1 to {sources_max} sources"),
+        ),
+        (
+            attempts.contains(&spec.on_error.attempts),
+            "/on_error/attempts",
+            format!("{} to {}", attempts.start(), attempts.end()),
+        ),
+        (
+            (1..=interval_max).contains(&spec.commit_interval_ms),
+            "/commit_interval_ms",
+            format!("1 to {interval_max} ms"),
+        ),
+        (spec.document.len() <= bytes_max, "", format!("a document has at most {bytes_max} bytes")),
+    ];
+    let wrong = checks.into_iter().filter(|(is_right, ..)| !is_right);
+    let mut wrong: Vec<_> = wrong.map(|(_, at, detail)| (at.to_owned(), detail)).collect();
+    if let Some(pointer) = &spec.timestamp {
+        check_pointer("/timestamp/json", pointer, &mut wrong);
+    }
+    for (at, _) in step_lists(spec).into_iter().filter(|(_, steps)| steps.len() > steps_max) {
+        wrong.push((at.to_owned(), format!("a processor has at most {steps_max} steps")));
+    }
+    for (at, step) in all_steps(spec) {
+        match step {
+            ProcessorStep::Filter { pointer, .. } => check_pointer(&format!("{at}/filter/json"), pointer, &mut wrong),
+            ProcessorStep::Map { pick, set } => check_map(&format!("{at}/map"), pick.as_deref(), set, &mut wrong),
+            ProcessorStep::Rekey(key) => check_key(&format!("{at}/rekey/json"), key, &mut wrong),
+            ProcessorStep::Transform { .. } | ProcessorStep::Select(_) | ProcessorStep::Call { .. } => {}
+        }
+    }
+    if let Some(aggregation) = &spec.aggregation {
+        check_aggregation(aggregation, &mut wrong);
+        sql::check_operator(spec, aggregation, &mut wrong);
+    }
+    wrong
+}
+
+fn check_map(at: &str, pick: Option<&[String]>, set: &[(String, FieldSource)], wrong: &mut WrongFields) {
+    if let Some(pick) = pick {
+        check_pointers(&format!("{at}/pick"), pick, wrong);
+    } else if set.is_empty() {
+        wrong.push((at.to_owned(), "expected at least one field in pick, copy or set".to_owned()));
+    }
+    if set.len() > limits::PROCESSOR_POINTERS_MAX {
+        let detail = format!("a step copies and sets at most {} fields", limits::PROCESSOR_POINTERS_MAX);
+        return wrong.push((at.to_owned(), detail));
+    }
+    for (target, source) in set {
+        match source {
+            FieldSource::Constant(_) => check_pointer(&format!("{at}/set"), target, wrong),
+            FieldSource::Pointer(source) => {
+                check_pointer(&format!("{at}/copy"), target, wrong);
+                check_pointer(&format!("{at}/copy"), source, wrong);
+            }
+        }
+    }
+}
+
+fn check_aggregation(aggregation: &AggregationSpec, wrong: &mut WrongFields) {
+    if let Some(key) = &aggregation.group_by {
+        check_key("/group_by/json", key, wrong);
+    }
+    if let Some(pointer) = aggregation.aggregate.pointer() {
+        check_pointer(&format!("/aggregate/{}/json", aggregation.aggregate.name()), pointer, wrong);
+    }
+    if let Some(idle_ms) = aggregation.idle_ms {
+        check_ms("/idle_ms", idle_ms, 1..=limits::JSON_INTEGER_MAX, wrong);
+    }
+    if let Some(window) = aggregation.window {
+        return check_window(window, wrong);
+    }
+    if matches!(aggregation.aggregate, AggregateSpec::Join { .. }) {
+        return;
+    }
+    let dependent = [
+        ("/emit", aggregation.emit == EmitSpec::Final),
+        ("/idle_ms", aggregation.idle_ms.is_some()),
+        ("/late", aggregation.late.is_some()),
+    ];
+    for (at, _) in dependent.into_iter().filter(|(_, is_present)| *is_present) {
+        wrong.push((at.to_owned(), "it needs a window: a running aggregate never closes".to_owned()));
+    }
+}
+
+fn check_window(WindowSpec { shape, grace_ms, offset_ms }: WindowSpec, wrong: &mut WrongFields) {
+    let at = format!("/window/{}", shape.name());
+    let (field, length_ms) = match shape {
+        WindowShape::Tumbling { size_ms } | WindowShape::Hopping { size_ms, .. } => ("size_ms", size_ms),
+        WindowShape::Sliding { difference_ms } => ("difference_ms", difference_ms),
+        WindowShape::Session { gap_ms } => ("gap_ms", gap_ms),
+    };
+    check_ms(&format!("{at}/{field}"), length_ms, 1..=limits::JSON_INTEGER_MAX, wrong);
+    check_ms(&format!("{at}/grace_ms"), grace_ms, 0..=limits::JSON_INTEGER_MAX, wrong);
+    let offset_max = match shape {
+        WindowShape::Tumbling { size_ms: advance_ms } | WindowShape::Hopping { advance_ms, .. } => {
+            advance_ms.max(1) - 1
+        }
+        WindowShape::Sliding { .. } | WindowShape::Session { .. } => 0,
+    };
+    check_ms(&format!("{at}/offset_ms"), offset_ms, 0..=offset_max, wrong);
+    if let WindowShape::Hopping { size_ms, advance_ms } = shape {
+        let windows_max = limits::WINDOWS_PER_RECORD_MAX as u64;
+        let least = size_ms.div_ceil(windows_max);
+        if !(least..=size_ms).contains(&advance_ms) {
+            let rule = format!("expected {least} to {size_ms}, so that a record is in 1 to {windows_max} windows");
+            wrong.push((format!("{at}/advance_ms"), format!("invalid value {advance_ms}: {rule}")));
+        }
+    }
+}
+
+fn check_ms(at: &str, ms: u64, allowed: RangeInclusive<u64>, wrong: &mut WrongFields) {
+    if !allowed.contains(&ms) {
+        wrong.push((at.to_owned(), format!("invalid value {ms}: expected {} to {}", allowed.start(), allowed.end())));
+    }
+}
+
+fn check_key(at: &str, key: &KeyPointers, wrong: &mut WrongFields) {
+    match key {
+        KeyPointers::One(pointer) => check_pointer(at, pointer, wrong),
+        KeyPointers::Several(pointers) if pointers.is_empty() => (),
+        KeyPointers::Several(pointers) => check_pointers(at, pointers, wrong),
+        KeyPointers::OfKey(key) => check_key(at, key, wrong),
+    }
+}
+
+fn check_pointers(at: &str, pointers: &[String], wrong: &mut WrongFields) {
+    if !(1..=limits::PROCESSOR_POINTERS_MAX).contains(&pointers.len()) {
+        return wrong.push((at.to_owned(), format!("expected 1 to {} JSON pointers", limits::PROCESSOR_POINTERS_MAX)));
+    }
+    for (index, pointer) in pointers.iter().enumerate() {
+        check_pointer(&format!("{at}/{index}"), pointer, wrong);
+    }
+}
+
+fn check_pointer(at: &str, pointer: &str, wrong: &mut WrongFields) {
+    let detail = match pointer.parse::<JsonPointer>() {
+        Ok(pointer) if pointer.names().count() <= limits::JSON_DEPTH_MAX => return,
+        Ok(_) => format!("a JSON pointer has at most {} names", limits::JSON_DEPTH_MAX),
+        Err(error) => error.to_string(),
+    };
+    wrong.push((at.to_owned(), detail));
+}

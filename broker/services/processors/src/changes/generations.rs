@@ -1,0 +1,244 @@
+//! Where a processor begins: with its first document, and after a reset. With state, each beginning is a new generation of
+//! that state, which fixes the number of its window tasks.
+
+use std::sync::Arc;
+
+use levada_api::SqlAggregate;
+use levada_engine::{EngineHandle, FetchError, PartitionHandle, Topic, highest_reset_epoch};
+use levada_metadata::{
+    AggregateSpec, Command, Image, ProcessorSpec, ProcessorStep, ResetImage, SourcePosition, StartPosition, StateLayout,
+};
+use levada_model::{GroupName, PartitionIndex, Principal, ProcessorName, TopicId};
+use levada_threads::random_id;
+
+use crate::definition::Definition;
+use crate::document::permissions::source_topics;
+use crate::document::{from_text, is_table, join_of};
+use crate::error::ProcessorError;
+use crate::registry::processors::Processors;
+use crate::registry::runner_notices::{Notice, NotifyRunner, followed};
+use crate::state::positions::Position;
+use crate::state::progress::Report;
+use crate::status::description::describe_task;
+use crate::task_error::Failure;
+use crate::tasks::mixed_sources::has_mixed_source;
+use crate::types::{ProcessorReset, ProcessorState, ResetOutcome};
+
+/// Where a partition of a source begins.
+struct Start {
+    topic: Arc<Topic>,
+    partition: Arc<PartitionHandle>,
+    at: SourcePosition,
+}
+
+impl Processors {
+    /// The command that stores a document. It fits only while the processor is as in `known`.
+    ///
+    /// # Errors
+    /// [`ProcessorError::StateConflict`] if the state does not fit the document.
+    pub(super) async fn put_command(
+        self: &Arc<Self>,
+        known: &Image,
+        owner: &Principal,
+        name: &ProcessorName,
+        spec: &Arc<ProcessorSpec>,
+    ) -> Result<Command, ProcessorError> {
+        let mut starts = self.new_starts(known, name, spec).await?;
+        let layout = starts.take_if(|_| spec.has_state()).map(|it| new_layout(&self.engine, spec, &it)).transpose()?;
+        let put = Command::PutProcessor { name: name.clone(), owner: owner.clone(), spec: spec.clone(), layout };
+        match starts {
+            Some(starts) => self.positions_command(known, name, &starts, Some(put)).await,
+            None => Ok(put),
+        }
+    }
+
+    /// The same for a reset, with its outcome. A dry run has no command.
+    pub(super) async fn reset_command(
+        self: &Arc<Self>,
+        known: &Image,
+        name: &ProcessorName,
+        reset: ProcessorReset,
+    ) -> Result<(ResetOutcome, Option<Command>), ProcessorError> {
+        let spec = Definition::get(known, name)?.image.spec.clone();
+        let has_state = spec.has_state();
+        if !(has_state && reset.dry_run) && self.is_running(name).await? {
+            return Err(ProcessorError::Running);
+        }
+        let starts = self.starts(&spec, Some(reset.start), |_, _| None).await?;
+        let outcome = self.preview(name, &spec, &starts).await?;
+        if reset.dry_run {
+            return Ok((outcome, None));
+        }
+        let (starts, with) = match has_state {
+            true => (
+                Vec::new(),
+                Some(Command::ResetProcessor { name: name.clone(), layout: new_layout(&self.engine, &spec, &starts)? }),
+            ),
+            false => (starts, None),
+        };
+        Ok((outcome, Some(self.positions_command(known, name, &starts, with).await?)))
+    }
+
+    async fn positions_command(
+        &self,
+        known: &Image,
+        name: &ProcessorName,
+        starts: &[Start],
+        with: Option<Command>,
+    ) -> Result<Command, ProcessorError> {
+        // In a recovered cluster, the group can be newer than the metadata.
+        let committed = self.engine.positions(&GroupName::of_processor(name)).await?;
+        let epoch = highest_reset_epoch(committed.values()).max(known.reset_epoch(name)) + 1;
+        let reset = Arc::new(ResetImage { epoch, positions: starts.iter().map(|start| start.at).collect() });
+        Ok(Command::ResetPositions { name: name.clone(), reset, with: with.map(Box::new) })
+    }
+
+    /// Where the sources begin, if a document begins or ends a generation.
+    async fn new_starts(
+        self: &Arc<Self>,
+        known: &Image,
+        name: &ProcessorName,
+        spec: &ProcessorSpec,
+    ) -> Result<Option<Vec<Start>>, ProcessorError> {
+        let starts = match (known.states.get(name), Definition::find(known, name)) {
+            (Some(state), before) => match state.conflict(spec) {
+                None => return self.check_new_version(name, spec).await.map(|()| None),
+                Some(field) if !state.is_empty => return Err(state_conflict(field, before.is_some())),
+                Some(_) => {
+                    self.starts(spec, None, |topic, index| Some(state.layout.position(topic, index)?.into())).await
+                }
+            },
+            _ if !spec.has_state() => return Ok(None),
+            (None, None) => self.starts(spec, None, |_, _| None).await,
+            _ if self.is_running(name).await? => {
+                let reason = "the windows begin at the processor's positions: pause it first, and reset it for others"
+                    .to_owned();
+                let field = spec.aggregation.as_ref().map_or("", |it| it.aggregate.field()).to_owned();
+                return Err(ProcessorError::StateConflict { field, reason });
+            }
+            (None, Some(before)) => {
+                let committed = self.engine.positions(&GroupName::of_processor(name)).await?;
+                self.starts(spec, None, |topic, index| Position::find(&committed, &before, topic, index)).await
+            }
+        };
+        starts.map(Some)
+    }
+
+    /// Whether the processor runs. If not, its tasks on all live nodes have stopped when this returns.
+    async fn is_running(self: &Arc<Self>, name: &ProcessorName) -> Result<bool, ProcessorError> {
+        let definition = self.definition(name)?;
+        match self.gather(&definition).await.state {
+            ProcessorState::Running => return Ok(true),
+            _ if self.engine.image().was_always_alone() => return Ok(false),
+            ProcessorState::Paused => {}
+            // A node may have missed the failure.
+            ProcessorState::Failed { reason, at } => {
+                let notice = Notice::Failed { version: definition.image.version, failure: Failure { reason, at } };
+                let call = NotifyRunner { name: name.clone(), notice };
+                call.deliver(&self.engine).await?;
+                self.serve_notice(call).await?;
+            }
+        }
+        followed(self.clone(), name.clone(), false).await.map(|_| false)
+    }
+
+    async fn preview(
+        &self,
+        name: &ProcessorName,
+        spec: &ProcessorSpec,
+        starts: &[Start],
+    ) -> Result<ResetOutcome, ProcessorError> {
+        let reports = self.gather(&self.definition(name)?).await.reports;
+        let entries = reports.values().map(|report| report.state_entries);
+        let tasks = starts.iter().map(|Start { topic, partition, at }| {
+            // The counts of a processor with state begin again.
+            let report = reports.get(&(topic.id(), partition.index())).filter(|_| !spec.has_state()).cloned();
+            describe_task(
+                spec,
+                topic,
+                partition,
+                Report { position: Some(Position::from(*at)), ..report.unwrap_or_default() },
+            )
+        });
+        Ok(ResetOutcome { tasks: tasks.collect(), discarded_entries: entries.sum() })
+    }
+
+    /// The start of each partition of the existing sources: the `kept` position, or else `start`, or else that of the document.
+    /// A table begins with its first record. So does the topic of an earlier stage, which has no entries here.
+    async fn starts(
+        &self,
+        spec: &ProcessorSpec,
+        start: Option<StartPosition>,
+        kept: impl Fn(TopicId, PartitionIndex) -> Option<Position>,
+    ) -> Result<Vec<Start>, ProcessorError> {
+        let mut starts = Vec::new();
+        for source in spec.sources.iter().filter(|source| !StateLayout::is_rows(&source.topic)) {
+            let Some(topic) = self.engine.topic(&source.topic) else { continue };
+            let first =
+                if is_table(spec, &source.topic) { StartPosition::Earliest } else { start.unwrap_or(source.start) };
+            for partition in topic.state_full().partitions() {
+                let kept = kept(topic.id(), partition.index());
+                let start = kept.map_or(first, |kept| StartPosition::Offset(kept.next));
+                let next = self.engine.resolve_position(&topic, partition, start).await.map_err(start_error)?;
+                let leader_epoch = kept.and_then(|kept| kept.leader_epoch).or(Some(partition.leader_epoch()));
+                let at = SourcePosition { topic: topic.id(), partition: partition.index(), next, leader_epoch };
+                starts.push(Start { topic: topic.clone(), partition: partition.clone(), at });
+            }
+        }
+        Ok(starts)
+    }
+}
+
+/// The error for a field that the state depends on. Without a processor, the state was kept of a deleted one.
+pub(super) fn state_conflict(field: String, processor_exists: bool) -> ProcessorError {
+    let reason = match processor_exists {
+        true => "the state of the processor depends on this field: pause and reset the processor, then change it",
+        false => "the state that was kept under this name depends on this field: delete it without keep_state first",
+    };
+    ProcessorError::StateConflict { field, reason: reason.to_owned() }
+}
+
+/// As many window tasks as the largest source has partitions; for a stage, the largest source of its query.
+fn new_layout(engine: &EngineHandle, spec: &ProcessorSpec, starts: &[Start]) -> Result<StateLayout, ProcessorError> {
+    let topics = source_topics(spec);
+    let Some(largest) = topics.iter().filter_map(|topic| Some(engine.topic(topic)?.state().active_count)).max() else {
+        let reason = format!("there is no topic {}", topics[0]);
+        return Err(ProcessorError::Document(vec![("/sources/0/topic".to_owned(), reason)]));
+    };
+    // With several tasks, the tombstone for an old foreign key could overtake the row for the new one.
+    let task_count = if join_of(spec).is_some_and(|join| join.is_foreign_key()) { 1 } else { largest };
+    let fits = spec.sources.len() == 1 && starts.len() == task_count as usize;
+    // Only a regroup task can hold stream time back.
+    let is_direct = fits && reads_directly(spec, task_count) && !has_mixed_source(&engine.image(), spec);
+    Ok(StateLayout {
+        task_count,
+        change_log: TopicId(random_id()),
+        groups: (!is_direct).then(|| TopicId(random_id())),
+        rows: StateLayout::is_rows(&spec.sink).then(|| TopicId(random_id())),
+        positions: starts.iter().map(|start| start.at).collect(),
+    })
+}
+
+/// Whether each window task can read one partition of the only source, without regrouping.
+fn reads_directly(spec: &ProcessorSpec, task_count: u32) -> bool {
+    let Some(aggregation) = &spec.aggregation else { return false };
+    match &aggregation.aggregate {
+        AggregateSpec::Join { .. } => false,
+        AggregateSpec::Sql { text, .. } if from_text::<SqlAggregate>(text).is_some_and(|sql| sql.subtract) => false,
+        // SQL decodes keys, so records with different bytes as their key can belong to one group.
+        _ if spec.sql_field().is_some() => task_count == 1,
+        _ => {
+            let has_rekey = spec.steps.iter().any(|step| matches!(step, ProcessorStep::Rekey(_)));
+            task_count == 1 || (aggregation.group_by.is_none() && !has_rekey)
+        }
+    }
+}
+
+fn start_error(error: FetchError) -> ProcessorError {
+    match error {
+        FetchError::Closing => ProcessorError::Closing,
+        FetchError::Storage(error) => ProcessorError::Storage(error),
+        FetchError::Cluster(error) => ProcessorError::Cluster(error),
+        error => ProcessorError::busy(error),
+    }
+}

@@ -1,0 +1,148 @@
+//! What one statement of SQL changes: its topic, its declaration and its processors, in one command to the metadata. Not here: what
+//! a statement means, and the permissions for its name (`levada_queries`).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use levada_engine::CreateTopic;
+use levada_metadata::{Command, Image, ProcessorSpec, QuerySpec, StateLayout};
+use levada_model::{Operation, Principal, ProcessorName, Resource, ShareUsed, TopicId};
+use levada_threads::random_id;
+
+use super::check::check;
+use super::commands::{all_followed, check_processor_share, complete, delete_command, finish_deletion, is_unchanged};
+use super::generations::state_conflict;
+use crate::definition::Definition;
+use crate::document::permissions::authorize_put;
+use crate::error::ProcessorError;
+use crate::registry::processors::Processors;
+
+/// What a statement changes.
+#[derive(Default)]
+pub struct StatementChange {
+    /// A topic to create. The caller has checked it, and the permission for it.
+    pub topic: Option<CreateTopic>,
+    /// [`Command::Declare`] or [`Command::DeclareFunction`]. The caller has checked the permission for it.
+    pub declaration: Option<Command>,
+    /// The stages of a query that is created or replaced, in order.
+    pub stages: Vec<(ProcessorName, Arc<ProcessorSpec>)>,
+    /// The processors to delete, with their states.
+    pub deleted: Vec<ProcessorName>,
+}
+
+impl Processors {
+    /// See [`ProcessorService::apply_statement`](crate::ProcessorService::apply_statement).
+    pub(crate) async fn apply_statement(
+        self: &Arc<Self>,
+        who: &Principal,
+        known: Arc<Image>,
+        change: StatementChange,
+    ) -> Result<bool, ProcessorError> {
+        self.authorize_statement(who, &known, &change)?;
+        change.check_share(&known, who)?;
+        let mut checked = Vec::new();
+        for (_, spec) in &change.stages {
+            checked.extend(check(&self.engine, who, spec, change.topic.as_ref().map(|topic| &topic.name)).await?);
+        }
+        let (this, who) = (self.clone(), who.clone());
+        complete(async move {
+            let mut locks = Vec::new();
+            for query in change.queries(&known) {
+                locks.push(this.lock_changes(query).await);
+            }
+            this.follow_image();
+            let command = Command::All(this.statement_commands(&who, &known, &change).await?);
+            let last = change.stages.last().map(|(_, spec)| &**spec);
+            let proposed = this.propose_if(&who, command, last, |image| {
+                change.fits(&known, image)
+                    && change.check_share(image, &who).is_ok()
+                    && this.engine.are_modules_active(&checked)
+            });
+            let Some(applied) = proposed.await? else { return Ok(false) };
+            let stages = this.notify_stages(&known, change.stages.iter().map(|(name, _)| name.clone()).collect(), true);
+            drop(locks);
+            let this = all_followed(this, stages).await?;
+            for (name, _) in &change.stages {
+                let [before, after] = [&known, &applied.image].map(|image| Definition::find(image, name));
+                this.fence_removed(before, after.as_ref()).await?;
+            }
+            finish_deletion(this, &known, &change.deleted, false).await.map(|()| true)
+        })
+        .await
+    }
+
+    fn authorize_statement(
+        &self,
+        who: &Principal,
+        known: &Image,
+        change: &StatementChange,
+    ) -> Result<(), ProcessorError> {
+        for (name, spec) in &change.stages {
+            authorize_put(&self.engine, who, (name, known.processors.get(name).map(|old| &**old)), spec)?;
+        }
+        for name in &change.deleted {
+            self.engine.authorize(who, Operation::Delete, Resource::Processor(name))?;
+        }
+        Ok(())
+    }
+
+    async fn statement_commands(
+        self: &Arc<Self>,
+        who: &Principal,
+        known: &Image,
+        change: &StatementChange,
+    ) -> Result<Vec<Command>, ProcessorError> {
+        let create = change.topic.clone().map(|CreateTopic { name, partitions, config }| Command::CreateTopic {
+            name,
+            id: TopicId(random_id()),
+            partitions,
+            config,
+            assignments: Vec::new(),
+        });
+        let mut commands: Vec<_> = create.into_iter().chain(change.declaration.clone()).collect();
+        commands.extend(change.deleted.iter().map(|name| delete_command(known, name.clone(), false)));
+        let Some((query, _)) = change.stages.last() else { return Ok(commands) };
+        // A new document must not discard a state, nor the rows that a stage has written for the next one.
+        let mut discarded = change.deleted.iter().filter_map(|name| known.states.get(name));
+        if let Some(old) = discarded.find(|state| !state.is_empty).and_then(|state| state.spec.aggregation.as_ref()) {
+            return Err(state_conflict(old.aggregate.field().to_owned(), known.processors.contains_key(query)));
+        }
+        let is_paused = known.processors.get(query).is_some_and(|old| old.paused);
+        for (name, spec) in &change.stages {
+            commands.push(self.put_command(known, &who.without_login(), name, spec).await?);
+            if is_paused && !known.processors.contains_key(name) {
+                commands.push(Command::PauseProcessor { name: name.clone(), paused: true });
+            }
+        }
+        Ok(commands)
+    }
+}
+
+impl StatementChange {
+    /// The names of the queries that it changes, in the order in which they are locked.
+    fn queries<'a>(&'a self, known: &'a Image) -> BTreeSet<&'a ProcessorName> {
+        let deleted = self.deleted.iter().filter_map(|name| known.query_of(name)).map(QuerySpec::name);
+        deleted.chain(self.stages.last().map(|(name, _)| name)).collect()
+    }
+
+    fn check_share(&self, image: &Image, who: &Principal) -> Result<(), ShareUsed> {
+        check_processor_share(image, who, &Vec::from_iter(self.stages.iter().map(|(name, _)| name)), &self.deleted)
+    }
+
+    /// Whether the statement would make the same change in `now` as in `known`.
+    fn fits(&self, known: &Image, now: &Image) -> bool {
+        let mut processors = self.stages.iter().map(|(name, _)| name).chain(&self.deleted);
+        let sources = self.stages.iter().flat_map(|(_, spec)| &spec.sources).map(|source| &source.topic);
+        let sinks = self.stages.iter().map(|(_, spec)| &spec.sink).chain(self.topic.iter().map(|topic| &topic.name));
+        let mut topics = sources.chain(sinks).filter(|topic| !StateLayout::is_rows(topic));
+        known.declarations == now.declarations
+            && known.functions == now.functions
+            && queries(known).eq(queries(now))
+            && processors.all(|name| is_unchanged(known, now, name))
+            && topics.all(|name| known.topics.get(name).map(|it| it.id) == now.topics.get(name).map(|it| it.id))
+    }
+}
+
+fn queries(image: &Image) -> impl Iterator<Item = &QuerySpec> {
+    image.processors.values().filter_map(|processor| processor.spec.sql.query.as_ref())
+}

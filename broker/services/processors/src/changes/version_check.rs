@@ -1,0 +1,100 @@
+//! The test whether another version of an aggregator's module can take over the state of a processor. It comes before the version
+//! is activated, or named in a document. Not here: the migration itself (`tasks::window`).
+
+use std::sync::Arc;
+
+use levada_engine::ModuleError;
+use levada_extension::ModuleCallError;
+use levada_metadata::{ModuleVersionImage, ProcessorSpec};
+use levada_model::ProcessorName;
+use levada_streams::{Calls, Operator, ProcessError, supports_merge};
+
+use super::commands::complete;
+use crate::aggregation::Aggregation;
+use crate::error::ProcessorError;
+use crate::registry::processors::Processors;
+use crate::registry::runner_notices::followed;
+use crate::state::window_stores::Store;
+use crate::status::window_reads::Purpose;
+
+impl Processors {
+    /// Tests the version that a new document names.
+    pub(super) async fn check_new_version(
+        &self,
+        name: &ProcessorName,
+        spec: &ProcessorSpec,
+    ) -> Result<(), ProcessorError> {
+        let Some((module, _)) = spec.aggregator() else { return Ok(()) };
+        self.check_takeover(name, self.engine.resolve_module(module).map_err(ProcessorError::busy)?.1).await
+    }
+
+    /// Migrates all accumulators of all tasks and back again, and stores nothing.
+    async fn check_takeover(
+        &self,
+        name: &ProcessorName,
+        version: Arc<ModuleVersionImage>,
+    ) -> Result<(), ProcessorError> {
+        if self.definition(name).is_ok_and(|it| it.aggregator.is_some_and(|digest| digest != version.digest)) {
+            self.read_windows(name, &Purpose::Takeover(version)).await?;
+        }
+        Ok(())
+    }
+
+    /// The same for tasks of this node. The metadata may not name the version yet.
+    pub(crate) async fn test_version(
+        &self,
+        stores: &[&Store],
+        aggregation: &Aggregation,
+        version: &Arc<ModuleVersionImage>,
+    ) -> Result<(), ProcessorError> {
+        let Some((_, config)) = aggregation.spec.aggregate.module() else { return Ok(()) };
+        let version = self.engine.load_version(version).await.map_err(ProcessorError::busy)?;
+        for store in stores {
+            let (version, config) = (version.clone(), config.to_owned());
+            let (user, source) = (aggregation.user.clone(), aggregation.aggregator.clone());
+            let tested = store.read(&self.engine, aggregation, move |state, old| {
+                let _trace = user.trace(&version);
+                let new = source.around(version.aggregator(&config)?);
+                find_obstacle(&state.operator, old, Calls { aggregator: &*new, ..old })
+            });
+            let reason = match tested.await?.map_err(ProcessError::from) {
+                Ok(None) => continue,
+                Ok(Some(reason)) => reason,
+                Err(ProcessError::Unavailable(error)) => return Err(ProcessorError::busy(error)),
+                Err(ProcessError::Record(error)) => {
+                    format!("the test of migrate failed: {error}; correct the module, or reset the processor")
+                }
+            };
+            return Err(ProcessorError::StateConflict { field: "/aggregate/module".to_owned(), reason });
+        }
+        Ok(())
+    }
+
+    /// Tests a version before it becomes the active one.
+    pub(crate) async fn check_version(
+        &self,
+        name: &ProcessorName,
+        version: Arc<ModuleVersionImage>,
+    ) -> Result<(), ModuleError> {
+        self.check_takeover(name, version).await.map_err(|error| match error {
+            ProcessorError::StateConflict { reason, .. } => {
+                ModuleError::StateConflict { processor: name.clone(), reason }
+            }
+            error => ModuleError::Busy(format!("processor {name}: {error}")),
+        })
+    }
+
+    /// Waits until the tasks of a processor no longer use the earlier version.
+    pub(crate) async fn follow_version(self: &Arc<Self>, name: &ProcessorName) {
+        // The version is active, also if the tasks need more time.
+        drop(complete(followed(self.clone(), name.clone(), false)).await);
+    }
+}
+
+/// Why the new aggregator cannot continue with the windows of a task, if there is a reason.
+fn find_obstacle(operator: &Operator, old: Calls<'_>, new: Calls<'_>) -> Result<Option<String>, ModuleCallError> {
+    if operator.needs_merge() && !supports_merge(new.aggregator, new.moment)? {
+        return Ok(Some("its windows need a module that implements merge".to_owned()));
+    }
+    operator.test_migration(new, old.aggregator).map(|()| None)
+}

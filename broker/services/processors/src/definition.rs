@@ -1,0 +1,188 @@
+//! What the metadata say about a processor: its document, its tasks, and the node of each task.
+//!
+//! A task runs on the node that leads the partition which it reads. All nodes compute this from the image, so nothing assigns
+//! tasks. Two nodes with different images can run one task; the transactional id lets only one of them commit.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use levada_engine::EngineHandle;
+use levada_metadata::{
+    Guarantee, Image, PartitionImage, ProcessorImage, ResetImage, SourcePosition, Stage, StateImage, StateLayout,
+};
+use levada_model::{LeaderEpoch, ModuleDigest, NodeId, PartitionIndex, ProcessorName, TopicId, TransactionalId};
+use levada_partition::PartitionKey;
+use uuid::Uuid;
+
+use crate::error::ProcessorError;
+use crate::task_error::Halt;
+
+/// A task of a processor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum TaskId {
+    Forward(PartitionKey),
+    Regroup,
+    Window(PartitionIndex),
+}
+
+/// Where a task runs. With another epoch, another node may have run it meanwhile.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct TaskLocation {
+    pub(crate) node: Option<NodeId>,
+    epoch: LeaderEpoch,
+}
+
+/// Everything in the metadata that the tasks of a processor depend on.
+#[derive(Clone)]
+pub(crate) struct Definition {
+    pub(crate) name: ProcessorName,
+    pub(crate) image: Arc<ProcessorImage>,
+    pub(crate) state: Option<Arc<StateImage>>,
+    reset: Option<Arc<ResetImage>>,
+    /// The version of its aggregator's module.
+    pub(crate) aggregator: Option<ModuleDigest>,
+    pub(crate) locations: Arc<BTreeMap<TaskId, TaskLocation>>,
+}
+
+impl TaskId {
+    /// That of a window or regroup task is the same in all generations and for all inputs, so that it fences all earlier ones.
+    pub(crate) fn transactional_id(self, name: &ProcessorName) -> TransactionalId {
+        let (topic, partition) = match self {
+            Self::Forward(source) => source,
+            Self::Regroup => (TopicId(Uuid::max()), PartitionIndex(0)),
+            Self::Window(index) => (TopicId(Uuid::nil()), index),
+        };
+        TransactionalId::of_processor(name, topic, partition)
+    }
+}
+
+impl TaskLocation {
+    fn at_leader(row: &PartitionImage) -> Self {
+        Self { node: row.leader, epoch: row.leader_epoch }
+    }
+}
+
+impl Definition {
+    pub(crate) fn find(metadata: &Image, name: &ProcessorName) -> Option<Self> {
+        let (image, state) = (metadata.processors.get(name)?.clone(), metadata.states.get(name).cloned());
+        let aggregator = image.spec.aggregator().and_then(|(named, _)| {
+            let module = metadata.modules.get(&named.name)?;
+            Some(module.version(named.version.unwrap_or(module.active))?.digest)
+        });
+        let locations = match &state {
+            Some(state) => locate_window_tasks(metadata, name, state),
+            None => locate_forward_tasks(metadata, &image),
+        };
+        let reset = metadata.resets.get(name).cloned();
+        Some(Self { name: name.clone(), image, state, reset, aggregator, locations: Arc::new(locations) })
+    }
+
+    /// As [`find`](Self::find), with the error for an operator.
+    pub(crate) fn get(metadata: &Image, name: &ProcessorName) -> Result<Self, ProcessorError> {
+        Self::find(metadata, name).ok_or_else(|| ProcessorError::NotFound(name.clone()))
+    }
+
+    /// Whether no command has changed the processor. Its tasks may have moved.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        self.is_same_except_positions(other) && self.reset_epoch() == other.reset_epoch()
+    }
+
+    pub(crate) fn is_same_except_positions(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.image, &other.image)
+            && self.state.as_ref().map(Arc::as_ptr) == other.state.as_ref().map(Arc::as_ptr)
+            && self.aggregator == other.aggregator
+    }
+
+    /// Whether the processor was deleted or changed since. Its internal topics may be gone before its runner is notified, so
+    /// errors of its tasks are expected then.
+    pub(crate) fn is_outdated(&self, engine: &EngineHandle) -> bool {
+        Self::find(&engine.image(), &self.name).is_none_or(|now| !now.is_same_except_positions(self))
+    }
+
+    /// The epoch of its positions.
+    pub(crate) fn reset_epoch(&self) -> u64 {
+        self.reset.as_ref().map_or(0, |reset| reset.epoch)
+    }
+
+    /// Where the sources are read until the first commit.
+    pub(crate) fn first_positions(&self) -> &[SourcePosition] {
+        match (&self.state, &self.reset) {
+            (Some(state), _) => &state.layout.positions,
+            (None, Some(reset)) => &reset.positions,
+            (None, None) => &[],
+        }
+    }
+
+    /// The id of its change log, which names the generation of its state.
+    pub(crate) fn change_log(&self) -> Option<TopicId> {
+        self.state.as_ref().map(|state| state.layout.change_log)
+    }
+
+    /// The node that runs a task; none while its partition has no leader.
+    pub(crate) fn node_of(&self, task: TaskId) -> Option<NodeId> {
+        self.locations.get(&task)?.node
+    }
+
+    /// The tasks of a node that have another location in `other`, or none.
+    pub(crate) fn moved_tasks(&self, node: NodeId, other: Option<&Self>) -> Vec<TaskId> {
+        let own = self.locations.iter().filter(|(_, location)| location.node == Some(node));
+        let moved = own.filter(|(task, location)| other.and_then(|other| other.locations.get(task)) != Some(location));
+        moved.map(|(task, _)| *task).collect()
+    }
+
+    /// The task that reads a partition.
+    pub(crate) fn reader_of(&self, (topic, index): PartitionKey) -> TaskId {
+        match self.state.as_ref().map(|state| &state.layout) {
+            None => TaskId::Forward((topic, index)),
+            Some(layout) if topic == layout.input() && index.0 < layout.task_count => TaskId::Window(index),
+            Some(_) => TaskId::Regroup,
+        }
+    }
+
+    /// Whether its tasks have transactions.
+    pub(crate) fn is_transactional(&self) -> bool {
+        self.state.is_some() || self.image.spec.guarantee == Guarantee::ExactlyOnce
+    }
+
+    /// The tasks that have transactions.
+    pub(crate) fn transactional_tasks(&self) -> BTreeSet<TaskId> {
+        self.locations.keys().copied().filter(|_| self.is_transactional()).collect()
+    }
+
+    /// Asks the controller whether the processor is unchanged, and a task still has its location. A node that is cut off gets no
+    /// answer, so it does not disturb the node that has its task now.
+    ///
+    /// # Errors
+    /// [`Halt::Finished`] after a change; this node's image then has it.
+    pub(crate) async fn confirm(&self, engine: &EngineHandle, task: Option<TaskId>) -> Result<(), Halt> {
+        if engine.image().was_always_alone() {
+            return Ok(());
+        }
+        // With the replicas of this node, so that none answers as a leader that it no longer is.
+        engine.catch_up().await?;
+        let now = Self::find(&engine.image(), &self.name).filter(|now| now.is_same(self));
+        let now = now.filter(|now| task.is_none_or(|task| now.locations.get(&task) == self.locations.get(&task)));
+        now.map(drop).ok_or(Halt::Finished)
+    }
+}
+
+fn locate_forward_tasks(metadata: &Image, processor: &ProcessorImage) -> BTreeMap<TaskId, TaskLocation> {
+    let topics = processor.spec.sources.iter().filter_map(|source| metadata.topics.get(&source.topic));
+    let locations = topics.flat_map(|topic| {
+        topic.rows().map(|(index, row)| (TaskId::Forward((topic.id, index)), TaskLocation::at_leader(row)))
+    });
+    locations.collect()
+}
+
+/// The regroup task follows the first partition of the first source. A task whose partition is deleted follows its change log.
+fn locate_window_tasks(metadata: &Image, name: &ProcessorName, state: &StateImage) -> BTreeMap<TaskId, TaskLocation> {
+    let (layout, source) = (&state.layout, metadata.topics.get(&state.spec.sources[0].topic));
+    let log = &metadata.topics[&StateLayout::change_log_name(name)];
+    let input = metadata.topics.get(&StateLayout::groups_name(name)).or(source);
+    let windows = (0..layout.task_count).map(|index| (TaskId::Window(PartitionIndex(index)), input, index as usize));
+    let locations = windows.chain(layout.groups.map(|_| (TaskId::Regroup, source, 0))).map(|(task, topic, index)| {
+        let row = topic.and_then(|topic| topic.partitions.get(index)).filter(|row| row.stage != Stage::Dropped);
+        (task, TaskLocation::at_leader(row.unwrap_or(&log.partitions[index])))
+    });
+    locations.collect()
+}

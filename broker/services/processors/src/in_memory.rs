@@ -1,0 +1,448 @@
+//! One document, run in memory: for bounded queries, push queries and dry runs. It has the steps, the merge and the operator of a
+//! processor's tasks, and no transaction, no change log and no internal topic.
+//!
+//! The caller reads the records. It calls [`MemoryRun::advance`] again and again, which does one slice of work or asks for the next
+//! records of an input. Not here: which records these are (`levada_queries`, `dry_runs`).
+
+mod groups;
+mod state;
+mod steps;
+mod tally;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use levada_engine::{EngineHandle, ModuleUser};
+use levada_extension::{Aggregator, CallBatch, ModuleWork, Moment};
+use levada_metadata::ProcessorSpec;
+use levada_model::{ModuleDigest, Offset, Record, Timestamp, TopicName};
+use levada_streams::supports_merge;
+use levada_threads::{boxed, run_blocking};
+use parking_lot::{Mutex, MutexGuard};
+use thiserror::Error;
+use tokio::time::Instant;
+
+use crate::aggregation::Aggregation;
+use crate::aggregation::aggregator::LoadedAggregator;
+use crate::document::wording::in_sql_words;
+use crate::error::ProcessorError;
+use crate::status::writers::PendingRows;
+use crate::steps::outcome::{BatchOutcome, Output, RowRole};
+use crate::steps::pipeline::Pipeline;
+use crate::steps::slices::Slices;
+use crate::tasks::mixed_sources::has_mixed_source;
+use state::{Mixed, State};
+pub(crate) use steps::Steps;
+use tally::Place;
+pub(crate) use tally::{Cause, Tally};
+
+/// The moment of all calls of a dry run, so that the same one has the same result.
+pub(crate) const DRY_RUN_MOMENT: Moment = Moment { time: Timestamp(0), seed: 0 };
+
+/// What a run is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RunMode {
+    /// One round, in which no record is late. Each row of the result comes once.
+    Bounded {
+        /// The value of `NOW()`.
+        now: Timestamp,
+        /// Whether an aggregate without records has a row.
+        has_one_row: bool,
+    },
+    /// Any number of rounds. After the first one, a running aggregate or a join of tables gives its current rows, and then changes.
+    Push,
+    /// One round, with the rows that a new processor would write. Its modules have their own instances.
+    DryRun {
+        /// The number of that processor's tasks, each of which has its own stream time.
+        tasks: u32,
+    },
+}
+
+/// Which outputs of the steps an input gives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InputRole {
+    /// All of them.
+    All,
+    /// The stream of a stream-table join.
+    Left,
+    /// Its table.
+    Right,
+    /// Its table again, for the first row of each key. These inputs are read before the others.
+    Copy,
+}
+
+/// A record for the sink, after its number and its time.
+pub type SinkRecord = (Offset, Timestamp, Record);
+
+/// What a call of [`MemoryRun::advance`] has done.
+#[derive(Debug)]
+pub enum RunStep {
+    /// Nothing, because it needs a [`push`](MemoryRun::push).
+    Needs {
+        /// The index of the input.
+        input: usize,
+        /// About so many records fit a slice.
+        records: usize,
+    },
+    /// A slice of work, with these results. There may be none.
+    Gave(Vec<SinkRecord>),
+    /// Nothing, because the round is over.
+    Ended,
+}
+
+/// Why a run cannot continue.
+#[derive(Debug, Error)]
+pub enum RunError {
+    /// A value of a query is beyond its limit.
+    #[error("{0}")]
+    TooLarge(String),
+    /// After [`ProcessorError::Busy`], the call may be repeated.
+    #[error(transparent)]
+    Processor(#[from] ProcessorError),
+}
+
+/// A document that runs in memory.
+pub struct MemoryRun {
+    engine: EngineHandle,
+    slices: Slices,
+    user: ModuleUser,
+    mode: RunMode,
+    /// For each source topic.
+    steps: Vec<(TopicName, Steps)>,
+    inputs: Vec<Input>,
+    operator: Option<OperatorPart>,
+    tally: Arc<Mutex<Tally>>,
+    /// The number of records for the sink so far.
+    given: u64,
+}
+
+/// The records of one partition, or of an earlier stage.
+struct Input {
+    /// The index of its topic's steps.
+    steps: usize,
+    role: InputRole,
+    /// Records that have not passed the steps yet.
+    batches: VecDeque<CallBatch>,
+    /// Whether the caller has more in this round.
+    has_more: bool,
+}
+
+/// What a document with state has besides its steps.
+struct OperatorPart {
+    aggregator: LoadedAggregator,
+    /// Shared with the job that works on it, which a busy host may drop.
+    state: Arc<Mutex<State>>,
+    after: Steps,
+    /// The operator's last results, which have not passed `after` yet. Their offsets are indexes of `causes`.
+    results: VecDeque<CallBatch>,
+    causes: Vec<Cause>,
+}
+
+/// Running.
+impl MemoryRun {
+    /// A run without inputs. It keeps the versions of modules that are active now.
+    ///
+    /// # Errors
+    /// If the document is invalid, or a module cannot be used now.
+    #[boxed]
+    pub async fn new(
+        engine: &EngineHandle,
+        slices: &Slices,
+        user: &ModuleUser,
+        spec: &ProcessorSpec,
+        mode: RunMode,
+    ) -> Result<Self, ProcessorError> {
+        let (is_dry_run, own_spec, own_user) = (matches!(mode, RunMode::DryRun { .. }), spec.clone(), user.clone());
+        // Patterns can take long to compile.
+        let compile = move || {
+            let pipelines = own_spec.sources.iter().map(|source| Pipeline::new(&own_spec, &source.topic));
+            (pipelines.collect::<Result<Vec<_>, _>>(), Aggregation::new(&own_spec, own_user))
+        };
+        let ((pipelines, aggregation), mut steps) = (slices.run(compile).await, Vec::new());
+        for (source, pipeline) in spec.sources.iter().zip(pipelines?) {
+            steps.push((source.topic.clone(), Steps::new(engine, user, Arc::new(pipeline), is_dry_run).await?));
+        }
+        let (tally, mut operator) = (Arc::new(Mutex::new(Tally::new(is_dry_run))), None);
+        if let Some(aggregation) = aggregation? {
+            let after = Steps::new(engine, user, aggregation.after.clone(), is_dry_run).await?;
+            let aggregator = load_aggregator(engine, &aggregation, None, is_dry_run).await?;
+            let merges = aggregator.run(ModuleWork::Read, |it| supports_merge(it, DRY_RUN_MOMENT) == Ok(true)).await;
+            let mut state = State::new(aggregation, aggregator.clone(), merges.map_err(ProcessorError::busy)?, mode);
+            state.mixed = has_mixed_source(&engine.image(), spec).then(Mixed::default);
+            let state = Arc::new(Mutex::new(state));
+            operator = Some(OperatorPart { aggregator, state, after, results: VecDeque::new(), causes: Vec::new() });
+        }
+        Ok(Self {
+            engine: engine.clone(),
+            slices: slices.clone(),
+            user: user.clone(),
+            mode,
+            steps,
+            inputs: Vec::new(),
+            operator,
+            tally,
+            given: 0,
+        })
+    }
+
+    /// The inputs that each partition of a source needs. The table of a stream-table join is read twice, and its topic may be the
+    /// stream's too.
+    #[must_use]
+    pub fn roles(&self, topic: &TopicName) -> Vec<InputRole> {
+        let state = self.operator.as_ref().map(|operator| operator.state.lock());
+        let Some(join) = state.as_ref().and_then(|state| state.aggregation.stream_table()) else {
+            return vec![InputRole::All];
+        };
+        let sides = [(InputRole::Left, &join.left), (InputRole::Copy, &join.right), (InputRole::Right, &join.right)];
+        sides.into_iter().filter(|(_, side)| side.topic == topic.as_str()).map(|(role, _)| role).collect()
+    }
+
+    /// Adds an input between two rounds. Inputs are numbered from 0. An event time advances stream time to at most `ahead_ms` after
+    /// the stored timestamp.
+    ///
+    /// # Panics
+    /// If the topic is no source of the document.
+    pub fn add_input(&mut self, topic: &TopicName, role: InputRole, ahead_ms: i64) {
+        let steps = self.steps.iter().position(|(source, _)| source == topic).expect("the topic is a source");
+        self.inputs.push(Input { steps, role, batches: VecDeque::new(), has_more: false });
+        if let Some(operator) = &self.operator {
+            operator.state.lock().add_queue(ahead_ms);
+        }
+    }
+
+    /// `has_more` says which inputs may have records in this round.
+    pub fn begin_round(&mut self, has_more: &dyn Fn(usize) -> bool) {
+        self.inputs.iter_mut().enumerate().for_each(|(index, input)| input.has_more = has_more(index));
+        if let Some(operator) = &self.operator {
+            operator.state.lock().begin_round();
+        }
+    }
+
+    /// Gives an input its next records, which are of one partition. None ends it for this round.
+    pub fn push(&mut self, input: usize, batch: Option<CallBatch>) {
+        self.inputs[input].has_more = batch.is_some();
+        if let Some(mut batch) = batch.filter(|batch| !batch.sections.is_empty()) {
+            if self.mode != RunMode::Push {
+                batch.moment.time = self.moment().time;
+            }
+            self.inputs[input].batches.push_back(batch);
+        }
+    }
+
+    /// Does the next slice of work.
+    ///
+    /// # Errors
+    /// See [`RunError`].
+    #[boxed]
+    pub async fn advance(&mut self) -> Result<RunStep, RunError> {
+        if self.operator.as_ref().is_some_and(|operator| !operator.results.is_empty()) {
+            return self.finish_results().await;
+        }
+        let has_work = self.operator.as_ref().is_some_and(|operator| operator.state.lock().has_work());
+        if let Some(index) = self.empty_input().filter(|_| !has_work) {
+            let input = &self.inputs[index];
+            return match input.batches.is_empty() {
+                true => Ok(RunStep::Needs { input: index, records: self.steps[input.steps].1.slice_records() }),
+                false => self.run_steps(index).await,
+            };
+        }
+        let moment = self.moment();
+        let Some(operator) = &mut self.operator else { return Ok(RunStep::Ended) };
+        if !has_work && !operator.state.lock().prepare(&|index| self.inputs[index].is_open(), moment.time) {
+            return Ok(RunStep::Ended);
+        }
+        let (state, tally, rows_max) = (operator.state.clone(), self.tally.clone(), operator.after.slice_records());
+        let job = move |aggregator: &dyn Aggregator| state.lock().work(aggregator, moment, rows_max, &mut tally.lock());
+        let results = match operator.aggregator.version() {
+            Some(_) => {
+                if !matches!(self.mode, RunMode::DryRun { .. }) {
+                    self.user.wait_for_quota().await;
+                }
+                operator.aggregator.run(ModuleWork::Process, job).await
+            }
+            None => {
+                let aggregator = operator.aggregator.clone();
+                self.slices.run(move || Ok(job(&*aggregator.create()?))).await
+            }
+        };
+        let (batch, causes) = results.map_err(ProcessorError::busy)??;
+        operator.results.extend((!batch.sections.is_empty()).then_some(batch));
+        operator.causes = causes;
+        Ok(RunStep::Gave(Vec::new()))
+    }
+
+    /// The input that must give outputs before the merge can continue.
+    fn empty_input(&self) -> Option<usize> {
+        let state = self.operator.as_ref().map(|operator| operator.state.lock());
+        let open = self.inputs.iter().enumerate().filter(|(_, input)| input.is_open());
+        let empty = open.filter(|(index, _)| state.as_ref().is_none_or(|state| state.is_empty(*index)));
+        empty.min_by_key(|(_, input)| input.role != InputRole::Copy).map(|(index, _)| index)
+    }
+
+    async fn run_steps(&mut self, index: usize) -> Result<RunStep, RunError> {
+        let Input { steps, role, batches, .. } = &mut self.inputs[index];
+        let section = &batches[0].sections[0];
+        let (partition, role) = ((section.topic.clone(), section.partition), *role);
+        let mut judged = self.steps[*steps].1.run_next(&self.slices, batches).await?;
+        let mut tally = self.tally.lock();
+        tally.note_partition(index, partition);
+        if role != InputRole::Copy {
+            tally.add_input(index, &judged)?;
+        }
+        drop(tally);
+        let Some(operator) = &self.operator else {
+            return Ok(self.give(judged, &|offset| Cause { place: Place { input: index, offset }, window: None }));
+        };
+        judged.outputs.retain_mut(|output| role.takes(output, self.mode));
+        operator.state.lock().add_outputs(index, judged.outputs, role == InputRole::Copy);
+        Ok(RunStep::Gave(Vec::new()))
+    }
+
+    async fn finish_results(&mut self) -> Result<RunStep, RunError> {
+        let operator = self.operator.as_mut().expect("only an operator has results");
+        let judged = operator.after.run_next(&self.slices, &mut operator.results).await?;
+        self.tally.lock().add_results(&judged, &operator.causes)?;
+        let causes = std::mem::take(&mut operator.causes);
+        let step = self.give(judged, &|index| causes[index.0 as usize].clone());
+        self.operator.as_mut().expect("it has one").causes = causes;
+        Ok(step)
+    }
+
+    fn give(&mut self, judged: BatchOutcome, cause_of: &dyn Fn(Offset) -> Cause) -> RunStep {
+        if let Some(trace) = &mut self.tally.lock().trace {
+            trace.causes = judged.outputs.iter().map(|output| cause_of(output.offset)).collect();
+        }
+        let numbered = judged.outputs.into_iter().zip(self.given..);
+        let records: Vec<_> =
+            numbered.map(|(output, number)| (Offset(number), output.timestamp, output.record)).collect();
+        self.given += records.len() as u64;
+        RunStep::Gave(records)
+    }
+
+    fn moment(&self) -> Moment {
+        match self.mode {
+            RunMode::Bounded { now, .. } => Moment { time: now, seed: 0 },
+            RunMode::Push => self.engine.moment(None),
+            RunMode::DryRun { .. } => DRY_RUN_MOMENT,
+        }
+    }
+}
+
+/// Stream time over a *mixed* source, whose writers have put sorted records out of order. Without these calls, a round is taken to
+/// have all their rows.
+impl MemoryRun {
+    /// Notes that it reads the results of an earlier stage: before its first round, and when that stage has ended a round.
+    pub fn follow_stage(&self, earlier: &Self) {
+        if let Some((operator, earlier)) = self.operator.as_ref().zip(earlier.operator.as_ref()) {
+            operator.state.lock().follow_stage(&earlier.state.lock());
+        }
+    }
+
+    /// Whether the next round could advance stream time, and must wait for the writers of the sources first.
+    #[must_use]
+    pub fn needs_writers(&self) -> bool {
+        self.operator.as_ref().is_some_and(|operator| operator.state.lock().needs_writers())
+    }
+
+    /// Notes how the wait for the writers before this round has ended; none if there was none, or a writer is behind. Stream time
+    /// is held only while the state has fewer than `state_bytes_max` bytes.
+    pub fn note_writers(&self, waited: Option<(Instant, PendingRows)>, state_bytes_max: usize) {
+        if let Some(operator) = &self.operator {
+            operator.state.lock().note_writers(waited, state_bytes_max);
+        }
+    }
+}
+
+/// What it reports between two slices.
+impl MemoryRun {
+    /// When a round must begin even without records, because stream time advances.
+    #[must_use]
+    pub fn due_at(&self) -> Option<Instant> {
+        self.operator.as_ref()?.state.lock().due_at(self.engine.now())
+    }
+
+    /// The first offset of an input that was pushed, and has not passed the steps.
+    #[must_use]
+    pub fn first_unused(&self, input: usize) -> Option<Offset> {
+        Some(self.inputs.get(input)?.batches.front()?.records().next()?.ok()?.offset)
+    }
+
+    /// About the memory of its state, and of the records that wait.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        let results = self.operator.iter().flat_map(|operator| &operator.results);
+        let batches = self.inputs.iter().flat_map(|input| &input.batches).chain(results);
+        let waiting: usize = batches.flat_map(|batch| &batch.sections).map(|section| section.records.len()).sum();
+        waiting
+            + self.operator.as_ref().map_or(0, |operator| operator.state.lock().waiting_bytes())
+            + self.state_bytes()
+    }
+
+    pub(crate) fn state_bytes(&self) -> usize {
+        self.operator.as_ref().map_or(0, |operator| operator.state.lock().state_bytes())
+    }
+
+    /// The records that had no effect, because they were skipped or have failed.
+    #[must_use]
+    pub fn skipped(&self) -> u64 {
+        let counts = &self.tally.lock().counts;
+        counts.skipped + counts.errors
+    }
+
+    /// Why records are not used, or expressions fail: each cause, with a text for a user of SQL that has its count and one record.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<(String, String)> {
+        // No finding has a time, so all of them are recent at time 0.
+        self.tally
+            .lock()
+            .counts
+            .warnings(Timestamp(0))
+            .map(|it| (it.cause.to_owned(), in_sql_words(&it.text)))
+            .collect()
+    }
+
+    /// What a dry run reports besides its rows.
+    pub(crate) fn tally(&self) -> MutexGuard<'_, Tally> {
+        self.tally.lock()
+    }
+
+    /// The instructions that the module of a dry run's aggregator has run.
+    pub(crate) fn aggregator_instructions(&self) -> Option<u64> {
+        self.operator.as_ref()?.aggregator.version()?.stats().instructions
+    }
+}
+
+impl Input {
+    fn is_open(&self) -> bool {
+        self.has_more || !self.batches.is_empty()
+    }
+}
+
+impl InputRole {
+    /// Whether an output is for the operator. That of a copy gets its role.
+    fn takes(self, output: &mut Output, mode: RunMode) -> bool {
+        let is_right = matches!(output.role, RowRole::Right | RowRole::RightWithoutKey);
+        match self {
+            // A bounded query gets each row of a table once, so a row that fails a condition has nothing to delete.
+            Self::All => output.record.value.is_some() || !matches!(mode, RunMode::Bounded { .. }),
+            Self::Left => !is_right,
+            Self::Right => is_right,
+            Self::Copy => std::mem::replace(&mut output.role, RowRole::Copy) == RowRole::Right,
+        }
+    }
+}
+
+/// The aggregator of a document. That of a dry run has its own instances, so that its calls are not in the log and the statistics
+/// of its module.
+pub(crate) async fn load_aggregator(
+    engine: &EngineHandle,
+    aggregation: &Aggregation,
+    digest: Option<ModuleDigest>,
+    is_dry_run: bool,
+) -> Result<LoadedAggregator, ProcessorError> {
+    let (loaded, engine) = (aggregation.load(engine, digest).await.map_err(ProcessorError::busy)?, engine.clone());
+    match is_dry_run {
+        true => run_blocking(move || loaded.for_dry_run(&engine)).await.map_err(ProcessorError::busy),
+        false => Ok(loaded),
+    }
+}

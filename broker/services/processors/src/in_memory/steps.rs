@@ -1,0 +1,84 @@
+//! The steps of a document with the versions of their modules, outside of a task.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use levada_engine::{EngineHandle, ModuleUser};
+use levada_extension::CallBatch;
+use levada_threads::run_blocking;
+
+use crate::error::ProcessorError;
+use crate::steps::outcome::BatchOutcome;
+use crate::steps::pipeline::{Pipeline, Versions};
+use crate::steps::slices::{SliceSize, Slices, work_clock};
+
+/// A pipeline that can run.
+pub(crate) struct Steps {
+    pipeline: Arc<Pipeline>,
+    versions: Arc<Versions>,
+    size: SliceSize,
+    /// Whose quota its modules wait for. None without modules, and in a dry run, which would keep its place meanwhile.
+    payer: Option<ModuleUser>,
+}
+
+impl Steps {
+    /// The modules of a dry run get their own instances.
+    pub(crate) async fn new(
+        engine: &EngineHandle,
+        user: &ModuleUser,
+        pipeline: Arc<Pipeline>,
+        is_dry_run: bool,
+    ) -> Result<Self, ProcessorError> {
+        let mut versions = pipeline.versions(engine, user).await.map_err(ProcessorError::busy)?;
+        if is_dry_run {
+            let engine = engine.clone();
+            versions = run_blocking(move || versions.for_dry_run(&engine)).await.map_err(ProcessorError::busy)?;
+        }
+        // The host ends the slices of modules.
+        let has_modules = pipeline.digests(&versions).next().is_some();
+        let size = if has_modules { SliceSize::MAX } else { SliceSize::FIRST };
+        Ok(Self { pipeline, versions, size, payer: (has_modules && !is_dry_run).then(|| user.clone()) })
+    }
+
+    pub(super) fn slice_records(&self) -> usize {
+        self.size.0
+    }
+
+    /// Takes the first records of the batches, perhaps none, and runs the steps. After an error, the batches are unchanged.
+    pub(crate) async fn run_next(
+        &mut self,
+        slices: &Slices,
+        batches: &mut VecDeque<CallBatch>,
+    ) -> Result<BatchOutcome, ProcessorError> {
+        let has_modules = self.pipeline.digests(&self.versions).next().is_some();
+        if let Some(first) = batches.front().filter(|_| !has_modules)
+            && let Ok((front, back)) = first.split_at(self.size.0)
+        {
+            let (pipeline, versions, records) = (self.pipeline.clone(), self.versions.clone(), front.record_count());
+            let slice = slices.run(move || (work_clock(), pipeline.judge(&versions, front), work_clock()));
+            let (began, judged, ended) = slice.await;
+            self.size.note(records, ended - began);
+            match judged {
+                Ok(judged) => {
+                    batches[0] = back;
+                    batches.pop_front_if(|rest| rest.sections.is_empty());
+                    return Ok(judged);
+                }
+                // The records may take too long together, or their outputs may be too large.
+                Err(_) if records > 1 => {
+                    self.size = SliceSize(self.size.0.min(records / 2));
+                    return Ok(BatchOutcome::default());
+                }
+                Err(_) => (),
+            }
+        }
+        if let Some(payer) = &self.payer {
+            payer.wait_for_quota().await;
+        }
+        // This also finds the record that makes a batch fail.
+        let mut rest = batches.clone();
+        let judged = self.pipeline.run_next(&self.versions, &mut rest, 1).await.map_err(ProcessorError::busy)?;
+        *batches = rest;
+        Ok(judged.unwrap_or_default())
+    }
+}

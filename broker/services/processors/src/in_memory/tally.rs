@@ -1,0 +1,117 @@
+//! What a run in memory could not use. A query counts it by cause, and a dry run also lists each record.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use levada_engine::RecordLocation;
+use levada_extension::GroupWindow;
+use levada_model::{Offset, PartitionIndex, TopicName};
+
+use super::RunError;
+use crate::steps::counts::Counts;
+use crate::steps::findings::WarningRule;
+use crate::steps::outcome::{BatchOutcome, Rejection};
+
+const ALL: Range<Offset> = Offset(0)..Offset(u64::MAX);
+
+/// The counts of a run.
+pub(crate) struct Tally {
+    pub(crate) counts: Counts,
+    /// Only for a dry run.
+    pub(crate) trace: Option<Trace>,
+    /// For each input that has had records, where the last ones came from.
+    partitions: Vec<Option<(TopicName, PartitionIndex)>>,
+}
+
+/// What only a dry run reports.
+#[derive(Default)]
+pub(crate) struct Trace {
+    /// Of the records that the run gave last.
+    pub(crate) causes: Vec<Cause>,
+    pub(crate) failures: Vec<(Place, String)>,
+    pub(crate) records_in: u64,
+    /// The memory of all outputs of the steps.
+    pub(crate) output_bytes: usize,
+}
+
+/// A record of an input.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Place {
+    pub(crate) input: usize,
+    pub(crate) offset: Offset,
+}
+
+/// The record that has caused a result.
+#[derive(Clone)]
+pub(crate) struct Cause {
+    pub(crate) place: Place,
+    /// In a dry run, the group and the window of an aggregate's row.
+    pub(crate) window: Option<(Arc<str>, Option<GroupWindow>)>,
+}
+
+impl Tally {
+    pub(super) fn new(is_dry_run: bool) -> Self {
+        Self { counts: Counts::default(), trace: is_dry_run.then(Trace::default), partitions: Vec::new() }
+    }
+
+    pub(super) fn note_partition(&mut self, input: usize, partition: (TopicName, PartitionIndex)) {
+        self.partitions.resize(self.partitions.len().max(input + 1), None);
+        self.partitions[input] = Some(partition);
+    }
+
+    /// Where a record is stored. The one row of an aggregate without records has no record.
+    pub(super) fn locate(&self, Place { input, offset }: Place) -> RecordLocation {
+        let partition = self.partitions.get(input).cloned().flatten();
+        let (topic, index) = partition.unwrap_or((TopicName::new("none").expect("it is a name"), PartitionIndex(0)));
+        (topic, index, offset)
+    }
+
+    /// Counts the outcome of the steps for records of an input.
+    pub(super) fn add_input(&mut self, input: usize, judged: &BatchOutcome) -> Result<(), RunError> {
+        if let Some(trace) = &mut self.trace {
+            // A record that makes a module trap is only among the rejected ones.
+            trace.records_in += judged.inputs.len().max(judged.rejected.len()) as u64;
+            trace.output_bytes +=
+                judged.outputs.iter().map(|it| size_of_val(it) + it.record.size_bytes()).sum::<usize>();
+        }
+        self.add(judged, &|offset| Place { input, offset })
+    }
+
+    /// The same for the results of the operator, whose offsets are indexes of their causes.
+    pub(super) fn add_results(&mut self, judged: &BatchOutcome, causes: &[Cause]) -> Result<(), RunError> {
+        self.add(judged, &|index| causes[index.0 as usize].place)
+    }
+
+    pub(super) fn add(&mut self, judged: &BatchOutcome, place_of: &dyn Fn(Offset) -> Place) -> Result<(), RunError> {
+        let mut counts = std::mem::take(&mut self.counts);
+        counts.add_located(judged, &ALL, &|offset| self.locate(place_of(offset)));
+        self.counts = counts;
+        judged.rejected.iter().try_for_each(|(offset, rejection)| self.reject(place_of(*offset), rejection))
+    }
+
+    /// Notes a record that has failed. A query skips it, whatever the document's `on_error` is.
+    ///
+    /// # Errors
+    /// If a query is beyond a limit.
+    pub(super) fn reject(&mut self, place: Place, rejection: &Rejection) -> Result<(), RunError> {
+        if let Some(trace) = &mut self.trace {
+            trace.failures.push((place, rejection.reason.clone()));
+            return Ok(());
+        }
+        let location = self.locate(place);
+        if rejection.is_too_large {
+            let (topic, partition, offset) = location;
+            return Err(RunError::TooLarge(format!(
+                "{} (offset {offset} of {topic} partition {partition})",
+                rejection.reason
+            )));
+        }
+        let cause = match &rejection.module {
+            Some(module) => format!("skipped, because module {module} failed"),
+            None => "skipped, because of an error".to_owned(),
+        };
+        self.counts.errors += 1;
+        self.counts.findings.count(&cause, WarningRule::Recent, 1, || (location, rejection.reason.clone()));
+        Ok(())
+    }
+}

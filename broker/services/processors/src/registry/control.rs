@@ -1,0 +1,131 @@
+//! What the runner of a processor shares with the requests of operators.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
+
+use levada_model::PartitionIndex;
+use levada_partition::PartitionKey;
+use levada_threads::WatchedValue;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::log_lines::LineLog;
+use crate::definition::Definition;
+use crate::state::progress::Progress;
+use crate::state::window_stores::Stores;
+use crate::task_error::Failure;
+use crate::types::ProcessorState;
+
+/// The state of a processor, and requests to its runner.
+pub(crate) struct Control {
+    /// Counts the changes of which the runner was notified.
+    pub(crate) changes: AtomicU64,
+    /// Whether a failed processor must start again.
+    pub(crate) retries: AtomicBool,
+    pub(crate) woken: Arc<Notify>,
+    status: WatchedValue<Status>,
+    pub(crate) closing: Notify,
+    pub(crate) progress: Mutex<BTreeMap<PartitionKey, Arc<Progress>>>,
+    /// The state of its window tasks, after it was restored.
+    pub(crate) stores: WatchedValue<Option<Arc<Stores>>>,
+    /// The failure of a task on another node, until the runner takes it.
+    pub(crate) failed_elsewhere: Mutex<Option<(Definition, Failure)>>,
+    /// The window tasks of this node that have not checked the groups of their first batch yet.
+    pub(crate) unchecked: WatchedValue<BTreeSet<PartitionIndex>>,
+    pub(crate) log: LineLog,
+}
+
+#[derive(Clone, Debug)]
+struct Status {
+    /// The last change that the tasks have followed.
+    followed: u64,
+    state: ProcessorState,
+    /// Why tasks start later.
+    waiting: Option<String>,
+}
+
+impl Control {
+    pub(crate) fn new(paused: bool) -> Self {
+        let state = if paused { ProcessorState::Paused } else { ProcessorState::Running };
+        Self {
+            changes: AtomicU64::new(0),
+            retries: AtomicBool::new(false),
+            woken: Arc::default(),
+            status: WatchedValue::new(Status { followed: 0, state, waiting: None }),
+            closing: Notify::new(),
+            progress: Mutex::default(),
+            stores: WatchedValue::new(None),
+            failed_elsewhere: Mutex::default(),
+            unchecked: WatchedValue::default(),
+            log: LineLog::default(),
+        }
+    }
+
+    pub(crate) fn state(&self) -> ProcessorState {
+        self.status.read(|status| status.state.clone())
+    }
+
+    /// Why tasks start later.
+    pub(crate) fn waiting(&self) -> Option<String> {
+        self.status.read(|status| status.waiting.clone())
+    }
+
+    /// Waits until the window tasks of this node have checked the groups of their first batches.
+    pub(crate) async fn first_batches_checked(&self) {
+        self.unchecked.wait_for(|tasks| tasks.is_empty().then_some(())).await;
+    }
+
+    /// Publishes the state. The tasks have followed a change when all have started.
+    pub(crate) fn publish(&self, change: u64, state: ProcessorState, waiting: Option<String>) {
+        self.status.modify(|status| {
+            let followed = if waiting.is_none() { change } else { status.followed };
+            *status = Status { followed, state, waiting };
+        });
+    }
+
+    /// Notifies the runner that the metadata have changed. With `retries`, a failed processor starts again. Returns the
+    /// number of this change.
+    pub(crate) fn notify(&self, retries: bool) -> u64 {
+        if retries {
+            *self.failed_elsewhere.lock() = None;
+            self.retries.store(true, Ordering::Release);
+            self.status.modify(|status| {
+                if matches!(status.state, ProcessorState::Failed { .. }) {
+                    status.state = ProcessorState::Running;
+                }
+            });
+        }
+        let number = self.changes.fetch_add(1, Ordering::AcqRel) + 1;
+        self.woken.notify_one();
+        number
+    }
+
+    /// Waits until the tasks have followed a change: old tasks have ended, and new ones run with committed positions.
+    pub(crate) async fn followed(&self, change: u64) {
+        self.status.wait_for(|status| (status.followed >= change).then_some(())).await;
+    }
+
+    /// The runner has ended.
+    pub(crate) fn end(&self) {
+        self.stores.modify(Option::take);
+        self.status.modify(|status| {
+            status.followed = u64::MAX;
+            status.waiting = None;
+            if thread::panicking() {
+                status.state = ProcessorState::Failed { reason: "its runner panicked".to_owned(), at: None };
+            }
+        });
+    }
+
+    /// Ends the runner, and the tasks wherever they are.
+    pub(crate) fn close(&self) {
+        self.closing.notify_one();
+        self.end();
+    }
+
+    pub(crate) fn progress(&self, partition: PartitionKey) -> Arc<Progress> {
+        self.progress.lock().entry(partition).or_default().clone()
+    }
+}

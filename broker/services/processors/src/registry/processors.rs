@@ -1,0 +1,144 @@
+//! The processors on this node: their runners, and what all their tasks share. Not here: how runners start (`runner::follow`).
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use levada_access::AccessImage;
+use levada_engine::{EngineHandle, Places};
+use levada_model::{ProcessorName, limits};
+use parking_lot::Mutex;
+use tokio::sync::{OwnedMutexGuard, Semaphore};
+use tokio::task::JoinHandle;
+
+use super::control::Control;
+use super::recent_findings::RecentFindings;
+use crate::definition::Definition;
+use crate::state::memory::StateMemory;
+use crate::stats::Counters;
+use crate::steps::slices::Slices;
+use crate::types::ProcessorState;
+
+/// The processors on this node. Each node has a runner for each processor, which runs the tasks of that node.
+///
+/// Their tasks hold only weak references to it while they wait, so that they do not keep an engine alive.
+pub(crate) struct Processors {
+    pub(crate) engine: EngineHandle,
+    pub(crate) counters: Counters,
+    /// For the documents that run in memory.
+    pub(crate) slices: Slices,
+    pub(crate) registry: Mutex<Registry>,
+    /// For the batches that are processed at the same time.
+    pub(crate) permits: Places,
+    /// For the commits that run at the same time.
+    pub(crate) commits: Semaphore,
+    /// For the change logs that are read at the same time: one for each core.
+    pub(crate) restores: Semaphore,
+    pub(crate) memory: Arc<StateMemory>,
+    pub(crate) recent_findings: RecentFindings,
+}
+
+#[derive(Default)]
+pub(crate) struct Registry {
+    pub(crate) closing: bool,
+    /// The permissions of which the runners were last notified.
+    pub(crate) access: Arc<AccessImage>,
+    pub(crate) running: BTreeMap<ProcessorName, Running>,
+    /// Held during a change of the processor with this name, also before it exists.
+    changing: BTreeMap<ProcessorName, Weak<tokio::sync::Mutex<()>>>,
+}
+
+pub(crate) struct Running {
+    pub(crate) control: Arc<Control>,
+    /// What the runner was last notified of.
+    pub(crate) definition: Definition,
+    /// None after the engine was closed.
+    pub(crate) runner: Option<JoinHandle<()>>,
+}
+
+impl Running {
+    pub(crate) fn has_ended(&self) -> bool {
+        self.runner.as_ref().is_none_or(JoinHandle::is_finished)
+    }
+}
+
+impl Processors {
+    pub(crate) fn new(engine: EngineHandle, memory_bytes: u64) -> Self {
+        Self {
+            engine,
+            counters: Counters::default(),
+            slices: Slices::new(),
+            registry: Mutex::default(),
+            permits: Places::new(limits::PROCESSOR_BATCHES_AT_ONCE_MAX, "batches of processors"),
+            commits: Semaphore::new(limits::PROCESSOR_COMMITS_AT_ONCE_MAX),
+            restores: Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from)),
+            memory: Arc::new(StateMemory::new(memory_bytes)),
+            recent_findings: RecentFindings::default(),
+        }
+    }
+
+    /// The number of processors that stopped because of an error.
+    pub(crate) fn failed_count(&self) -> u64 {
+        let registry = self.registry.lock();
+        let states = registry.running.values().map(|running| running.control.state());
+        states.filter(|state| matches!(state, ProcessorState::Failed { .. })).count() as u64
+    }
+
+    /// The memory of all windows, and its limit, in bytes.
+    pub(crate) fn state_memory(&self) -> (u64, u64) {
+        (self.memory.used_bytes(), self.memory.limit_bytes)
+    }
+
+    /// Ends all tasks, wherever they are, and waits for them. Work that is not committed is done again after the next
+    /// start.
+    pub(crate) async fn stop(&self) {
+        for runner in self.close() {
+            // A task that panicked has ended too.
+            let _ = runner.await;
+        }
+    }
+
+    /// The same without waiting.
+    pub(crate) fn abort(&self) {
+        self.close().iter().for_each(JoinHandle::abort);
+    }
+
+    /// Waits until no other request changes the processor with this name.
+    pub(crate) async fn lock_changes(&self, name: &ProcessorName) -> OwnedMutexGuard<()> {
+        let lock = {
+            let changing = &mut self.registry.lock().changing;
+            changing.retain(|_, lock| lock.strong_count() > 0);
+            changing.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
+                let new = Arc::default();
+                changing.insert(name.clone(), Arc::downgrade(&new));
+                new
+            })
+        };
+        lock.lock_owned().await
+    }
+
+    /// The control of a processor that was started.
+    pub(crate) fn control(&self, name: &ProcessorName) -> Option<Arc<Control>> {
+        self.registry.lock().running.get(name).map(|running| running.control.clone())
+    }
+
+    /// Removes the runner of a processor that was deleted; called by the runner before it ends. Returns false if the processor
+    /// was created again: then the runner must continue.
+    pub(crate) fn remove(&self, name: &ProcessorName) -> bool {
+        let mut registry = self.registry.lock();
+        let is_deleted = !self.engine.image().processors.contains_key(name);
+        if is_deleted {
+            registry.running.remove(name);
+        }
+        is_deleted
+    }
+
+    fn close(&self) -> Vec<JoinHandle<()>> {
+        let mut registry = self.registry.lock();
+        registry.closing = true;
+        let runners = registry.running.values_mut().filter_map(|running| {
+            running.control.close();
+            running.runner.take()
+        });
+        runners.collect()
+    }
+}

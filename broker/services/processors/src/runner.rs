@@ -1,0 +1,308 @@
+//! Runs this node's tasks of a processor. They are started again when the document or the version of its aggregator changes or a
+//! task leaves, and stopped when the processor is paused, its owner lacks a permission, or one of them fails.
+//! Not here: how they start (`start`).
+//!
+//! A runner keeps no engine alive while it waits.
+
+mod follow;
+mod start;
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use levada_engine::{ANSWER_WAIT_MAX, EngineHandle};
+use levada_extension::LogLevel;
+use levada_metadata::{ProcessorImage, find_cycle};
+use levada_model::ProcessorName;
+use levada_partition::{PartitionKey, WaitingReader};
+use levada_threads::WatchedValue;
+use tokio::task::{JoinError, JoinSet};
+use tokio::time::Instant;
+
+use crate::definition::{Definition, TaskId};
+use crate::document::permissions::{describe_cycle, source_topics, why_denied};
+use crate::registry::control::Control;
+use crate::registry::processors::Processors;
+use crate::registry::runner_notices::{Notice, NotifyRunner};
+use crate::state::progress::Report;
+use crate::state::window_stores::Stores;
+use crate::steps::findings::Findings;
+use crate::task_error::{Failure, Halt, TaskEnd};
+use crate::tasks::task::reached;
+use crate::types::ProcessorState;
+
+/// The wait before tasks are started again after an error.
+const RETRY_WAIT: Duration = Duration::from_millis(100);
+
+/// Runs the tasks of a processor.
+pub(crate) struct Runner {
+    name: ProcessorName,
+    control: Arc<Control>,
+    processors: Weak<Processors>,
+    /// What the tasks have followed.
+    current: Option<Definition>,
+    /// Each returns the partitions that it read.
+    tasks: JoinSet<(Vec<PartitionKey>, TaskEnd)>,
+    /// The partitions that tasks read.
+    running: BTreeSet<PartitionKey>,
+    stop: Arc<WatchedValue<bool>>,
+    failure: Option<Failure>,
+    /// Why its owner may not run it. Unlike a failure this ends by itself, and each node finds it in the metadata.
+    denial: Option<String>,
+    /// Whether the other nodes must be notified of the failure.
+    is_failure_new: bool,
+    /// The tasks that came to this node, and may have an open transaction from before.
+    unfenced: BTreeSet<TaskId>,
+    stores: Option<Arc<Stores>>,
+    /// Whether a window task has found a group of another task.
+    must_regroup: bool,
+    /// For changes of its topics.
+    waiters: Vec<WaitingReader>,
+}
+
+impl Runner {
+    pub(crate) fn new(name: ProcessorName, control: Arc<Control>, processors: Weak<Processors>) -> Self {
+        Self {
+            name,
+            control,
+            processors,
+            current: None,
+            tasks: JoinSet::new(),
+            running: BTreeSet::new(),
+            stop: Arc::default(),
+            failure: None,
+            denial: None,
+            is_failure_new: false,
+            unfenced: BTreeSet::new(),
+            stores: None,
+            must_regroup: false,
+            waiters: Vec::new(),
+        }
+    }
+
+    /// Runs until the processor is deleted, or the engine is closed or dropped.
+    pub(crate) async fn run(mut self) {
+        let control = self.control.clone();
+        let _end = EndOnDrop(control.clone());
+        tokio::select! {
+            biased;
+            () = self.follow_changes() => {}
+            () = control.closing.notified() => {}
+        }
+        self.tasks.shutdown().await;
+        self.stores = None;
+    }
+
+    async fn follow_changes(&mut self) {
+        loop {
+            let change = self.control.changes.load(Ordering::Acquire);
+            let Some(processors) = self.processors.upgrade() else { return };
+            let Some(definition) = Definition::find(&processors.engine.image(), &self.name) else {
+                drop(processors);
+                self.stop_tasks().await;
+                match self.processors.upgrade() {
+                    Some(processors) if !processors.remove(&self.name) => continue,
+                    _ => return,
+                }
+            };
+            self.release_moved(&processors.engine, &definition).await;
+            self.follow(&processors, &definition).await;
+            self.follow_permissions(&processors.engine, &definition.image).await;
+            self.take_failure(&definition);
+            let mut waiting = None;
+            match self.start(&processors, &definition).await {
+                Ok(()) => {}
+                // The metadata have changed.
+                Err(Halt::Regroup | Halt::Finished) => continue,
+                Err(Halt::Shutdown) => return,
+                Err(_) if definition.is_outdated(&processors.engine) => continue,
+                Err(Halt::Failed(failure)) => self.fail(failure),
+                Err(Halt::Restart(reason) | Halt::Backoff(reason)) => {
+                    tracing::warn!(processor = %self.name, %reason, "the tasks of a processor start later");
+                    waiting = Some(reason);
+                }
+            }
+            self.share_failure(&processors.engine, &definition).await;
+            drop(processors);
+            if self.failure.is_some() {
+                self.stop_tasks().await;
+            }
+            let retry_at = waiting.as_ref().map(|_| Instant::now() + RETRY_WAIT);
+            self.control.publish(change, self.state(definition.image.paused), waiting);
+            self.wait(retry_at).await;
+        }
+    }
+
+    /// If tasks have left this node, stops all tasks, and forgets those that have left.
+    async fn release_moved(&mut self, engine: &EngineHandle, next: &Definition) {
+        let (node, current) = (engine.node(), self.current.clone());
+        let moved = BTreeSet::from_iter(current.iter().flat_map(|current| current.moved_tasks(node, Some(next))));
+        self.unfenced.retain(|task| !moved.contains(task));
+        self.unfenced.extend(next.moved_tasks(node, current.as_ref()));
+        let Some(current) = current.filter(|_| !moved.is_empty() && !engine.image().was_always_alone()) else {
+            return;
+        };
+        tracing::debug!(%node, processor = %self.name, ?moved, "tasks of a processor leave this node");
+        self.stop_tasks().await;
+        self.control.progress.lock().retain(|partition, _| !moved.contains(&current.reader_of(*partition)));
+        for task in moved {
+            if let (TaskId::Window(index), Some(stores)) = (task, &self.stores) {
+                let store = &stores.all[index.0 as usize];
+                store.drop_windows().await;
+                *store.progress.lock() = Report::default();
+            }
+        }
+    }
+
+    /// Takes the failure that another node has reported, unless the processor was changed since.
+    fn take_failure(&mut self, definition: &Definition) {
+        let reported = self.control.failed_elsewhere.lock().take_if(|(of, _)| of.is_same(definition));
+        self.failure = self.failure.take().or(reported.map(|(_, failure)| failure));
+    }
+
+    /// Stops the tasks of the other nodes after a failure. Those of a node that does not answer continue.
+    async fn share_failure(&mut self, engine: &EngineHandle, definition: &Definition) {
+        if let Some(failure) = self.failure.clone().filter(|_| std::mem::take(&mut self.is_failure_new))
+            && definition.confirm(engine, None).await.is_ok()
+        {
+            let notice = Notice::Failed { version: definition.image.version, failure };
+            engine.ask_others(&NotifyRunner { name: self.name.clone(), notice }, ANSWER_WAIT_MAX).await;
+        }
+    }
+
+    /// Stops the tasks if the processor was changed or has failed.
+    async fn follow(&mut self, processors: &Processors, next: &Definition) {
+        let retries = self.control.retries.swap(false, Ordering::AcqRel) && self.failure.is_some();
+        let is_changed = retries || self.current.as_ref().is_none_or(|current| !current.is_same_except_positions(next));
+        // New positions alone do not start a failed processor.
+        let is_reset = self.current.as_ref().is_some_and(|current| current.reset_epoch() != next.reset_epoch());
+        if is_changed || is_reset || self.failure.is_some() {
+            self.stop_tasks().await;
+        }
+        if is_reset {
+            self.control.progress.lock().values().for_each(|it| it.lock().counts.findings = Findings::default());
+        }
+        let before = self.current.replace(next.clone());
+        if !is_changed {
+            return;
+        }
+        self.failure = self.find_running_cycle(processors, &next.image);
+        if self.stores.as_ref().map(|stores| &stores.shared.layout) != next.state.as_ref().map(|state| &state.layout) {
+            (self.stores, self.must_regroup) = (None, false);
+            self.control.stores.modify(Option::take);
+            self.control.progress.lock().clear();
+            self.control.unchecked.modify(BTreeSet::clear);
+        }
+        if before.is_some_and(|before| before.image.spec.steps != next.image.spec.steps) {
+            let of_stores = self.stores.iter().flat_map(|stores| &stores.all).map(|store| &store.progress);
+            for progress in self.control.progress.lock().values().chain(of_stores) {
+                progress.lock().counts.steps_out.clear();
+            }
+        }
+    }
+
+    /// Stops the tasks while the owner lacks a permission.
+    async fn follow_permissions(&mut self, engine: &EngineHandle, image: &ProcessorImage) {
+        let denial = why_denied(engine, image);
+        if let Some(reason) = denial.as_ref().filter(|_| denial != self.denial) {
+            tracing::warn!(processor = %self.name, %reason, "a processor stopped");
+            // The line contains no record.
+            self.control.log.write(
+                engine.now(),
+                LogLevel::Error,
+                &format!("the processor stopped: {reason}"),
+                Some(Arc::default()),
+            );
+            self.stop_tasks().await;
+        }
+        self.denial = denial;
+    }
+
+    /// A cycle of running processors. New processors cannot form one, but earlier versions of the broker accepted them.
+    fn find_running_cycle(&self, processors: &Processors, image: &ProcessorImage) -> Option<Failure> {
+        let metadata = processors.engine.image();
+        let running = metadata.processors.iter().filter(|(_, other)| !other.paused);
+        let cycle = find_cycle(&self.name, &image.spec, running.map(|(name, other)| (name, &*other.spec)));
+        let cycle = cycle.filter(|_| !image.paused)?;
+        tracing::warn!(processor = %self.name, %cycle, "a processor does not start");
+        let remedy = "change, pause or delete one of them, then resume this one";
+        let cycle = describe_cycle(&processors.engine, &processors.engine.owner(&image.owner), &cycle);
+        Some(Failure { reason: format!("{cycle}; {remedy}"), at: None })
+    }
+
+    /// Stops all tasks after their current batch.
+    async fn stop_tasks(&mut self) {
+        self.stop.modify(|stops| *stops = true);
+        while let Some(ended) = self.tasks.join_next().await {
+            self.note_end(ended);
+        }
+        self.running.clear();
+        self.stop = Arc::default();
+    }
+
+    fn note_end(&mut self, ended: Result<(Vec<PartitionKey>, TaskEnd), JoinError>) {
+        match ended {
+            Ok((partitions, end)) => {
+                partitions.iter().for_each(|partition| _ = self.running.remove(partition));
+                match end {
+                    TaskEnd::Stopped => (),
+                    TaskEnd::Regroup => self.must_regroup = true,
+                    TaskEnd::Failed(failure) => self.fail(failure),
+                }
+            }
+            Err(error) => {
+                // Its windows may be half changed.
+                self.stores = None;
+                self.control.stores.modify(Option::take);
+                self.fail(Failure { reason: format!("a task panicked: {error}"), at: None });
+            }
+        }
+    }
+
+    /// Keeps the first failure.
+    fn fail(&mut self, failure: Failure) {
+        if self.failure.is_none() {
+            tracing::warn!(processor = %self.name, reason = %failure.reason, "a processor stopped");
+            self.log(LogLevel::Error, &format!("the processor stopped: {}", failure.reason));
+            (self.failure, self.is_failure_new) = (Some(failure), true);
+        }
+    }
+
+    fn log(&self, level: LogLevel, message: &str) {
+        if let Some(processors) = self.processors.upgrade() {
+            let topics = self.current.as_ref().map(|current| source_topics(&current.image.spec));
+            self.control.log.write(processors.engine.now(), level, message, topics);
+        }
+    }
+
+    fn state(&self, paused: bool) -> ProcessorState {
+        match (&self.denial, &self.failure) {
+            _ if paused => ProcessorState::Paused,
+            (Some(reason), _) => ProcessorState::Failed { reason: reason.clone(), at: None },
+            (None, Some(Failure { reason, at })) => ProcessorState::Failed { reason: reason.clone(), at: at.clone() },
+            (None, None) => ProcessorState::Running,
+        }
+    }
+
+    /// Waits for a change, the end of a task, or the time of a retry.
+    async fn wait(&mut self, retry_at: Option<Instant>) {
+        let woken = self.control.woken.clone();
+        tokio::select! {
+            biased;
+            () = woken.notified() => {}
+            () = reached(retry_at) => {}
+            Some(ended) = self.tasks.join_next() => self.note_end(ended),
+        }
+    }
+}
+
+/// Ends the wait of all requests when the runner ends, for whatever reason.
+struct EndOnDrop(Arc<Control>);
+
+impl Drop for EndOnDrop {
+    fn drop(&mut self) {
+        self.0.end();
+    }
+}

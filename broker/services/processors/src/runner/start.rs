@@ -1,0 +1,304 @@
+//! Which tasks a processor has. Without an aggregate: one for each partition of its sources. With one: a fixed number of window
+//! tasks, and a regroup task before them unless each group is in the right partition of the source.
+
+use std::sync::Arc;
+
+use levada_engine::Topic;
+use levada_extension::LogLevel;
+use levada_metadata::{Command, StateImage, StateLayout};
+use levada_model::{GroupName, Offset, PartitionIndex, TopicId, TopicName, limits};
+use levada_partition::{Isolation, PartitionKey};
+use levada_threads::random_id;
+use parking_lot::Mutex;
+use tokio::sync::{OnceCell, Semaphore};
+use tokio::task::JoinSet;
+
+use super::Runner;
+use crate::aggregation::Aggregation;
+use crate::definition::{Definition, TaskId};
+use crate::document::permissions::module_user;
+use crate::registry::processors::Processors;
+use crate::state::memory::MemoryShare;
+use crate::state::window_stores::Stores;
+use crate::steps::pipeline::{InvalidDocument, Pipeline};
+use crate::task_error::{Halt, TaskEnd};
+use crate::tasks::forward::ForwardTask;
+use crate::tasks::regroup::RegroupTask;
+use crate::tasks::task::commit_session::CommitSession;
+use crate::tasks::task::source::Source;
+use crate::tasks::task::{Plan, Task};
+use crate::tasks::window::WindowTask;
+
+impl Runner {
+    /// Restores the state, and starts the missing tasks of a processor that runs.
+    pub(super) async fn start(&mut self, processors: &Arc<Processors>, definition: &Definition) -> Result<(), Halt> {
+        self.waiters.clear();
+        let (image, spec) = (&definition.image, &definition.image.spec);
+        let aggregation = Aggregation::new(spec, module_user(&processors.engine, image))?;
+        let stateful = definition.state.as_ref().zip(aggregation.map(Arc::new));
+        if let Some((state, aggregation)) = &stateful
+            && self.tasks.is_empty()
+        {
+            self.restore(processors, definition, state, aggregation).await?;
+        }
+        if image.paused || self.failure.is_some() || self.denial.is_some() {
+            return self.fence_stopped(processors, definition).await;
+        }
+        let sources = spec.sources.iter().map(|source| self.watch_topic(processors, "source", &source.topic));
+        let topics = sources.collect::<Result<Vec<_>, _>>()?;
+        let Some((state, aggregation)) = stateful else {
+            return self.start_forward_tasks(processors, definition, &topics).await;
+        };
+        let mut sources = Vec::new();
+        for topic in &topics {
+            sources.extend(self.sources_of(topic, Pipeline::new(spec, topic.name())?));
+        }
+        let layout = &state.layout;
+        let fits = has_partitions(&topics[0], layout.task_count)
+            && layout.positions.iter().all(|at| at.topic == topics[0].id());
+        let must_regroup = layout.groups.is_none() && (self.must_regroup || state.is_regrouping || !fits);
+        let inputs = (0..layout.task_count).map(|index| (layout.input(), PartitionIndex(index)));
+        let all_run = inputs
+            .chain(sources.iter().map(key_of))
+            .all(|partition| !self.is_missing(processors, definition, partition));
+        if !must_regroup && all_run {
+            return Ok(());
+        }
+        self.stop_tasks().await;
+        let stores = self.restore(processors, definition, state, &aggregation).await?;
+        if must_regroup {
+            return self.regroup(processors, definition, &stores, &aggregation).await;
+        }
+        self.start_window_tasks(processors, definition, &stores, &aggregation, sources).await
+    }
+
+    /// Whether this node must read a partition, and no task does.
+    fn is_missing(&self, processors: &Processors, definition: &Definition, partition: PartitionKey) -> bool {
+        runs_here(processors, definition, definition.reader_of(partition)) && !self.running.contains(&partition)
+    }
+
+    /// Aborts the transactions that a dead node has left of tasks that do not run, so that no reader waits for their timeout.
+    async fn fence_stopped(&mut self, processors: &Processors, definition: &Definition) -> Result<(), Halt> {
+        if processors.engine.image().was_always_alone() {
+            return Ok(());
+        }
+        self.stop_tasks().await;
+        // The restore fences the other kinds of tasks, which sort after these.
+        while let Some(&task @ TaskId::Forward(_)) = self.unfenced.first() {
+            CommitSession::open(processors, definition, task).await?;
+            self.unfenced.remove(&task);
+        }
+        Ok(())
+    }
+
+    async fn start_forward_tasks(
+        &mut self,
+        processors: &Processors,
+        definition: &Definition,
+        topics: &[Arc<Topic>],
+    ) -> Result<(), Halt> {
+        let (plan, image) = (self.plan(processors, definition)?, &definition.image);
+        for (topic, spec) in topics.iter().zip(&image.spec.sources) {
+            let mut missing = self.sources_of(topic, Pipeline::new(&image.spec, topic.name())?);
+            missing.retain(|source| {
+                source.partition.is_available() && self.is_missing(processors, definition, key_of(source))
+            });
+            if !missing.is_empty() {
+                definition.confirm(&processors.engine, None).await?;
+                processors.begin_positions(definition, topic, spec.start).await?;
+            }
+            for source in missing {
+                self.spawn(Task::new(plan.clone(), vec![source]), |task| task.run(ForwardTask));
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts this node's tasks of a processor with state.
+    async fn start_window_tasks(
+        &mut self,
+        processors: &Processors,
+        definition: &Definition,
+        stores: &Stores,
+        aggregation: &Arc<Aggregation>,
+        mut sources: Vec<Source>,
+    ) -> Result<(), Halt> {
+        let (plan, layout) = (self.plan(processors, definition)?, &stores.shared.layout);
+        let inputs = match layout.groups {
+            None => sources,
+            Some(id) => {
+                let groups = internal_topic(processors, id).await?;
+                let regrouped = self.sources_of(&groups, Pipeline::regrouped(&aggregation.spec)?);
+                if runs_here(processors, definition, TaskId::Regroup) {
+                    let work = RegroupTask::new(layout.clone(), groups, aggregation.clone(), &mut sources);
+                    self.spawn(Task::new(plan.clone(), sources), |task| task.run(work));
+                }
+                regrouped
+            }
+        };
+        let first_batches = (layout.groups.is_none() && inputs.len() > 1).then(|| Arc::new(OnceCell::new()));
+        let mut own: Vec<_> = stores.all.iter().zip(inputs).collect();
+        own.retain(|(store, _)| runs_here(processors, definition, TaskId::Window(store.index)));
+        let unchecked = own.iter().filter(|_| first_batches.is_some()).map(|(store, _)| store.index);
+        self.control.unchecked.modify(|tasks| *tasks = unchecked.collect());
+        for (store, mut input) in own {
+            input.progress = store.progress.clone();
+            let work =
+                WindowTask::new(store.clone(), aggregation.clone(), definition.aggregator, first_batches.clone());
+            self.spawn(Task::new(plan.clone(), vec![input]), |task| task.run(work));
+        }
+        Ok(())
+    }
+
+    /// Restores the windows that are not in memory, and offers them to queries. No task may run.
+    async fn restore(
+        &mut self,
+        processors: &Arc<Processors>,
+        definition: &Definition,
+        state: &StateImage,
+        aggregation: &Arc<Aggregation>,
+    ) -> Result<Arc<Stores>, Halt> {
+        if self.unfenced.contains(&TaskId::Regroup) {
+            // Also for a paused processor, so that no reader waits for a transaction from before.
+            CommitSession::open(processors, definition, TaskId::Regroup).await?;
+            self.unfenced.remove(&TaskId::Regroup);
+        }
+        let log = internal_topic(processors, state.layout.change_log).await?;
+        let stores = self.stores.get_or_insert_with(|| {
+            let memory = MemoryShare::new(processors.memory.clone(), definition.image.owner.clone());
+            Arc::new(Stores::new(&self.name, state, log, memory))
+        });
+        let mut restores = JoinSet::new();
+        for store in &stores.all {
+            let task = TaskId::Window(store.index);
+            if runs_here(processors, definition, task) && !store.is_usable().await {
+                let (store, processors) = (store.clone(), processors.clone());
+                let (definition, aggregation) = (definition.clone(), aggregation.clone());
+                restores.spawn(async move {
+                    CommitSession::open(&processors, &definition, task).await?;
+                    store.restore(&processors, &aggregation).await
+                });
+            }
+        }
+        restores.join_all().await.into_iter().collect::<Result<(), _>>()?;
+        stores.evict().await;
+        self.control.stores.modify(|offered| offered.replace(stores.clone()));
+        Ok(stores.clone())
+    }
+
+    /// Changes to regrouped records. One command stops the window tasks of all nodes. Then the node of the first task fences them,
+    /// and a second command stores their positions, at which the regroup task begins.
+    async fn regroup(
+        &mut self,
+        processors: &Arc<Processors>,
+        definition: &Definition,
+        stores: &Stores,
+        aggregation: &Aggregation,
+    ) -> Result<(), Halt> {
+        // If the outcome of a command is not known, no task may read the source again.
+        self.must_regroup = true;
+        if definition.state.as_ref().is_some_and(|state| !state.is_regrouping) {
+            let command =
+                Command::BeginRegroup { name: self.name.clone(), change_log: stores.shared.layout.change_log };
+            processors.propose(command).await.map_err(|error| Halt::Restart(error.to_string()))?;
+            return Err(Halt::Regroup);
+        }
+        if !runs_here(processors, definition, TaskId::Window(PartitionIndex(0))) {
+            return Ok(());
+        }
+        let mut positions = Vec::new();
+        for store in &stores.all {
+            CommitSession::open(processors, definition, TaskId::Window(store.index)).await?;
+            store.restore(processors, aggregation).await?;
+            positions.push(store.lock().await.expect("it was restored").note.input());
+            if !runs_here(processors, definition, TaskId::Window(store.index)) {
+                store.drop_windows().await;
+            }
+        }
+        let layout = StateLayout { groups: Some(TopicId(random_id())), positions, ..stores.shared.layout };
+        let command = Command::RegroupProcessor { name: self.name.clone(), layout };
+        processors.propose(command).await.map_err(|error| Halt::Restart(error.to_string()))?;
+        self.log(
+            LogLevel::Info,
+            "the partitions of the source do not match the groups, or processors write them out of order: records are regrouped from now on",
+        );
+        Err(Halt::Regroup)
+    }
+
+    fn plan(&mut self, processors: &Processors, definition: &Definition) -> Result<Arc<Plan>, Halt> {
+        let image = &definition.image;
+        Ok(Arc::new(Plan {
+            definition: definition.clone(),
+            group: GroupName::of_processor(&self.name),
+            user: module_user(&processors.engine, image),
+            spec: image.spec.clone(),
+            sink: self.watch_topic(processors, "sink", &image.spec.sink)?,
+            late: image.spec.late_topic().map(|late| self.watch_topic(processors, "late", late)).transpose()?,
+            permits: Arc::new(Semaphore::new(limits::PROCESSOR_BATCHES_EACH_MAX)),
+            control: self.control.clone(),
+            processors: self.processors.clone(),
+            stop: self.stop.clone(),
+            logged: Mutex::default(),
+        }))
+    }
+
+    /// A topic of the document. The runner registers for its changes before it reads it, so that none is lost.
+    fn watch_topic(&mut self, processors: &Processors, what: &str, name: &TopicName) -> Result<Arc<Topic>, Halt> {
+        let engine = &processors.engine;
+        // A reset replaces the topic between two stages.
+        let id = engine.image().topics.get(name).map(|topic| topic.id);
+        let topic = engine.topic(name).filter(|topic| !name.is_internal() || Some(topic.id()) == id);
+        let topic = topic.ok_or_else(|| match engine.image().topics.contains_key(name) {
+            true => Halt::Backoff(format!("the {what} topic {name} is being opened")),
+            false => Halt::failed(format!("the {what} topic {name} was deleted")),
+        })?;
+        self.waiters.push(topic.watchers().register(Isolation::ReadUncommitted, Offset(0), &self.control.woken));
+        Ok(topic)
+    }
+
+    fn sources_of(&self, topic: &Arc<Topic>, pipeline: Pipeline) -> Vec<Source> {
+        let (state, pipeline) = (topic.state(), Arc::new(pipeline));
+        let sources = state.partitions().map(|partition| {
+            let progress = self.control.progress((topic.id(), partition.index()));
+            Source::new(topic.clone(), partition.clone(), pipeline.clone(), progress)
+        });
+        sources.collect()
+    }
+
+    fn spawn<F: Future<Output = TaskEnd> + Send + 'static>(&mut self, task: Task, run: impl FnOnce(Task) -> F) {
+        let partitions: Vec<_> = task.sources.iter().map(key_of).collect();
+        self.running.extend(&partitions);
+        let running = Box::pin(run(task));
+        self.tasks.spawn(async move { (partitions, running.await) });
+    }
+}
+
+/// Another version of the broker accepted the document.
+impl From<InvalidDocument> for Halt {
+    fn from(error: InvalidDocument) -> Self {
+        Self::failed(format!("its document is invalid: {error}"))
+    }
+}
+
+fn runs_here(processors: &Processors, definition: &Definition, task: TaskId) -> bool {
+    definition.node_of(task) == Some(processors.engine.node())
+}
+
+/// Whether a topic has exactly this many partitions, and none that retires.
+fn has_partitions(topic: &Topic, count: u32) -> bool {
+    let state = topic.state();
+    state.active_count == count && state.partitions().count() == count as usize
+}
+
+fn key_of(source: &Source) -> PartitionKey {
+    (source.topic.id(), source.partition.index())
+}
+
+/// An internal topic of the processor. Waits until it is open.
+async fn internal_topic(processors: &Processors, id: TopicId) -> Result<Arc<Topic>, Halt> {
+    processors
+        .engine
+        .open_topic(id)
+        .await
+        .ok_or_else(|| Halt::Backoff("its internal topics are being opened".to_owned()))
+}

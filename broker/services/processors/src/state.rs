@@ -1,0 +1,10 @@
+//! What a task keeps between its turns: its positions, its progress, and its windows in memory and in scratch files.
+//!
+//! Not here: the change log, which is the durable copy of the windows (`tasks::window`).
+
+pub(crate) mod commit_note;
+pub(crate) mod memory;
+pub(crate) mod positions;
+pub(crate) mod progress;
+pub(crate) mod scratch_file;
+pub(crate) mod window_stores;

@@ -1,0 +1,47 @@
+//! What tasks report about each partition that they read. They report a commit only when its outputs can be read.
+
+use levada_model::Timestamp;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::positions::Position;
+use crate::steps::counts::Counts;
+use crate::types::ProcessorWaiting;
+
+/// The report of a partition. Later tasks of the partition continue it.
+pub(crate) type Progress = Mutex<Report>;
+
+/// What is committed for a partition, and why its task waits.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Report {
+    /// None while only the processor's group knows it.
+    pub(crate) position: Option<Position>,
+    /// A window task restores them from its change log, and other tasks from their committed positions.
+    pub(crate) counts: Counts,
+    /// Whether stream time is held back, or closed windows still wait for their final rows.
+    pub(crate) has_backlog: bool,
+    /// Whether processed records have rows that are not written yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) owes_rows: bool,
+    /// The earliest time that a row can have which waits for stream time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) pending_from: Option<Timestamp>,
+    /// How far the partition is behind the others, if it holds stream time back by much.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) behind_ms: Option<i64>,
+    pub(crate) state_entries: u64,
+    pub(crate) state_bytes: u64,
+    pub(crate) evicted_bytes: u64,
+    pub(crate) waiting: Option<ProcessorWaiting>,
+}
+
+impl Report {
+    /// Continues the counts that were committed with the position, if it has any. Without counts of steps, those in memory stay.
+    pub(crate) fn continue_counts(&mut self, committed: Option<Counts>) {
+        let Some(mut counts) = committed else { return };
+        if counts.steps_out.is_empty() {
+            counts.steps_out = std::mem::take(&mut self.counts.steps_out);
+        }
+        self.counts = counts;
+    }
+}

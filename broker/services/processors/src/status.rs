@@ -1,0 +1,8 @@
+//! What a processor reports from all its nodes: its description, lag, warnings and windows. Nothing here changes a processor.
+
+pub(crate) mod description;
+pub(crate) mod double_counts;
+mod forecast;
+pub(crate) mod omissions;
+pub(crate) mod window_reads;
+pub(crate) mod writers;

@@ -1,0 +1,289 @@
+//! The description of processors. A position is shown only when the outputs before it can be read: a lag of 0 in all tasks means
+//! that the sink is complete.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use levada_engine::{ANSWER_WAIT_MAX, PartitionHandle, Topic, refresh_marks};
+use levada_extension::TopicPartition;
+use levada_metadata::ProcessorSpec;
+use levada_model::{ClusterError, GroupName, PartitionIndex, ProcessorName, TopicId, span_text};
+use levada_partition::{Isolation, PartitionKey};
+use levada_peers::PeerCall;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::double_counts::{restore_warning, unclean_warning, updates_warning};
+use crate::definition::{Definition, TaskId};
+use crate::document::wording::in_words_of;
+use crate::error::ProcessorError;
+use crate::registry::processors::Processors;
+use crate::state::positions::{Position, committed_counts};
+use crate::state::progress::Report;
+use crate::state::window_stores::RESTORING;
+use crate::steps::counts::Counts;
+use crate::steps::findings::join_warnings;
+use crate::steps::pipeline::steps_at;
+use crate::types::{ProcessorInfo, ProcessorState, ProcessorTask, ProcessorWaiting};
+
+/// Most processors of a list that are described at the same time.
+const DESCRIBED_AT_ONCE_MAX: usize = 32;
+/// How long a description waits for the markers of a transaction.
+const MARKERS_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// A partition with the report of its task.
+pub(crate) type Reported = (Arc<Topic>, Arc<PartitionHandle>, Report);
+
+/// Asks a node about its tasks of a processor. There is no report before it has a runner.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ReadTasks {
+    name: ProcessorName,
+    change_log: Option<TopicId>,
+}
+
+/// What a node reports about a processor.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RunnerReport {
+    state: ProcessorState,
+    waiting: Option<String>,
+    low_memory: Option<String>,
+    reports: Vec<(PartitionKey, Report)>,
+}
+
+impl PeerCall for ReadTasks {
+    const NAME: &'static str = "read-tasks";
+    type Response = Option<RunnerReport>;
+}
+
+/// The reports of all nodes that have answered.
+pub(crate) struct ClusterReport {
+    pub(crate) state: ProcessorState,
+    waiting: Option<String>,
+    low_memory: Option<String>,
+    pub(crate) reports: BTreeMap<PartitionKey, Report>,
+}
+
+impl Processors {
+    /// A page of the processors after a name, and whether there are more.
+    ///
+    /// # Errors
+    /// See [`ProcessorError`].
+    pub(crate) async fn list(
+        &self,
+        after: Option<&ProcessorName>,
+        limit: usize,
+        is_visible: impl Fn(&ProcessorName) -> bool,
+    ) -> Result<(Vec<ProcessorInfo>, bool), ProcessorError> {
+        let image = self.engine.image();
+        let after = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let rest = image.processors.range((after, Bound::Unbounded));
+        let visible = rest.filter(|(name, _)| is_visible(name)).take(limit.saturating_add(1));
+        let mut page: Vec<_> = visible.filter_map(|(name, _)| Definition::find(&image, name)).collect();
+        let (has_more, mut infos) = (page.len() > limit, Vec::new());
+        page.truncate(limit);
+        for definitions in page.chunks(DESCRIBED_AT_ONCE_MAX) {
+            infos.extend(try_join_all(definitions.iter().map(|definition| self.info(definition))).await?);
+        }
+        Ok((infos, has_more))
+    }
+
+    /// A processor.
+    ///
+    /// # Errors
+    /// See [`ProcessorError`].
+    pub(crate) async fn get(&self, name: &ProcessorName) -> Result<ProcessorInfo, ProcessorError> {
+        self.info(&self.definition(name)?).await
+    }
+
+    /// Describes a processor; without tasks while its positions or the ends of its sources are not known.
+    pub(crate) async fn info(&self, definition: &Definition) -> Result<ProcessorInfo, ProcessorError> {
+        // Tasks may have moved while the caller waited for a change.
+        let definition = &self
+            .definition(&definition.name)
+            .ok()
+            .filter(|now| now.is_same(definition))
+            .unwrap_or_else(|| definition.clone());
+        let ClusterReport { mut state, waiting, low_memory, reports } = self.gather(definition).await;
+        let (reported, warning) = match self.committed_reports(definition, reports).await {
+            Err(error @ (ProcessorError::Busy { .. } | ProcessorError::Cluster(_))) => {
+                (Vec::new(), (!matches!(state, ProcessorState::Failed { .. })).then(|| error.to_string()))
+            }
+            reported => (reported?, low_memory),
+        };
+        let (image, spec) = (self.engine.image(), &definition.image.spec);
+        let warning = waiting.or(warning).or_else(|| unclean_warning(&image, definition));
+        let warnings = [warning, restore_warning(definition), updates_warning(&image, spec)].into_iter().flatten();
+        let warning = join_warnings(warnings.chain(self.record_warnings(definition, &reported)));
+        if let ProcessorState::Failed { reason, .. } = &mut state {
+            *reason = in_words_of(spec, reason);
+        }
+        let tasks = reported.into_iter().map(|(topic, partition, it)| describe_task(spec, &topic, &partition, it));
+        Ok(ProcessorInfo {
+            name: definition.name.clone(),
+            owner: self.engine.owner(&definition.image.owner),
+            version: definition.image.version,
+            document: spec.document.clone(),
+            query: spec.sql.query.clone(),
+            state,
+            warning: warning.map(|warning| in_words_of(spec, &warning)),
+            // They depend on who asks.
+            omissions: Vec::new(),
+            tasks: tasks.collect(),
+        })
+    }
+
+    /// The warnings about records that the present document does not use, and about partitions that keep windows open.
+    fn record_warnings(&self, definition: &Definition, reported: &[Reported]) -> Vec<String> {
+        let groups = definition.state.as_ref().and_then(|it| it.layout.groups);
+        // A regrouped record is read twice, so the sources and the internal topic each have their totals.
+        let (mut totals, mut warnings) = ([Counts::default(), Counts::default()], Vec::new());
+        for (topic, partition, report) in reported {
+            let mut counts = report.counts.clone();
+            counts.findings.move_to(definition.image.version);
+            totals[usize::from(Some(topic.id()) == groups)].add(&counts);
+            warnings.extend(report.behind_ms.map(|ms| {
+                let (topic, partition, span) = (topic.name(), partition.index(), span_text(ms.unsigned_abs()));
+                format!(
+                    "the times of {topic} partition {partition} are {span} behind the others, and keep windows open"
+                )
+            }));
+        }
+        totals.iter().filter_map(|counts| counts.warning(self.engine.now())).chain(warnings).collect()
+    }
+
+    /// Asks all live nodes. The processor has failed if it has on one node, and is paused if it is on all.
+    pub(crate) async fn gather(&self, definition: &Definition) -> ClusterReport {
+        let call = ReadTasks { name: definition.name.clone(), change_log: definition.change_log() };
+        let mut answers = self.engine.ask_others(&call, ANSWER_WAIT_MAX).await;
+        answers.push((self.engine.node(), Ok(self.serve_tasks(&call))));
+        let state = if definition.image.paused { ProcessorState::Paused } else { ProcessorState::Running };
+        let mut all = ClusterReport { state, waiting: None, low_memory: None, reports: BTreeMap::new() };
+        for (node, answer) in answers {
+            let Ok(Some(RunnerReport { state, waiting, low_memory, reports })) = answer else {
+                all.waiting = all.waiting.or(answer.err().map(|error| error.to_string()));
+                continue;
+            };
+            if state != ProcessorState::Paused && !matches!(all.state, ProcessorState::Failed { .. }) {
+                all.state = state;
+            }
+            (all.waiting, all.low_memory) = (all.waiting.or(waiting), all.low_memory.or(low_memory));
+            let own =
+                reports.into_iter().filter(|(key, _)| definition.node_of(definition.reader_of(*key)) == Some(node));
+            all.reports.extend(own);
+        }
+        all
+    }
+
+    pub(crate) fn serve_tasks(&self, ReadTasks { name, change_log }: &ReadTasks) -> Option<RunnerReport> {
+        let control = self.control(name)?;
+        // First, so that the tasks of a processor that has stopped are final.
+        let (state, waiting) = (control.state(), control.waiting());
+        let stores = control.stores.read(Clone::clone).filter(|stores| stores.is_of(*change_log));
+        let mut all = control.progress.lock().clone();
+        match stores {
+            Some(stores) => {
+                all.extend(stores.all.iter().map(|it| ((it.shared.input_id, it.index), it.progress.clone())))
+            }
+            None if change_log.is_some() => all.clear(),
+            None => {}
+        }
+        let reports = all.into_iter().map(|(partition, progress)| {
+            let report = progress.lock().clone();
+            (partition, Report { waiting: report.waiting.or(waiting.clone().map(ProcessorWaiting::because)), ..report })
+        });
+        let low_memory = (change_log.is_some() && self.memory.is_low()).then(|| self.memory.describe());
+        Some(RunnerReport { state, reports: reports.collect(), waiting, low_memory })
+    }
+
+    /// All partitions that a processor reads, each with its committed position and with an end that was read after that.
+    pub(super) async fn committed_reports(
+        &self,
+        definition: &Definition,
+        mut reports: BTreeMap<PartitionKey, Report>,
+    ) -> Result<Vec<Reported>, ProcessorError> {
+        let spec = &definition.image.spec;
+        let mut topics: Vec<_> = spec.sources.iter().filter_map(|source| self.engine.topic(&source.topic)).collect();
+        if let Some(layout) = definition.state.as_ref().map(|state| &state.layout) {
+            for index in (0..layout.task_count).map(PartitionIndex) {
+                definition.node_of(TaskId::Window(index)).ok_or_else(|| ClusterError::no_leader(index))?;
+                let position = reports.get(&(layout.input(), index)).and_then(|report| report.position);
+                position.ok_or_else(|| ProcessorError::busy(RESTORING))?;
+            }
+            if let Some(id) = layout.groups {
+                topics.push(self.engine.topic_by_id(id).ok_or_else(|| ProcessorError::busy(RESTORING))?);
+            }
+        }
+        let mut all = Vec::new();
+        for topic in topics {
+            all.extend(topic.state().partitions().map(|partition| {
+                (topic.clone(), partition.clone(), reports.remove(&(topic.id(), partition.index())).unwrap_or_default())
+            }));
+        }
+        self.add_positions(definition, &mut all).await?;
+        // After the positions: what the regroup task has committed is then in the lag of the window tasks.
+        let refreshed = refresh_marks(all.iter().map(|(_, partition, _)| partition));
+        let refreshed = timeout(ANSWER_WAIT_MAX, refreshed).await;
+        refreshed.map_err(|_| ProcessorError::busy("a partition that it reads has no leader that answers"))??;
+        Ok(all)
+    }
+
+    /// Reads the positions and counts of partitions without a running task from the processor's group.
+    async fn add_positions(&self, definition: &Definition, all: &mut [Reported]) -> Result<(), ProcessorError> {
+        if all.iter().all(|(.., report)| report.position.is_some()) {
+            return Ok(());
+        }
+        let name = &definition.name;
+        let committed = self.engine.positions(&GroupName::of_processor(name)).await?;
+        let mut ids = BTreeSet::new();
+        for (topic, partition, report) in all.iter_mut().filter(|(.., report)| report.position.is_none()) {
+            report.position = Position::find(&committed, definition, topic.id(), partition.index());
+            let at = TopicPartition { topic: topic.id(), partition: partition.index() };
+            report.continue_counts(committed_counts(&committed, definition, at));
+            ids.insert(definition.reader_of((topic.id(), partition.index())).transactional_id(name));
+        }
+        // The group may have the marker of a transaction before the sink has it, above all after a restart.
+        for id in ids {
+            let ended = timeout(MARKERS_WAIT_MAX, self.engine.wait_for_markers(&id)).await;
+            ended
+                .map_err(|_| ProcessorError::busy("its last commit cannot be read yet"))?
+                .map_err(ProcessorError::busy)?;
+        }
+        Ok(())
+    }
+}
+
+/// Describes a partition. Without a committed position, its task is at the log start.
+pub(crate) fn describe_task(
+    spec: &ProcessorSpec,
+    topic: &Topic,
+    partition: &PartitionHandle,
+    report: Report,
+) -> ProcessorTask {
+    let Report { position, mut counts, has_backlog, state_entries, state_bytes, evicted_bytes, waiting, .. } = report;
+    let position = position.unwrap_or(Position::at(partition.log_start()));
+    counts.steps_out.resize(steps_at(spec, topic.name()).len(), 0);
+    ProcessorTask {
+        topic: topic.name().clone(),
+        partition: partition.index(),
+        position: position.next,
+        // A record is not done before the last row of the windows that it closed.
+        lag: partition.lag(position.next, Isolation::ReadCommitted) + u64::from(has_backlog),
+        stream_time: position.stream_time,
+        skipped: counts.skipped,
+        lost: counts.lost,
+        errors: counts.errors,
+        records_in: counts.records_in,
+        records_out: counts.records_out,
+        dropped_late: counts.dropped_late,
+        not_numbers: counts.not_numbers,
+        failed_expressions: counts.failed_expressions,
+        steps_out: counts.steps_out,
+        state_entries,
+        state_bytes,
+        evicted_bytes,
+        waiting,
+    }
+}

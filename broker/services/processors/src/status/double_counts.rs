@@ -1,0 +1,107 @@
+//! Warnings about results that count a record more than once, as far as the metadata show it: an aggregate over the updates of
+//! another one, and a processor whose state an election or a restore has taken.
+
+use std::collections::BTreeSet;
+
+use levada_api::{ProcessorJoin, ProcessorRow, RowKindWord, SqlAggregate};
+use levada_metadata::{AggregateSpec, AggregationSpec, EmitSpec, Image, ProcessorSpec, Restored, StateLayout};
+use levada_model::TopicName;
+
+use crate::definition::Definition;
+use crate::document::from_text;
+
+/// How the calls of SQL begin whose value changes if a row comes twice.
+const ADDING_CALLS: [&str; 5] = ["SUM(", "AVG(", "COUNT(", "STDDEV_SAMP(", "HISTOGRAM("];
+
+/// The warning for an aggregate that takes each update of an earlier aggregate for a new record.
+pub(crate) fn updates_warning(image: &Image, spec: &ProcessorSpec) -> Option<String> {
+    let own = &spec.aggregation.as_ref().filter(|it| adds_records(spec, &it.aggregate))?.aggregate;
+    let mut sources = spec.sources.iter().map(|source| &source.topic).filter(|topic| !topic.is_internal());
+    sources.find_map(|topic| {
+        let (writer, earlier) = earlier_aggregates(image, topic)
+            .into_iter()
+            .find(|(_, earlier)| earlier.emit == EmitSpec::Changes && !keeps_last_update(own, &earlier.aggregate))?;
+        let remedy = match (earlier.window, &writer.sql.query) {
+            (Some(_), Some(_)) => "use EMIT FINAL in the query that computes them",
+            (Some(_), None) => r#"set "emit":"final" in the processor that computes them"#,
+            (None, _) => "a running aggregate has no final rows, so read them as a table in SQL",
+        };
+        Some(format!("the records of {topic} are updates of an aggregate, and each update counts again here: {remedy}"))
+    })
+}
+
+/// The warning after an unclean election in an internal topic of a processor. No task can find out what it has lost.
+pub(super) fn unclean_warning(image: &Image, Definition { name, .. }: &Definition) -> Option<String> {
+    [StateLayout::groups_name(name), StateLayout::change_log_name(name)].iter().find_map(|topic| {
+        let (partition, _) = image.topics.get(topic)?.rows().find(|(_, row)| row.unclean.is_some())?;
+        Some(format!(
+            "{topic} partition {partition} had an unclean election, so windows may lack records or count them twice: \
+             reset the processor to compute them again"
+        ))
+    })
+}
+
+/// What it means for the result that a restore has discarded the state. Rows that replace the earlier ones need no warning.
+pub(super) fn restore_warning(definition: &Definition) -> Option<String> {
+    let (state, spec) = (definition.state.as_ref()?, &definition.image.spec);
+    let mut effects = Vec::new();
+    if state.restored? == Restored::WithoutFirstRecords {
+        effects.push("its sources had lost their first records, so its new results may lack these".to_owned());
+    }
+    if !spec.sink.is_internal() && spec.aggregation.as_ref().is_some_and(appends_rows) {
+        effects.push(format!(
+            "it writes all its rows to {} a second time, and later aggregates count them twice: to avoid this, empty the sink \
+             before you resume it, and reset the readers",
+            spec.sink
+        ));
+    }
+    if effects.is_empty() && state.is_empty && !spec.sink.is_internal() {
+        effects.push("when it is resumed, it computes its rows again, and these replace the earlier ones".to_owned());
+    }
+    (!effects.is_empty()).then(|| format!("a restore has discarded its state: {}", effects.join("; also, ")))
+}
+
+/// Whether an aggregate takes each record as a new one. A module, and the other functions of SQL, may be made for updates.
+fn adds_records(spec: &ProcessorSpec, aggregate: &AggregateSpec) -> bool {
+    match aggregate {
+        AggregateSpec::Module { .. } | AggregateSpec::Join { .. } | AggregateSpec::Table(_) => false,
+        AggregateSpec::Sql { text, .. } => {
+            let row = spec.sql.row.as_deref().and_then(from_text::<ProcessorRow>);
+            let calls = from_text::<SqlAggregate>(text).map(|sql| sql.calls).unwrap_or_default();
+            row.is_none_or(|row| row.kind == RowKindWord::Stream) && ADDING_CALLS.iter().any(|it| calls.contains(it))
+        }
+        _ => true,
+    }
+}
+
+/// Whether the updates of the earlier aggregate only move in the direction that the later one selects.
+fn keeps_last_update(later: &AggregateSpec, earlier: &AggregateSpec) -> bool {
+    use AggregateSpec::{Count, Max, Min};
+    matches!((later, earlier), (Max(_), Max(_) | Count) | (Min(_), Min(_)))
+}
+
+/// The aggregates whose rows reach a topic, directly or through processors without state.
+fn earlier_aggregates<'a>(image: &'a Image, topic: &'a TopicName) -> Vec<(&'a ProcessorSpec, &'a AggregationSpec)> {
+    let (mut topics, mut seen, mut found) = (vec![topic], BTreeSet::new(), Vec::new());
+    while let Some(topic) = topics.pop() {
+        for writer in image.writers_of(topic).filter(|writer| seen.insert(*writer)) {
+            let spec = &*image.processors[writer].spec;
+            match &spec.aggregation {
+                None => topics.extend(spec.sources.iter().map(|source| &source.topic)),
+                Some(AggregationSpec { aggregate: AggregateSpec::Join { .. } | AggregateSpec::Table(_), .. }) => (),
+                Some(aggregation) => found.push((spec, aggregation)),
+            }
+        }
+    }
+    found
+}
+
+/// Whether readers take each of its rows as a new one.
+fn appends_rows(aggregation: &AggregationSpec) -> bool {
+    match &aggregation.aggregate {
+        AggregateSpec::Join { text, .. } => {
+            from_text::<ProcessorJoin>(text).is_some_and(|join| join.left.row.kind == RowKindWord::Stream)
+        }
+        _ => aggregation.emit == EmitSpec::Final,
+    }
+}

@@ -1,0 +1,157 @@
+//! The records that a result lacks, for everyone who reads it: those that were late, skipped, failed or lost in the processors that
+//! write its topic, and in the processors before these.
+//!
+//! Each task commits its counts with its position. So one call to the coordinator of a processor's group has them all, from any
+//! node, whether the tasks run or not. Not here: how they are stored (`positions`), and their causes (`findings`).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use levada_metadata::{Image, ProcessorSpec};
+use levada_model::{GroupName, Operation, Principal, ProcessorName, Resource, TopicName};
+use tokio::time::{Instant, timeout};
+
+use super::writers::with_earlier;
+use crate::definition::Definition;
+use crate::document::permissions::check_sources;
+use crate::document::wording::in_words_of;
+use crate::registry::processors::Processors;
+use crate::registry::recent_findings::Answer;
+use crate::state::positions::committed_counts;
+use crate::steps::findings::{Fate, Findings, Omitted};
+use crate::types::Omission;
+
+/// How long a reader waits for the coordinator of a processor's group.
+const COORDINATOR_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The highest age of an answer for [`Freshness::Recent`].
+const RECENT_AGE_MAX: Duration = Duration::from_secs(1);
+
+/// Which commits an answer must include.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Freshness {
+    /// All before the call. It costs a call to a coordinator for each processor.
+    Latest,
+    /// All of this node, and those of other nodes that are a second old. It is for frequent calls.
+    Recent,
+}
+
+/// The result that a processor or its query writes.
+#[derive(Clone, Copy)]
+struct WrittenResult<'a> {
+    /// For a query, that of its stream or table.
+    name: &'a TopicName,
+    topic: &'a TopicName,
+}
+
+impl Processors {
+    /// What the result of these processors lacks, which all have one sink. Causes and records are only for a principal that may read
+    /// the sources of the processor that has omitted them. Others get the numbers.
+    pub(crate) async fn omissions(
+        &self,
+        who: &Principal,
+        image: &Image,
+        writers: Vec<&ProcessorName>,
+        freshness: Freshness,
+    ) -> Vec<Omission> {
+        let all: Vec<_> =
+            with_earlier(image, writers.into_iter()).iter().filter_map(|it| Definition::find(image, it)).collect();
+        let Some(result) = all.first().map(|first| WrittenResult::of(image, &first.image.spec)) else {
+            return Vec::new();
+        };
+        let answers = join_all(all.iter().map(|definition| self.findings(definition, freshness))).await;
+        let (mut omissions, mut hidden) = (Vec::new(), BTreeMap::<Fate, u64>::new());
+        for (definition, findings) in all.iter().zip(&answers) {
+            for omitted in findings.iter().flat_map(|findings| findings.omitted()) {
+                match check_sources(&definition.image.spec, &|how, it| self.engine.check_access(who, how, it)) {
+                    Ok(()) => omissions.push(self.describe_omitted(who, image, result, definition, &omitted)),
+                    Err(_) => *hidden.entry(omitted.fate).or_default() += omitted.count,
+                }
+            }
+        }
+        omissions.extend(hidden.into_iter().map(|(fate, count)| result.without_details(fate, count)));
+        if answers.iter().any(Option::is_none) {
+            omissions.push(result.unknown());
+        }
+        omissions
+    }
+
+    /// Makes the recent answer about a processor include all its commits so far.
+    pub(crate) async fn refresh_findings(&self, name: &ProcessorName) {
+        if let Ok(definition) = self.definition(name) {
+            self.findings(&definition, Freshness::Latest).await;
+        }
+    }
+
+    fn describe_omitted(
+        &self,
+        who: &Principal,
+        image: &Image,
+        result: WrittenResult<'_>,
+        definition: &Definition,
+        Omitted { fate, cause, text, .. }: &Omitted,
+    ) -> Omission {
+        let spec = &definition.image.spec;
+        let (name, written) = (result.name, WrittenResult::of(image, spec));
+        let is_own = written.topic == result.topic;
+        let effect = fate.effect();
+        let start = if is_own {
+            format!("{name} {effect}")
+        } else if self.engine.check_access(who, Operation::Describe, Resource::Topic(written.topic)).is_ok() {
+            format!("{name} is made from {}, which {effect}", written.name)
+        } else {
+            format!("{name} is made from a result that {effect}")
+        };
+        Omission {
+            text: format!("{start}: {}", in_words_of(spec, text)),
+            key: format!("{name} {} {cause}", definition.name),
+            is_known: true,
+            own_cause: is_own.then(|| in_words_of(spec, cause)),
+        }
+    }
+
+    /// The committed findings of all tasks of a processor; none if its coordinator does not answer.
+    async fn findings(&self, definition: &Definition, freshness: Freshness) -> Option<Arc<Findings>> {
+        let (name, recent) = (&definition.name, &self.recent_findings.0);
+        if freshness == Freshness::Recent
+            && let Some(answer) = recent.lock().get(name)
+            && answer.at.elapsed() < RECENT_AGE_MAX
+            && answer.definition.is_same(definition)
+        {
+            return answer.findings.clone();
+        }
+        let committed = timeout(COORDINATOR_WAIT_MAX, self.engine.positions(&GroupName::of_processor(name))).await;
+        let findings = committed.ok().and_then(Result::ok).map(|committed| {
+            let mut all = Findings::default();
+            let counts = committed.keys().filter_map(|at| committed_counts(&committed, definition, *at));
+            counts.for_each(|counts| all.add(&counts.findings));
+            Arc::new(all)
+        });
+        let (image, mut recent) = (self.engine.image(), recent.lock());
+        let answer = Answer { at: Instant::now(), definition: definition.clone(), findings: findings.clone() };
+        if recent.insert(name.clone(), answer).is_none() {
+            recent.retain(|name, _| image.processors.contains_key(name));
+        }
+        findings
+    }
+}
+
+impl<'a> WrittenResult<'a> {
+    fn of(image: &'a Image, spec: &'a ProcessorSpec) -> Self {
+        let Some(query) = &spec.sql.query else { return Self { name: &spec.sink, topic: &spec.sink } };
+        let last_stage = image.processors.get(query.name()).map_or(spec, |last| &last.spec);
+        Self { name: &query.writes, topic: &last_stage.sink }
+    }
+
+    fn without_details(self, fate: Fate, count: u64) -> Omission {
+        let (name, effect, fate) = (self.name, fate.effect(), fate.word());
+        let text = format!("{name} {effect}: {count} {fate}; the details need the permission to read their source");
+        Omission { text, key: format!("{name} {fate}"), is_known: true, own_cause: None }
+    }
+
+    fn unknown(self) -> Omission {
+        let text = format!("{} may lack records: the node that has its counts does not answer; try again", self.name);
+        Omission { key: text.clone(), text, is_known: false, own_cause: None }
+    }
+}

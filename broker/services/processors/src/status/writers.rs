@@ -1,0 +1,209 @@
+//! The wait for the *writers* of topics: the processors whose sink they are. After it, the topics show the effect of everything
+//! that was stored before it began, however many processors are in between.
+//!
+//! A writer's tasks can be on any node, and they move. So the wait asks for their committed positions again and again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use levada_engine::{PartitionHandle, refresh_marks};
+use levada_metadata::Image;
+use levada_model::{Backoff, Offset, ProcessorName, Timestamp, TopicName};
+use levada_partition::PartitionKey;
+use thiserror::Error;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::description::{ClusterReport, Reported};
+use crate::definition::Definition;
+use crate::error::ProcessorError;
+use crate::registry::processors::Processors;
+use crate::types::ProcessorState;
+
+/// The waits between two checks.
+pub(crate) const CHECK_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(25));
+/// A task whose stream time is further behind counts as silent. Its pending rows must not keep all later windows open.
+const SILENT_MS_MIN: i64 = 60 * 60 * 1_000;
+
+/// A processor whose results are missing in its sink.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("processor {processor} {reason}")]
+pub struct WriterLag {
+    /// The processor.
+    pub processor: ProcessorName,
+    /// Why, as words that follow its name.
+    pub reason: String,
+    /// Whether it is paused or has failed.
+    pub is_stopped: bool,
+}
+
+/// The rows that writers give only when their stream time advances: final rows of windows, and outer rows of joins. They are older
+/// than the rows before them.
+#[derive(Clone, Debug, Default)]
+pub struct PendingRows {
+    /// For each task that has some: its stream time, and the earliest time that they can have.
+    pub(crate) tasks: Vec<(Timestamp, Timestamp)>,
+}
+
+/// A wait in progress.
+pub(crate) struct WriterWait {
+    /// The writers that are not done, the next one last. Each comes after its own writers.
+    writers: Vec<ProcessorName>,
+    phase: Phase,
+    /// The ends of the partitions that the next writer must reach, from the moment at which their phase began.
+    ends: BTreeMap<PartitionKey, Offset>,
+    /// Of the writers that are done.
+    pub(crate) pending: PendingRows,
+}
+
+/// What the wait for one writer checks, in this order.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Sources,
+    Groups,
+    /// An open transaction of one task hides what other tasks have committed after it began.
+    Sink,
+}
+
+impl Processors {
+    /// Waits for the writers of topics, but not for one that is stopped.
+    pub(crate) async fn wait_for_writers(
+        &self,
+        topics: &[TopicName],
+        wait_max: Duration,
+    ) -> Result<PendingRows, WriterLag> {
+        let (mut wait, mut backoff) = (WriterWait::new(&self.engine.image(), topics.iter()), CHECK_BACKOFF);
+        let Some(first) = wait.writers.last() else { return Ok(wait.pending) };
+        let mut lag = WriterLag::behind(first);
+        let waited = timeout(wait_max, async {
+            while let Some(now) = wait.check(self).await {
+                lag = now;
+                if lag.is_stopped {
+                    return false;
+                }
+                sleep_until(Instant::now() + backoff.next_wait()).await;
+            }
+            true
+        });
+        if waited.await == Ok(true) { Ok(wait.pending) } else { Err(lag) }
+    }
+}
+
+impl PendingRows {
+    /// How far a reader that has seen a time may advance its stream time.
+    pub(crate) fn limit(&self, time: Timestamp) -> Timestamp {
+        let active = self.tasks.iter().filter(|(stream_time, _)| stream_time.0 + SILENT_MS_MIN >= time.0);
+        active.map(|(_, earliest)| *earliest).fold(time, Timestamp::min)
+    }
+}
+
+impl WriterWait {
+    pub(crate) fn new<'a>(image: &Image, topics: impl Iterator<Item = &'a TopicName>) -> Self {
+        let writers = with_earlier(image, topics.flat_map(|topic| image.writers_of(topic)));
+        Self { writers, phase: Phase::Sources, ends: BTreeMap::new(), pending: PendingRows::default() }
+    }
+
+    /// Continues as far as it can without a wait. Returns the writer that is not done, if there is one.
+    pub(crate) async fn check(&mut self, processors: &Processors) -> Option<WriterLag> {
+        while let Some(name) = self.writers.last().cloned() {
+            // A writer that was deleted is done.
+            if let Ok(writer) = processors.definition(&name) {
+                let ClusterReport { state, reports, .. } = processors.gather(&writer).await;
+                let pending = reports.values().filter_map(|it| it.position?.stream_time.zip(it.pending_from));
+                let pending: Vec<_> = pending.collect();
+                let is_done = match processors.committed_reports(&writer, reports).await {
+                    Ok(reports) if self.has_read(&writer, &reports) => self.is_readable(processors, &writer).await,
+                    reports => reports.map(|_| false),
+                };
+                if !matches!(is_done, Ok(true)) {
+                    return Some(WriterLag::new(name, &state, is_done.err()));
+                }
+                self.pending.tasks.extend(pending);
+            }
+            self.writers.pop();
+            (self.phase, self.ends) = (Phase::Sources, BTreeMap::new());
+        }
+        None
+    }
+
+    /// Whether the writer has committed all records of its sources, and then all that it has regrouped.
+    fn has_read(&mut self, writer: &Definition, reports: &[Reported]) -> bool {
+        let layout = writer.state.as_ref().map(|state| &state.layout);
+        let groups = layout.and_then(|layout| layout.groups);
+        let (regrouped, sources): (Vec<_>, Vec<_>) = reports.iter().partition(|(topic, ..)| Some(topic.id()) == groups);
+        for (phase, next, reports) in
+            [(Phase::Sources, Phase::Groups, &sources), (Phase::Groups, Phase::Sink, &regrouped)]
+        {
+            if self.phase != phase {
+                continue;
+            }
+            // Newer records can leave rows and held time of their own, without an end.
+            let has_newer =
+                sources.iter().any(|it| self.ends.get(&key_of(&it.1)).is_some_and(|end| position(it) > *end));
+            let mut is_done = true;
+            for reported @ (_, partition, report) in reports.iter().copied() {
+                let end = *self.ends.entry(key_of(partition)).or_insert_with(|| partition.last_stable_offset());
+                is_done &= position(reported) >= end && (!report.owes_rows || (has_newer && position(reported) > end));
+            }
+            if !is_done {
+                return false;
+            }
+            self.phase = next;
+        }
+        true
+    }
+
+    /// Whether the transactions have ended that were open in the writer's sink at the first call.
+    async fn is_readable(&mut self, processors: &Processors, writer: &Definition) -> Result<bool, ProcessorError> {
+        let Some(sink) = processors.engine.topic(&writer.image.spec.sink) else { return Ok(true) };
+        let (state, mut is_readable) = (sink.state_full(), true);
+        refresh_marks(state.partitions()).await?;
+        for partition in state.partitions() {
+            let end = *self.ends.entry(key_of(partition)).or_insert_with(|| partition.high_watermark());
+            is_readable &= partition.last_stable_offset() >= end.min(partition.high_watermark());
+        }
+        Ok(is_readable)
+    }
+}
+
+impl WriterLag {
+    fn new(processor: ProcessorName, state: &ProcessorState, error: Option<ProcessorError>) -> Self {
+        let (reason, is_stopped) = match (error, state) {
+            (Some(error), _) => (format!("cannot report its positions: {error}"), *state != ProcessorState::Running),
+            (None, ProcessorState::Running) => return Self::behind(&processor),
+            (None, ProcessorState::Paused) => ("is paused, and has records to process".to_owned(), true),
+            (None, ProcessorState::Failed { .. }) => ("has failed, and has records to process".to_owned(), true),
+        };
+        Self { processor, reason, is_stopped }
+    }
+
+    fn behind(processor: &ProcessorName) -> Self {
+        Self { processor: processor.clone(), reason: "has not processed all records yet".to_owned(), is_stopped: false }
+    }
+}
+
+/// These processors and all whose results reach them. Each comes before its own writers, so the first one is of `names`.
+pub(super) fn with_earlier<'a>(image: &'a Image, names: impl Iterator<Item = &'a ProcessorName>) -> Vec<ProcessorName> {
+    let (mut writers, mut seen) = (Vec::new(), BTreeSet::new());
+    // With `true`, the writers of its sources are in the list.
+    let mut open: Vec<_> = names.map(|name| (name, false)).collect();
+    while let Some((name, is_ready)) = open.pop() {
+        if is_ready {
+            writers.push(name.clone());
+        } else if seen.insert(name) {
+            open.push((name, true));
+            let sources = image.processors.get(name).into_iter().flat_map(|processor| &processor.spec.sources);
+            open.extend(sources.flat_map(|source| image.writers_of(&source.topic)).map(|name| (name, false)));
+        }
+    }
+    writers.reverse();
+    writers
+}
+
+fn key_of(partition: &PartitionHandle) -> PartitionKey {
+    (partition.topic_id(), partition.index())
+}
+
+/// Records before the log start need no task.
+fn position((_, partition, report): &Reported) -> Offset {
+    report.position.map_or(partition.log_start(), |position| position.next.max(partition.log_start()))
+}

@@ -1,0 +1,14 @@
+//! From stored records to the outputs of a processor's steps. The steps have no effects, so tasks, queries and dry runs share them.
+//!
+//! A good place to start is `pipeline`. Not here: windows and joins (`aggregation`), and where the outputs go (`tasks`).
+
+pub(crate) mod counts;
+pub(crate) mod findings;
+pub(crate) mod input;
+pub(crate) mod keys;
+pub(crate) mod outcome;
+pub(crate) mod pipeline;
+pub(crate) mod regrouped;
+pub(crate) mod scan;
+pub(crate) mod slices;
+pub(crate) mod stored_records;

@@ -1,0 +1,99 @@
+//! How many records a task has read, written and left out, with the findings that say why.
+
+use std::ops::Range;
+
+use levada_engine::RecordLocation;
+use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
+use serde::{Deserialize, Serialize};
+
+use super::findings::{Findings, Totals, Warning, join_warnings};
+use super::outcome::{BatchOutcome, Flaw};
+
+/// The counts of [`ProcessorTask`](crate::ProcessorTask). The names are part of the change log's format.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Counts {
+    pub(crate) skipped: u64,
+    pub(crate) lost: u64,
+    pub(crate) errors: u64,
+    pub(crate) records_in: u64,
+    pub(crate) records_out: u64,
+    pub(crate) dead_letters: u64,
+    pub(crate) dropped_late: u64,
+    pub(crate) not_numbers: u64,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) failed_expressions: u64,
+    pub(crate) steps_out: Vec<u64>,
+    #[serde(default, skip_serializing_if = "Findings::is_empty")]
+    pub(crate) findings: Findings,
+}
+
+impl Counts {
+    pub(crate) fn add(&mut self, new: &Self) {
+        self.skipped += new.skipped;
+        self.lost += new.lost;
+        self.errors += new.errors;
+        self.records_in += new.records_in;
+        self.records_out += new.records_out;
+        self.dead_letters += new.dead_letters;
+        self.dropped_late += new.dropped_late;
+        self.not_numbers += new.not_numbers;
+        self.failed_expressions += new.failed_expressions;
+        self.add_steps(new.steps_out.iter().copied());
+        self.findings.add(&new.findings);
+    }
+
+    /// Counts the records of a partition's batch that are in a range.
+    pub(crate) fn add_batch(
+        &mut self,
+        judged: &BatchOutcome,
+        (topic, partition): (&TopicName, PartitionIndex),
+        done: &Range<Offset>,
+    ) {
+        self.records_in += within(&judged.inputs, done, |input| input.offset).len() as u64;
+        self.add_located(judged, done, &|offset| (topic.clone(), partition, offset));
+    }
+
+    /// The same for records that were not read. `locate` returns the place that a warning names for one of them.
+    pub(crate) fn add_located(
+        &mut self,
+        judged: &BatchOutcome,
+        done: &Range<Offset>,
+        locate: &dyn Fn(Offset) -> RecordLocation,
+    ) {
+        self.skipped += count_within(&judged.skipped, done);
+        self.add_steps(judged.passed.iter().map(|passed| count_within(passed, done)));
+        self.failed_expressions += count_within(&judged.failed_expressions, done);
+        for Flaw { cause, rule, detail, offsets } in judged.flaws.values().chain(&judged.faults) {
+            let count = count_within(offsets, done);
+            self.findings.count(cause, *rule, count, || (locate(offsets[0]), detail.clone()));
+        }
+    }
+
+    pub(crate) fn warnings(&self, now: Timestamp) -> impl Iterator<Item = Warning<'_>> {
+        self.findings.warnings(Totals { records_in: self.records_in, steps_out: &self.steps_out, now })
+    }
+
+    /// All warnings as one text.
+    pub(crate) fn warning(&self, now: Timestamp) -> Option<String> {
+        join_warnings(self.warnings(now).map(|warning| warning.text))
+    }
+
+    fn add_steps(&mut self, new: impl ExactSizeIterator<Item = u64>) {
+        self.steps_out.resize(self.steps_out.len().max(new.len()), 0);
+        self.steps_out.iter_mut().zip(new).for_each(|(count, new)| *count += new);
+    }
+}
+
+/// The items in a range, of a list in the order of the offsets.
+pub(crate) fn within<'a, T>(items: &'a [T], range: &Range<Offset>, offset: impl Fn(&T) -> Offset) -> &'a [T] {
+    let items = &items[..items.partition_point(|item| offset(item) < range.end)];
+    &items[items.partition_point(|item| offset(item) < range.start)..]
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
+}
+
+fn count_within(offsets: &[Offset], range: &Range<Offset>) -> u64 {
+    within(offsets, range, |offset| *offset).len() as u64
+}

@@ -1,0 +1,243 @@
+//! The outcome of a processor's steps for a batch. Everything names the offset of its input, so that a task can use the first
+//! part of a batch and count exactly that.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use levada_engine::RecordLocation;
+use levada_extension::MalformedRecord;
+use levada_model::{ModuleRef, Offset, Record, Timestamp};
+use levada_sql::{Fault, FaultKind};
+
+use super::findings::WarningRule;
+
+/// The result for a batch. All lists are in the order of the offsets.
+#[derive(Default)]
+pub(crate) struct BatchOutcome {
+    pub(crate) inputs: Vec<InputRecord>,
+    pub(crate) outputs: Vec<Output>,
+    /// Records that a step rejects. They have no outputs.
+    pub(crate) rejected: BTreeMap<Offset, Rejection>,
+    /// Records without a valid time, or without the key that the document names.
+    pub(crate) skipped: Vec<Offset>,
+    /// Why records are skipped, or probably misread.
+    pub(super) flaws: BTreeMap<FlawKind, Flaw>,
+    /// The same for the steps of SQL, with their expressions that failed.
+    pub(super) faults: Vec<Flaw>,
+    /// A record for each expression that failed.
+    pub(crate) failed_expressions: Vec<Offset>,
+    /// For each step, the records that it passed on.
+    pub(crate) passed: Vec<Vec<Offset>>,
+    /// If the batch ends with a time record of the regroup task: when that task had read everything.
+    pub(crate) quiet_at: Option<Timestamp>,
+    /// The release records of the regroup task.
+    pub(crate) releases: Vec<(Offset, ReleasedTime)>,
+}
+
+/// What a release record says.
+#[derive(Clone, Copy)]
+pub(crate) struct ReleasedTime {
+    /// The held records before it advance stream time up to this time.
+    pub(crate) limit: Timestamp,
+    /// Whether no later release applies to these records.
+    pub(crate) is_last: bool,
+}
+
+/// What a built-in step cannot use. Each kind has one text for a document.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum FlawKind {
+    NoTime,
+    OtherUnit,
+    CompactDate,
+    TimeRange,
+    /// With the index of the step.
+    Filter(usize),
+    /// The same for a record that passes without the field.
+    Untested(usize),
+    /// With the indexes of the map and of its field.
+    Unmapped(usize, usize),
+    /// For the rekey with this index, or for the group.
+    NoKey {
+        step: Option<usize>,
+        is_tombstone: bool,
+    },
+    NoGroup,
+}
+
+/// The records of a batch with one kind of flaw.
+pub(super) struct Flaw {
+    /// See [`Findings::count`](super::findings::Findings::count).
+    pub(crate) cause: String,
+    pub(crate) rule: WarningRule,
+    /// What is wrong with the first record.
+    pub(crate) detail: String,
+    pub(crate) offsets: Vec<Offset>,
+}
+
+/// A stored record that the steps have read.
+#[derive(Clone, Copy)]
+pub(crate) struct InputRecord {
+    pub(crate) offset: Offset,
+    /// Its timestamp in the log.
+    pub(crate) stored_at: Timestamp,
+    /// Its event time, if it has one.
+    pub(crate) time: Option<Timestamp>,
+}
+
+/// An output of the steps.
+#[derive(Clone)]
+pub(crate) struct Output {
+    /// The offset of its input.
+    pub(crate) offset: Offset,
+    /// Its event time.
+    pub(crate) timestamp: Timestamp,
+    /// The timestamp of its input in the log.
+    pub(crate) stored_at: Timestamp,
+    pub(crate) record: Record,
+    /// With state: its group key, which is UTF-8.
+    pub(crate) group: Bytes,
+    pub(crate) role: RowRole,
+    /// The part of its value that a built-in aggregate reads; empty if it has none.
+    pub(crate) number: Range<usize>,
+    /// If its input is a regrouped record: the header with the origin.
+    pub(crate) origin: Option<Bytes>,
+}
+
+/// What an output is to the operator; see [`Role`](levada_streams::Role). The numbers are part of the format of regrouped records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RowRole {
+    Row = 0,
+    Removed = 1,
+    Replaced = 2,
+    Left = 3,
+    Right = 4,
+    Copy = 5,
+    LeftWithoutKey = 6,
+    RightWithoutKey = 7,
+    /// The key of its record is the foreign key.
+    Referrer = 8,
+}
+
+/// Returns where the input of an output is stored.
+pub(crate) type Locate<'a> = &'a dyn Fn(&Output) -> RecordLocation;
+
+/// Why a record, a batch or a window failed.
+#[derive(Clone, Debug)]
+pub(crate) struct Rejection {
+    /// The module that failed, if it was one.
+    pub(crate) module: Option<ModuleRef>,
+    /// The index of the step that failed, if it was one.
+    pub(crate) step: Option<usize>,
+    pub(crate) attempts: u32,
+    pub(crate) reason: String,
+    /// Whether a value of SQL was beyond its limit.
+    pub(crate) is_too_large: bool,
+}
+
+/// Why a batch has no result.
+pub(crate) enum StepError {
+    /// No record is the cause. A retry may succeed.
+    Busy(String),
+    /// It failed, perhaps because of one record.
+    Failed(Rejection),
+}
+
+impl BatchOutcome {
+    /// The result of so many steps for no records.
+    pub(crate) fn new(steps: usize) -> Self {
+        Self { passed: vec![Vec::new(); steps], ..Self::default() }
+    }
+
+    /// Adds the result for the following records.
+    pub(crate) fn extend(&mut self, mut next: Self) {
+        self.inputs.append(&mut next.inputs);
+        self.outputs.append(&mut next.outputs);
+        self.passed.iter_mut().zip(&mut next.passed).for_each(|(passed, next)| passed.append(next));
+        self.add_unused(next);
+    }
+
+    /// Adds the records that another pass has rejected, skipped or found a flaw in.
+    pub(super) fn add_unused(&mut self, next: Self) {
+        self.faults.extend(next.faults);
+        self.failed_expressions.extend(next.failed_expressions);
+        self.rejected.extend(next.rejected);
+        self.skipped.extend(next.skipped);
+        for (kind, mut flaw) in next.flaws {
+            let offsets = std::mem::take(&mut flaw.offsets);
+            self.flaws.entry(kind).or_insert(flaw).offsets.extend(offsets);
+        }
+    }
+
+    /// Adds what SQL could not use.
+    pub(crate) fn add_faults(&mut self, faults: Vec<Fault>) {
+        for Fault { kind, cause, detail, offsets } in faults {
+            match kind {
+                FaultKind::Failed => self.failed_expressions.extend(&offsets),
+                FaultKind::Skipped => self.skipped.extend(&offsets),
+                FaultKind::Doubtful => (),
+            }
+            self.faults.push(Flaw { offsets, ..Flaw::new(cause, detail) });
+        }
+    }
+
+    /// Notes a flaw of a record. Only the first record of a kind is described.
+    pub(super) fn note(&mut self, kind: FlawKind, offset: Offset, describe: impl FnOnce() -> Flaw) {
+        self.flaws.entry(kind).or_insert_with(describe).offsets.push(offset);
+    }
+
+    /// The same for a record that is skipped.
+    pub(super) fn skip(&mut self, kind: FlawKind, offset: Offset, describe: impl FnOnce() -> Flaw) {
+        self.skipped.push(offset);
+        self.note(kind, offset, describe);
+    }
+
+    /// Completes it with the outputs of the last step.
+    pub(crate) fn finish(mut self, mut outputs: Vec<Output>) -> Self {
+        // If a later step rejects one of a record's outputs, the record is rejected, with all of them.
+        outputs.retain(|output| !self.rejected.contains_key(&output.offset));
+        let mut inputs = self.inputs.iter().peekable();
+        for output in &mut outputs {
+            while inputs.next_if(|input| input.offset < output.offset).is_some() {}
+            output.stored_at = inputs.peek().map_or(output.timestamp, |input| input.stored_at);
+        }
+        self.skipped.sort_unstable();
+        self.failed_expressions.sort_unstable();
+        self.flaws.values_mut().for_each(|flaw| flaw.offsets.sort_unstable());
+        Self { outputs, ..self }
+    }
+}
+
+impl Flaw {
+    pub(crate) fn new(cause: String, detail: impl Into<String>) -> Self {
+        Self { cause, rule: WarningRule::Recent, detail: detail.into(), offsets: Vec::new() }
+    }
+}
+
+impl Output {
+    pub(crate) fn new(offset: Offset, timestamp: Timestamp, record: Record) -> Self {
+        Self {
+            offset,
+            timestamp,
+            stored_at: timestamp,
+            record,
+            group: Bytes::new(),
+            role: RowRole::Row,
+            number: 0..0,
+            origin: None,
+        }
+    }
+}
+
+impl Rejection {
+    /// After one attempt, with no step or module as the cause.
+    pub(crate) fn new(reason: impl ToString) -> Self {
+        Self { module: None, step: None, attempts: 1, reason: reason.to_string(), is_too_large: false }
+    }
+}
+
+impl From<MalformedRecord> for StepError {
+    fn from(error: MalformedRecord) -> Self {
+        Self::Failed(Rejection::new(error))
+    }
+}

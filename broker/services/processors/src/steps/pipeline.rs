@@ -1,0 +1,445 @@
+//! The steps of a processor, run on a batch of records. If one of them is a module, they run in one job on a thread of
+//! the host. Such a job processes as many of the first records as its time slice allows.
+//!
+//! The steps have no effects, so a batch that fails can be processed again in parts. Not here: what happens to records
+//! that fail (`batches`).
+
+mod build;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_engine::{EngineHandle, Extension, ModuleUser, TimeSlice, judge};
+use levada_extension::{
+    CallBatch, CallRecord, CallSection, MalformedRecord, ModuleCallError, ModuleDigest, ModuleLoadError, ModuleVersion,
+    ModuleWork, OutputRoom, Transform, Verdict,
+};
+use levada_model::{ModuleRef, Offset, run_while};
+use levada_sql::{RowCall, RowOutcome, RowOutput, RowProgram};
+use levada_threads::{CpuWork, run_cpu_work};
+use parking_lot::Mutex;
+
+use super::input::Input;
+use super::keys::{Changes, Keying};
+use super::outcome::{BatchOutcome, InputRecord, Output, Rejection, StepError};
+use super::scan::Scan;
+use super::slices::{BATCH_TIME, SliceSize, Slices, work_clock};
+pub(crate) use build::InvalidDocument;
+pub(crate) use build::{read_part, steps_at};
+
+/// After this time, the steps of SQL give up on a batch of several records. It is then processed in parts.
+const SQL_BATCH_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// The steps of a processor.
+pub(crate) struct Pipeline {
+    /// One, or the right and then the left side of a join that reads one topic twice.
+    branches: Vec<Branch>,
+    /// The records of a batch, if its steps are SQL without modules. Their work does not follow from their size.
+    sql_size: Mutex<SliceSize>,
+}
+
+/// The steps of a document, or of one side of its join.
+struct Branch {
+    stages: Vec<Stage>,
+    step_count: usize,
+}
+
+/// One pass over a batch.
+enum Stage {
+    Scan(Scan),
+    Module(ModuleStep),
+    /// Steps of SQL.
+    Rows(Box<RowProgram>),
+    /// The same before an operator.
+    Keyed(Box<RowProgram>, Keying),
+    /// A module's result becomes a column.
+    Call(ModuleStep, Box<RowCall>),
+    Changes(Changes),
+}
+
+/// A step that is a module.
+struct ModuleStep {
+    index: usize,
+    extension: Extension<dyn Transform>,
+}
+
+/// The versions of a pipeline's modules that were active at the same moment, by step, and for whom they run.
+pub(crate) struct Versions {
+    steps: Vec<Arc<dyn ModuleVersion>>,
+    user: ModuleUser,
+}
+
+/// The result of the steps for the first records of a batch.
+pub(crate) struct StepResult {
+    /// The number of these records.
+    pub(crate) records: usize,
+    pub(crate) judged: Result<BatchOutcome, StepError>,
+}
+
+/// The records of a read that have passed the steps.
+pub(crate) struct SteppedInput {
+    pub(crate) input: Input,
+    pub(crate) judged: Result<BatchOutcome, StepError>,
+    pub(crate) versions: Arc<Versions>,
+}
+
+impl Pipeline {
+    fn of_branches(branches: Vec<Branch>) -> Self {
+        Self { branches, sql_size: Mutex::new(SliceSize::MAX) }
+    }
+
+    /// The steps that are modules: index, module, and the digest of its version.
+    pub(crate) fn digests<'a>(
+        &'a self,
+        versions: &'a Versions,
+    ) -> impl Iterator<Item = (usize, &'a ModuleRef, ModuleDigest)> {
+        let steps = self.modules().zip(&versions.steps);
+        steps.map(|(step, version)| (step.index, step.extension.module(), version.describe().digest))
+    }
+
+    /// The active versions of the modules.
+    ///
+    /// # Errors
+    /// Why one cannot be used now.
+    pub(crate) async fn versions(&self, engine: &EngineHandle, user: &ModuleUser) -> Result<Arc<Versions>, String> {
+        let mut versions = Vec::new();
+        for step in self.modules() {
+            let module = step.extension.module();
+            let version = engine.load_module(module).await.map_err(|error| format!("module {module}: {error}"))?;
+            versions.push(version);
+        }
+        Ok(Arc::new(Versions { steps: versions, user: user.clone() }))
+    }
+
+    /// Runs the steps on the first records of a batch: on as many as fit a time slice if a step is SQL or a module, else on all.
+    pub(crate) async fn run(self: &Arc<Self>, versions: &Arc<Versions>, batch: CallBatch) -> StepResult {
+        let (this, all, records) = (self.clone(), versions.clone(), batch.record_count());
+        if versions.steps.is_empty() && self.has_sql() {
+            return Slices::on_behalf_of(
+                versions.user.who(),
+                Slices::of_tasks().run(move || this.judge_front(&all, batch)),
+            )
+            .await;
+        }
+        if versions.steps.is_empty() {
+            let bytes = batch.sections.iter().map(|section| section.records.len()).sum::<usize>();
+            let judged = run_cpu_work(CpuWork::Parse, bytes, move || this.judge(&all, batch)).await;
+            return StepResult { records, judged };
+        }
+        let result =
+            versions.user.run(&versions.steps, ModuleWork::Process, move || this.judge_slice(&all, batch)).await;
+        result.unwrap_or_else(|busy| StepResult { records, judged: Err(StepError::Busy(busy.reason)) })
+    }
+
+    /// Takes the first records of the batches, and runs the steps. A batch that fails is processed again in parts, and a record
+    /// that fails alone is rejected after so many attempts.
+    ///
+    /// # Errors
+    /// Why a module cannot be called now.
+    pub(crate) async fn run_next(
+        self: &Arc<Self>,
+        versions: &Arc<Versions>,
+        batches: &mut VecDeque<CallBatch>,
+        attempts_max: u32,
+    ) -> Result<Option<BatchOutcome>, String> {
+        let mut attempts = 0;
+        while let Some(mut part) = batches.pop_front() {
+            let StepResult { records, judged } = self.run(versions, part.clone()).await;
+            if records < part.record_count()
+                && let Ok((front, back)) = part.split_at(records)
+            {
+                batches.push_front(back);
+                part = front;
+            }
+            let rejection = match judged {
+                Ok(judged) => return Ok(Some(judged)),
+                Err(StepError::Busy(reason)) => return Err(reason),
+                Err(StepError::Failed(rejection)) => rejection,
+            };
+            if let Some((front, back)) = part.split_at(part.record_count() / 2).ok().filter(|_| part.record_count() > 1)
+            {
+                batches.push_front(back);
+                batches.push_front(front);
+                continue;
+            }
+            attempts += 1;
+            if attempts >= attempts_max {
+                let at = part.records().find_map(Result::ok).map_or(Offset(0), |record| record.offset);
+                let mut judged = BatchOutcome::new(self.step_count());
+                judged.rejected.insert(at, Rejection { attempts, ..rejection });
+                return Ok(Some(judged));
+            }
+            batches.push_front(part);
+        }
+        Ok(None)
+    }
+
+    /// The same for all records of a batch, which may have no section. None if the outputs have more than `bytes_max` bytes.
+    pub(crate) async fn run_all(
+        self: &Arc<Self>,
+        versions: &Arc<Versions>,
+        batch: CallBatch,
+        attempts_max: u32,
+        bytes_max: usize,
+    ) -> Result<Option<BatchOutcome>, String> {
+        let mut batches = VecDeque::from_iter((!batch.sections.is_empty()).then_some(batch));
+        let (mut all, mut bytes) = (BatchOutcome::new(self.step_count()), 0);
+        while let Some(next) = self.run_next(versions, &mut batches, attempts_max).await? {
+            bytes += next.outputs.iter().map(|output| size_of_val(output) + output.record.size_bytes()).sum::<usize>();
+            if bytes > bytes_max {
+                return Ok(None);
+            }
+            all.extend(next);
+        }
+        Ok(Some(all))
+    }
+
+    /// The same as [`run`](Self::run) for a read, which then ends after these records.
+    pub(crate) async fn run_input(self: &Arc<Self>, versions: Arc<Versions>, mut input: Input) -> SteppedInput {
+        if input.batch.sections.is_empty() {
+            return SteppedInput { input, judged: Ok(BatchOutcome::default()), versions };
+        }
+        let StepResult { records, judged } = self.run(&versions, input.batch.clone()).await;
+        input.keep_first(records);
+        SteppedInput { input, judged, versions }
+    }
+
+    /// Runs steps of SQL on as many of the first records as fit the time of a batch.
+    fn judge_front(&self, versions: &Versions, mut batch: CallBatch) -> StepResult {
+        let records_max = self.sql_size.lock().0;
+        if batch.record_count() > records_max
+            && let Ok((front, _)) = batch.split_at(records_max)
+        {
+            batch = front;
+        }
+        let (records, began) = (batch.record_count(), work_clock());
+        let judged = self.judge(versions, batch);
+        self.sql_size.lock().aim_at(BATCH_TIME, records, work_clock() - began);
+        StepResult { records, judged }
+    }
+
+    fn judge_slice(&self, versions: &Versions, batch: CallBatch) -> StepResult {
+        let cpu = || versions.steps.first().map_or(Duration::ZERO, |version| version.thread_cpu());
+        let (all, mut slice) = (batch.record_count(), TimeSlice::new(&cpu, batch));
+        let (mut done, mut records) = (BatchOutcome::new(self.step_count()), 0);
+        loop {
+            let (part_records, judged) = match slice.next_call() {
+                Ok(Some(part)) => (part.record_count(), self.judge(versions, part)),
+                Ok(None) => return StepResult { records, judged: Ok(done) },
+                Err(error) => (all - records, Err(error.into())),
+            };
+            match judged {
+                Ok(part) => {
+                    done.extend(part);
+                    records += part_records;
+                }
+                // The records before the error are done. The next job begins with it.
+                Err(_) if records > 0 => return StepResult { records, judged: Ok(done) },
+                Err(error) => return StepResult { records: part_records, judged: Err(error) },
+            }
+        }
+    }
+
+    /// Runs the steps on a whole batch, on this thread.
+    pub(crate) fn judge(&self, versions: &Versions, batch: CallBatch) -> Result<BatchOutcome, StepError> {
+        if batch.record_count() <= 1 || !self.has_sql() {
+            return self.judge_branches(versions, batch);
+        }
+        let deadline = work_clock() + SQL_BATCH_TIME_MAX;
+        let judged = run_while(move || work_clock() < deadline, || self.judge_branches(versions, batch));
+        judged.unwrap_or_else(|| Err(StepError::Failed(Rejection::new("the records take too long together"))))
+    }
+
+    fn judge_branches(&self, versions: &Versions, batch: CallBatch) -> Result<BatchOutcome, StepError> {
+        let (last, others) = self.branches.split_last().expect("a pipeline has a branch");
+        let versions = versions.steps.split_at(versions.steps.len() - last.modules().count());
+        let right = others.first().map(|right| right.judge(versions.0, batch.clone())).transpose()?;
+        let (mut judged, mut outputs) = last.judge(versions.1, batch)?;
+        if let Some((of_right, mut all)) = right {
+            judged.add_unused(of_right);
+            all.append(&mut outputs);
+            all.sort_by_key(|output| output.offset);
+            outputs = all;
+        }
+        Ok(judged.finish(outputs))
+    }
+
+    fn has_sql(&self) -> bool {
+        let mut stages = self.branches.iter().flat_map(|branch| &branch.stages);
+        stages.any(|stage| matches!(stage, Stage::Rows(_) | Stage::Keyed(..) | Stage::Call(..)))
+    }
+
+    fn step_count(&self) -> usize {
+        self.branches.last().map_or(0, |branch| branch.step_count)
+    }
+
+    fn modules(&self) -> impl Iterator<Item = &ModuleStep> {
+        self.branches.iter().flat_map(Branch::modules)
+    }
+}
+
+impl Branch {
+    fn judge(
+        &self,
+        versions: &[Arc<dyn ModuleVersion>],
+        mut batch: CallBatch,
+    ) -> Result<(BatchOutcome, Vec<Output>), StepError> {
+        let (mut versions, mut judged) = (versions.iter(), BatchOutcome::new(self.step_count));
+        // None: the batch is unchanged.
+        let mut outputs: Option<Vec<Output>> = None;
+        for stage in &self.stages {
+            if let Some(outputs) = outputs {
+                let Some(next) = next_batch(&batch, outputs) else { return Ok((judged, Vec::new())) };
+                batch = next;
+            }
+            outputs = match stage {
+                Stage::Scan(scan) => scan.run(&batch, &mut judged)?,
+                Stage::Module(step) => step.run(&**versions.next().expect("it has one"), &batch, &mut judged)?,
+                Stage::Rows(program) => Some(take_rows(program.run(&batch)?, None, &mut judged)?),
+                Stage::Keyed(program, keying) => Some(take_rows(program.run(&batch)?, Some(*keying), &mut judged)?),
+                Stage::Call(step, call) => {
+                    Some(step.call(&**versions.next().expect("it has one"), call, &batch, &mut judged)?)
+                }
+                Stage::Changes(changes) => Some(changes.run(&batch, &mut judged)?),
+            };
+        }
+        let outputs = outputs.map_or_else(|| batch.records().map(|record| output(&record?)).collect(), Ok)?;
+        Ok((judged, outputs))
+    }
+
+    fn modules(&self) -> impl Iterator<Item = &ModuleStep> {
+        self.stages.iter().filter_map(|stage| match stage {
+            Stage::Module(step) | Stage::Call(step, _) => Some(step),
+            Stage::Scan(_) | Stage::Rows(_) | Stage::Keyed(..) | Stage::Changes(_) => None,
+        })
+    }
+}
+
+impl ModuleStep {
+    /// As [`Scan::run`].
+    fn run(
+        &self,
+        version: &dyn ModuleVersion,
+        batch: &CallBatch,
+        judged: &mut BatchOutcome,
+    ) -> Result<Option<Vec<Output>>, StepError> {
+        self.apply(batch, self.verdicts(version, batch)?, judged).map_err(|fault| self.error(fault))
+    }
+
+    /// Calls the module once, with the arguments of all rows.
+    fn call(
+        &self,
+        version: &dyn ModuleVersion,
+        call: &RowCall,
+        batch: &CallBatch,
+        judged: &mut BatchOutcome,
+    ) -> Result<Vec<Output>, StepError> {
+        let outcome = call.run(batch, |arguments| self.verdicts(version, arguments))?;
+        let rejected: Vec<_> = outcome.rejected.iter().map(|rejected| rejected.offset).collect();
+        let outputs = take_rows(outcome, None, judged)?;
+        for offset in rejected {
+            judged.rejected.entry(offset).and_modify(|it| it.module = Some(self.extension.module().clone()));
+        }
+        Ok(outputs)
+    }
+
+    fn verdicts(&self, version: &dyn ModuleVersion, batch: &CallBatch) -> Result<Vec<Verdict>, StepError> {
+        let transform = self.extension.create(version);
+        let transform = transform.map_err(|error| StepError::Busy(format!("{}: {error}", self.extension.module())))?;
+        judge(&*transform, batch).map_err(|fault| self.error(fault))
+    }
+
+    fn error(&self, fault: ModuleCallError) -> StepError {
+        match fault {
+            ModuleCallError::Busy(busy) => StepError::Busy(busy.reason),
+            fault => StepError::Failed(self.rejection(fault)),
+        }
+    }
+
+    fn apply(
+        &self,
+        batch: &CallBatch,
+        verdicts: Vec<Verdict>,
+        judged: &mut BatchOutcome,
+    ) -> Result<Option<Vec<Output>>, ModuleCallError> {
+        if verdicts.iter().all(|verdict| *verdict == Verdict::Pass) {
+            judged.passed[self.index].extend(batch.records().flatten().map(|record| record.offset));
+            return Ok(None);
+        }
+        let (mut outputs, mut room) = (Vec::new(), OutputRoom::default());
+        for (index, (record, verdict)) in batch.records().zip(verdicts).enumerate() {
+            let record = record?;
+            if let Verdict::Reject(reason) = verdict {
+                judged.rejected.entry(record.offset).or_insert(self.rejection(reason));
+            } else if verdict != Verdict::Drop {
+                let input = output(&record)?;
+                room.take(index, &input.record, &verdict)?;
+                let Verdict::Emit(emitted) = verdict else {
+                    outputs.push(input);
+                    continue;
+                };
+                let emitted = emitted.into_iter().map(|emitted| emitted.in_place_of(input.timestamp, &input.record));
+                outputs.extend(emitted.map(|(timestamp, record)| Output::new(input.offset, timestamp, record)));
+            }
+        }
+        judged.passed[self.index].extend(outputs.iter().map(|output| output.offset));
+        Ok(Some(outputs))
+    }
+
+    fn rejection(&self, reason: impl ToString) -> Rejection {
+        Rejection { module: Some(self.extension.module().clone()), step: Some(self.index), ..Rejection::new(reason) }
+    }
+}
+
+impl Versions {
+    /// Separate instances for one dry run. Blocks.
+    ///
+    /// # Errors
+    /// When one cannot be created.
+    pub(crate) fn for_dry_run(&self, engine: &EngineHandle) -> Result<Arc<Self>, ModuleLoadError> {
+        let versions = self.steps.iter().map(|version| engine.dry_run_version(&**version));
+        Ok(Arc::new(Self { steps: versions.collect::<Result<_, _>>()?, user: self.user.clone() }))
+    }
+}
+
+/// The outputs of SQL steps. Everything else goes to `judged`.
+fn take_rows(outcome: RowOutcome, keying: Option<Keying>, judged: &mut BatchOutcome) -> Result<Vec<Output>, StepError> {
+    // The task then continues with smaller batches.
+    if outcome.is_too_large {
+        return Err(StepError::Failed(Rejection {
+            is_too_large: true,
+            ..Rejection::new("the new rows are too large together")
+        }));
+    }
+    if judged.inputs.is_empty() {
+        let inputs = outcome.inputs.into_iter();
+        judged.inputs = inputs.map(|(offset, stored_at, time)| InputRecord { offset, stored_at, time }).collect();
+    }
+    outcome.passed.into_iter().for_each(|(step, offsets)| judged.passed[step] = offsets);
+    for it in outcome.rejected {
+        let rejection = Rejection { step: it.step, is_too_large: it.is_too_large, ..Rejection::new(it.reason) };
+        judged.rejected.entry(it.offset).or_insert(rejection);
+    }
+    judged.add_faults(outcome.faults);
+    let mut outputs = Vec::with_capacity(outcome.outputs.len());
+    for RowOutput { offset, timestamp, record, group } in outcome.outputs {
+        let mut output = Output::new(offset, timestamp, record);
+        if keying.is_none_or(|keying| keying.apply(&mut output, group, judged)) {
+            outputs.push(output);
+        }
+    }
+    Ok(outputs)
+}
+
+/// The outputs of a step, as the batch for the next; none without outputs.
+fn next_batch(batch: &CallBatch, outputs: Vec<Output>) -> Option<CallBatch> {
+    let section = batch.sections.first().filter(|_| !outputs.is_empty())?;
+    let records = outputs.into_iter().map(|output| (output.offset, output.timestamp, output.record));
+    let section = CallSection::at_offsets(section.topic.clone(), section.partition, &records.collect::<Vec<_>>());
+    Some(CallBatch { moment: batch.moment, sections: vec![section] })
+}
+
+fn output(record: &CallRecord<'_>) -> Result<Output, MalformedRecord> {
+    Ok(Output::new(record.offset, record.timestamp, record.to_record()?))
+}

@@ -1,0 +1,319 @@
+//! Makes the stages of a document. Consecutive built-in steps share one pass over the records, and so do consecutive SQL steps.
+
+use std::mem;
+
+use levada_api::{CallStep, ProcessorJoin, ProcessorRow, RowKindWord, SelectStep, SinkRow};
+use levada_engine::Extension;
+use levada_extension::{JsonMap, JsonPointerError, MappedValue};
+use levada_metadata::{
+    AggregateSpec, AggregationSpec, FieldSource, KeyPointers, ProcessorSpec, ProcessorStep, StateLayout,
+};
+use levada_model::TopicName;
+use levada_sql::{Columns, RowCall, RowChain, RowJoin, SqlError};
+use serde::de::DeserializeOwned;
+use thiserror::Error;
+
+use super::{Branch, ModuleStep, Pipeline, Stage};
+use crate::document::from_text;
+use crate::error::ProcessorError;
+use crate::steps::keys::{Changes, Keying, TimeUse};
+use crate::steps::scan::Scan;
+
+/// Why a document cannot run.
+#[derive(Debug, Error)]
+#[error("{detail}")]
+pub(crate) struct InvalidDocument {
+    /// A JSON pointer to the part.
+    pub(crate) pointer: String,
+    pub(crate) detail: String,
+}
+
+/// The steps so far. Either `scan` or `chain` takes the next ones.
+struct Builder {
+    stages: Vec<Stage>,
+    step_count: usize,
+    scan: Scan,
+    chain: Option<RowChain>,
+    /// Of the rows that the stages give.
+    columns: Columns,
+}
+
+impl Pipeline {
+    /// For the records of a source. Without state, the outputs are the records for the sink. Otherwise they have a group and a role.
+    ///
+    /// # Errors
+    /// When a pointer or an expression is invalid.
+    pub(crate) fn new(spec: &ProcessorSpec, topic: &TopicName) -> Result<Self, InvalidDocument> {
+        let branches = match spec.aggregation.as_ref().map(|it| (it, &it.aggregate)) {
+            None => vec![Builder::of_sources(spec)?.end_with_sink(spec)?],
+            Some((_, AggregateSpec::Table(_))) => vec![Builder::of_sources(spec)?.end_with_key()?],
+            Some((_, AggregateSpec::Join { text, steps })) => {
+                let join: ProcessorJoin = read_part(text)?;
+                let mut branches = Vec::new();
+                for (side, is_right, at) in [(&join.right, true, "/join/right"), (&join.left, false, "/join/left")] {
+                    if side.topic == topic.as_str() {
+                        branches.push(
+                            side_branch(&join, is_right, &steps[usize::from(is_right)])
+                                .map_err(|error| error.at(at))?,
+                        );
+                    }
+                }
+                branches
+            }
+            Some((aggregation, _)) => vec![Builder::of_sources(spec)?.end_with_group(aggregation)?],
+        };
+        match branches.is_empty() {
+            true => Err(InvalidDocument::new(format!("no side of the join reads {topic}")).at("/sources")),
+            false => Ok(Self::of_branches(branches)),
+        }
+    }
+
+    /// For regrouped records, which have passed the steps.
+    ///
+    /// # Errors
+    /// When a pointer is invalid.
+    pub(crate) fn regrouped(spec: &AggregationSpec) -> Result<Self, InvalidDocument> {
+        let stages = vec![Stage::Scan(Scan::first().end_with_group(spec, true)?)];
+        Ok(Self::of_branches(vec![Branch { stages, step_count: 0 }]))
+    }
+
+    /// For the results of an operator, which have these columns: the steps that follow, and the sink's row.
+    pub(crate) fn of_results(
+        spec: &ProcessorSpec,
+        columns: Columns,
+        steps: &[ProcessorStep],
+    ) -> Result<Self, InvalidDocument> {
+        let builder = Builder { stages: Vec::new(), step_count: 0, scan: Scan::default(), chain: None, columns };
+        Ok(Self::of_branches(vec![builder.add_steps(steps)?.end_with_sink(spec)?]))
+    }
+
+    /// The columns of the rows after the steps of a document without a join.
+    pub(crate) fn columns_after_steps(spec: &ProcessorSpec) -> Result<Columns, InvalidDocument> {
+        Ok(Builder::of_sources(spec)?.take_chain().columns())
+    }
+}
+
+impl Builder {
+    /// With all steps of a document that has no join.
+    fn of_sources(spec: &ProcessorSpec) -> Result<Self, InvalidDocument> {
+        let scan = Scan::of_sources(spec)?;
+        let is_table = matches!(spec.aggregation.as_ref().map(|it| &it.aggregate), Some(AggregateSpec::Table(_)));
+        let begins_with_sql = matches!(spec.steps.first(), Some(ProcessorStep::Select(_) | ProcessorStep::Call { .. }));
+        let builder = match &spec.sql.row {
+            Some(row) => Self::of_row(scan, &read_part(row)?)?,
+            None if is_table => {
+                Self::of_row(scan, &ProcessorRow { kind: RowKindWord::Table, ..ProcessorRow::default() })?
+            }
+            None if begins_with_sql => Self::of_row(scan, &ProcessorRow::default())?,
+            None => Self { stages: Vec::new(), step_count: 0, scan, chain: None, columns: Columns::open() },
+        };
+        builder.add_steps(&spec.steps)
+    }
+
+    /// `scan` only finds the time of a record, if a pointer names it.
+    fn of_row(scan: Scan, row: &ProcessorRow) -> Result<Self, InvalidDocument> {
+        let stages = Vec::from_iter((!scan.is_empty()).then_some(Stage::Scan(scan)));
+        let chain = Some(RowChain::of_source(row).map_err(|error| InvalidDocument::from(error).at("/row"))?);
+        Ok(Self { stages, step_count: 0, scan: Scan::default(), chain, columns: Columns::open() })
+    }
+
+    fn add_steps(mut self, steps: &[ProcessorStep]) -> Result<Self, InvalidDocument> {
+        self.step_count = steps.len();
+        for (index, step) in steps.iter().enumerate() {
+            self.add_step(index, step).map_err(|error| error.at(&format!("/steps/{index}")))?;
+        }
+        Ok(self)
+    }
+
+    fn add_step(&mut self, index: usize, step: &ProcessorStep) -> Result<(), InvalidDocument> {
+        match step {
+            ProcessorStep::Filter { pointer, tests } => self.scan().add_filter(index, pointer, tests)?,
+            ProcessorStep::Rekey(key) => self.scan().add_rekey(index, key)?,
+            ProcessorStep::Map { pick, set } => {
+                let scan = mem::take(self.scan()).end_with_map(index, json_map(pick.as_deref(), set)?);
+                self.stages.push(Stage::Scan(scan));
+                self.columns = self.columns.opened();
+            }
+            ProcessorStep::Transform { module, config } => {
+                self.end_pass();
+                self.stages
+                    .push(Stage::Module(ModuleStep { index, extension: Extension::new(module.clone(), config) }));
+                self.columns = self.columns.opened();
+            }
+            ProcessorStep::Select(text) => {
+                let mut chain = self.take_chain();
+                chain.select(index, &read_part::<SelectStep>(text)?)?;
+                self.chain = Some(chain);
+            }
+            ProcessorStep::Call { module, config, text } => {
+                self.end_pass();
+                let call = RowCall::new(index, &read_part::<CallStep>(text)?, &self.columns)?;
+                self.columns = call.columns();
+                self.stages.push(Stage::Call(
+                    ModuleStep { index, extension: Extension::new(module.clone(), config) },
+                    Box::new(call),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn end_with_sink(mut self, spec: &ProcessorSpec) -> Result<Branch, InvalidDocument> {
+        if let Some(row) = &spec.sql.sink_row {
+            let row: SinkRow = read_part(row)?;
+            let program =
+                self.take_chain().into_sink(&row).map_err(|error| InvalidDocument::from(error).at("/sink/row"))?;
+            self.stages.extend((!program.is_identity()).then(|| Stage::Rows(Box::new(program))));
+        }
+        Ok(self.end())
+    }
+
+    fn end_with_key(mut self) -> Result<Branch, InvalidDocument> {
+        let program = self.take_chain().into_rows();
+        self.stages.push(Stage::Keyed(Box::new(program), Keying::Table));
+        Ok(self.end())
+    }
+
+    fn end_with_group(mut self, aggregation: &AggregationSpec) -> Result<Branch, InvalidDocument> {
+        let group_by = aggregation.group_by.as_ref();
+        let sql = match &aggregation.aggregate {
+            AggregateSpec::Sql { text, .. } => Some(read_part::<levada_api::SqlAggregate>(text)?),
+            _ => None,
+        };
+        if sql.as_ref().is_some_and(|sql| sql.subtract) {
+            if self.chain.is_some() || self.step_count > 0 || !self.scan.is_empty() {
+                return Err(InvalidDocument::new("it reads the changes of a table: remove the row and the steps")
+                    .at("/aggregate/sql/subtract"));
+            }
+            let stages = vec![Stage::Changes(Changes::new(group_by.map_or(&[], KeyPointers::as_slice))?)];
+            return Ok(Branch { stages, step_count: 0 });
+        }
+        let columns = sql.and(self.chain.as_ref()).and_then(|chain| group_columns(group_by?, &chain.columns()));
+        match columns {
+            Some(columns) => {
+                let program = self
+                    .take_chain()
+                    .into_groups(&columns)
+                    .map_err(|error| InvalidDocument::from(error).at("/group_by"))?;
+                let time = TimeUse::of_aggregate(aggregation);
+                self.stages.push(Stage::Keyed(Box::new(program), Keying::Group(time)));
+            }
+            None => self.scan = mem::take(self.scan()).end_with_group(aggregation, false)?,
+        }
+        Ok(self.end())
+    }
+
+    fn end(mut self) -> Branch {
+        self.end_pass();
+        Branch { stages: self.stages, step_count: self.step_count }
+    }
+
+    /// The scan for the next built-in step.
+    fn scan(&mut self) -> &mut Scan {
+        if self.chain.is_some() {
+            self.end_pass();
+        }
+        &mut self.scan
+    }
+
+    /// The chain for the next SQL step.
+    fn take_chain(&mut self) -> RowChain {
+        self.chain.take().unwrap_or_else(|| {
+            self.end_pass();
+            RowChain::of_rows(&self.columns)
+        })
+    }
+
+    /// Adds the chain or the scan, unless it has nothing to do. The first scan always lists the inputs.
+    fn end_pass(&mut self) {
+        if let Some(chain) = self.chain.take() {
+            self.columns = chain.columns();
+            self.stages.push(Stage::Rows(Box::new(chain.into_rows())));
+        } else if self.scan.is_first() || !self.scan.is_empty() {
+            self.stages.push(Stage::Scan(mem::take(&mut self.scan)));
+        }
+    }
+}
+
+impl InvalidDocument {
+    fn new(detail: impl ToString) -> Self {
+        Self { pointer: String::new(), detail: detail.to_string() }
+    }
+
+    /// The same within a part of the document.
+    pub(crate) fn at(self, pointer: &str) -> Self {
+        Self { pointer: format!("{pointer}{}", self.pointer), ..self }
+    }
+}
+
+impl From<JsonPointerError> for InvalidDocument {
+    fn from(error: JsonPointerError) -> Self {
+        Self::new(error)
+    }
+}
+
+impl From<SqlError> for InvalidDocument {
+    fn from(error: SqlError) -> Self {
+        Self::new(error.detail)
+    }
+}
+
+impl From<InvalidDocument> for ProcessorError {
+    fn from(error: InvalidDocument) -> Self {
+        Self::Document(vec![(error.pointer, error.detail)])
+    }
+}
+
+/// A part of a document, from the text in the metadata.
+pub(crate) fn read_part<T: DeserializeOwned>(text: &str) -> Result<T, InvalidDocument> {
+    from_text(text).ok_or_else(|| InvalidDocument::new("a newer version of the broker has stored it"))
+}
+
+fn side_branch(join: &ProcessorJoin, is_right: bool, steps: &[ProcessorStep]) -> Result<Branch, InvalidDocument> {
+    let side = if is_right { &join.right } else { &join.left };
+    let mut builder = Builder::of_row(Scan::first(), &side.row)?.add_steps(steps)?;
+    let program = RowJoin::new(join)?.end_side(is_right, builder.take_chain())?;
+    let time = match (side.row.kind, join.right.row.kind) {
+        (RowKindWord::Table, _) => TimeUse::None,
+        (RowKindWord::Stream, RowKindWord::Table) => TimeUse::LookUp,
+        (RowKindWord::Stream, RowKindWord::Stream) => TimeUse::Windows,
+    };
+    let keying = if join.is_foreign_key() && !is_right { Keying::Referrer } else { Keying::Side { is_right, time } };
+    builder.stages.push(Stage::Keyed(Box::new(program), keying));
+    Ok(builder.end())
+}
+
+/// The steps whose counts the status shows at a topic that the processor reads.
+pub(crate) fn steps_at<'a>(spec: &'a ProcessorSpec, topic: &TopicName) -> &'a [ProcessorStep] {
+    let is_source = !topic.is_internal() || StateLayout::is_rows(topic);
+    match spec.aggregation.as_ref().map(|it| &it.aggregate) {
+        Some(AggregateSpec::Join { text, steps }) if is_source => {
+            let is_left = read_part::<ProcessorJoin>(text).is_ok_and(|join| join.left.topic == topic.as_str());
+            &steps[usize::from(!is_left)]
+        }
+        Some(AggregateSpec::Join { .. }) => &spec.steps,
+        _ if is_source => &spec.steps,
+        _ => &[],
+    }
+}
+
+/// The columns that the pointers name; none if one of them points to anything else.
+fn group_columns(group_by: &KeyPointers, columns: &Columns) -> Option<Vec<String>> {
+    let names = group_by.as_slice().iter().map(|pointer| {
+        let name = pointer.strip_prefix('/').filter(|name| !name.contains('/'))?.replace("~1", "/").replace("~0", "~");
+        columns.named.iter().any(|(column, _)| *column == name).then_some(name)
+    });
+    names.collect::<Option<_>>().filter(|_| !group_by.is_of_key())
+}
+
+fn json_map(pick: Option<&[String]>, set: &[(String, FieldSource)]) -> Result<JsonMap, JsonPointerError> {
+    let pick = pick.map(|pick| pick.iter().map(|pointer| pointer.parse()).collect()).transpose()?;
+    let set = set.iter().map(|(target, source)| {
+        let value = match source {
+            FieldSource::Constant(text) => MappedValue::Constant(text.clone()),
+            FieldSource::Pointer(pointer) => MappedValue::Input(pointer.parse()?),
+        };
+        Ok((target.parse()?, value))
+    });
+    Ok(JsonMap::new(pick, set.collect::<Result<_, _>>()?))
+}

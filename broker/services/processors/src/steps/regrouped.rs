@@ -1,0 +1,169 @@
+//! The records of the topic `__processor.NAME.groups`, as `broker/docs/formats/processor-groups.md` describes them.
+
+use bytes::{Buf, BufMut, Bytes};
+use levada_engine::RecordLocation;
+use levada_extension::{CallRecord, partition_of_key};
+use levada_model::{Header, ModuleDigest, ModuleName, Offset, PartitionIndex, Record, Timestamp, TopicName};
+use levada_streams::RecordPlace;
+
+use super::outcome::{Output, ReleasedTime, RowRole};
+
+/// The name of the last header.
+const ORIGIN: &str = "origin";
+/// The flag for a record that had a key.
+const HAS_KEY: u8 = 1;
+/// The flag for an event time that is too far ahead of the stored timestamp.
+const IS_AHEAD: u8 = 2;
+/// The flag for a record that names the versions of the steps' modules.
+const HAS_MODULES: u8 = 4;
+/// The flag for a record that advances stream time only with a later release record.
+const IS_HELD: u8 = 8;
+/// The bits of the flags from this one on are the number of a role.
+const ROLE_SHIFT: u8 = 4;
+/// By their numbers.
+const ROLES: [RowRole; 9] = {
+    use RowRole::{Copy, Left, LeftWithoutKey, Referrer, Removed, Replaced, Right, RightWithoutKey, Row};
+    [Row, Removed, Replaced, Left, Right, Copy, LeftWithoutKey, RightWithoutKey, Referrer]
+};
+/// The bytes of the header before the name of the topic.
+const FIXED_BYTES: usize = 22;
+
+/// A step that is a module: its index, the module, and its version.
+pub(crate) type StepVersion = (usize, ModuleName, ModuleDigest);
+
+/// The header with the origin.
+struct OriginHeader<'a> {
+    flags: u8,
+    stored_at: Timestamp,
+    partition: PartitionIndex,
+    offset: Offset,
+    topic: &'a [u8],
+    modules: &'a [u8],
+    key: &'a [u8],
+}
+
+impl<'a> OriginHeader<'a> {
+    fn decode(bytes: &'a [u8]) -> Option<Self> {
+        let (mut fixed, rest) = bytes.split_at_checked(FIXED_BYTES)?;
+        let (flags, stored_at) = (fixed.get_u8(), Timestamp(fixed.get_i64()));
+        let (partition, offset) = (PartitionIndex(fixed.get_u32()), Offset(fixed.get_u64()));
+        let (topic, mut rest) = rest.split_at_checked(fixed.get_u8().into())?;
+        let length = if flags & HAS_MODULES == 0 { 0 } else { rest.try_get_u32().ok()? };
+        let (modules, key) = rest.split_at_checked(length as usize)?;
+        Some(Self { flags, stored_at, partition, offset, topic, modules, key })
+    }
+}
+
+impl Output {
+    /// The place of a regrouped record in its source, and its timestamp there.
+    pub(crate) fn origin(&self) -> Option<(RecordLocation, Timestamp)> {
+        let origin = OriginHeader::decode(self.origin.as_ref()?)?;
+        let topic = TopicName::new(str::from_utf8(origin.topic).ok()?).ok()?;
+        Some(((topic, origin.partition, origin.offset), origin.stored_at))
+    }
+
+    /// The same place, for an aggregator.
+    pub(crate) fn origin_place(&self) -> Option<RecordPlace<'_>> {
+        let OriginHeader { topic, partition, offset, .. } = OriginHeader::decode(self.origin.as_ref()?)?;
+        Some(RecordPlace { topic: str::from_utf8(topic).ok()?, partition, offset })
+    }
+
+    /// The versions that made this regrouped record and the following ones of its partition; none if they have not changed.
+    pub(crate) fn step_versions(&self) -> Option<Vec<StepVersion>> {
+        let origin = OriginHeader::decode(self.origin.as_ref()?).filter(|origin| !origin.modules.is_empty())?;
+        serde_json::from_slice(origin.modules).ok()
+    }
+
+    /// Whether it is a regrouped record whose time is held back.
+    pub(crate) fn is_held(&self) -> bool {
+        self.origin.as_ref().is_some_and(|origin| origin[0] & IS_HELD != 0)
+    }
+
+    /// The time to which it advances stream time. If its event time is more than `ahead_ms` after its stored timestamp, it is the
+    /// stored one, so that one wrong clock makes no other record late. For a regrouped record, this was decided before.
+    pub(crate) fn advances_to(&self, ahead_ms: i64) -> Timestamp {
+        let (is_ahead, stored_at) = match self.origin.as_deref().and_then(OriginHeader::decode) {
+            Some(origin) => (origin.flags & IS_AHEAD != 0, origin.stored_at),
+            None => (self.timestamp.0 > self.stored_at.0.saturating_add(ahead_ms), self.stored_at),
+        };
+        // A record of a Kafka producer can have no timestamp, which is -1. Then there is nothing to compare with.
+        if is_ahead && stored_at.0 >= 0 { stored_at } else { self.timestamp }
+    }
+}
+
+/// The partition of a group key: the one that the built-in partitioner selects for a record with this key.
+pub(crate) fn partition_of(group: &[u8], count: u32) -> PartitionIndex {
+    PartitionIndex(if count == 1 { 0 } else { partition_of_key(group, count) })
+}
+
+/// The regrouped record for an output of this partition.
+pub(crate) fn wrap(
+    output: &Output,
+    topic: &TopicName,
+    partition: PartitionIndex,
+    ahead_ms: i64,
+    versions: &[StepVersion],
+    is_held: bool,
+) -> Record {
+    let (topic, key) = (topic.as_str(), output.record.key.as_deref());
+    let is_ahead = output.advances_to(ahead_ms) != output.timestamp;
+    let mut origin = Vec::with_capacity(FIXED_BYTES + topic.len() + key.map_or(0, <[u8]>::len));
+    let flags = (HAS_KEY * u8::from(key.is_some())) | (IS_AHEAD * u8::from(is_ahead)) | (IS_HELD * u8::from(is_held));
+    origin.put_u8(flags | ((output.role as u8) << ROLE_SHIFT));
+    origin.put_i64(output.stored_at.0);
+    origin.put_u32(partition.0);
+    origin.put_u64(output.offset.0);
+    origin.put_u8(u8::try_from(topic.len()).expect("a topic's name has at most 249 bytes"));
+    origin.put_slice(topic.as_bytes());
+    if !versions.is_empty() {
+        let text = serde_json::to_vec(versions).expect("plain data has a JSON form");
+        origin[0] |= HAS_MODULES;
+        origin.put_u32(u32::try_from(text.len()).expect("the number of steps is limited"));
+        origin.put_slice(&text);
+    }
+    origin.put_slice(key.unwrap_or_default());
+    let origin = Header { name: ORIGIN.to_owned(), value: Some(origin.into()) };
+    let headers = output.record.headers.iter().cloned().chain([origin]).collect();
+    Record { key: Some(output.group.clone()), value: output.record.value.clone(), headers }
+}
+
+/// The record that lets the held records before it advance stream time, up to a limit.
+pub(crate) fn release_record(ReleasedTime { limit, is_last }: ReleasedTime) -> Record {
+    let mut value = limit.0.to_be_bytes().to_vec();
+    if is_last {
+        value.push(1);
+    }
+    Record { value: Some(value.into()), ..Record::default() }
+}
+
+/// What a record without a key releases; none if it is a time record.
+pub(super) fn released_time(record: &CallRecord<'_>) -> Option<ReleasedTime> {
+    let (limit, rest) = record.value?.split_first_chunk()?;
+    Some(ReleasedTime { limit: Timestamp(i64::from_be_bytes(*limit)), is_last: !rest.is_empty() })
+}
+
+/// Makes a regrouped record what it was after the steps. Returns its group key; none if it is malformed.
+pub(super) fn unwrap(output: &mut Output) -> Option<Bytes> {
+    let bytes = output.record.headers.pop().filter(|header| header.name == ORIGIN)?.value?;
+    let origin = OriginHeader::decode(&bytes)?;
+    let key = (origin.flags & HAS_KEY != 0).then(|| bytes.slice_ref(origin.key));
+    output.role = *ROLES.get(usize::from(origin.flags >> ROLE_SHIFT))?;
+    output.origin = Some(bytes);
+    std::mem::replace(&mut output.record.key, key)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_without_a_stored_timestamp_advances_stream_time_to_its_event_time() {
+        for (stored_at, wanted) in [(-1, 5_000), (0, 0)] {
+            let output = Output {
+                stored_at: Timestamp(stored_at),
+                ..Output::new(Offset(0), Timestamp(5_000), Record::default())
+            };
+            assert_eq!(output.advances_to(1_000), Timestamp(wanted));
+        }
+    }
+}

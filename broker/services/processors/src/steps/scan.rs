@@ -1,0 +1,317 @@
+//! The built-in steps. All that read the same value share one scan of its JSON: the timestamp, filters, new keys, the group key
+//! and the aggregate's number. A record is copied out of its batch only if it passes.
+
+mod flaws;
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use bytes::Bytes;
+use levada_extension::{
+    CallBatch, CallRecord, JsonFilter, JsonMap, JsonPointer, JsonPointerError, JsonPointers, MalformedRecord,
+};
+use levada_metadata::{AggregationSpec, KeyPointers, ProcessorSpec, ProcessorStep};
+use levada_model::{JsonTest, TimeUnit, Timestamp, json, limits};
+use levada_streams::group_key;
+
+use super::keys::TimeUse;
+use super::outcome::{BatchOutcome, InputRecord, Output, Rejection, StepError};
+use super::regrouped;
+pub(crate) use flaws::describe_field;
+
+/// Consecutive built-in steps, up to one that changes the value. They name pointers by their indexes in `pointers`.
+#[derive(Default)]
+pub(super) struct Scan {
+    pointers: JsonPointers,
+    /// Whether it gets the stored records.
+    is_first: bool,
+    time: Option<usize>,
+    time_unit: Option<TimeUnit>,
+    /// Whether a tombstone keeps its own timestamp, although the time of other records is in their value.
+    keeps_tombstones: bool,
+    /// With their indexes in the document.
+    steps: Vec<(usize, Step)>,
+    end: End,
+    /// Of the aggregate at its end.
+    time_use: TimeUse,
+    number: Option<usize>,
+}
+
+enum Step {
+    Filter(JsonFilter, usize),
+    Rekey(KeyFields),
+}
+
+/// The fields that make a key.
+struct KeyFields {
+    pointers: Vec<JsonPointer>,
+    is_of_key: bool,
+    /// Their indexes among the pointers of the scan, if they are in the value.
+    indexes: Vec<usize>,
+}
+
+/// What happens to the records that pass the steps.
+#[derive(Default)]
+enum End {
+    #[default]
+    Pass,
+    /// A step with this index changes their value.
+    Map(usize, JsonMap),
+    /// They get a group key: from these pointers, or their own key.
+    Group(Option<KeyFields>),
+    /// They come from the internal topic, with their group key.
+    Regrouped,
+}
+
+impl Scan {
+    /// The scan of stored records, with their own timestamps.
+    pub(crate) fn first() -> Self {
+        Self { is_first: true, ..Self::default() }
+    }
+
+    /// The scan of the sources' records, with the times that the document names.
+    pub(super) fn of_sources(spec: &ProcessorSpec) -> Result<Self, JsonPointerError> {
+        // In a window, the timestamp of a tombstone would be a time of another clock.
+        let keeps_tombstones = spec.aggregation.is_none()
+            && spec.steps.iter().any(|step| matches!(step, ProcessorStep::Rekey(key) if key.is_of_key()));
+        let mut scan = Self { time_unit: spec.time_unit, keeps_tombstones, ..Self::first() };
+        scan.time = spec.timestamp.as_ref().map(|pointer| scan.add(pointer)).transpose()?;
+        Ok(scan)
+    }
+
+    pub(super) fn add_filter(
+        &mut self,
+        step: usize,
+        pointer: &str,
+        tests: &[JsonTest],
+    ) -> Result<(), JsonPointerError> {
+        let filter = Step::Filter(JsonFilter::new(pointer.parse()?, tests.to_vec()), self.add(pointer)?);
+        self.steps.push((step, filter));
+        Ok(())
+    }
+
+    pub(super) fn add_rekey(&mut self, step: usize, key: &KeyPointers) -> Result<(), JsonPointerError> {
+        let key = self.add_key(key)?;
+        self.steps.push((step, Step::Rekey(key)));
+        Ok(())
+    }
+
+    pub(super) fn end_with_map(self, step: usize, map: JsonMap) -> Self {
+        Self { end: End::Map(step, map), ..self }
+    }
+
+    /// Ends it with what the aggregate needs.
+    pub(super) fn end_with_group(
+        mut self,
+        spec: &AggregationSpec,
+        is_regrouped: bool,
+    ) -> Result<Self, JsonPointerError> {
+        self.number = spec.aggregate.pointer().map(|pointer| self.add(pointer)).transpose()?;
+        self.time_use = TimeUse::of_aggregate(spec);
+        self.end = match is_regrouped {
+            true => End::Regrouped,
+            false => End::Group(spec.group_by.as_ref().map(|key| self.add_key(key)).transpose()?),
+        };
+        Ok(self)
+    }
+
+    /// Whether it gets the stored records.
+    pub(crate) fn is_first(&self) -> bool {
+        self.is_first
+    }
+
+    /// Whether it passes all records as they are.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.time.is_none() && self.steps.is_empty() && matches!(self.end, End::Pass)
+    }
+
+    /// The outputs for a batch; none if they are the batch itself. Everything else goes to `judged`.
+    pub(crate) fn run(&self, batch: &CallBatch, judged: &mut BatchOutcome) -> Result<Option<Vec<Output>>, StepError> {
+        let is_empty = self.is_empty();
+        let mut outputs = Vec::with_capacity(if is_empty { 0 } else { batch.record_count() });
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        for record in batch.records() {
+            let record = record?;
+            if let End::Regrouped = self.end {
+                judged.quiet_at = None;
+                if record.key.is_none() {
+                    match regrouped::released_time(&record) {
+                        Some(released) => judged.releases.push((record.offset, released)),
+                        None => judged.quiet_at = Some(record.timestamp),
+                    }
+                    continue;
+                }
+            }
+            self.pointers.find(record.value.unwrap_or_default(), &mut found);
+            let time = self.time_of(&record, &found, judged);
+            if self.is_first {
+                judged.inputs.push(InputRecord { offset: record.offset, stored_at: record.timestamp, time });
+            }
+            let Some(time) = time.filter(|_| !is_empty) else { continue };
+            let Some(output) = self.run_steps(&record, time, &found, judged)? else { continue };
+            // A map can multiply the bytes. Then the task continues with smaller batches.
+            if matches!(self.end, End::Map(..)) && bytes > limits::MODULE_OUTPUT_BYTES_MAX {
+                return Err(StepError::Failed(Rejection::new("the new values are too large together")));
+            }
+            bytes += output.record.value.as_ref().map_or(0, Bytes::len);
+            outputs.push(output);
+        }
+        Ok((!is_empty).then_some(outputs))
+    }
+
+    /// The event time of a record. Without one, the record is skipped.
+    fn time_of(&self, record: &CallRecord<'_>, found: &[Option<&str>], judged: &mut BatchOutcome) -> Option<Timestamp> {
+        let at = self.time.filter(|_| record.value.is_some() || !self.keeps_tombstones);
+        let Some(at) = at else { return Some(record.timestamp) };
+        let time =
+            found[at].and_then(json::text).and_then(|text| self.time_unit.unwrap_or_default().parse_time(&text).ok());
+        match (time, found[at]) {
+            (Some(time), _) if time.is_usual() => (),
+            (Some(_), Some(json)) => self.check_unit(record, at, json, judged),
+            _ => self.skip_time(record, at, found[at], judged),
+        }
+        time
+    }
+
+    fn run_steps(
+        &self,
+        record: &CallRecord<'_>,
+        time: Timestamp,
+        found: &[Option<&str>],
+        judged: &mut BatchOutcome,
+    ) -> Result<Option<Output>, MalformedRecord> {
+        let mut key = None::<Cow<'_, str>>;
+        for (index, step) in &self.steps {
+            match step {
+                Step::Filter(filter, at) if filter.keeps_found(found[*at]) => {
+                    if found[*at].is_none() && filter.compares_values() {
+                        self.note_untested(record, *index, *at, judged);
+                    }
+                }
+                Step::Filter(filter, at) => {
+                    if !filter.can_compare(found[*at]) {
+                        self.note_filtered(record, *index, *at, judged);
+                    }
+                    return Ok(None);
+                }
+                Step::Rekey(fields) => {
+                    let old_key = key.as_deref().map(str::as_bytes).or(record.key);
+                    key = fields.find(Some(*index), record, old_key, found, judged);
+                    if key.is_none() {
+                        return Ok(None);
+                    }
+                }
+            }
+            judged.passed[*index].push(record.offset);
+        }
+        let mut output = Output::new(record.offset, time, record.to_record()?);
+        if let Some(key) = key {
+            output.record.key = Some(shared(key, &output));
+        }
+        if let (Some(number), Some(value)) = (self.number.and_then(|at| found[at]), record.value) {
+            output.number = range_in(value, number);
+        }
+        Ok(self.finish(record, output, found, judged))
+    }
+
+    fn finish(
+        &self,
+        record: &CallRecord<'_>,
+        mut output: Output,
+        found: &[Option<&str>],
+        judged: &mut BatchOutcome,
+    ) -> Option<Output> {
+        let group = match &self.end {
+            End::Pass => return Some(output),
+            End::Map(step, map) => return apply_map(*step, map, record, output, judged),
+            End::Group(None) => output.record.key.clone(),
+            End::Group(Some(fields)) => {
+                Some(shared(fields.find(None, record, output.record.key.as_deref(), found, judged)?, &output))
+            }
+            End::Regrouped => regrouped::unwrap(&mut output),
+        };
+        // The regroup task has checked the time.
+        let has_valid_time = matches!(self.end, End::Regrouped) || self.time_use.accept(&mut output.timestamp);
+        match group.filter(|group| str::from_utf8(group).is_ok()) {
+            Some(group) if has_valid_time => return Some(Output { group, ..output }),
+            Some(_) => flaws::skip_range(record, output.timestamp, judged),
+            None => flaws::skip_group(record, output.record.key.is_some(), judged),
+        }
+        None
+    }
+
+    fn add(&mut self, pointer: &str) -> Result<usize, JsonPointerError> {
+        Ok(self.pointers.add(&pointer.parse()?))
+    }
+
+    fn add_key(&mut self, key: &KeyPointers) -> Result<KeyFields, JsonPointerError> {
+        let pointers = key.as_slice().iter().map(|pointer| pointer.parse()).collect::<Result<Vec<_>, _>>()?;
+        let in_value = pointers.iter().filter(|_| !key.is_of_key());
+        let indexes = in_value.map(|pointer| self.pointers.add(pointer)).collect();
+        Ok(KeyFields { pointers, is_of_key: key.is_of_key(), indexes })
+    }
+}
+
+impl KeyFields {
+    /// The new key of a record that has `key` now. Without one, the record is skipped. `step` is the index of a rekey.
+    fn find<'a>(
+        &self,
+        step: Option<usize>,
+        record: &CallRecord<'_>,
+        key: Option<&[u8]>,
+        found: &[Option<&'a str>],
+        judged: &mut BatchOutcome,
+    ) -> Option<Cow<'a, str>> {
+        let new_key = match self.indexes[..] {
+            _ if self.is_of_key => {
+                let found: Vec<_> = self.pointers.iter().map(|pointer| pointer.find(key?)).collect();
+                group_key(&found).map(|key| Cow::Owned(key.into_owned()))
+            }
+            [at] => group_key(&[found[at]]),
+            _ => group_key(&self.indexes.iter().map(|at| found[*at]).collect::<Vec<_>>()),
+        };
+        if new_key.is_none() {
+            self.skip(step, record, if self.is_of_key { key } else { record.value }, judged);
+        }
+        new_key
+    }
+}
+
+/// Changes the value. A tombstone stays one.
+fn apply_map(
+    step: usize,
+    map: &JsonMap,
+    record: &CallRecord<'_>,
+    mut output: Output,
+    judged: &mut BatchOutcome,
+) -> Option<Output> {
+    let mut missing = Vec::new();
+    if let Some(value) = &mut output.record.value {
+        match map.apply(value, limits::MODULE_OUTPUT_BYTES_MAX, &mut missing) {
+            Ok(mapped) => *value = mapped.into(),
+            Err(error) => {
+                judged.rejected.entry(output.offset).or_insert(Rejection { step: Some(step), ..Rejection::new(error) });
+                return None;
+            }
+        }
+    }
+    for (field, pointer) in map.inputs().filter(|(field, _)| record.value.is_none() || missing.contains(field)) {
+        flaws::note_unmapped(record, (step, field), pointer, judged);
+    }
+    judged.passed[step].push(output.offset);
+    Some(output)
+}
+
+/// A key that was found in the value of an output. If possible, it shares the value's memory.
+fn shared(key: Cow<'_, str>, output: &Output) -> Bytes {
+    match (key, &output.record.value) {
+        (Cow::Borrowed(key), Some(value)) => value.slice_ref(key.as_bytes()),
+        (key, _) => key.into_owned().into(),
+    }
+}
+
+/// The place of a text that is a part of the value.
+fn range_in(value: &[u8], part: &str) -> Range<usize> {
+    let start = part.as_ptr().addr() - value.as_ptr().addr();
+    start..start + part.len()
+}

@@ -1,0 +1,138 @@
+//! The messages for a record in which a built-in step cannot use a field.
+
+use std::collections::BTreeMap;
+
+use levada_extension::{CallRecord, JsonPointer};
+use levada_model::{TimeDoubt, Timestamp, json};
+use serde::de::IgnoredAny;
+
+use super::{KeyFields, Scan};
+use crate::steps::findings::{WarningRule, excerpt};
+use crate::steps::outcome::{BatchOutcome, Flaw, FlawKind};
+
+impl Scan {
+    /// Skips a record without a time.
+    pub(super) fn skip_time(&self, record: &CallRecord<'_>, at: usize, found: Option<&str>, judged: &mut BatchOutcome) {
+        let pointer = self.pointers.get(at);
+        judged.skip(FlawKind::NoTime, record.offset, || {
+            let detail =
+                match found.and_then(json::text).map(|text| self.time_unit.unwrap_or_default().parse_time(&text)) {
+                    Some(Err(error)) => error.to_string(),
+                    _ => describe_field(pointer, record.value),
+                };
+            Flaw::new(format!("skipped, because timestamp finds no time at {pointer}"), detail)
+        });
+    }
+
+    /// Notes a time whose number is probably in another unit. It is used as the document says: small times can be meant.
+    pub(super) fn check_unit(&self, record: &CallRecord<'_>, at: usize, json: &str, judged: &mut BatchOutcome) {
+        let Some(doubt) = json::text(json).and_then(|text| TimeDoubt::of(text.trim(), self.time_unit)) else { return };
+        let kind = if doubt == TimeDoubt::CompactDate { FlawKind::CompactDate } else { FlawKind::OtherUnit };
+        judged.note(kind, record.offset, || {
+            let remedy = match doubt {
+                TimeDoubt::Unit(unit) => format!(r#"set "unit":"{unit}" in timestamp"#),
+                TimeDoubt::CompactDate => "write it like 2026-01-31".to_owned(),
+            };
+            let pointer = self.pointers.get(at);
+            let unit = self.time_unit.unwrap_or_default().name();
+            let cause =
+                format!("with a time at {pointer} that is read as {unit}, but looks like {}: {remedy}", doubt.name());
+            Flaw::new(cause, describe_field(pointer, record.value))
+        });
+    }
+
+    /// Notes a record that a filter drops because of the kind of its field, and not because of its value.
+    pub(super) fn note_filtered(&self, record: &CallRecord<'_>, step: usize, at: usize, judged: &mut BatchOutcome) {
+        judged.note(FlawKind::Filter(step), record.offset, || {
+            let pointer = self.pointers.get(at);
+            let cause = format!(
+                "dropped by the filter of step {step}, which has passed none, and finds no value of the tested type at {pointer}"
+            );
+            Flaw { rule: WarningRule::NonePassed(step), ..Flaw::new(cause, describe_field(pointer, record.value)) }
+        });
+    }
+
+    /// Notes a record that passes a filter only because it lacks the field.
+    pub(super) fn note_untested(&self, record: &CallRecord<'_>, step: usize, at: usize, judged: &mut BatchOutcome) {
+        judged.note(FlawKind::Untested(step), record.offset, || {
+            let pointer = self.pointers.get(at);
+            let cause = format!("passed by the filter of step {step}, which finds a value at {pointer} in none");
+            Flaw { rule: WarningRule::AllRead(step), ..Flaw::new(cause, describe_field(pointer, record.value)) }
+        });
+    }
+}
+
+impl KeyFields {
+    /// Skips a record for which a rekey with this index, or else the group, finds no key in `document`.
+    pub(super) fn skip(
+        &self,
+        step: Option<usize>,
+        record: &CallRecord<'_>,
+        document: Option<&[u8]>,
+        judged: &mut BatchOutcome,
+    ) {
+        let is_tombstone = document.is_none() && !self.is_of_key;
+        judged.skip(FlawKind::NoKey { step, is_tombstone }, record.offset, || {
+            let reader = step.map_or("group_by".to_owned(), |step| format!("the rekey of step {step}"));
+            let pointers: Vec<_> = self.pointers.iter().map(ToString::to_string).collect();
+            let (pointers, part) = (pointers.join(" and "), if self.is_of_key { "key" } else { "value" });
+            let cause = format!("skipped, because {reader} finds no key at {pointers} of the {part}");
+            if is_tombstone {
+                let remedy = r#"to keep deletes, take the key from their JSON key, with "of":"key""#;
+                return Flaw::new(format!("{cause} of a tombstone: {remedy}"), "it has no value");
+            }
+            let mut all = self.pointers.iter();
+            let missing = all.find(|pointer| document.and_then(|it| pointer.find(it)).is_none_or(|it| it == "null"));
+            let detail = missing.zip(document).map(|(pointer, document)| describe_field(pointer, Some(document)));
+            Flaw::new(cause, detail.unwrap_or_else(|| "it has no key".to_owned()))
+        });
+    }
+}
+
+/// Notes a record that lacks a field which a map picks or copies.
+pub(super) fn note_unmapped(
+    record: &CallRecord<'_>,
+    (step, field): (usize, usize),
+    pointer: &JsonPointer,
+    judged: &mut BatchOutcome,
+) {
+    judged.note(FlawKind::Unmapped(step, field), record.offset, || {
+        let cause = format!("changed by the map of step {step}, which finds a value at {pointer} in none");
+        Flaw { rule: WarningRule::AllPassed(step), ..Flaw::new(cause, describe_field(pointer, record.value)) }
+    });
+}
+
+/// Skips a record whose own key is no group key.
+pub(super) fn skip_group(record: &CallRecord<'_>, has_key: bool, judged: &mut BatchOutcome) {
+    judged.skip(FlawKind::NoGroup, record.offset, || {
+        let cause = r#"skipped, because the group is the record's key, which must be text: produce with a key, or add "group_by""#;
+        Flaw::new(cause.to_owned(), if has_key { "its key is not UTF-8" } else { "it has no key" })
+    });
+}
+
+/// Skips a record whose time no window can have.
+pub(super) fn skip_range(record: &CallRecord<'_>, time: Timestamp, judged: &mut BatchOutcome) {
+    judged.skip(FlawKind::TimeRange, record.offset, || {
+        Flaw::new("skipped, because the time is before 1970 or too large".to_owned(), format!("it is {time} ms"))
+    });
+}
+
+/// What a document has at a pointer. If it has nothing, the fields that it has on the way there.
+pub(crate) fn describe_field(pointer: &JsonPointer, document: Option<&[u8]>) -> String {
+    let Some(document) = document else { return "it is a tombstone".to_owned() };
+    if let Some(json) = pointer.find(document) {
+        return format!("it has {} there", excerpt(json));
+    }
+    let path = pointer.to_string();
+    let mut parents = path.rmatch_indices('/').map(|(end, _)| &path[..end]);
+    let found = parents.find_map(|parent| Some((parent, parent.parse::<JsonPointer>().ok()?.find(document)?)));
+    let Some((parent, json)) = found else { return "it is not JSON".to_owned() };
+    match serde_json::from_str::<BTreeMap<String, IgnoredAny>>(json) {
+        Ok(fields) if !fields.is_empty() => {
+            let pointers: Vec<_> = fields.keys().map(|name| format!("{parent}/{name}")).collect();
+            format!("it has only {}", excerpt(&pointers.join(", ")))
+        }
+        _ if parent.is_empty() => format!("it is {}", excerpt(json)),
+        _ => format!("it has {} at {parent}", excerpt(json)),
+    }
+}

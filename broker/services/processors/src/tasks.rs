@@ -1,0 +1,11 @@
+//! The tasks of processors. `task` has the loop of all three kinds: `forward` has no state, `regroup` sorts records by group, and
+//! `window` has the state.
+//!
+//! Not here: which tasks run on this node (`runner`).
+
+mod first_positions;
+pub(crate) mod forward;
+pub(crate) mod mixed_sources;
+pub(crate) mod regroup;
+pub(crate) mod task;
+pub(crate) mod window;

@@ -1,0 +1,66 @@
+//! Commits the positions at which the tasks of a processor begin. Not here: the form of a position (`state::positions`).
+
+use levada_engine::{Topic, highest_reset_epoch, split_reset_epoch};
+use levada_extension::TopicPartition;
+use levada_metadata::StartPosition;
+use levada_model::GroupName;
+
+use crate::definition::Definition;
+use crate::error::ProcessorError;
+use crate::registry::processors::Processors;
+use crate::state::positions::Position;
+use crate::task_error::Halt;
+
+impl Processors {
+    /// Commits the first position in each partition of a source that has none: that of the metadata, or else `start` in a new
+    /// source. Partitions that were added later begin at their start. Of several nodes, the first one decides.
+    ///
+    /// It comes before the commits of a task, so that the coordinator knows the reset epoch.
+    pub(crate) async fn begin_positions(
+        &self,
+        definition: &Definition,
+        topic: &Topic,
+        start: StartPosition,
+    ) -> Result<(), Halt> {
+        let (engine, group) = (&self.engine, GroupName::of_processor(&definition.name));
+        let mut committed = self.engine.positions(&group).await?;
+        if highest_reset_epoch(committed.values()) > definition.reset_epoch() {
+            engine.catch_up().await?;
+            // A cluster can be recovered from a node whose metadata lack the last reset.
+            return Err(match engine.image().reset_epoch(&definition.name) > definition.reset_epoch() {
+                true => Halt::Finished,
+                false => Halt::failed("the metadata have lost its last reset or deletion: reset the processor"),
+            });
+        }
+        committed.retain(|at, it| at.topic == topic.id() && split_reset_epoch(it).1 == definition.reset_epoch());
+        let is_new = committed.is_empty() && definition.first_positions().iter().all(|at| at.topic != topic.id());
+        let start = if is_new { start } else { StartPosition::Earliest };
+        let (state, mut commits) = (topic.state_full(), Vec::new());
+        for partition in state.partitions().filter(|partition| partition.is_available()) {
+            if committed.contains_key(&TopicPartition { topic: topic.id(), partition: partition.index() }) {
+                continue;
+            }
+            let position = match Position::find(&committed, definition, topic.id(), partition.index()) {
+                Some(position) => position,
+                None => Position::at(engine.resolve_position(topic, partition, start).await?),
+            };
+            commits.push(position.to_commit(engine, definition, partition, None, None));
+        }
+        if commits.is_empty() {
+            return Ok(());
+        }
+        Ok(self.engine.commit_first_positions(&group, commits).await?)
+    }
+
+    /// Commits the first positions after a reset, so that the group shows them before a task runs.
+    pub(crate) async fn show_first_positions(&self, definition: &Definition) -> Result<(), ProcessorError> {
+        let commits = Vec::from_iter(definition.first_positions().iter().filter_map(|at| {
+            let partition = self.engine.topic_by_id(at.topic)?.state().partition(at.partition)?.clone();
+            Some(Position::from(*at).to_commit(&self.engine, definition, &partition, None, None))
+        }));
+        if commits.is_empty() {
+            return Ok(());
+        }
+        Ok(self.engine.commit_first_positions(&GroupName::of_processor(&definition.name), commits).await?)
+    }
+}

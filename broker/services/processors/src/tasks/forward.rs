@@ -1,0 +1,148 @@
+//! The task of a processor without an aggregate: it writes the outputs of the steps for one partition to the sink.
+
+use std::ops::ControlFlow::{Break, Continue};
+use std::ops::RangeInclusive;
+
+use levada_engine::ProduceRecord;
+use levada_metadata::{ProcessorSpec, Then};
+use levada_model::{PartitionIndex, Timestamp, TimestampType};
+
+use super::task::batches::FailedPart;
+use super::task::commit_session::{CommitSession, Stored, latest_time, portion_len};
+use super::task::source::Batch;
+use super::task::{Plan, Task, Turn, Work};
+use crate::definition::TaskId;
+use crate::document::has_sink_time;
+use crate::registry::processors::Processors;
+use crate::state::positions::Position;
+use crate::steps::outcome::{Output, Rejection};
+use crate::task_error::Halt;
+
+/// The work of a task without state.
+pub(crate) struct ForwardTask;
+
+/// Decides the timestamps of the sink's records.
+struct SinkTimes {
+    /// Whether the rows have their time in a column, so that their records need not have it.
+    has_column: bool,
+    /// What the sink accepts; none if it sets the timestamps itself.
+    accepted: Option<RangeInclusive<Timestamp>>,
+}
+
+impl Work for ForwardTask {
+    async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
+        let (plan, source) = (&task.plan, &task.sources[0]);
+        let (topic, partition) = (source.topic.id(), source.partition.index());
+        task.session = CommitSession::open(processors, &plan.definition, TaskId::Forward((topic, partition))).await?;
+        let committed = processors.engine.positions(&plan.group).await?;
+        let position = Position::find(&committed, &plan.definition, topic, partition).ok_or(Halt::Finished)?;
+        task.continue_counts(&committed);
+        task.begin_at(0, position).await
+    }
+
+    async fn take_turn(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt> {
+        if !task.sources[0].has_news() {
+            return Ok(Turn::Nothing(None));
+        }
+        let Some(_permits) = task.permits(processors).await else { return Ok(Turn::Done) };
+        let mut batch = match task.next_batch(processors, 0).await? {
+            Continue(batch) => batch,
+            Break(turn) => return Ok(turn),
+        };
+        let (outputs, end) = (batch.outputs.clone(), batch.input.next);
+        let mut rest = &outputs[..];
+        while !rest.is_empty() {
+            // All outputs of one input are in the same portion.
+            let last = rest[portion_len(rest.iter().map(|output| output.record.size_bytes())) - 1].offset;
+            let portion;
+            (portion, rest) = rest.split_at(rest.partition_point(|output| output.offset <= last));
+            if let Some(failed) = store(task, processors, &mut batch, portion.iter().collect()).await? {
+                return task.isolate(processors, &mut batch, failed).await;
+            }
+        }
+        task.settle(processors, &mut batch, end).await?;
+        Ok(Turn::Done)
+    }
+
+    async fn commit(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
+        task.commit_positions(processors, None).await
+    }
+}
+
+impl SinkTimes {
+    fn new(plan: &Plan, now: Timestamp) -> Self {
+        let sink = plan.sink.state();
+        let is_checked = sink.config.timestamp_type == TimestampType::CreateTime;
+        Self {
+            has_column: has_sink_time(&plan.spec),
+            accepted: is_checked.then(|| Timestamp(0)..=latest_time(&sink, now)),
+        }
+    }
+
+    fn of(&self, output: &Output) -> Timestamp {
+        let is_refused = self.accepted.as_ref().is_some_and(|accepted| !accepted.contains(&output.timestamp));
+        if is_refused && self.has_column { output.stored_at } else { output.timestamp }
+    }
+
+    /// The time -1 must not pass for a missing timestamp, for which a record gets the time of the clock.
+    fn is_too_early(&self, output: &Output) -> bool {
+        let time = self.of(output);
+        self.accepted.is_some() && time.0 < 0 && time != output.stored_at
+    }
+}
+
+/// Moves the position to a portion of outputs, and stores it. Records that the sink refuses are treated like records that a module
+/// rejects. Returns the records on which the sink's validator fails.
+async fn store(
+    task: &mut Task,
+    processors: &Processors,
+    batch: &mut Batch,
+    mut portion: Vec<&Output>,
+) -> Result<Option<FailedPart>, Halt> {
+    let plan = task.plan.clone();
+    let times = SinkTimes::new(&plan, processors.engine.now());
+    for output in portion.iter().filter(|output| times.is_too_early(output)) {
+        batch.judged.rejected.entry(output.offset).or_insert_with(|| too_early(&plan.spec, output.timestamp));
+    }
+    loop {
+        let rejected = &batch.judged.rejected;
+        let stops_at = rejected.keys().next().filter(|_| plan.spec.on_error.then == Then::Pause);
+        portion.retain(|output| stops_at.map_or(!rejected.contains_key(&output.offset), |at| output.offset < *at));
+        let Some(first) = portion.first().map(|output| output.offset) else { return Ok(None) };
+        task.settle(processors, batch, first).await?;
+        // The row of a query keeps its order also without a key.
+        let kept = PartitionIndex(task.sources[0].partition.index().0 % plan.sink.state().active_count);
+        let kept = plan.spec.sql_field().map(|_| kept);
+        let records = portion
+            .iter()
+            .map(|output| ProduceRecord {
+                record: output.record.clone(),
+                // A record of a Kafka producer can have no timestamp, which is -1.
+                timestamp: Some(times.of(output)).filter(|time| time.0 != -1),
+                partition: kept.filter(|_| output.record.key.is_none()),
+            })
+            .collect();
+        match task.produce(processors, &plan.sink, records).await? {
+            Stored::All => {
+                task.sources[0].is_whole = false;
+                task.sources[0].counts.records_out += portion.len() as u64;
+                return Ok(None);
+            }
+            Stored::Refused(refused) => {
+                for (index, reason) in refused {
+                    batch.judged.rejected.entry(portion[index].offset).or_insert(Rejection::new(reason));
+                }
+            }
+            Stored::Failed(rejection) => {
+                let second_half = portion.iter().skip(portion.len() / 2).map(|output| output.offset);
+                let middle = second_half.filter(|offset| *offset > first).min();
+                return Ok(Some(FailedPart { first, middle, rejection }));
+            }
+        }
+    }
+}
+
+fn too_early(spec: &ProcessorSpec, time: Timestamp) -> Rejection {
+    let remedy = if spec.sql.query.is_some() { ": set TIMESTAMP on the result" } else { "" };
+    Rejection::new(format!("its time, {} ms, is before 1970{remedy}", time.0))
+}

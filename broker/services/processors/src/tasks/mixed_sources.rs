@@ -1,0 +1,80 @@
+//! Which sources are *mixed*: their writers put records out of order, although the writers' input is sorted by time. The metadata
+//! say so. Not here: how stream time waits for these writers (`time_hold`).
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+
+use levada_api::{JoinKindWord, RowKindWord};
+use levada_metadata::{Image, ProcessorSpec, StateLayout};
+use levada_model::{ProcessorName, TopicName};
+use levada_sql::plan::Declaration;
+
+use crate::document::{from_text, is_table, join_of};
+
+/// Finds out for a running task when one of its sources becomes mixed.
+#[derive(Default)]
+pub(super) struct MixingWatch {
+    /// The last image in which none was.
+    checked: Weak<Image>,
+}
+
+impl MixingWatch {
+    /// The same as [`has_mixed_source`], but quick while the metadata do not change.
+    pub(super) fn is_mixed(&mut self, image: &Arc<Image>, spec: &ProcessorSpec) -> bool {
+        if self.checked.as_ptr() != Arc::as_ptr(image) && has_mixed_source(image, spec) {
+            return true;
+        }
+        self.checked = Arc::downgrade(image);
+        false
+    }
+}
+
+/// Whether a document has stream time, and reads a stream that is mixed.
+pub(crate) fn has_mixed_source(image: &Image, spec: &ProcessorSpec) -> bool {
+    let has_windows = spec.aggregation.as_ref().is_some_and(|aggregation| aggregation.window.is_some());
+    if !has_windows && !spec.waits_for_writers() {
+        return false;
+    }
+    let (mut readers, mut seen) = (vec![spec], BTreeSet::new());
+    while let Some(reader) = readers.pop() {
+        for topic in reader.sources.iter().map(|source| &source.topic) {
+            if had_query(image, topic) && !is_table(reader, topic) {
+                return true;
+            }
+            let mut writers = image.writers_of(topic);
+            let Some(writer) = writers.next().filter(|_| !is_table(reader, topic)) else { continue };
+            if writers.next().is_some() || !keeps_order(image, writer) {
+                return true;
+            }
+            if seen.insert(writer) {
+                readers.push(&image.processors[writer].spec);
+            }
+        }
+    }
+    false
+}
+
+/// Whether a query wrote a stream on this topic, and was terminated. Only its name is left, which begins with that of the stream.
+fn had_query(image: &Image, topic: &TopicName) -> bool {
+    let deleted = image.resets.keys().filter(|name| !image.processors.contains_key(name)).map(ProcessorName::as_str);
+    let streams = deleted.map(|name| name.rsplit_once(".insert-").map_or(name, |(stream, _)| stream));
+    let mut declared = streams.filter_map(|stream| image.declarations.get(&TopicName::new(stream).ok()?));
+    declared.any(|text| from_text::<Declaration>(text).is_some_and(|stream| stream.topic == topic.as_str()))
+}
+
+/// Whether each partition of a processor's sink has the rows of one task, in the order of their times if the sources are sorted.
+fn keeps_order(image: &Image, name: &ProcessorName) -> bool {
+    let spec = &image.processors[name].spec;
+    // `INSERT INTO` adds its rows to other records.
+    if spec.sql.query.as_ref().is_some_and(|query| query.name() == name && query.writes.as_str() != name.as_str()) {
+        return false;
+    }
+    let Some(state) = image.states.get(name) else {
+        let topics = spec.sources.iter().filter_map(|source| image.topics.get(&source.topic));
+        return topics.map(|topic| topic.partitions.len()).sum::<usize>() <= 1;
+    };
+    // A window gives its final row when it closes, and so does a record of an outer join of streams.
+    let is_prompt =
+        join_of(spec).is_some_and(|it| it.kind == JoinKindWord::Inner || it.right.row.kind == RowKindWord::Table);
+    is_prompt && (state.layout.task_count == 1 || StateLayout::is_rows(&spec.sink))
+}

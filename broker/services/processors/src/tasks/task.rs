@@ -1,0 +1,449 @@
+//! What all tasks of processors do: take turns and commit, until they are stopped or cannot continue. Not here: what a turn does
+//! (`forward`, `regroup`, `window`).
+//!
+//! If no record is the cause (the host is busy, a module cannot be loaded, the disk is full), a task waits and reports the
+//! reason. While it waits, it keeps no engine alive.
+
+pub(crate) mod batches;
+mod bisection;
+mod commit_pace;
+pub(crate) mod commit_session;
+mod read_ahead;
+pub(crate) mod source;
+pub(crate) mod stage_rows;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use levada_access::QuotaExceeded;
+use levada_engine::{Committed, ModuleUser, Place, Topic, refresh_marks};
+use levada_extension::{LogLevel, TopicPartition};
+use levada_metadata::ProcessorSpec;
+use levada_model::{Backoff, GroupName, Offset, Principal, TopicId, limits};
+use levada_partition::Isolation;
+use levada_replication::STREAM_TIME_LEVEL;
+use levada_threads::WatchedValue;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use crate::definition::Definition;
+use crate::document::permissions::source_topics;
+use crate::document::wording::in_words_of;
+use crate::registry::control::Control;
+use crate::registry::processors::Processors;
+use crate::state::positions::{Position, committed_counts};
+use crate::steps::findings::{Findings, Warning, WarningRule};
+use crate::task_error::{Halt, TaskEnd};
+use crate::types::ProcessorWaiting;
+use commit_pace::CommitPace;
+use commit_session::CommitSession;
+use source::Source;
+use stage_rows::delete_read_rows;
+
+/// The longest wait before a retry.
+const RETRY_WAIT_MAX: Duration = Duration::from_secs(1);
+/// The waits before a retry.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), RETRY_WAIT_MAX);
+
+/// A processor's document, prepared for its tasks.
+pub(crate) struct Plan {
+    pub(crate) definition: Definition,
+    /// The group with the positions.
+    pub(crate) group: GroupName,
+    /// Its owner, as the user of its modules.
+    pub(crate) user: ModuleUser,
+    pub(crate) spec: Arc<ProcessorSpec>,
+    pub(crate) sink: Arc<Topic>,
+    /// The topic for late records.
+    pub(crate) late: Option<Arc<Topic>>,
+    /// For the batches of this processor that are processed at the same time.
+    pub(crate) permits: Arc<Semaphore>,
+    pub(crate) control: Arc<Control>,
+    pub(crate) processors: Weak<Processors>,
+    /// True when the tasks must stop after their current batch.
+    pub(crate) stop: Arc<WatchedValue<bool>>,
+    /// The causes of the findings that are in the log.
+    pub(crate) logged: Mutex<BTreeSet<String>>,
+}
+
+/// What distinguishes the kinds of tasks.
+pub(crate) trait Work {
+    /// Opens the task's session, and sets its sources to their committed positions.
+    async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt>;
+
+    /// Processes the next records, about one batch.
+    async fn take_turn(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt>;
+
+    /// Commits the work, and reports it.
+    async fn commit(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt>;
+
+    /// Follows each `open`, when the task ends or starts again. Forgets what is not committed.
+    async fn close(&mut self, task: &mut Task) {
+        task.sources.iter().for_each(|source| source.progress.lock().position = None);
+    }
+}
+
+/// The result of a turn. Nothing after the positions is stored.
+pub(crate) enum Turn {
+    /// There may be more records.
+    Done,
+    /// The same, but the task must commit first.
+    Commit,
+    /// There were no records. With a duration, the next turn comes after it at the latest.
+    Nothing(Option<Duration>),
+    /// The next turn comes after this time, also if there are records.
+    Pause(Duration),
+    /// A record or a window of the source with this index failed, and is retried after a wait.
+    Retry(usize, ProcessorWaiting),
+}
+
+/// What all kinds of tasks have.
+pub(crate) struct Task {
+    pub(crate) plan: Arc<Plan>,
+    /// Only a regroup task has more than one. Copies come last.
+    pub(crate) sources: Vec<Source>,
+    pub(crate) session: CommitSession,
+    pace: CommitPace,
+}
+
+impl Task {
+    pub(crate) fn new(plan: Arc<Plan>, sources: Vec<Source>) -> Self {
+        let pace = CommitPace::new(Duration::from_millis(plan.spec.commit_interval_ms));
+        Self { plan, sources, session: CommitSession::default(), pace }
+    }
+
+    /// Runs until it is stopped or cannot continue.
+    pub(crate) async fn run(mut self, mut work: impl Work) -> TaskEnd {
+        let mut backoff = BACKOFF;
+        let end = loop {
+            let began = Instant::now();
+            let result = self.run_from_committed(&mut work).await;
+            self.sources.iter_mut().for_each(|source| source.ahead = None);
+            if let Some(processors) = self.plan.processors.upgrade() {
+                std::mem::take(&mut self.session).abort(&processors).await;
+            }
+            work.close(&mut self).await;
+            match result {
+                Ok(()) | Err(Halt::Shutdown | Halt::Finished) => break TaskEnd::Stopped,
+                Err(Halt::Regroup) => break TaskEnd::Regroup,
+                Err(_) if self.plan.is_outdated() => break TaskEnd::Stopped,
+                Err(Halt::Failed(failure)) => break TaskEnd::Failed(failure),
+                Err(Halt::Restart(reason) | Halt::Backoff(reason)) => {
+                    let (topic, partition) = (self.sources[0].topic.name(), self.sources[0].partition.index());
+                    tracing::warn!(processor = %self.plan.definition.name, %topic, %partition, %reason, "a task of a processor restarts");
+                    self.set_waiting(Some(reason));
+                }
+            }
+            if began.elapsed() > RETRY_WAIT_MAX {
+                backoff.reset();
+            }
+            if !self.sleep(backoff.next_wait()).await {
+                break TaskEnd::Stopped;
+            }
+        };
+        self.set_waiting(None);
+        end
+    }
+
+    /// Sets a source to its committed position. If an unclean election has lost records before it, the source begins at the
+    /// first new record instead.
+    pub(super) async fn begin_at(&mut self, source: usize, committed: Position) -> Result<(), Halt> {
+        let source = &mut self.sources[source];
+        let (topic, partition, epoch) =
+            (source.topic.name(), source.partition.index(), source.partition.leader_epoch());
+        let read_in = committed.leader_epoch.unwrap_or(epoch);
+        let next = source.partition.surviving_position(committed.next, read_in).await?;
+        if next < committed.next {
+            let (message, to) =
+                ("processed records were lost, and new records at their offsets are processed too", committed.next);
+            tracing::warn!(processor = %self.plan.definition.name, %topic, %partition, from = %next, %to, message);
+            self.plan.log(LogLevel::Warn, &format!("{message}: {topic} partition {partition}, offsets {next} to {to}"));
+        }
+        source.begin_at(Position { next, leader_epoch: committed.leader_epoch.max(Some(epoch)), ..committed });
+        Ok(())
+    }
+
+    /// Continues the counts that were committed with the positions. A task without state calls it before `begin_at`.
+    pub(crate) fn continue_counts(&self, committed: &BTreeMap<TopicPartition, Committed>) {
+        for source in self.sources.iter().filter(|source| !source.is_copy) {
+            let at = TopicPartition { topic: source.topic.id(), partition: source.partition.index() };
+            source.progress.lock().continue_counts(committed_counts(committed, &self.plan.definition, at));
+        }
+    }
+
+    /// Notes that there is something to commit.
+    pub(super) fn note_change(&mut self) {
+        self.pace.note_change();
+    }
+
+    /// Gets the ends of the sources from their leaders. Only after this, a source without news has no further records.
+    pub(super) async fn refresh_sources(&self) -> Result<(), Halt> {
+        let refreshed = refresh_marks(self.sources.iter().map(|source| &source.partition));
+        tokio::select! {
+            biased;
+            refreshed = refreshed => refreshed.map_err(|error| Halt::Backoff(error.to_string())),
+            () = self.plan.stopped() => Err(Halt::Finished),
+        }
+    }
+
+    /// Prepares the commit of the session with the positions that have changed. For `mark`, see `positions`.
+    pub(super) async fn prepare_commit(&mut self, processors: &Processors, mark: Option<TopicId>) -> Result<(), Halt> {
+        let (engine, definition) = (&processors.engine, &self.plan.definition);
+        let changed = self.sources.iter().filter(|source| source.has_changed(engine) && !source.is_copy);
+        let positions = changed
+            .map(|it| it.position.to_commit(engine, definition, &it.partition, mark, Some(&it.total_counts())))
+            .collect();
+        self.session.prepare(processors, &self.plan.group, positions).await
+    }
+
+    /// The whole commit of a task without state.
+    pub(super) async fn commit_positions(
+        &mut self,
+        processors: &Processors,
+        mark: Option<TopicId>,
+    ) -> Result<(), Halt> {
+        self.prepare_commit(processors, mark).await?;
+        self.session.commit(processors).await?;
+        self.sources.iter_mut().for_each(|source| source.report_commit(processors, |_| ()));
+        Ok(())
+    }
+
+    /// Waits for the permits to process a batch: first one of this processor, then one of all processors. None if the task must
+    /// stop or commit before that. It first waits for records that come from the store, so that no other task waits for them.
+    pub(crate) async fn permits(&self, processors: &Processors) -> Option<(OwnedSemaphorePermit, Place)> {
+        let permits = async {
+            for source in &self.sources {
+                source.partition.wait_for_load(source.position.next).await;
+            }
+            let own = self.plan.permits.clone().acquire_owned().await.expect("it is never closed");
+            (own, processors.permits.take(self.plan.user.who()).await)
+        };
+        tokio::select! {
+            biased;
+            () = self.plan.stopped() => None,
+            permits = permits => Some(permits),
+            () = reached(self.pace.next_commit()) => None,
+        }
+    }
+
+    /// Runs from the committed positions. Returns when it is stopped.
+    async fn run_from_committed(&mut self, work: &mut impl Work) -> Result<(), Halt> {
+        self.pace.take_change();
+        self.check_topics()?;
+        let processors = self.plan.processors.upgrade().ok_or(Halt::Shutdown)?;
+        work.open(self, &processors).await?;
+        drop(processors);
+        self.refresh_sources().await?;
+        let mut backoff = BACKOFF;
+        loop {
+            let processors = self.plan.processors.upgrade().ok_or(Halt::Shutdown)?;
+            if self.plan.is_stopped() {
+                return self.commit(work, &processors).await;
+            }
+            let turn = self.take_turn(work, &processors).await;
+            drop(processors);
+            match turn {
+                Ok(Turn::Retry(source, waiting)) => {
+                    let wait = BACKOFF.wait_after(waiting.attempts.unwrap_or(1));
+                    self.sources[source].progress.lock().waiting = Some(waiting);
+                    self.sleep(wait).await;
+                }
+                Err(Halt::Backoff(reason)) if self.is_whole() => {
+                    tracing::debug!(processor = %self.plan.definition.name, %reason, "a task of a processor waits");
+                    self.set_waiting(Some(reason));
+                    self.sleep(backoff.next_wait()).await;
+                }
+                Ok(turn) => {
+                    backoff.reset();
+                    match turn {
+                        Turn::Nothing(wait_max) => self.wait(wait_max).await,
+                        Turn::Pause(time) => _ = self.sleep(time).await,
+                        _ => (),
+                    }
+                }
+                Err(halt) => return Err(halt),
+            }
+        }
+    }
+
+    /// Takes a turn, and commits if it is time for that.
+    async fn take_turn(&mut self, work: &mut impl Work, processors: &Processors) -> Result<Turn, Halt> {
+        let checked = self.check_topics().and_then(|()| self.check_quota());
+        // Before the turn: then the task keeps its state while it waits, and the rows between two stages stop too.
+        let turn = match checked.and_then(|()| Ok(processors.engine.check_disks(&self.plan.sink)?)) {
+            Ok(()) => work.take_turn(self, processors).await,
+            Err(halt) => Err(halt),
+        };
+        if self.session.has_work() || self.sources.iter().any(|source| source.has_changed(&processors.engine)) {
+            self.note_change();
+        }
+        let commits = match &turn {
+            Ok(turn @ (Turn::Done | Turn::Nothing(_) | Turn::Pause(_) | Turn::Commit)) => {
+                // A turn that only asks the store again does not end the wait for it.
+                if !self.sources.iter().any(|source| source.partition.is_loading_at(source.position.next)) {
+                    self.set_waiting(None);
+                }
+                let running = limits::PROCESSOR_COMMITS_AT_ONCE_MAX - processors.commits.available_permits();
+                self.pace.decide(matches!(turn, Turn::Nothing(_)), running) || matches!(turn, Turn::Commit)
+            }
+            // Before a long wait, so that readers get what is done.
+            Ok(Turn::Retry(..)) | Err(Halt::Backoff(_) | Halt::Failed(_) | Halt::Finished | Halt::Regroup) => {
+                self.is_whole()
+            }
+            Err(Halt::Restart(_) | Halt::Shutdown) => false,
+        };
+        if commits {
+            self.commit(work, processors).await?;
+        }
+        // A commit may leave work, such as the rest of a sweep.
+        if commits && matches!(turn, Ok(Turn::Nothing(_))) { Ok(Turn::Done) } else { turn }
+    }
+
+    /// Commits the work, if there is any.
+    async fn commit(&mut self, work: &mut impl Work, processors: &Processors) -> Result<(), Halt> {
+        assert!(self.is_whole(), "stored outputs are never committed without the position after their inputs");
+        if !self.pace.take_change() {
+            return Ok(());
+        }
+        let began = Instant::now();
+        let _permit = processors.commits.acquire().await.expect("it is never closed");
+        let has_findings = self.prepare_findings(processors);
+        work.commit(self, processors).await.map_err(|halt| match halt {
+            Halt::Backoff(reason) => Halt::Restart(reason),
+            halt => halt,
+        })?;
+        processors.counters.commits.lock().add(began.elapsed());
+        self.pace.note_commit(began);
+        if has_findings {
+            processors.recent_findings.forget(&self.plan.definition.name);
+            self.log_findings(processors);
+        }
+        for source in &self.sources {
+            delete_read_rows(source, processors).await;
+        }
+        Ok(())
+    }
+
+    /// Completes the new findings for a commit. Returns whether there are any.
+    fn prepare_findings(&mut self, processors: &Processors) -> bool {
+        let (engine, mut has_any) = (&processors.engine, false);
+        for findings in self.sources.iter_mut().map(|it| &mut it.counts.findings).filter(|it| !it.is_empty()) {
+            // Reports and change logs go to other nodes.
+            match engine.image().nodes.feature_level() >= STREAM_TIME_LEVEL {
+                true => findings.stamp(self.plan.definition.image.version, engine.now()),
+                false => *findings = Findings::default(),
+            }
+            has_any = true;
+        }
+        has_any
+    }
+
+    /// Logs each cause once for all tasks of the plan. Late records have their own lines.
+    fn log_findings(&self, processors: &Processors) {
+        let definition = &self.plan.definition;
+        let all = self.sources.iter().map(|source| source.progress.lock().counts.clone());
+        for counts in all.filter(|counts| counts.findings.version() == definition.image.version) {
+            for Warning { cause, rule, text } in counts.warnings(processors.engine.now()) {
+                if rule != WarningRule::Many && self.plan.logged.lock().insert(cause.to_owned()) {
+                    tracing::warn!(processor = %definition.name, warning = text, "a processor does not use some records");
+                    self.plan.log(LogLevel::Warn, &text);
+                }
+            }
+        }
+    }
+
+    fn is_whole(&self) -> bool {
+        self.sources.iter().all(|source| source.is_whole)
+    }
+
+    /// Reports why it waits, if no record is the cause.
+    fn set_waiting(&self, reason: Option<String>) {
+        let waiting = reason.map(ProcessorWaiting::because);
+        if let Some(new) = waiting.as_ref().filter(|_| self.sources[0].progress.lock().waiting != waiting) {
+            self.plan.log(LogLevel::Warn, &format!("a task waits: {}", new.reason));
+        }
+        self.sources.iter().for_each(|source| source.progress.lock().waiting.clone_from(&waiting));
+    }
+
+    /// Checks that sources and sink exist.
+    fn check_topics(&self) -> Result<(), Halt> {
+        if self.plan.sink.is_deleted() {
+            return Err(Halt::failed(format!("the sink topic {} was deleted", self.plan.sink.name())));
+        }
+        self.sources.iter().try_for_each(Source::check)
+    }
+
+    /// Checks that the owner has module time left, if a turn may need some.
+    fn check_quota(&self) -> Result<(), Halt> {
+        if self.plan.spec.modules().next().is_none() && !self.plan.sink.state().has_modules() {
+            return Ok(());
+        }
+        // Without the wait, which differs each time: each new reason is a line of the log.
+        self.plan.user.check_quota().map_err(|QuotaExceeded { quota, limit, .. }| {
+            Halt::Backoff(format!("its owner has reached the quota of {limit} {}", quota.as_str()))
+        })
+    }
+
+    /// Waits for records, for the next commit, or until it is stopped.
+    async fn wait(&self, wait_max: Option<Duration>) {
+        let woken = Arc::new(Notify::new());
+        let mut waiters = vec![self.plan.sink.watchers().register(Isolation::ReadUncommitted, Offset(0), &woken)];
+        for Source { topic, partition, position, .. } in &self.sources {
+            waiters.push(partition.waiters().register(Isolation::ReadCommitted, position.next, &woken));
+            waiters.push(topic.watchers().register(Isolation::ReadUncommitted, Offset(0), &woken));
+        }
+        if self.check_topics().is_err() || self.sources.iter().any(Source::has_news) {
+            return;
+        }
+        tokio::select! {
+            biased;
+            () = woken.notified() => {}
+            () = self.plan.stopped() => {}
+            () = reached(self.pace.next_commit()) => {}
+            () = reached(wait_max.map(|wait| Instant::now() + wait)) => {}
+        }
+    }
+
+    /// Waits for a time. Returns false if the task must stop.
+    async fn sleep(&self, time: Duration) -> bool {
+        timeout_at(Instant::now() + time, self.plan.stopped()).await.is_err()
+    }
+}
+
+impl Plan {
+    /// Returns when the tasks must stop.
+    pub(crate) async fn stopped(&self) {
+        self.stop.wait_for(|stops| stops.then_some(())).await;
+    }
+
+    /// The principal for which records are written.
+    pub(crate) fn owner(&self, processors: &Processors) -> Principal {
+        processors.engine.owner(&self.definition.image.owner)
+    }
+
+    /// Writes a line to the processor's log.
+    pub(crate) fn log(&self, level: LogLevel, message: &str) {
+        if let Some(processors) = self.processors.upgrade() {
+            let message = in_words_of(&self.spec, message);
+            self.control.log.write(processors.engine.now(), level, &message, Some(source_topics(&self.spec)));
+        }
+    }
+
+    fn is_outdated(&self) -> bool {
+        self.processors.upgrade().is_some_and(|processors| self.definition.is_outdated(&processors.engine))
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.stop.read(|stops| *stops)
+    }
+}
+
+/// Returns at this time; never without one.
+pub(crate) async fn reached(time: Option<Instant>) {
+    match time {
+        Some(time) => sleep_until(time).await,
+        None => std::future::pending().await,
+    }
+}

@@ -1,0 +1,324 @@
+//! The parts of a turn that all kinds of tasks share: reading a batch, running the steps, and the rule for records that fail.
+//!
+//! If a batch fails, it is processed again in two parts, until the record is found that fails alone. That record is retried, and
+//! after the last attempt the document's rule applies. Each turn processes one part, so that other tasks do not wait long for a
+//! permit.
+
+use std::mem;
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_engine::{EngineHandle, FetchError, Origin, ProduceRecord, RecordLocation, Topic};
+use levada_extension::LogLevel;
+use levada_metadata::Then;
+use levada_model::{Offset, Record, Timestamp, dead_letter, limits};
+use tokio::time::{Instant, sleep_until};
+
+use super::commit_session::Stored;
+use super::source::Batch;
+use super::{Plan, Task, Turn};
+use crate::document::wording::in_words_of;
+use crate::registry::processors::Processors;
+use crate::steps::findings::{WarningRule, short_reason};
+use crate::steps::input::Input;
+use crate::steps::outcome::{BatchOutcome, InputRecord, Rejection, StepError};
+use crate::steps::pipeline::SteppedInput;
+use crate::task_error::Halt;
+use crate::types::{FailedRecord, ProcessorWaiting};
+
+/// How long a task that must stop waits for modules, and for the work of SQL.
+const STOP_WAIT_MAX: Duration = Duration::from_secs(1);
+/// The batches of all sources of a task together have about this size, and so have those that it reads ahead.
+const BATCHES_BYTES: usize = 16 << 20;
+
+/// Records that failed together, or one that failed alone.
+pub(crate) struct FailedPart {
+    pub(crate) first: Offset,
+    /// The offset at which the second half begins, if there are several records.
+    pub(crate) middle: Option<Offset>,
+    pub(crate) rejection: Rejection,
+}
+
+impl Plan {
+    /// Waits for work of a turn, but not for long after the tasks must stop. The turn is then given up: stored records are aborted,
+    /// or stored again with `at-least-once`.
+    pub(crate) async fn unless_too_slow<T>(&self, work: impl Future<Output = T>) -> Result<T, Halt> {
+        let too_slow = async {
+            self.stopped().await;
+            sleep_until(Instant::now() + STOP_WAIT_MAX).await;
+        };
+        tokio::select! {
+            biased;
+            done = work => Ok(done),
+            () = too_slow => Err(Halt::Restart("the turn was too slow for the stop".to_owned())),
+        }
+    }
+}
+
+impl Task {
+    /// Reads the next records of a source, and runs the steps. Without a batch, the turn is over.
+    pub(crate) async fn next_batch(
+        &mut self,
+        processors: &Processors,
+        source: usize,
+    ) -> Result<ControlFlow<Turn, Batch>, Halt> {
+        let Some(SteppedInput { input, judged, versions }) = self.run_steps(&processors.engine, source).await? else {
+            return Ok(Break(Turn::Done));
+        };
+        let mut batch = Batch { source, input, judged: BatchOutcome::default(), outputs: Arc::default(), versions };
+        match judged {
+            Ok(mut judged) => {
+                if self.sources[source].is_copy {
+                    judged.rejected.clear();
+                }
+                if let (Then::Pause, Some(stop)) = (&self.plan.spec.on_error.then, judged.rejected.keys().next()) {
+                    judged.outputs.retain(|output| output.offset < *stop);
+                }
+                Ok(Continue(Batch { outputs: Arc::new(mem::take(&mut judged.outputs)), judged, ..batch }))
+            }
+            Err(StepError::Busy(reason)) => Err(Halt::Backoff(reason)),
+            Err(StepError::Failed(rejection)) => {
+                let Some((first, middle)) = batch.input.first_and_middle() else {
+                    return Err(self.unreadable(source, rejection.reason));
+                };
+                let inputs = batch.input.records().map(|it| InputRecord {
+                    offset: it.offset,
+                    stored_at: it.timestamp,
+                    time: None,
+                });
+                batch.judged.inputs = inputs.collect();
+                self.isolate(processors, &mut batch, FailedPart { first, middle, rejection }).await.map(Break)
+            }
+        }
+    }
+
+    /// Splits records that failed together. A record that failed alone is retried, or handled by the document's rule.
+    pub(crate) async fn isolate(
+        &mut self,
+        processors: &Processors,
+        batch: &mut Batch,
+        FailedPart { first, middle, rejection }: FailedPart,
+    ) -> Result<Turn, Halt> {
+        let bisection = &mut self.sources[batch.source].bisection;
+        if let Some(middle) = middle {
+            bisection.split(middle, batch.input.next);
+            return Ok(Turn::Done);
+        }
+        let attempts = bisection.failed_alone(first);
+        if attempts < self.plan.spec.on_error.attempts {
+            let waiting = ProcessorWaiting { reason: rejection.reason, offset: Some(first), attempts: Some(attempts) };
+            return Ok(Turn::Retry(batch.source, waiting));
+        }
+        if !self.sources[batch.source].is_copy {
+            batch.judged.rejected.insert(first, Rejection { attempts, ..rejection });
+        }
+        self.settle(processors, batch, first.advance(1)).await?;
+        Ok(Turn::Done)
+    }
+
+    /// Applies the document's rule to the rejected records before `next`, and moves the position there. The outputs before it
+    /// must be stored.
+    pub(crate) async fn settle(
+        &mut self,
+        processors: &Processors,
+        batch: &mut Batch,
+        next: Offset,
+    ) -> Result<(), Halt> {
+        let later = batch.judged.rejected.split_off(&next);
+        for (offset, rejection) in mem::replace(&mut batch.judged.rejected, later) {
+            let failed = self.record_at(&processors.engine, batch, offset).await?;
+            let what =
+                format!("the record at offset {} of {} partition {}", failed.offset, failed.topic, failed.partition);
+            self.count_error(batch.source, &what, &rejection);
+            if self.plan.spec.on_error.then == Then::Pause {
+                self.sources[batch.source].pass(batch, offset);
+            }
+            let applied = self.apply_rule(processors, batch.source, &failed, &rejection).await;
+            applied.map_err(|halt| halt.with_record(failed))?;
+        }
+        self.sources[batch.source].pass(batch, next);
+        Ok(())
+    }
+
+    /// Counts and logs a record or a window that failed.
+    pub(crate) fn count_error(&mut self, source: usize, what: &str, rejection: &Rejection) {
+        let counts = &mut self.sources[source].counts;
+        counts.errors += 1;
+        counts.skipped += u64::from(self.plan.spec.on_error.then == Then::Skip);
+        self.plan.log(LogLevel::Error, &format!("{what} failed: {}", rejection.reason));
+    }
+
+    /// Skips a record that failed, stores its dead letter, or stops the processor.
+    pub(crate) async fn apply_rule(
+        &mut self,
+        processors: &Processors,
+        source: usize,
+        FailedRecord { topic, partition, offset, record }: &FailedRecord,
+        Rejection { module, step, attempts, reason, .. }: &Rejection,
+    ) -> Result<(), Halt> {
+        let spec = &self.plan.spec;
+        let (location, reason) = ((topic.clone(), *partition, *offset), in_words_of(spec, reason));
+        let (named, (timestamp, record)) = match (&spec.on_error.then, record) {
+            (Then::Skip, _) => {
+                let (findings, cause) = (&mut self.sources[source].counts.findings, "failed, and skipped by on_error");
+                findings.count(cause, WarningRule::Recent, 1, || (location, short_reason(&reason)));
+                return Ok(());
+            }
+            (Then::Pause, _) | (_, None) => return Err(Halt::failed(reason)),
+            (Then::DeadLetter(named), Some(record)) => (named.clone(), record.clone()),
+        };
+        let of = if topic.is_internal() { &spec.sources[0].topic } else { topic };
+        let to = named.map_or_else(|| dead_letter::topic_of(of), Ok).map_err(Halt::failed)?;
+        let origin = Origin {
+            location: &location,
+            timestamp,
+            group: &self.plan.group,
+            error: &reason.chars().take(limits::REJECT_REASON_CHARS_MAX).collect::<String>(),
+            module: module.as_ref(),
+            attempts: Some(*attempts),
+            step: step.filter(|_| spec.steps.len() > 1),
+        };
+        self.sources[source].is_whole = false;
+        let transaction = self.session.output_transaction(processors).await?;
+        let place = format!("{topic} {partition} {offset}");
+        let owner = self.plan.owner(processors);
+        processors.engine.store_dead_letter(&owner, &to, &origin.add_to(record), &place, transaction).await?;
+        let counts = &mut self.sources[source].counts;
+        counts.dead_letters += 1;
+        let remedy = if topic.is_internal() { "" } else { ": remove the cause, and redrive them" };
+        let cause = format!("failed, and went to the dead letters in {to}{remedy}");
+        counts.findings.count(&cause, WarningRule::Recent, 1, || (location, short_reason(&reason)));
+        Ok(())
+    }
+
+    /// Stores records in a user's topic, all or none.
+    pub(crate) async fn produce(
+        &mut self,
+        processors: &Processors,
+        topic: &Arc<Topic>,
+        records: Vec<ProduceRecord>,
+    ) -> Result<Stored, Halt> {
+        let (state, owner) = (topic.state_full(), self.plan.owner(processors));
+        let stored = self.session.produce(processors, &owner, topic, records);
+        if state.has_modules() { self.plan.unless_too_slow(stored).await? } else { stored.await }
+    }
+
+    /// The most bytes of one batch.
+    pub(super) fn batch_bytes(&self) -> usize {
+        limits::READ_BYTES_DEFAULT.min(BATCHES_BYTES / self.sources.len())
+    }
+
+    /// The next records of a source, after the steps; none if the position has moved instead, or the task must wait or stop.
+    async fn run_steps(&mut self, engine: &EngineHandle, source: usize) -> Result<Option<SteppedInput>, Halt> {
+        if let Some(stepped) = self.take_read_ahead(source).await? {
+            return Ok(Some(stepped));
+        }
+        let Some(input) = self.read(engine, source).await? else { return Ok(None) };
+        let pipeline = &self.sources[source].pipeline;
+        let versions = pipeline.versions(engine, &self.plan.user).await.map_err(Halt::Backoff)?;
+        tokio::select! {
+            biased;
+            // Nothing is lost: the steps have no effects, and the next task runs them again.
+            () = self.plan.stopped() => Ok(None),
+            stepped = pipeline.run_input(versions, input) => Ok(Some(stepped)),
+        }
+    }
+
+    /// Reads a batch; none if the records were removed or cannot be read. Then the position moves. Also none if they
+    /// come from the store: the next turn waits for them before it gets its permits.
+    async fn read(&mut self, engine: &EngineHandle, index: usize) -> Result<Option<Input>, Halt> {
+        let (bytes, source) = (self.batch_bytes(), &mut self.sources[index]);
+        let (from, until) = (source.position.next, source.bisection.end());
+        if !source.partition.try_load(from).map_err(FetchError::from)? {
+            return Ok(None);
+        }
+        let read = Input::read(engine, &source.topic, &source.partition, from, until, bytes).await;
+        source.follow_epoch()?;
+        let (topic, partition) = (source.topic.name(), source.partition.index());
+        let input = match read {
+            Err(
+                FetchError::BelowStart { log_start_offset: next, .. }
+                | FetchError::BeyondEnd { high_watermark: next, .. },
+            ) => {
+                let message = "records were removed before they were processed";
+                tracing::warn!(processor = %self.plan.definition.name, %topic, %partition, %from, %next, message);
+                self.plan.log(
+                    LogLevel::Warn,
+                    &format!("{message}: {topic} partition {partition}, offsets {from} to {next}"),
+                );
+                source.count_lost(from..next, "it was removed from its topic");
+                source.move_to(next);
+                return Ok(None);
+            }
+            read => read?,
+        };
+        match input.broken.clone().filter(|_| input.next == from) {
+            Some(broken) => self.pass_broken(index, broken).map(|()| None),
+            None => Ok(Some(input)),
+        }
+    }
+
+    /// Skips a stored batch that cannot be read, if the document says that failed records are skipped. Otherwise the processor
+    /// stops: there is no record for a dead letter.
+    fn pass_broken(&mut self, source: usize, broken: Range<Offset>) -> Result<(), Halt> {
+        if self.plan.spec.on_error.then != Then::Skip {
+            return Err(self.unreadable(source, "the stored batch cannot be read".to_owned()));
+        }
+        let source = &mut self.sources[source];
+        source.counts.errors += 1;
+        source.count_lost(broken.clone(), "its stored batch cannot be read");
+        source.move_to(broken.end);
+        Ok(())
+    }
+
+    /// The failure at the position of a source, where no record can be read.
+    fn unreadable(&self, source: usize, reason: String) -> Halt {
+        Halt::failed(reason).with_record(self.at_position(source))
+    }
+
+    /// The position of a source, as the place of a failure.
+    pub(crate) fn at_position(&self, source: usize) -> FailedRecord {
+        let source = &self.sources[source];
+        let (topic, partition) = (source.topic.name().clone(), source.partition.index());
+        FailedRecord { topic, partition, offset: source.position.next, record: None }
+    }
+
+    /// A record as its source has it. A regrouped record that is deleted there is returned as it was after the steps.
+    async fn record_at(&self, engine: &EngineHandle, batch: &Batch, offset: Offset) -> Result<FailedRecord, Halt> {
+        let output = batch.outputs.get(batch.index_of(offset)).filter(|output| output.offset == offset);
+        let Some((output, (location, stored_at))) = output.and_then(|output| Some((output, output.origin()?))) else {
+            return Ok(FailedRecord {
+                offset,
+                record: find_record(&batch.input, offset),
+                ..self.at_position(batch.source)
+            });
+        };
+        let original = match read_record(engine, &location).await {
+            // The store still has the bytes that a dead letter needs.
+            Err(FetchError::Store(error)) if matches!(self.plan.spec.on_error.then, Then::DeadLetter(_)) => {
+                return Err(Halt::Restart(error.to_string()));
+            }
+            read => read.ok().flatten().filter(|(time, _)| *time == stored_at),
+        };
+        let (topic, partition, offset) = location;
+        let record = original.or_else(|| Some((stored_at, output.record.clone())));
+        Ok(FailedRecord { topic, partition, offset, record })
+    }
+}
+
+fn find_record(input: &Input, offset: Offset) -> Option<(Timestamp, Record)> {
+    let record = input.records().find(|record| record.offset == offset)?;
+    Some((record.timestamp, record.to_record().ok()?))
+}
+
+async fn read_record(
+    engine: &EngineHandle,
+    (name, index, offset): &RecordLocation,
+) -> Result<Option<(Timestamp, Record)>, FetchError> {
+    let Some(topic) = engine.topic(name) else { return Ok(None) };
+    let Some(partition) = topic.state().partition(*index).cloned() else { return Ok(None) };
+    let fetched = engine.read(&topic, &partition, *offset, 1, 1).await?;
+    Ok(find_record(&Input::new(name, fetched, None, engine.moment(None)).await, *offset))
+}

@@ -1,0 +1,227 @@
+//! A partition that a task reads: its position, and the counts since the last commit.
+
+use std::mem;
+use std::ops::Range;
+use std::sync::Arc;
+
+use levada_engine::{EngineHandle, PartitionHandle, RecordLocation, Topic};
+use levada_model::{Offset, Timestamp};
+
+use super::bisection::Bisection;
+use super::read_ahead::ReadAhead;
+use crate::registry::processors::Processors;
+use crate::state::positions::{Position, commits_counts};
+use crate::state::progress::{Progress, Report};
+use crate::steps::counts::{Counts, within};
+use crate::steps::findings::WarningRule;
+use crate::steps::input::Input;
+use crate::steps::outcome::{BatchOutcome, Output, ReleasedTime};
+use crate::steps::pipeline::{Pipeline, Versions};
+use crate::task_error::Halt;
+
+/// A partition that a task reads.
+pub(crate) struct Source {
+    pub(crate) topic: Arc<Topic>,
+    pub(crate) partition: Arc<PartitionHandle>,
+    pub(crate) pipeline: Arc<Pipeline>,
+    /// Whether it is the second position in the table of a stream-table join. The first one counts and rejects the records.
+    pub(crate) is_copy: bool,
+    pub(crate) progress: Arc<Progress>,
+    pub(crate) position: Position,
+    committed: Position,
+    pub(crate) counts: Counts,
+    /// Whether the committed position may lack findings that the report has.
+    pub(crate) owes_findings: bool,
+    /// Whether it may be committed: no record after the position has had an effect.
+    pub(crate) is_whole: bool,
+    pub(super) bisection: Bisection,
+    pub(super) ahead: Option<ReadAhead>,
+}
+
+/// Records of a source that have passed the steps.
+pub(crate) struct Batch {
+    /// The index of the source in its task.
+    pub(crate) source: usize,
+    pub(crate) input: Input,
+    /// Without the outputs.
+    pub(crate) judged: BatchOutcome,
+    pub(crate) outputs: Arc<Vec<Output>>,
+    pub(crate) versions: Arc<Versions>,
+}
+
+impl Source {
+    pub(crate) fn new(
+        topic: Arc<Topic>,
+        partition: Arc<PartitionHandle>,
+        pipeline: Arc<Pipeline>,
+        progress: Arc<Progress>,
+    ) -> Self {
+        let (position, counts, bisection) = (Position::at(Offset(0)), Counts::default(), Bisection::default());
+        Self {
+            topic,
+            partition,
+            pipeline,
+            is_copy: false,
+            progress,
+            position,
+            committed: position,
+            counts,
+            owes_findings: false,
+            is_whole: true,
+            bisection,
+            ahead: None,
+        }
+    }
+
+    /// The second position in the same partition.
+    pub(crate) fn copy(&self) -> Self {
+        let (topic, partition) = (self.topic.clone(), self.partition.clone());
+        Self { is_copy: true, ..Self::new(topic, partition, self.pipeline.clone(), Arc::default()) }
+    }
+
+    /// Forgets the uncommitted work, and begins at the committed position.
+    pub(crate) fn begin_at(&mut self, committed: Position) {
+        (self.position, self.committed, self.counts, self.is_whole) = (committed, committed, Counts::default(), true);
+        self.progress.lock().position = Some(committed);
+    }
+
+    /// How far an event time may be ahead of the stored timestamp, and still advance stream time.
+    pub(crate) fn ahead_ms(&self) -> i64 {
+        self.topic.state().config.timestamp_after_max_ms
+    }
+
+    /// Checks that topic and partition exist. A partition is dropped after all its records have expired.
+    pub(crate) fn check(&self) -> Result<(), Halt> {
+        if self.topic.is_deleted() {
+            return Err(Halt::failed(format!("the source topic {} was deleted", self.topic.name())));
+        }
+        let state = self.topic.state();
+        let exists = state.partition(self.partition.index()).is_some_and(|it| Arc::ptr_eq(it, &self.partition));
+        if exists { Ok(()) } else { Err(Halt::Finished) }
+    }
+
+    /// Whether an unclean election may have lost records before the position.
+    fn may_have_lost_records(&self) -> bool {
+        self.position.leader_epoch.is_some_and(|epoch| self.partition.is_unclean_since(epoch))
+    }
+
+    /// Notes the partition's epoch after a read. After an unclean election the task must start again, and check its position.
+    pub(super) fn follow_epoch(&mut self) -> Result<(), Halt> {
+        let epoch = self.partition.leader_epoch();
+        if self.may_have_lost_records() {
+            let (topic, partition) = (self.topic.name(), self.partition.index());
+            return Err(Halt::Restart(format!("{topic} partition {partition} had an unclean election")));
+        }
+        self.position.leader_epoch = self.position.leader_epoch.max(Some(epoch));
+        Ok(())
+    }
+
+    /// Whether a read would move the position.
+    pub(crate) fn has_news(&self) -> bool {
+        let (partition, next) = (&self.partition, self.position.next);
+        partition.log_start() > next
+            || next > partition.high_watermark()
+            || partition.last_stable_offset() > next
+            || self.may_have_lost_records()
+    }
+
+    /// Whether all records are read, and no open transaction hides any.
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.position.next == self.partition.high_watermark()
+    }
+
+    /// Whether the position has moved since the last commit.
+    pub(crate) fn has_moved(&self) -> bool {
+        (self.position.next, self.position.next_copy) != (self.committed.next, self.committed.next_copy)
+    }
+
+    /// Whether the next commit has its position. A window can fail without a new record, and readers must learn of that too.
+    pub(super) fn has_changed(&self, engine: &EngineHandle) -> bool {
+        self.has_moved() || ((self.owes_findings || !self.counts.findings.is_empty()) && commits_counts(engine))
+    }
+
+    /// The counts after the next commit.
+    pub(crate) fn total_counts(&self) -> Counts {
+        let mut counts = self.progress.lock().counts.clone();
+        counts.add(&self.counts);
+        counts
+    }
+
+    /// Everything before `next` is done.
+    pub(crate) fn move_to(&mut self, next: Offset) {
+        (self.position.next, self.is_whole) = (next, true);
+        self.bisection.passed(next);
+    }
+
+    /// Moves the position to `next`, and counts the records before it.
+    pub(crate) fn pass(&mut self, Batch { input, judged, .. }: &Batch, next: Offset) {
+        let done = self.position.next..next;
+        let inputs = within(&judged.inputs, &done, |input| input.offset);
+        self.counts.add_batch(judged, (self.topic.name(), self.partition.index()), &done);
+        for gap in &input.gaps {
+            self.count_lost(gap.start.max(done.start)..gap.end.min(done.end), "it is damaged");
+        }
+        self.position.stream_time = inputs.iter().map(|input| input.time).fold(self.position.stream_time, Option::max);
+        self.move_to(next);
+    }
+
+    /// Counts offsets that cannot be processed. The range may be empty.
+    pub(super) fn count_lost(&mut self, offsets: Range<Offset>, detail: &str) {
+        let (count, first) = (offsets.end.0.saturating_sub(offsets.start.0), self.location(offsets.start));
+        self.counts.lost += count;
+        let cause = "lost before the processor could read them";
+        self.counts.findings.count(cause, WarningRule::Recent, count, || (first, detail.to_owned()));
+    }
+
+    fn location(&self, offset: Offset) -> RecordLocation {
+        (self.topic.name().clone(), self.partition.index(), offset)
+    }
+
+    /// Reports position and counts, which are committed now. `add_more` changes the same report.
+    pub(crate) fn report_commit(&mut self, processors: &Processors, add_more: impl FnOnce(&mut Report)) {
+        let new = Some(mem::take(&mut self.counts)).filter(|_| !self.is_copy).unwrap_or_default();
+        // An earlier task has counted the records of an internal topic.
+        if !self.topic.name().is_internal() {
+            processors.counters.records_in.add(new.records_in);
+        }
+        processors.counters.records_out.add(new.records_out);
+        processors.counters.skipped.add(new.skipped);
+        processors.counters.errors.add(new.errors);
+        processors.counters.late.add(new.dropped_late);
+        processors.engine.count_dead_letters(new.dead_letters);
+        self.committed = self.position;
+        let mut report = self.progress.lock();
+        report.position = Some(self.position);
+        report.counts.add(&new);
+        self.owes_findings = !report.counts.findings.is_empty() && !commits_counts(&processors.engine);
+        add_more(&mut report);
+    }
+}
+
+impl Batch {
+    /// The index of the first output from this offset on.
+    pub(crate) fn index_of(&self, offset: Offset) -> usize {
+        self.outputs.partition_point(|output| output.offset < offset)
+    }
+
+    /// The position when the outputs before this index are done.
+    pub(crate) fn offset_of(&self, index: usize) -> Offset {
+        self.outputs.get(index).map_or(self.input.next, |output| output.offset)
+    }
+
+    /// The latest event time of the records in a range, without times that are more than `ahead_ms` after their timestamp.
+    pub(crate) fn latest_time(&self, offsets: Range<Offset>, ahead_ms: i64) -> Option<Timestamp> {
+        let inputs = within(&self.judged.inputs, &offsets, |input| input.offset).iter();
+        inputs.filter_map(|input| input.time.filter(|time| time.0 <= input.stored_at.0.saturating_add(ahead_ms))).max()
+    }
+
+    /// For the next outputs of a window task: the release records before them as one, and the offset of the release
+    /// record that ends them.
+    pub(crate) fn releases_around(&self, position: Offset) -> (Option<ReleasedTime>, Option<Offset>) {
+        let (releases, first) = (&self.judged.releases, self.offset_of(self.index_of(position)));
+        let before = within(releases, &(position..first), |(offset, _)| *offset).iter().map(|(_, released)| *released);
+        let before =
+            before.reduce(|a, b| ReleasedTime { limit: a.limit.max(b.limit), is_last: a.is_last || b.is_last });
+        (before, releases.iter().map(|(offset, _)| *offset).find(|offset| *offset > first))
+    }
+}

@@ -1,0 +1,487 @@
+//! The task that gives one partition to an operator, which has windows, a join or a table: that of the source, or of the regrouped
+//! records. Not here: what the operator does (`levada_streams`), its commits (`change_log`), and its rows (`output`).
+
+mod change_log;
+pub(crate) mod output;
+mod result_output;
+
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_extension::{CallBatch, LogLevel, ModuleDigest, Moment};
+use levada_metadata::Then;
+use levada_model::{Offset, Timestamp, limits};
+use levada_streams::{Calls, ProcessError};
+use levada_threads::run_blocking;
+use tokio::sync::OnceCell;
+use tokio::time::timeout;
+
+use super::mixed_sources::MixingWatch;
+use super::task::batches::FailedPart;
+use super::task::commit_session::CommitSession;
+use super::task::source::{Batch, Source};
+use super::task::stage_rows::delete_before;
+use super::task::{Task, Turn, Work};
+use crate::aggregation::aggregator::LoadedAggregator;
+use crate::aggregation::{Aggregation, idle_wait};
+use crate::definition::TaskId;
+use crate::registry::processors::Processors;
+use crate::registry::runner_notices::{Notice, NotifyRunner};
+use crate::state::commit_note::UsedModule;
+use crate::state::window_stores::{StateGuard, Store, WindowState};
+use crate::steps::outcome::{BatchOutcome, Output, Rejection};
+use crate::steps::regrouped::partition_of;
+use crate::steps::slices::{BATCH_TIME, SliceSize, Slices, work_clock};
+use crate::task_error::Halt;
+use crate::types::ProcessorWaiting;
+use output::{FailedWindows, WindowOutput, describe_window, source_location};
+use result_output::ResultOutput;
+
+/// The longest time until an idle task notices that its scratch file has failed in a query.
+const SCRATCH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a task waits for the first batches of the others. A task that cannot start must not stop them all.
+const FIRST_BATCHES_WAIT_MAX: Duration = Duration::from_secs(20);
+/// Most bytes that the steps after the operator make in one turn, unless they are of one row.
+const RESULTS_BYTES_MAX: usize = 32 << 20;
+
+/// The work of a window task.
+pub(crate) struct WindowTask {
+    store: Arc<Store>,
+    aggregation: Arc<Aggregation>,
+    /// The version of the aggregator's module. For another one, the runner starts another task.
+    digest: Option<ModuleDigest>,
+    /// Until the first turn, if several tasks read the source itself: set when those of all nodes have checked it.
+    first_batches: Option<Arc<OnceCell<()>>>,
+    /// For the next commit.
+    modules: Vec<UsedModule>,
+    /// The batch whose first records are done.
+    batch: Option<Batch>,
+    /// If the last regrouped record was a time record: its time.
+    quiet_at: Option<Timestamp>,
+    failed_windows: FailedWindows,
+    /// The failed attempts for the next rows.
+    attempts: u32,
+    /// Most rows of the next call of the operator. It halves when the steps after it make too much of them.
+    rows_max: usize,
+    /// Only a regroup task can hold stream time for a mixed source.
+    mixing: MixingWatch,
+    /// Most records of the next call, if the aggregates are SQL. Their work does not follow from their size.
+    sql_size: SliceSize,
+}
+
+/// The result of one call of the operator.
+enum FoldOutcome {
+    /// So many outputs are in the windows, and their rows are stored.
+    Outputs(usize),
+    /// The first record fails.
+    RecordFailed(Rejection),
+    /// The value of a window cannot be computed now.
+    Retry(ProcessorWaiting),
+}
+
+impl Work for WindowTask {
+    async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
+        task.session = CommitSession::open(processors, &task.plan.definition, TaskId::Window(self.store.index)).await?;
+        self.store.restore(processors, &self.aggregation).await?;
+        let committed = self.state().await.position();
+        task.begin_at(0, committed).await?;
+        let mut state = self.state().await;
+        state.operator.reconfigure(self.aggregation.operator);
+        state.waits_for_time = self.aggregation.waits_for_time();
+        state.note.set_position(task.sources[0].position);
+        // Below feature level 9 they are only in the change log, and a new input has a new position.
+        task.sources[0].owes_findings = !state.note.counts.findings.is_empty();
+        self.modules.clone_from(&state.note.modules);
+        drop(state);
+        self.delete_read_records(&task.sources[0], processors).await;
+        self.take_over(task, processors).await
+    }
+
+    async fn take_turn(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt> {
+        if let Some(first_batches) = self.first_batches.take() {
+            return self.take_first_turn(task, processors, &first_batches).await;
+        }
+        if self.store.shared.memory.is_exceeded() {
+            evict(task).await;
+        }
+        let state = self.state().await;
+        state.check_scratch()?;
+        let has_backlog = state.operator.has_backlog();
+        drop(state);
+        let turn = if has_backlog || task.sources[0].has_news() {
+            self.process(task, processors, has_backlog).await?
+        } else {
+            if self.aggregation.spec.idle_ms.is_some() {
+                task.refresh_sources().await?;
+            }
+            self.follow_clock(&task.sources[0], processors).await
+        };
+        let state = self.state().await;
+        self.store.count_memory(&state);
+        // Also without records: a sweep continues, and idle time closes windows.
+        if state.operator.has_changes() {
+            task.note_change();
+        }
+        let is_much = state.operator.uncommitted_bytes() as u64 > processors.memory.uncommitted_bytes_max()
+            || self.store.shared.memory.is_exceeded();
+        Ok(match turn {
+            Turn::Done if is_much => Turn::Commit,
+            // Another task may evict groups of this one meanwhile.
+            Turn::Nothing(None) if state.operator.part_count() > 0 => Turn::Nothing(Some(SCRATCH_CHECK_INTERVAL)),
+            turn => turn,
+        })
+    }
+
+    async fn commit(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
+        self.store.commit(task, processors, &self.modules).await?;
+        evict(task).await;
+        if processors.memory.is_low() {
+            let mut state = self.state().await;
+            state.operator.forget_closed();
+            if state.operator.has_changes() {
+                task.note_change();
+            }
+        }
+        self.delete_read_records(&task.sources[0], processors).await;
+        Ok(())
+    }
+
+    async fn close(&mut self, _: &mut Task) {
+        (self.batch, self.quiet_at, self.failed_windows) = (None, None, FailedWindows::default());
+        if let Some(mut state) = self.store.lock().await {
+            let store = self.store.clone();
+            run_blocking(move || {
+                state.operator.rollback();
+                store.count_memory(&state);
+            })
+            .await;
+        }
+    }
+}
+
+impl WindowTask {
+    pub(crate) fn new(
+        store: Arc<Store>,
+        aggregation: Arc<Aggregation>,
+        digest: Option<ModuleDigest>,
+        first_batches: Option<Arc<OnceCell<()>>>,
+    ) -> Self {
+        let (modules, failed_windows) = (Vec::new(), FailedWindows::default());
+        Self {
+            store,
+            aggregation,
+            digest,
+            first_batches,
+            modules,
+            batch: None,
+            quiet_at: None,
+            failed_windows,
+            attempts: 0,
+            mixing: MixingWatch::default(),
+            rows_max: usize::MAX,
+            sql_size: SliceSize::FIRST,
+        }
+    }
+
+    /// If another version of the module made the accumulators, converts all of them in one transaction.
+    async fn take_over(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
+        let (Some(module), Some(digest)) = (self.aggregation.module(), self.digest) else { return Ok(()) };
+        let is_first = self.modules.is_empty();
+        let used = UsedModule { step: None, module: module.name.clone(), digest, from: task.sources[0].position.next };
+        if !used.add_to(&mut self.modules) || is_first {
+            return Ok(());
+        }
+        let moment = processors.engine.moment(None);
+        let step_bytes = (processors.memory.limit_bytes / 16).min(limits::WINDOW_PLAN_BYTES_MAX as u64);
+        let (mut cursor, step_bytes) = (0, usize::try_from(step_bytes).expect("it is small"));
+        loop {
+            let migrated = self
+                .run(processors, moment, move |state, calls| state.operator.migrate(calls, cursor, step_bytes))
+                .await?;
+            let next = migrated.map_err(|error| match ProcessError::from(error) {
+                ProcessError::Unavailable(error) => Halt::Backoff(error.to_string()),
+                ProcessError::Record(error) => Halt::failed(format!(
+                    "module {module} cannot migrate the state: {error}; use its earlier version, or reset the processor"
+                )),
+            })?;
+            let Some(next) = next else { break };
+            self.store.write_migration_step(task, processors).await?;
+            evict(task).await;
+            self.state().await.check_scratch()?;
+            cursor = next;
+        }
+        self.store.commit(task, processors, &self.modules).await?;
+        evict(task).await;
+        task.plan.log(LogLevel::Info, &format!("task {} continues with {digest} of module {module}", self.store.index));
+        Ok(())
+    }
+
+    /// Checks the groups of the first batch, and waits until the other tasks have done so. If one of them finds a group of this
+    /// task, stream time must not have advanced yet: the stored records of that group would all be late.
+    async fn take_first_turn(
+        &mut self,
+        task: &mut Task,
+        processors: &Processors,
+        first_batches: &OnceCell<()>,
+    ) -> Result<Turn, Halt> {
+        let mut turn = Ok(Turn::Done);
+        // Then the wait for the permits includes the wait for a cold first batch. Its read reports an error.
+        drop(task.sources[0].partition.try_load(task.sources[0].position.next));
+        if task.sources[0].has_news()
+            && let Some(_permits) = task.permits(processors).await
+        {
+            // The batch is read again later, so that waiting tasks use no memory.
+            turn = self.next_batch(task, processors).await.map(|next| next.break_value().unwrap_or(Turn::Done));
+        }
+        // After the other errors, the runner stops all tasks.
+        if matches!(turn, Ok(_) | Err(Halt::Backoff(_) | Halt::Restart(_))) {
+            task.plan.control.unchecked.modify(|tasks| _ = tasks.remove(&self.store.index));
+            let all_checked = first_batches.get_or_init(|| async {
+                task.plan.control.first_batches_checked().await;
+                // As after the timeout, the task continues without the others.
+                _ = NotifyRunner { name: task.plan.definition.name.clone(), notice: Notice::FirstBatches }
+                    .deliver(&processors.engine)
+                    .await;
+            });
+            tokio::select! {
+                biased;
+                () = task.plan.stopped() => {}
+                _ = timeout(FIRST_BATCHES_WAIT_MAX, all_checked) => {}
+            }
+        }
+        turn
+    }
+
+    /// Writes final rows that wait, or else processes the next records.
+    async fn process(&mut self, task: &mut Task, processors: &Processors, has_backlog: bool) -> Result<Turn, Halt> {
+        let Some(_permits) = task.permits(processors).await else { return Ok(Turn::Done) };
+        let shared = self.store.shared.clone();
+        let _memory = shared.memory.reserve_turn(self.aggregation.options.windows).await;
+        // After the waits, because the turns of other tasks have used memory meanwhile.
+        if !has_backlog && shared.memory.is_exceeded() {
+            self.batch = None;
+            return Err(Halt::Backoff(processors.memory.describe()));
+        }
+        if has_backlog {
+            let moment = processors.engine.moment(Some(&task.sources[0].position.next.0.to_be_bytes()));
+            let folded = self.fold(task, processors, moment, Arc::default(), 0..0).await?;
+            task.sources[0].is_whole = true;
+            return match folded {
+                FoldOutcome::Outputs(_) => Ok(Turn::Done),
+                FoldOutcome::Retry(waiting) => Ok(Turn::Retry(0, waiting)),
+                FoldOutcome::RecordFailed(rejection) => Err(Halt::failed(rejection.reason)),
+            };
+        }
+        let mut batch = match self.next_batch(task, processors).await? {
+            Continue(batch) => batch,
+            Break(turn) => return Ok(turn),
+        };
+        let (released, next_release) = batch.releases_around(task.sources[0].position.next);
+        if let Some(released) = released {
+            let mut state = self.state().await;
+            state.operator.release_time(released.limit);
+            if released.is_last {
+                state.operator.forget_held_time();
+            }
+        }
+        let end = next_release.unwrap_or(batch.input.next);
+        let (first, mut last) = (batch.index_of(task.sources[0].position.next), batch.index_of(end));
+        if self.aggregation.is_sql() && self.aggregation.is_aggregate() {
+            last = last.min(batch.index_of(batch.offset_of(first + self.sql_size.0 - 1).advance(1)));
+        }
+        let moment = Moment { time: processors.engine.now(), ..batch.input.batch.moment };
+        let turn = match self.fold(task, processors, moment, batch.outputs.clone(), first..last).await? {
+            FoldOutcome::Outputs(count) => {
+                let next = batch.offset_of(first + count).min(end);
+                task.settle(processors, &mut batch, next).await?;
+                Turn::Done
+            }
+            FoldOutcome::RecordFailed(rejection) => {
+                let failed = FailedPart { first: batch.offset_of(first), middle: None, rejection };
+                task.isolate(processors, &mut batch, failed).await?
+            }
+            FoldOutcome::Retry(waiting) => Turn::Retry(0, waiting),
+        };
+        self.batch = (task.sources[0].position.next < batch.input.next).then_some(batch);
+        Ok(turn)
+    }
+
+    async fn next_batch(&mut self, task: &mut Task, processors: &Processors) -> Result<ControlFlow<Turn, Batch>, Halt> {
+        if let Some(batch) = self.batch.take() {
+            return Ok(Continue(batch));
+        }
+        let next = task.next_batch(processors, 0).await?;
+        let Continue(batch) = &next else { return Ok(next) };
+        let layout = &self.store.shared.layout;
+        let mut owners = batch.outputs.iter().map(|output| partition_of(&output.group, layout.task_count));
+        if layout.groups.is_none()
+            && (owners.any(|owner| owner != self.store.index)
+                || self.mixing.is_mixed(&processors.engine.image(), &task.plan.spec))
+        {
+            return Err(Halt::Regroup);
+        }
+        if !batch.input.batch.sections.is_empty() {
+            self.quiet_at = batch.judged.quiet_at;
+        }
+        let from = task.sources[0].position.next;
+        for (step, module, digest) in task.sources[0].pipeline.digests(&batch.versions) {
+            UsedModule { step: Some(step), module: module.name.clone(), digest, from }.add_to(&mut self.modules);
+        }
+        for output in batch.outputs.iter().take_while(|output| output.origin.is_some()) {
+            for (step, module, digest) in output.step_versions().unwrap_or_default() {
+                UsedModule { step: Some(step), module, digest, from: output.offset }.add_to(&mut self.modules);
+            }
+        }
+        Ok(next)
+    }
+
+    /// Gives a range of the outputs to the operator, and stores what it returns. Only [`FoldOutcome::Outputs`] has an effect.
+    async fn fold(
+        &mut self,
+        task: &mut Task,
+        processors: &Processors,
+        moment: Moment,
+        outputs: Arc<Vec<Output>>,
+        range: Range<usize>,
+    ) -> Result<FoldOutcome, Halt> {
+        let (aggregation, plan, ahead_ms) = (self.aggregation.clone(), task.plan.clone(), task.sources[0].ahead_ms());
+        let (aggregator, inputs, first_input) = (self.load(processors).await?, outputs.clone(), range.start);
+        let (counted, position) = (aggregator.clone(), task.sources[0].position.next);
+        let rows_max = self.rows_max.min(processors.memory.turn_windows_max());
+        let output = self.store.run(self.state().await, &aggregator, moment, move |state, calls| {
+            let (outputs, began) = (&outputs[range], work_clock());
+            state.operator.set_plan_rows_max(rows_max);
+            let outcome = state.operator.process(calls, &aggregation.keyed(outputs, ahead_ms))?;
+            let results = aggregation.is_sql().then(|| aggregation.results(&outcome, calls));
+            let mut output = WindowOutput::new(&plan, &aggregation, calls, outputs, outcome);
+            let (used, last) = (&outputs[..output.outcome.used], (calls.topic.clone(), calls.partition, position));
+            counted.count_faults(used, &last, &|output| source_location(output, calls), &mut output.unused);
+            Ok((output, results, work_clock() - began))
+        });
+        let module = self.aggregation.module().cloned();
+        let output = Slices::on_behalf_of(task.plan.user.who(), output);
+        // Only the work of SQL can be interrupted.
+        let output = if self.aggregation.is_sql() { task.plan.unless_too_slow(output).await? } else { output.await };
+        let (output, results, time) = match output.map_err(Halt::Backoff)? {
+            Ok(output) => output,
+            Err(ProcessError::Unavailable(error)) => return Err(Halt::Backoff(error.to_string())),
+            Err(ProcessError::Record(error)) => {
+                return Ok(FoldOutcome::RecordFailed(Rejection { module, ..Rejection::new(error) }));
+            }
+        };
+        self.sql_size.aim_at(BATCH_TIME, output.outcome.used, time);
+        if let Some((row, error)) = output.outcome.failed.iter().find(|(row, _)| !self.failed_windows.contains(row)) {
+            let on_error = &task.plan.spec.on_error;
+            self.attempts += 1;
+            let retries = self.attempts < on_error.attempts;
+            if retries || on_error.then == Then::Pause {
+                self.state().await.operator.undo();
+                let reason = format!("{} failed: {error}", describe_window(row));
+                let waiting = ProcessorWaiting { reason, offset: None, attempts: Some(self.attempts) };
+                return if retries { Ok(FoldOutcome::Retry(waiting)) } else { Err(Halt::failed(waiting.reason)) };
+            }
+        }
+        let results = match results {
+            Some(batch) => match self.run_after(task, processors, &batch).await? {
+                Some(judged) => Some(ResultOutput { batch, judged, inputs, first_input }),
+                None => return Ok(FoldOutcome::Outputs(0)),
+            },
+            None => None,
+        };
+        self.attempts = 0;
+        self.store.count_memory(&*self.state().await);
+        task.sources[0].is_whole = false;
+        let used = output.outcome.used;
+        output.store(task, processors, self.store.log_partition(), &mut self.failed_windows, results).await?;
+        Ok(FoldOutcome::Outputs(used))
+    }
+
+    /// Runs the steps that follow the operator. None if they make too much of so many rows. Then, and if a module cannot be called
+    /// now, it reverts the last call of the operator.
+    async fn run_after(
+        &mut self,
+        task: &Task,
+        processors: &Processors,
+        batch: &CallBatch,
+    ) -> Result<Option<BatchOutcome>, Halt> {
+        let (after, attempts) = (&self.aggregation.after, task.plan.spec.on_error.attempts);
+        let bytes_max = if self.rows_max > 1 { RESULTS_BYTES_MAX } else { usize::MAX };
+        let judged = match after.versions(&processors.engine, &task.plan.user).await {
+            Ok(versions) => {
+                task.plan.unless_too_slow(after.run_all(&versions, batch.clone(), attempts, bytes_max)).await?
+            }
+            Err(reason) => Err(reason),
+        };
+        if let Ok(Some(_)) = judged {
+            self.rows_max = self.rows_max.saturating_mul(2);
+        } else {
+            self.state().await.operator.undo();
+            self.rows_max = (self.rows_max.min(batch.record_count()) / 2).max(1);
+        }
+        judged.map_err(Halt::Backoff)
+    }
+
+    /// A turn without records: with `idle_ms`, stream time follows the clock after a silence.
+    async fn follow_clock(&self, source: &Source, processors: &Processors) -> Turn {
+        let mut state = self.state().await;
+        let operator = &mut state.operator;
+        let Some(idle_at) = self.aggregation.idle_at(operator) else { return Turn::Nothing(None) };
+        let now = processors.engine.now();
+        let is_regrouped = self.store.shared.layout.groups.is_some();
+        let silent_until = if is_regrouped { self.quiet_at } else { source.is_at_end().then_some(now) };
+        if let Some(until) = silent_until.filter(|until| *until >= idle_at) {
+            operator.advance_idle(until);
+            if operator.has_backlog() {
+                return Turn::Done;
+            }
+            // This time follows from the last commit, so it needs no commit of its own.
+            if !operator.has_changes() && !source.has_moved() {
+                source.progress.lock().position = Some(state.position());
+            }
+        }
+        Turn::Nothing((!is_regrouped).then_some(idle_wait(&state.operator, idle_at, now)))
+    }
+
+    /// Deletes regrouped records before the position, which is committed. About one segment of them stays, so that the newest
+    /// windows can be explained.
+    async fn delete_read_records(&self, Source { partition, position, .. }: &Source, processors: &Processors) {
+        let (start, segments) = (partition.log_start(), partition.size_bytes() / limits::PROCESSOR_SEGMENT_BYTES);
+        if self.store.shared.layout.groups.is_none() || segments < 3 {
+            return;
+        }
+        let segment_offsets = (partition.high_watermark().0 - start.0) / segments;
+        let before = Offset(position.next.0.saturating_sub(segment_offsets));
+        if before > start.advance(segment_offsets) {
+            delete_before(processors, partition.clone(), before).await;
+        }
+    }
+
+    async fn state(&self) -> StateGuard {
+        self.store.lock().await.expect("the task has restored it")
+    }
+
+    /// Runs a job on the windows, with the task's aggregator.
+    async fn run<R: Send + 'static>(
+        &self,
+        processors: &Processors,
+        moment: Moment,
+        job: impl FnOnce(&mut WindowState, Calls<'_>) -> R + Send + 'static,
+    ) -> Result<R, Halt> {
+        let aggregator = self.load(processors).await?;
+        self.store.run(self.state().await, &aggregator, moment, job).await.map_err(Halt::Backoff)
+    }
+
+    async fn load(&self, processors: &Processors) -> Result<LoadedAggregator, Halt> {
+        self.aggregation.load(&processors.engine, self.digest).await.map_err(Halt::Backoff)
+    }
+}
+
+/// Evicts groups of the task's processor, if it uses too much memory.
+async fn evict(task: &Task) {
+    let stores = task.plan.control.stores.read(Clone::clone);
+    if let Some(stores) = stores {
+        stores.evict().await;
+    }
+}

@@ -1,0 +1,297 @@
+//! What a window task writes to the topics of users: rows, late records, and dead letters of windows.
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+
+use levada_engine::{ProduceRecord, RecordLocation, Topic, TopicState};
+use levada_extension::{GroupWindow, LogLevel, TopicPartition};
+use levada_metadata::{Guarantee, SinkKey, StateLayout};
+use levada_model::{Header, PartitionIndex, Record, Timestamp, dead_letter, span_text};
+use levada_streams::{Calls, GroupKey, LateRecord, Outcome, Row, sink_records};
+
+use super::result_output::ResultOutput;
+use crate::aggregation::Aggregation;
+use crate::registry::processors::Processors;
+use crate::steps::counts::Counts;
+use crate::steps::outcome::{Output, Rejection};
+use crate::steps::regrouped::partition_of;
+use crate::task_error::Halt;
+use crate::tasks::task::commit_session::{Stored, latest_time, portion_len};
+use crate::tasks::task::{Plan, Task};
+use crate::types::FailedRecord;
+
+/// Header of a late record: the windows that rejected it, as a JSON array of `[start, end]`.
+const LATE_WINDOWS: &str = "late_windows";
+/// Header of a late record: the stream time when it arrived.
+const STREAM_TIME: &str = "stream_time";
+/// Most windows in that header; it has the last ones.
+const LATE_WINDOWS_MAX: usize = 100;
+/// Most late records of one turn that get a line in the log.
+const LATE_LINES_MAX: usize = 5;
+/// Most windows whose failure a task remembers.
+const FAILED_WINDOWS_MAX: usize = 10_000;
+/// Most rows that are records at the same time. Their buffers then stay in the CPU's cache, and below the size for which the
+/// allocator gets new pages from the system each time.
+const PORTION_ROWS_MAX: usize = 2_500;
+
+/// The outcome of one call of the operator, as records.
+pub(super) struct WindowOutput {
+    pub(crate) outcome: Outcome,
+    /// None for the results of SQL.
+    sink: Option<SinkRows>,
+    /// One for each late record, if the document names a topic for them.
+    late: Vec<(RecordLocation, ProduceRecord)>,
+    pub(super) unused: Counts,
+}
+
+/// How the rows of an outcome become records.
+struct SinkRows {
+    /// One for each row.
+    partitions: Vec<PartitionIndex>,
+    latest: Timestamp,
+    has_plain_key: bool,
+}
+
+impl SinkRows {
+    fn new(rows: &[Row], sink: &TopicState, key: SinkKey, now: Timestamp) -> Self {
+        let mut partitions = Vec::with_capacity(rows.len());
+        for same in rows.chunk_by(|a, b| sink.active_count == 1 || a.key == b.key) {
+            partitions.resize(partitions.len() + same.len(), partition_of(same[0].key.as_bytes(), sink.active_count));
+        }
+        Self { partitions, latest: latest_time(sink, now), has_plain_key: key == SinkKey::Group }
+    }
+
+    fn records(&self, rows: &[Row], indexes: &[usize]) -> Vec<ProduceRecord> {
+        let records = sink_records(indexes.iter().map(|index| &rows[*index]), self.has_plain_key);
+        let placed = records.into_iter().zip(indexes).map(|(record, index)| ProduceRecord {
+            record,
+            timestamp: Some(rows[*index].timestamp.min(self.latest)),
+            partition: Some(self.partitions[*index]),
+        });
+        placed.collect()
+    }
+}
+
+/// The windows that have a dead letter. Their later rows are tried once, and get no further one.
+#[derive(Default)]
+pub(super) struct FailedWindows(HashSet<(GroupKey, Option<GroupWindow>)>);
+
+impl FailedWindows {
+    pub(crate) fn contains(&self, row: &Row) -> bool {
+        self.0.contains(&(row.key.clone(), row.window))
+    }
+
+    /// Applies the document's rule to a window. Its dead letter has the key of its row, and its accumulator as the value.
+    async fn reject(
+        &mut self,
+        task: &mut Task,
+        processors: &Processors,
+        row: &Row,
+        mut rejection: Rejection,
+    ) -> Result<(), Halt> {
+        let what = describe_window(row);
+        task.count_error(0, &what, &rejection);
+        if self.0.len() >= FAILED_WINDOWS_MAX {
+            self.0.clear();
+        }
+        if !self.0.insert((row.key.clone(), row.window)) {
+            return Ok(());
+        }
+        rejection.reason = format!("{what} failed: {}", rejection.reason);
+        let letter =
+            Record { value: Some(row.accumulator.clone()), ..sink_records(std::slice::from_ref(row), false).remove(0) };
+        // It is no record of the source, so a redrive must not send it there.
+        let topic = StateLayout::change_log_name(&task.plan.definition.name);
+        let failed = FailedRecord { topic, record: Some((row.timestamp, letter)), ..task.at_position(0) };
+        task.apply_rule(processors, 0, &failed, &rejection).await
+    }
+}
+
+impl WindowOutput {
+    /// Creates the late records. `outputs` is what the operator got.
+    pub(crate) fn new(
+        plan: &Plan,
+        aggregation: &Aggregation,
+        calls: Calls<'_>,
+        outputs: &[Output],
+        outcome: Outcome,
+    ) -> Self {
+        let now = calls.moment.time;
+        for late in outcome.late.iter().take(LATE_LINES_MAX) {
+            plan.log(LogLevel::Warn, &describe_late(&outputs[late.index], late, calls));
+        }
+        let late = plan.late.iter().flat_map(|topic| {
+            let topic = topic.state_full();
+            outcome.late.iter().map(move |late| {
+                let output = &outputs[late.index];
+                let location = source_location(output, calls);
+                let record = late_record(output, late, &location);
+                let timestamp = Some(output.timestamp.min(latest_time(&topic, now)));
+                let partition = Some(partition_of(&output.group, topic.active_count));
+                (location, ProduceRecord { record, timestamp, partition })
+            })
+        });
+        Self {
+            sink: (!aggregation.is_sql())
+                .then(|| SinkRows::new(&outcome.rows, &plan.sink.state(), aggregation.spec.sink_key, now)),
+            late: late.collect(),
+            unused: aggregation.count_unused(outputs, &outcome, &|output| source_location(output, calls)),
+            outcome,
+        }
+    }
+
+    /// Stores and counts everything.
+    pub(crate) async fn store(
+        self,
+        task: &mut Task,
+        processors: &Processors,
+        change_log: TopicPartition,
+        failed_windows: &mut FailedWindows,
+        results: Option<ResultOutput>,
+    ) -> Result<(), Halt> {
+        let (plan, Self { outcome, sink, late, unused }) = (task.plan.clone(), self);
+        let rows = &outcome.rows;
+        let (locations, late): (Vec<_>, Vec<_>) = late.into_iter().unzip();
+        let partitions = sink.as_ref().map_or(&[][..], |sink| &sink.partitions);
+        task.add_sink_partitions(processors, change_log, partitions, &late).await?;
+        task.sources[0].counts.add(&unused);
+        if let Some(sink) = sink {
+            let refused =
+                store_all(task, processors, &plan.sink, rows, row_bytes, |part| sink.records(rows, part)).await?;
+            task.sources[0].counts.records_out += (rows.len() - refused.len()) as u64;
+            for (index, rejection) in refused {
+                failed_windows.reject(task, processors, &rows[index], rejection).await?;
+            }
+        }
+        if let Some(results) = results {
+            results.store(task, processors, change_log, &outcome).await?;
+        }
+        for (row, error) in &outcome.failed {
+            let module = plan.spec.aggregator().map(|(module, _)| module.clone());
+            let rejection = Rejection { module, attempts: plan.spec.on_error.attempts, ..Rejection::new(error) };
+            failed_windows.reject(task, processors, row, rejection).await?;
+        }
+        let Some(topic) = &plan.late else { return Ok(()) };
+        let stored = store_all(
+            task,
+            processors,
+            topic,
+            &late,
+            |it| it.record.size_bytes(),
+            |part| part.iter().map(|index| late[*index].clone()).collect(),
+        );
+        for (index, rejection) in stored.await? {
+            let ((topic, partition, offset), late) = (locations[index].clone(), &late[index]);
+            let failed =
+                FailedRecord { topic, partition, offset, record: late.timestamp.zip(Some(late.record.clone())) };
+            task.count_error(0, &format!("the late record at offset {offset}"), &rejection);
+            task.apply_rule(processors, 0, &failed, &rejection).await.map_err(|halt| halt.with_record(failed))?;
+        }
+        Ok(())
+    }
+}
+
+impl Task {
+    /// Adds the partitions of the next rows and late records to the transaction, in one call with that of the change log.
+    pub(super) async fn add_sink_partitions(
+        &mut self,
+        processors: &Processors,
+        change_log: TopicPartition,
+        rows: &[PartitionIndex],
+        late: &[ProduceRecord],
+    ) -> Result<(), Halt> {
+        if self.plan.spec.guarantee != Guarantee::ExactlyOnce || rows.len() + late.len() == 0 {
+            return Ok(());
+        }
+        let mut partitions = BTreeSet::from([change_log]);
+        for same in rows.chunk_by(PartialEq::eq) {
+            partitions.insert(TopicPartition { topic: self.plan.sink.id(), partition: same[0] });
+        }
+        if let Some(topic) = self.plan.late.as_ref().map(|topic| topic.id()) {
+            partitions.extend(late.iter().filter_map(|it| Some(TopicPartition { topic, partition: it.partition? })));
+        }
+        self.session.add_partitions(processors, &Vec::from_iter(partitions)).await
+    }
+}
+
+/// Names the window of a row in a message.
+pub(crate) fn describe_window(row: &Row) -> String {
+    match row.window {
+        Some(GroupWindow { start, end }) => format!("the window {} to {} of key {:?}", start.0, end.0, row.key),
+        None => format!("the aggregate of key {:?}", row.key),
+    }
+}
+
+/// Stores records in order. Returns those that the topic refuses, or on which its validator fails, by index. `build` creates the
+/// records of the items with some indexes.
+pub(super) async fn store_all<T>(
+    task: &mut Task,
+    processors: &Processors,
+    topic: &Arc<Topic>,
+    items: &[T],
+    size_bytes: fn(&T) -> usize,
+    build: impl Fn(&[usize]) -> Vec<ProduceRecord>,
+) -> Result<Vec<(usize, Rejection)>, Halt> {
+    let (mut rejected, mut next) = (Vec::new(), 0);
+    while next < items.len() {
+        let end = next + portion_len(items[next..].iter().take(PORTION_ROWS_MAX).map(size_bytes));
+        // The next part is the last one.
+        let mut parts = vec![Vec::from_iter(next..end)];
+        next = end;
+        while let Some(mut part) = parts.pop() {
+            match task.produce(processors, topic, build(&part)).await? {
+                Stored::All => (),
+                Stored::Refused(refused) => {
+                    let indexes: BTreeSet<_> = refused.iter().map(|(at, _)| part[*at]).collect();
+                    rejected.extend(refused.into_iter().map(|(at, reason)| (part[at], Rejection::new(reason))));
+                    part.retain(|index| !indexes.contains(index));
+                    parts.extend((!part.is_empty()).then_some(part));
+                }
+                Stored::Failed(rejection) if part.len() == 1 => rejected.push((part[0], rejection)),
+                Stored::Failed(_) => parts.extend([part.split_off(part.len() / 2), part]),
+            }
+        }
+    }
+    rejected.sort_by_key(|(index, _)| *index);
+    Ok(rejected)
+}
+
+/// The size of a row's record, without the names and bounds in it.
+fn row_bytes(row: &Row) -> usize {
+    2 * row.key.as_bytes().len() + row.value.as_ref().map_or(0, |value| value.len())
+}
+
+/// The place of a record in its source.
+pub(crate) fn source_location(output: &Output, calls: Calls<'_>) -> RecordLocation {
+    output.origin().map_or_else(|| (calls.topic.clone(), calls.partition, output.offset), |(location, _)| location)
+}
+
+/// The record as it was after the steps, with headers that say why it is late.
+fn late_record(output: &Output, late: &LateRecord, (topic, partition, offset): &RecordLocation) -> Record {
+    let headers = [
+        (dead_letter::ORIGINAL_TOPIC, topic.to_string()),
+        (dead_letter::ORIGINAL_PARTITION, partition.to_string()),
+        (dead_letter::ORIGINAL_OFFSET, offset.to_string()),
+        (LATE_WINDOWS, late_windows(late)),
+        (STREAM_TIME, late.stream_time.0.to_string()),
+    ];
+    let mut record = output.record.clone();
+    record.headers.extend(headers.map(|(name, value)| Header { name: name.to_owned(), value: Some(value.into()) }));
+    record
+}
+
+fn late_windows(late: &LateRecord) -> String {
+    let last = &late.windows[late.windows.len().saturating_sub(LATE_WINDOWS_MAX)..];
+    let bounds: Vec<_> = last.iter().map(|window| [window.start.0, window.end.0]).collect();
+    serde_json::to_string(&bounds).expect("numbers have a JSON form")
+}
+
+fn describe_late(output: &Output, late: &LateRecord, calls: Calls<'_>) -> String {
+    let ((topic, partition, offset), time) = (source_location(output, calls), output.timestamp.0);
+    format!(
+        "the record at offset {offset} of {topic} partition {partition} is late: its time {time} is {} before the stream \
+         time, and the windows {} are closed",
+        span_text(late.stream_time.0.abs_diff(time)),
+        late_windows(late),
+    )
+}

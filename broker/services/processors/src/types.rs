@@ -1,0 +1,157 @@
+//! Requests and results of the calls on processors. Not here: what a processor's document says (the metadata).
+
+use levada_metadata::{QuerySpec, StartPosition};
+use levada_model::{Offset, PartitionIndex, Principal, ProcessorName, Record, Timestamp, TopicName};
+use serde::{Deserialize, Serialize};
+
+/// A processor.
+#[derive(Clone, Debug)]
+pub struct ProcessorInfo {
+    /// Its name.
+    pub name: ProcessorName,
+    /// The principal whose permissions it has: the one that created it, unless an operator has named another.
+    pub owner: Principal,
+    /// Counts its documents from 1.
+    pub version: u64,
+    /// Its document, JSON text.
+    pub document: String,
+    /// The persistent query of which it is a stage.
+    pub query: Option<QuerySpec>,
+    /// Its state.
+    pub state: ProcessorState,
+    /// What needs attention although it runs.
+    pub warning: Option<String>,
+    /// The records that its result lacks, also because of earlier processors. The warning may have some of the same causes.
+    pub omissions: Vec<Omission>,
+    /// One for each source partition, then one for each partition of its regrouped records; none while its positions are
+    /// being loaded. They report only what is committed and can be read.
+    pub tasks: Vec<ProcessorTask>,
+}
+
+/// The state of a processor.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ProcessorState {
+    /// It runs.
+    Running,
+    /// An operator paused it.
+    Paused,
+    /// It stopped because of an error, or for as long as its owner lacks a permission.
+    Failed {
+        /// Why.
+        reason: String,
+        /// The record that failed, if it is one.
+        at: Option<Box<FailedRecord>>,
+    },
+}
+
+/// The record because of which a processor stopped.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedRecord {
+    /// Its topic.
+    pub topic: TopicName,
+    /// Its partition.
+    pub partition: PartitionIndex,
+    /// Its offset.
+    pub offset: Offset,
+    /// Its timestamp and the record; none if the stored batch cannot be read.
+    pub record: Option<(Timestamp, Record)>,
+}
+
+/// Why a task waits.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProcessorWaiting {
+    /// The reason.
+    pub reason: String,
+    /// The record that is retried, if it is one.
+    pub offset: Option<Offset>,
+    /// The number of attempts for it.
+    pub attempts: Option<u32>,
+}
+
+impl ProcessorWaiting {
+    /// For a reason that is no record.
+    pub(crate) fn because(reason: String) -> Self {
+        Self { reason, offset: None, attempts: None }
+    }
+}
+
+/// A partition that a processor reads.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProcessorTask {
+    /// The topic.
+    pub topic: TopicName,
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// Next to process.
+    pub position: Offset,
+    /// Last stable offset less position.
+    pub lag: u64,
+    /// The highest timestamp of a processed record.
+    pub stream_time: Option<Timestamp>,
+    /// Records that were skipped: by `then: skip`, or because they have no valid timestamp or no key.
+    pub skipped: u64,
+    /// Offsets that were removed before they were processed: expired, deleted, or damaged.
+    pub lost: u64,
+    /// Records that failed.
+    pub errors: u64,
+    /// Records that were read.
+    pub records_in: u64,
+    /// Records that were stored in the sink.
+    pub records_out: u64,
+    /// How often a record came too late for a window.
+    pub dropped_late: u64,
+    /// Records in which a built-in aggregate found no number.
+    pub not_numbers: u64,
+    /// How often an SQL expression failed for a record, and gave NULL.
+    pub failed_expressions: u64,
+    /// For each step, the records that it passed on since the steps last changed; empty for regrouped records. A join has the
+    /// steps of a side at its source, and its own steps at the regrouped records.
+    pub steps_out: Vec<u64>,
+    /// The accumulators in its state.
+    pub state_entries: u64,
+    /// The memory of its state.
+    pub state_bytes: u64,
+    /// The memory that the rest of its state would need, which is in a scratch file.
+    pub evicted_bytes: u64,
+    /// Why it waits, if it cannot continue now.
+    pub waiting: Option<ProcessorWaiting>,
+}
+
+/// New positions for a processor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProcessorReset {
+    /// Where it begins.
+    pub start: StartPosition,
+    /// Only return the positions.
+    pub dry_run: bool,
+}
+
+/// The result of a reset, or of its preview.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ResetOutcome {
+    /// The partitions of the sources, with their new positions.
+    pub tasks: Vec<ProcessorTask>,
+    /// The accumulators that the reset discards.
+    pub discarded_entries: u64,
+}
+
+/// A sentence about records that a result lacks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Omission {
+    /// It has only what its reader may know.
+    pub text: String,
+    /// The same for all sentences about one cause, whatever their counts are.
+    pub key: String,
+    /// False if the sentence says that a coordinator has not answered.
+    pub is_known: bool,
+    /// The cause, if the result's own processor or query has omitted the records.
+    pub(crate) own_cause: Option<String>,
+}
+
+impl Omission {
+    /// Whether the warning of the result's processor has this cause too.
+    #[must_use]
+    pub fn is_named_in(&self, warning: &str) -> bool {
+        self.own_cause.as_ref().is_some_and(|cause| warning.contains(cause))
+    }
+}
