@@ -11,6 +11,7 @@
 
 mod calls;
 mod change_log;
+mod delayed_ends;
 mod inline;
 mod joiner;
 mod operator;
@@ -27,6 +28,7 @@ mod types;
 
 pub use calls::supports_merge;
 pub use change_log::{Changes, CommitReader, RestoreError, StoredCommit};
+pub use delayed_ends::{DELAY_STEP, DelayedEnds};
 pub use inline::GroupKey;
 pub use operator::Operator;
 pub use options::{JoinKind, JoinOptions, JoinShape, OperatorOptions};

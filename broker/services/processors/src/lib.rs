@@ -51,7 +51,7 @@ pub use levada_metadata::{
     AggregateSpec, AggregationSpec, EmitSpec, FieldSource, Guarantee, KeyPointers, OnError, ProcessorSpec,
     ProcessorStep, QuerySpec, SinkKey, SourceSpec, SqlSpec, Then, WindowShape, WindowSpec,
 };
-pub use levada_streams::{StateEntry, StateQuery};
+pub use levada_streams::{DelayedEnds, StateEntry, StateQuery};
 pub use service::ProcessorService;
 pub use stats::ProcessorStats;
 pub use status::omissions::Freshness;

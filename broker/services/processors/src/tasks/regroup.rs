@@ -22,6 +22,7 @@ use levada_extension::TopicPartition;
 use levada_metadata::{StartPosition, StateLayout, Then};
 use levada_model::{Offset, PartitionIndex, Record, Timestamp, TopicName, limits};
 use levada_replication::STREAM_TIME_LEVEL;
+use levada_streams::DELAY_STEP;
 use levada_threads::{CpuWork, run_cpu_work};
 use tokio::time::Instant;
 
@@ -37,7 +38,7 @@ use crate::state::positions::Position;
 use crate::steps::outcome::{Output, RowRole};
 use crate::steps::regrouped::{StepVersion, partition_of, release_record, wrap};
 use crate::task_error::Halt;
-use rounds::{DELAY_STEP, Rounds};
+use rounds::Rounds;
 use time_hold::{Release, TimeHold, Unread, WriterHold};
 
 /// The time between two time records.

@@ -1,35 +1,33 @@
 //! How far the rounds of a query read one partition. Not here: when they begin (`sources`).
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use levada_engine::{FetchError, Isolation};
 use levada_model::Offset;
+use levada_processors::DelayedEnds;
 use tokio::time::Instant;
 
 use crate::error::QueryCause;
 use crate::reader::Reader;
 
-/// Ends of a delayed stream that are noted within this time become readable together.
-const DELAY_STEP: Duration = Duration::from_millis(50);
-
 pub(super) struct PartitionFeed {
     pub(super) reader: Reader,
     /// The round reads up to here.
     pub(super) end: Offset,
-    /// Later ends, each with the time from which it may be read.
-    delayed: VecDeque<(Instant, Offset)>,
+    /// Later ends, which wait for the delay.
+    delayed: DelayedEnds<Instant, Offset>,
 }
 
 impl PartitionFeed {
     pub(super) fn new(reader: Reader) -> Self {
-        Self { end: reader.next, reader, delayed: VecDeque::new() }
+        Self { end: reader.next, reader, delayed: DelayedEnds::default() }
     }
 
     /// Moves the end of the round to the one that the partition had `delay` ago.
     pub(super) fn note_end(&mut self, delay: Duration) -> Result<(), QueryCause> {
         if !self.reader.is_in(&self.reader.topic.state()) {
-            (self.end, self.delayed) = (self.reader.next, VecDeque::new());
+            self.end = self.reader.next;
+            self.delayed = DelayedEnds::default();
             return Ok(());
         }
         self.check(false)?;
@@ -38,12 +36,9 @@ impl PartitionFeed {
         if delay.is_zero() {
             self.end = end;
         } else if end > self.noted_end() {
-            match self.delayed.back_mut() {
-                Some((from, last)) if *from >= now + delay => *last = end,
-                _ => self.delayed.push_back((now + delay + DELAY_STEP, end)),
-            }
+            self.delayed.note(end, now, delay);
         }
-        while let Some((_, end)) = self.delayed.pop_front_if(|(from, _)| *from <= now) {
+        if let Some(end) = self.delayed.take_due(now) {
             self.end = end;
         }
         Ok(())
@@ -51,7 +46,7 @@ impl PartitionFeed {
 
     /// When a delayed end may be read.
     pub(super) fn due_at(&self) -> Option<Instant> {
-        Some(self.delayed.front()?.0)
+        self.delayed.next_due()
     }
 
     /// The offsets after the last end that was noted.
@@ -60,7 +55,7 @@ impl PartitionFeed {
     }
 
     fn noted_end(&self) -> Offset {
-        self.delayed.back().map_or(self.end, |(_, end)| *end)
+        self.delayed.newest().copied().unwrap_or(self.end)
     }
 
     pub(super) fn lag_after(&self, next: Offset) -> u64 {

@@ -4,10 +4,10 @@
 //! is beyond its noted end. So each record finds all records that the writers make of earlier input. Not here: the merge
 //! (`merge`), and the wait (`writers`).
 
-use std::collections::VecDeque;
 use std::time::Duration;
 
 use levada_model::{Backoff, Offset};
+use levada_streams::DelayedEnds;
 use tokio::time::Instant;
 
 use crate::aggregation::merge::RoundBounds;
@@ -17,8 +17,6 @@ use crate::task_error::Halt;
 use crate::tasks::task::source::Source;
 use crate::tasks::task::{Task, Turn};
 
-/// A stream is read at most this much later than its delay.
-pub(super) const DELAY_STEP: Duration = Duration::from_millis(50);
 /// After this time, the task reports the writer for which it waits.
 const SILENT_WAIT_MAX: Duration = Duration::from_secs(2);
 
@@ -28,8 +26,8 @@ pub(super) struct Rounds {
     delay: Duration,
     /// For each source, whether the delay applies.
     is_delayed: Vec<bool>,
-    /// Ends of the sources, each with the time at which its delay is over.
-    noted: VecDeque<(Instant, Vec<Offset>)>,
+    /// Ends of the sources whose delay was not over when the last round began.
+    noted: DelayedEnds<Instant, Vec<Offset>>,
     /// The last ones whose delay was over when a round began.
     ripe: Vec<Offset>,
     current: Option<Round>,
@@ -46,7 +44,7 @@ struct Round {
 impl Rounds {
     pub(super) fn new(delay: Duration, is_delayed: Vec<bool>) -> Self {
         let ripe = vec![Offset(0); is_delayed.len()];
-        Self { delay, is_delayed, noted: VecDeque::new(), ripe, current: None }
+        Self { delay, is_delayed, noted: DelayedEnds::default(), ripe, current: None }
     }
 
     /// Begins a round if there is none, and checks its writers. Returns the turn if the task must wait for them. It waits without
@@ -85,22 +83,17 @@ impl Rounds {
         let ended = self.current.take_if(|round| {
             is_blocked || round.bounds.iter().zip(sources).all(|(bounds, source)| source.position.next >= bounds.end)
         });
-        ended.is_some() && self.noted.front().is_some_and(|(due, _)| *due > Instant::now())
+        ended.is_some() && self.noted.next_due().is_some_and(|due| due > Instant::now())
     }
 
     fn note_ends(&mut self, sources: &[Source]) {
         let ends = sources[..self.ripe.len()].iter().map(|source| source.partition.last_stable_offset()).collect();
-        let due = Instant::now() + self.delay;
-        match self.noted.back_mut() {
-            Some((last_due, last)) if self.delay.is_zero() || *last_due >= due || *last == ends => *last = ends,
-            _ if self.delay.is_zero() => self.noted.push_back((due, ends)),
-            _ => self.noted.push_back((due + DELAY_STEP, ends)),
-        }
+        self.noted.note(ends, Instant::now(), self.delay);
     }
 
     fn begin(&mut self, task: &Task, processors: &Processors) -> &mut Round {
         let (overdue, now) = (self.ripe.clone(), Instant::now());
-        while let Some((_, ends)) = self.noted.pop_front_if(|(due, _)| *due <= now) {
+        if let Some(ends) = self.noted.take_due(now) {
             self.ripe = ends;
         }
         let bounds = overdue.into_iter().enumerate().map(|(index, overdue)| match self.is_delayed[index] {
