@@ -1,4 +1,4 @@
-//! How far the rounds of a query read one partition. Not here: when they begin (`sources`).
+//! How far the rounds of a query read one partition. Not here: when they begin (`sources::rounds`).
 
 use std::time::Duration;
 

@@ -14,7 +14,7 @@ use levada_sql::plan::QueryPlan;
 use tokio::time::{Instant, sleep_until};
 
 use super::omissions::Omissions;
-use super::sources::{Begin, Source, SourceOptions, Sources};
+use super::sources::{Begin, QueryKind, Source, SourceOptions, Sources};
 use crate::error::QueryCause;
 use crate::lines::{Permissions, Progress};
 use crate::service::QueryService;
@@ -107,8 +107,7 @@ impl Stages {
         let joins = plan.stages.iter().filter_map(|stage| stage.document.join.as_ref());
         let delays = joins.clone().filter(|join| is_table(&join.right.row)).filter_map(|join| join.grace_ms);
         let options = SourceOptions {
-            is_push: plan.is_push,
-            allows_cursor: plan.allows_cursor,
+            kind: kind_of(plan),
             has_join: joins.count() > 0,
             wait,
             delay: Duration::from_millis(delays.max().unwrap_or(0)),
@@ -251,6 +250,16 @@ impl Retry {
         }
         sleep_until(Instant::now() + self.backoff.next_wait()).await;
         Ok(())
+    }
+}
+
+fn kind_of(plan: &QueryPlan) -> QueryKind {
+    if plan.allows_cursor {
+        QueryKind::PushWithCursor
+    } else if plan.is_push {
+        QueryKind::Push
+    } else {
+        QueryKind::Bounded
     }
 }
 

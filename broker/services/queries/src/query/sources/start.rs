@@ -1,0 +1,123 @@
+//! Where a query begins to read each source, and each partition that is added later. Not here: how far it reads (`rounds`).
+
+use std::sync::Arc;
+
+use levada_engine::{FetchError, PartitionHandle, StartPosition, Topic, refresh_marks};
+use levada_model::Timestamp;
+
+use super::{Begin, Feed, FeedKind, QueryKind, Source, Sources};
+use crate::error::QueryCause;
+use crate::query::cursor;
+use crate::query::partition_feed::PartitionFeed;
+use crate::query::table_scan::TableScan;
+use crate::reader::Reader;
+
+impl Sources {
+    /// Fixes the positions that must not depend on the wait for writers.
+    pub(in crate::query) async fn open(&mut self, cursor: Option<&str>) -> Result<(), QueryCause> {
+        if let Some(cursor) = cursor {
+            return self.open_at_cursor(cursor).await;
+        }
+        for source in 0..self.sources.len() {
+            if self.options.kind == QueryKind::PushWithCursor
+                || matches!(self.sources[source].begin, Begin::Stream(StartPosition::Latest, _))
+            {
+                self.open_source(source).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives a source its feeds. If it has them, adds those of new partitions.
+    pub(super) async fn open_source(&mut self, index: usize) -> Result<(), QueryCause> {
+        let Source { topic, begin, is_open, .. } = &self.sources[index];
+        if topic.is_deleted() {
+            return Err(FetchError::NotFound(topic.name().clone()).into());
+        }
+        let readers = match begin {
+            Begin::Stream(start, time) if !is_open => self.stream_readers(topic, *start, *time).await?,
+            Begin::CurrentRows(keys) if !is_open => {
+                let (scan, partitions) = TableScan::new(&self.service, topic, keys.as_deref()).await?;
+                self.feeds.push(Feed { source: index, kind: FeedKind::Scan(Some(scan)) });
+                if keys.is_none() {
+                    self.keyless += partitions.iter().map(|partition| partition.keyless).sum::<u64>();
+                }
+                self.lost += partitions.iter().map(|partition| partition.lost).sum::<u64>();
+                if self.options.kind == QueryKind::Bounded {
+                    Vec::new()
+                } else {
+                    // They read the changes after the scan.
+                    partitions.into_iter().map(|partition| partition.reader).collect()
+                }
+            }
+            // The scan is all that a bounded query reads of a table.
+            Begin::CurrentRows(_) if self.options.kind == QueryKind::Bounded => Vec::new(),
+            Begin::Stream(..) | Begin::CurrentRows(_) | Begin::History => {
+                let new = self.new_partitions(index);
+                refresh_marks(&new).await?;
+                new.iter().map(|partition| Reader::new(topic, partition, partition.log_start())).collect()
+            }
+        };
+        self.add_readers(index, readers);
+        Ok(())
+    }
+
+    /// A reader for each partition, which begins at `start` or at `time`, whichever is later.
+    async fn stream_readers(
+        &self,
+        topic: &Arc<Topic>,
+        start: StartPosition,
+        time: Option<Timestamp>,
+    ) -> Result<Vec<Reader>, QueryCause> {
+        let engine = &self.service.engine;
+        let mut readers = Vec::new();
+        for partition in topic.state_full().partitions() {
+            let mut next = engine.resolve_position(topic, partition, start).await?;
+            if let Some(time) = time {
+                next = next.max(engine.resolve_position(topic, partition, StartPosition::Time(time)).await?);
+            }
+            readers.push(Reader::new(topic, partition, next));
+        }
+        Ok(readers)
+    }
+
+    /// A partition that the cursor does not name is newer, and begins at its start.
+    async fn open_at_cursor(&mut self, text: &str) -> Result<(), QueryCause> {
+        if self.options.kind != QueryKind::PushWithCursor {
+            return Err(cursor::invalid("only a push query that filters and projects one stream has a cursor"));
+        }
+        let topic = self.sources[0].topic.clone();
+        let positions = cursor::decode(&topic, text)?;
+        let state = topic.state_full();
+        refresh_marks(state.partitions()).await?;
+        let mut readers = Vec::new();
+        for partition in state.partitions() {
+            let named = positions.iter().find(|(index, _)| *index == partition.index());
+            let next = named.map_or_else(|| partition.log_start(), |(_, next)| *next);
+            if next > partition.high_watermark() {
+                return Err(cursor::invalid(format!("it is beyond the end of partition {}", partition.index())));
+            }
+            readers.push(Reader::new(&topic, partition, next));
+        }
+        self.add_readers(0, readers);
+        Ok(())
+    }
+
+    fn add_readers(&mut self, source: usize, readers: Vec<Reader>) {
+        self.sources[source].is_open = true;
+        let feeds = readers.into_iter().map(PartitionFeed::new);
+        self.feeds.extend(feeds.map(|feed| Feed { source, kind: FeedKind::Partition(feed) }));
+    }
+
+    /// The partitions of a source that have no feed.
+    pub(super) fn new_partitions(&self, source: usize) -> Vec<Arc<PartitionHandle>> {
+        let state = self.sources[source].topic.state_full();
+        let mut has_feed = vec![false; state.partitions().last().map_or(0, |last| last.index().0 as usize + 1)];
+        for feed in self.feeds.iter().filter(|feed| feed.source == source).filter_map(Feed::partition) {
+            if feed.reader.is_in(&state) {
+                has_feed[feed.reader.partition.index().0 as usize] = true;
+            }
+        }
+        state.partitions().filter(|partition| !has_feed[partition.index().0 as usize]).cloned().collect()
+    }
+}
