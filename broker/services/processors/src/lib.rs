@@ -5,7 +5,7 @@
 //! call of [`ProcessorService`] begins there.
 //!
 //! Not here: what a window means (`levada_streams`), how a module runs (the host), and HTTP. The tests of the public calls are in
-//! `broker/engine/engine/tests/it`, where they share the simulated disks and clusters of the engine's tests.
+//! `tests/it`.
 
 // What a processor is.
 mod definition;

@@ -3,9 +3,9 @@
 use std::thread;
 use std::time::Instant;
 
-use levada_backup::TABLES_MEMORY_BYTES;
 use levada_model::limits::TIER_UPLOAD_MEMORY_BYTES;
 use levada_object_store::StoreOptions;
+use levada_tables::TABLES_MEMORY_BYTES;
 use reqwest::Method;
 use serde_json::{Value, json};
 
