@@ -164,6 +164,20 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "levada-tables",
+        &[
+            "levada-engine",
+            "levada-iceberg",
+            "levada-log",
+            "levada-metadata",
+            "levada-model",
+            "levada-object-store",
+            "levada-peers",
+            "levada-replication",
+            "levada-threads",
+        ],
+    ),
+    (
         "levada-backup",
         &[
             "levada-access",
@@ -178,6 +192,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levada-object-store",
             "levada-iceberg",
             "levada-threads",
+            "levada-tables",
         ],
     ),
     ("levada-client", &["levada-api", "levada-boxed", "levada-model", "levada-tls"]),
@@ -200,6 +215,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levada-iceberg",
             "levada-templates",
             "levada-threads",
+            "levada-tables",
         ],
     ),
     (
@@ -231,6 +247,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levada-http",
             "levada-object-store",
             "levada-threads",
+            "levada-tables",
         ],
     ),
     (
@@ -317,6 +334,7 @@ const RESERVED: &[(&str, &[&str])] = &[
             "levada-topic-catalog",
             "levada-engine",
             "levada-backup",
+            "levada-tables",
             "levada-processors",
             "levada-queries",
             "levada-http",
@@ -477,6 +495,7 @@ fn public_async_functions_of_the_large_crates_are_boxed() {
         "engine/topic-catalog",
         "services/processors",
         "services/backup",
+        "services/tables",
         "protocols/http",
         "program/node",
     ] {

@@ -126,13 +126,12 @@ const SIMULATED: [&str; 15] = [
     "services/processors",
     "storage/log",
 ];
-/// The seam itself, a thread that only calls the allocator, and tests of an engine.
-const SEAM: [&str; 6] = [
+/// The seam itself, and tests of an engine.
+const SEAM: [&str; 5] = [
     "cluster/partition/src/hang.rs",
     "cluster/partition/src/log_threads.rs",
     "base/threads/src/simulation.rs",
     "base/threads/src/blocking.rs",
-    "services/processors/src/processors/memory/allocator.rs",
     "engine/engine/src/tests/shards.rs",
 ];
 /// What makes a run differ from the one before.
