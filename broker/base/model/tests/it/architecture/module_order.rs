@@ -212,6 +212,7 @@ const ORDERS: &[Order] = &[
         folder: "runtime/streams/src",
         parent: &[],
         modules: &[
+            "delayed_ends",
             "inline",
             "pairs",
             "types",
