@@ -26,7 +26,7 @@ const ALIASES: &[(&str, &str)] = &[
     ("levada_processors::processors", "levada_processors"),
     ("levada_processors::processors::scratch", "levada_processors::state::scratch_file"),
     ("levada_processors::processors::session", "levada_processors::tasks::task::commit_session"),
-    ("levada_processors::processors::state_log", "levada_processors::tasks::window::change_log"),
+    ("levada_processors::processors::state_log", "levada_processors::tasks::task::stage_rows"),
     ("levada_processors::processors::task", "levada_processors::tasks::task"),
     ("levada_processors::processors::turn", "levada_processors::tasks::task::batches"),
     ("levada_quorum", "levada_raft"),
