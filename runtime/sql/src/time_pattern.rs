@@ -200,7 +200,7 @@ impl Item {
 #[derive(Clone, Default)]
 struct Reader<'a> {
     rest: &'a str,
-    /// See [`TimePattern::parse_day`].
+    /// Whether it reads a date: then a number may lack its first zeros, and a time of day may follow.
     is_day: bool,
     year: Option<i16>,
     month: Option<i8>,

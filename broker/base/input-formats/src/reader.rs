@@ -55,7 +55,7 @@ pub enum Value {
     Text(String),
     /// Another line.
     Bytes(Vec<u8>),
-    /// See [`Options::has_tombstones`].
+    /// An empty value after a key, with [`Options::has_tombstones`].
     Tombstone,
 }
 

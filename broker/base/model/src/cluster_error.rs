@@ -46,7 +46,7 @@ impl ClusterError {
         Self { cause, possible: false, message: message.into() }
     }
 
-    /// See [`ClusterCause::NoLeader`].
+    /// The partition has no leader. The message names the command that shows which nodes to start.
     #[must_use]
     pub fn no_leader(partition: PartitionIndex) -> Self {
         let message = format!(
@@ -56,13 +56,13 @@ impl ClusterError {
         Self::new(ClusterCause::NoLeader, message)
     }
 
-    /// See [`ClusterCause::LeaderMoved`].
+    /// The request has reached a node that does not lead the partition, or not any more.
     #[must_use]
     pub fn leader_moved(partition: PartitionIndex) -> Self {
         Self::new(ClusterCause::LeaderMoved, format!("the leader of partition {partition} has changed; try again"))
     }
 
-    /// See [`ClusterCause::LeaderSettling`].
+    /// The leader of the partition waits for its followers, to learn how far its log is committed.
     #[must_use]
     pub fn leader_settling(partition: PartitionIndex) -> Self {
         let message = format!("the leader of partition {partition} waits for its followers; try again");
@@ -79,7 +79,7 @@ impl ClusterError {
         Self::new(ClusterCause::LeaderSettling, message)
     }
 
-    /// See [`ClusterCause::NotEnoughReplicas`].
+    /// The partition has `in_sync` replicas in sync, and `min.insync.replicas` is `needed`.
     #[must_use]
     pub fn not_enough_replicas(partition: PartitionIndex, in_sync: usize, needed: usize) -> Self {
         let message = format!(
@@ -89,7 +89,7 @@ impl ClusterError {
         Self::new(ClusterCause::NotEnoughReplicas, message)
     }
 
-    /// See [`ClusterCause::NodeUnreachable`].
+    /// The node did not answer a call. The message ends with `reason`.
     #[must_use]
     pub fn unreachable(node: NodeId, reason: &dyn Display) -> Self {
         Self::new(ClusterCause::NodeUnreachable, format!("node {node} cannot be reached: {reason}"))

@@ -85,9 +85,6 @@ impl From<&serde_json::Number> for Number {
 }
 
 /// Reads a whole [number](Number::parse) exactly. As in JSON Schema, `2.0` and `1e3` are whole too.
-///
-/// # Errors
-/// See [`IntegerError`].
 pub fn parse_integer(text: &str) -> Result<i64, IntegerError> {
     if let Ok(integer) = text.parse() {
         return Ok(integer);

@@ -100,7 +100,7 @@ pub(crate) struct RememberedMarker {
 pub(crate) struct Judging {
     pub(crate) now: Timestamp,
     pub(crate) expiration_ms: i64,
-    /// See [`SequenceCheck::Continued`](crate::SequenceCheck::Continued).
+    /// The epoch in which the client started, if it continues its sequences across transactions.
     pub(crate) continued_since: Option<ProducerEpoch>,
     /// A planted fault: an old epoch is accepted.
     pub(crate) ignore_epoch: bool,

@@ -28,7 +28,7 @@ pub(super) struct Names<'a> {
     pub(super) visible: usize,
     /// Whether the query has `WINDOW`.
     pub(super) has_window: bool,
-    /// See [`Settings::sampled_fields`](super::Settings::sampled_fields).
+    /// The fields in the last records of the sampled topics.
     pub(super) sampled_fields: &'a [String],
     /// The resolved columns, by their text.
     origins: HashMap<String, Origin>,
