@@ -74,9 +74,6 @@ impl Places {
     }
 
     /// A place without a wait.
-    ///
-    /// # Errors
-    /// See [`NoPlace`].
     pub fn try_take(&self, who: &Principal) -> Result<Place, NoPlace> {
         self.take_in(&mut self.0.state.lock(), who)
     }

@@ -113,9 +113,6 @@ impl ModuleChanges {
     }
 
     /// Adds a version.
-    ///
-    /// # Errors
-    /// See [`ModuleError`].
     pub(crate) async fn put(
         self: &Arc<Self>,
         who: Principal,
@@ -135,9 +132,6 @@ impl ModuleChanges {
     }
 
     /// Changes the active version.
-    ///
-    /// # Errors
-    /// See [`ModuleError`].
     pub(crate) async fn activate(
         self: &Arc<Self>,
         who: Principal,
@@ -157,9 +151,6 @@ impl ModuleChanges {
     }
 
     /// Deletes a module that is not in use.
-    ///
-    /// # Errors
-    /// See [`ModuleError`].
     pub(crate) async fn delete(self: &Arc<Self>, who: Principal, name: ModuleName) -> Result<(), ModuleError> {
         let no_joins = self.context.modules.joins.clone().write_owned().await;
         let votes = self.votes().await?;

@@ -89,9 +89,6 @@ pub struct TimeOffset {
 }
 
 /// Reads a partition; waits at most `request.wait` for the first record.
-///
-/// # Errors
-/// See [`FetchError`].
 pub(crate) async fn fetch(
     context: &Context,
     memory: &ByteBudget,
@@ -161,9 +158,6 @@ pub(crate) async fn fetch(
 }
 
 /// The offsets of a time, in every available partition.
-///
-/// # Errors
-/// See [`FetchError`].
 pub(crate) async fn offsets_for_time(topic: &Topic, time: Timestamp) -> Result<Vec<TimeOffset>, FetchError> {
     let state = topic.state_full();
     refresh_marks(state.partitions()).await?;

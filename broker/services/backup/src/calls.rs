@@ -103,9 +103,6 @@ impl ArchiveService {
     }
 
     /// Makes a backup now. It waits for uploads for `wait`: 30 s by default, and [`BACKUP_WAIT_MAX`] at most.
-    ///
-    /// # Errors
-    /// See [`ArchiveError`].
     #[boxed]
     pub async fn back_up(&self, who: &Principal, wait: Option<Duration>) -> Result<BackupMade, ArchiveError> {
         self.authorize(who)?;
@@ -132,9 +129,6 @@ impl ArchiveService {
     }
 
     /// The readable backups in the store, newest first, also those of earlier owners.
-    ///
-    /// # Errors
-    /// See [`ArchiveError`].
     #[boxed]
     pub async fn list_backups(&self, who: &Principal) -> Result<Vec<FinishedBackup>, ArchiveError> {
         match self.used_store(who).await {

@@ -92,9 +92,6 @@ struct Writer<'a> {
 }
 
 /// The id of a store, and its readable backups, newest first.
-///
-/// # Errors
-/// See [`RestoreError`].
 #[boxed]
 pub async fn list_backups(
     root: &StoreRoot,

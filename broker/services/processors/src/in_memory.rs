@@ -230,9 +230,6 @@ impl MemoryRun {
     }
 
     /// Does the next slice of work.
-    ///
-    /// # Errors
-    /// See [`RunError`].
     #[boxed]
     pub async fn advance(&mut self) -> Result<RunStep, RunError> {
         if self.operator.as_ref().is_some_and(|operator| !operator.results.is_empty()) {

@@ -52,9 +52,6 @@ impl ProcessorService {
 
     /// The first committed records in some offsets, in the form for a [`MemoryRun`](crate::MemoryRun). The offsets must be below the
     /// last stable offset. It checks no permission.
-    ///
-    /// # Errors
-    /// See [`FetchError`].
     #[boxed]
     pub async fn read_stored(
         &self,

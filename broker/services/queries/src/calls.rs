@@ -33,9 +33,6 @@ impl QueryService {
     }
 
     /// As [`run`](Self::run), for a request that must change nothing: one `SELECT`, after any `SET`.
-    ///
-    /// # Errors
-    /// See [`QueryCause`].
     #[boxed]
     pub async fn query(self: &Arc<Self>, who: &Principal, request: SqlRequest) -> Result<SqlLines, QueryError> {
         self.run_request(who, request, true).await

@@ -86,9 +86,6 @@ impl TableService {
     }
 
     /// Checks that a table exists, and that `who` may read its topic. Returns the id of the topic.
-    ///
-    /// # Errors
-    /// See [`CatalogError`].
     #[boxed]
     pub async fn find_table(&self, who: &Principal, name: &TopicName) -> Result<TopicId, CatalogError> {
         let engine = &self.engine;
@@ -102,9 +99,6 @@ impl TableService {
     }
 
     /// Reads the metadata of a table's last commit from the store, if `who` may read its topic.
-    ///
-    /// # Errors
-    /// See [`CatalogError`].
     #[boxed]
     pub async fn load_table(&self, who: &Principal, name: &TopicName) -> Result<LoadedTable, CatalogError> {
         let (engine, id) = (&self.engine, self.find_table(who, name).await?);

@@ -43,9 +43,6 @@ impl Engine {
     }
 
     /// Begins or stops moving leaderships and replicas away from a node. A replica stays if no other node can take it.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
     #[boxed]
     pub async fn drain_node(&self, who: &Principal, node: NodeId, draining: bool) -> Result<(), AdminError> {
         self.begin_admin(who).await?;
@@ -63,9 +60,6 @@ impl Engine {
     }
 
     /// Begins to move a partition to these replicas. Without replicas it cancels the running reassignment.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
     #[boxed]
     pub async fn reassign_partition(
         &self,
@@ -87,9 +81,6 @@ impl Engine {
     }
 
     /// Elects leaders in all partitions, in those of a topic, or in one. Returns each of them as it is afterwards.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
     #[boxed]
     pub async fn elect_leaders(
         &self,
@@ -130,9 +121,6 @@ impl Engine {
     }
 
     /// What a rebalance would do. It changes nothing.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
     #[boxed]
     pub async fn plan_rebalance(&self, who: &Principal) -> Result<RebalancePlan, AdminError> {
         self.begin_admin(who).await?;
@@ -140,9 +128,6 @@ impl Engine {
     }
 
     /// Begins a rebalance. If one runs, that one continues, and only gets the limit.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
     #[boxed]
     pub async fn begin_rebalance(
         &self,
@@ -165,9 +150,6 @@ impl Engine {
     }
 
     /// Ends the running rebalance, if there is one. Its partitions that still move keep their old replicas.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
     #[boxed]
     pub async fn cancel_rebalance(&self, who: &Principal) -> Result<RebalanceDescription, AdminError> {
         self.begin_admin(who).await?;

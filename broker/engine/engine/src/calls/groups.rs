@@ -22,9 +22,6 @@ use crate::node::context::Context;
 
 impl Engine {
     /// Joins a group as a new member. Never waits for other members.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     #[boxed]
     pub async fn join_group(
         &self,
@@ -42,9 +39,6 @@ impl Engine {
     }
 
     /// Renews the member's session.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     #[boxed]
     pub async fn heartbeat(
         &self,
@@ -59,9 +53,6 @@ impl Engine {
     /// Reads the partitions of a member from its cursor on; waits at most `fetch.wait` for records or another
     /// assignment. The member releases the partitions that an earlier response listed as revoked. The fetch ends as soon as `who`
     /// may not read the group or a topic of the member.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     #[boxed]
     pub async fn fetch_group(
         &self,
@@ -76,9 +67,6 @@ impl Engine {
 
     /// Whether a member continues exactly at a cursor: it holds partitions, and all that it keeps were delivered in the
     /// same holding and still have the records after the cursor.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     #[boxed]
     pub async fn member_resumes(
         &self,
@@ -100,9 +88,6 @@ impl Engine {
     /// Commits offsets of partitions that the member holds, durably. If positions are beyond the end of their
     /// partition, the error is [`GroupError::Offsets`] with their indexes in the cursor or list, and nothing is
     /// committed.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     #[boxed]
     pub async fn commit_member(
         &self,
@@ -148,9 +133,6 @@ impl Engine {
 
     /// Leaves the group. The member's partitions are assigned to others at once. The member of another principal also needs
     /// the permission to alter the group.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     #[boxed]
     pub async fn leave_group(&self, who: &Principal, group: &GroupName, member: &MemberId) -> Result<(), GroupError> {
         self.authorize_removal(who, group, Some(member), None).await?;
@@ -158,9 +140,6 @@ impl Engine {
     }
 
     /// The first `limit` groups after a name that `who` may see, in order.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     #[boxed]
     pub async fn list_groups(
         &self,
@@ -176,9 +155,6 @@ impl Engine {
     }
 
     /// Describes a group, without the topics that `who` may not see.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     #[boxed]
     pub async fn describe_group(&self, who: &Principal, group: &GroupName) -> Result<GroupDescription, GroupError> {
         self.authorize(who, Operation::Describe, Resource::Group(group))?;
@@ -225,9 +201,6 @@ impl Engine {
 
     /// The topics that a group reads, by name: those of its members or, without members, those of its committed
     /// offsets. Those that `who` may not see are missing.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     #[boxed]
     pub async fn group_topics(&self, who: &Principal, group: &GroupName) -> Result<Vec<TopicName>, GroupError> {
         self.authorize(who, Operation::Describe, Resource::Group(group))?;
@@ -242,9 +215,6 @@ impl Engine {
     }
 
     /// The committed offsets of a group, by topic and partition, without those of topics that are deleted or that `who` may not see.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     #[boxed]
     pub async fn group_offsets(&self, who: &Principal, group: &GroupName) -> Result<Vec<CommittedOffset>, GroupError> {
         self.authorize(who, Operation::Describe, Resource::Group(group))?;
@@ -254,9 +224,6 @@ impl Engine {
     }
 
     /// Commits offsets of a group without members, durably, all in one batch. With `dry_run`, only returns them.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     #[boxed]
     pub async fn commit_group_offsets(
         &self,
@@ -276,9 +243,6 @@ impl Engine {
     }
 
     /// Deletes a group without members, with its offsets.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     #[boxed]
     pub async fn delete_group(&self, who: &Principal, group: &GroupName) -> Result<(), GroupError> {
         self.authorize(who, Operation::Delete, Resource::Group(group))?;

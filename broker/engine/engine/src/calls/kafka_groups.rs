@@ -36,9 +36,6 @@ impl Engine {
     }
 
     /// Joins a group with the classic protocol. Waits until the generation begins. The engine chooses the token of `join`.
-    ///
-    /// # Errors
-    /// See [`KafkaGroupError`].
     #[boxed]
     pub async fn join_classic_group(
         &self,
@@ -52,9 +49,6 @@ impl Engine {
     }
 
     /// Returns a classic member's assignment. Waits until the leader has sent all assignments with this call.
-    ///
-    /// # Errors
-    /// See [`KafkaGroupError`].
     #[boxed]
     pub async fn sync_classic_group(
         &self,
@@ -68,9 +62,6 @@ impl Engine {
     }
 
     /// Renews the session of a classic member.
-    ///
-    /// # Errors
-    /// See [`KafkaGroupError`].
     #[boxed]
     pub async fn classic_heartbeat(
         &self,
@@ -83,9 +74,6 @@ impl Engine {
     }
 
     /// Removes a member of any protocol. The member of another principal also needs the permission to alter the group.
-    ///
-    /// # Errors
-    /// See [`KafkaGroupError`].
     #[boxed]
     pub async fn remove_member(
         &self,
@@ -100,9 +88,6 @@ impl Engine {
     }
 
     /// Removes the member that has this instance id.
-    ///
-    /// # Errors
-    /// See [`KafkaGroupError`].
     #[boxed]
     pub async fn remove_instance(
         &self,
@@ -117,9 +102,6 @@ impl Engine {
     }
 
     /// A member with the protocol of KIP-848 joins, stays, or leaves. Returns none if it leaves. Never waits for other members.
-    ///
-    /// # Errors
-    /// See [`KafkaGroupError`].
     #[boxed]
     pub async fn consumer_heartbeat(
         &self,
@@ -135,9 +117,6 @@ impl Engine {
     }
 
     /// Commits offsets durably, all or none. Without `caller`, the group must have no members.
-    ///
-    /// # Errors
-    /// See [`KafkaGroupError`].
     #[boxed]
     pub async fn commit_kafka_offsets(
         &self,
@@ -157,9 +136,6 @@ impl Engine {
     }
 
     /// The committed and the pending offsets of a group in the topics that `who` may see; empty if it does not exist.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     #[boxed]
     pub async fn kafka_offsets(&self, who: &Principal, group: &GroupName) -> Result<KafkaOffsets, GroupError> {
         self.authorize(who, Operation::Describe, Resource::Group(group))?;
@@ -174,9 +150,6 @@ impl Engine {
     }
 
     /// Deletes offsets, except those of topics that members read. Returns for each one whether it was deleted.
-    ///
-    /// # Errors
-    /// See [`KafkaGroupError`].
     #[boxed]
     pub async fn delete_group_offsets(
         &self,
@@ -194,9 +167,6 @@ impl Engine {
     }
 
     /// All groups that `who` may see, by name.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     #[boxed]
     pub async fn list_kafka_groups(&self, who: &Principal) -> Result<Vec<(GroupName, KafkaGroup)>, GroupError> {
         self.check_login(who)?;
@@ -207,9 +177,6 @@ impl Engine {
     }
 
     /// A group with its members of any protocol, without the topics that `who` may not see.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     #[boxed]
     pub async fn describe_kafka_group(
         &self,
@@ -239,9 +206,6 @@ impl Engine {
 
     /// Sets or (none) resets the session time-out of a group's members with the protocol of KIP-848, durably. The group need
     /// not exist. With `dry_run`, nothing changes.
-    ///
-    /// # Errors
-    /// See [`GroupSettingError`].
     #[boxed]
     pub async fn set_group_session_timeout(
         &self,
@@ -260,9 +224,6 @@ impl Engine {
     }
 
     /// What [`set_group_session_timeout`](Self::set_group_session_timeout) has set.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     #[boxed]
     pub async fn group_session_timeout(&self, who: &Principal, group: &GroupName) -> Result<Option<u64>, GroupError> {
         self.authorize(who, Operation::Describe, Resource::Group(group))?;
@@ -270,9 +231,6 @@ impl Engine {
     }
 
     /// The groups that have settings and that `who` may see, by name.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     #[boxed]
     pub async fn list_configured_groups(&self, who: &Principal) -> Result<Vec<GroupName>, GroupError> {
         self.check_login(who)?;

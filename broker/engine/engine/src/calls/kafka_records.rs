@@ -42,9 +42,6 @@ impl Engine {
     }
 
     /// Finds an offset of a partition; none if no record matches.
-    ///
-    /// # Errors
-    /// See [`KafkaReadError`].
     #[boxed]
     pub async fn find_offset(
         &self,
@@ -58,9 +55,6 @@ impl Engine {
     }
 
     /// The newest leader epoch up to `epoch`, and the offset after its records; none if `epoch` has not begun.
-    ///
-    /// # Errors
-    /// See [`KafkaReadError`].
     #[boxed]
     pub async fn end_of_epoch(
         &self,

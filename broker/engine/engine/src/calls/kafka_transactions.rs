@@ -15,9 +15,6 @@ use crate::engine::Engine;
 impl Engine {
     /// As [`init_transactional_producer`](Self::init_transactional_producer). With `old`, a running producer wants a new epoch
     /// (KIP-360): it fences no newer producer, and a retry returns the same.
-    ///
-    /// # Errors
-    /// See [`TransactionError`].
     #[boxed]
     pub async fn init_kafka_producer(
         &self,
@@ -32,9 +29,6 @@ impl Engine {
     }
 
     /// Adds partitions from [`find_partition`](Self::find_partition) to a transaction, which may begin with this.
-    ///
-    /// # Errors
-    /// See [`TransactionError`].
     #[boxed]
     pub async fn add_kafka_partitions(
         &self,
@@ -50,9 +44,6 @@ impl Engine {
     }
 
     /// Adds a group to a transaction, which may begin with this.
-    ///
-    /// # Errors
-    /// See [`TransactionError`].
     #[boxed]
     pub async fn add_kafka_group(
         &self,
@@ -68,9 +59,6 @@ impl Engine {
     }
 
     /// Adds offsets to a transaction, all or none. An older client must have added the group before.
-    ///
-    /// # Errors
-    /// See [`KafkaGroupError`].
     #[boxed]
     pub async fn add_kafka_offsets(
         &self,
@@ -92,9 +80,6 @@ impl Engine {
     }
 
     /// As [`end_transaction`](Self::end_transaction). An older client ignores the result, and continues with its pair.
-    ///
-    /// # Errors
-    /// See [`TransactionError`].
     #[boxed]
     pub async fn end_kafka_transaction(
         &self,
@@ -108,9 +93,6 @@ impl Engine {
     }
 
     /// A transactional id with its transaction; none if the id does not exist.
-    ///
-    /// # Errors
-    /// See [`TransactionError`].
     #[boxed]
     pub async fn describe_transactional_id(
         &self,
@@ -125,9 +107,6 @@ impl Engine {
     }
 
     /// The transactional ids that `who` may see, in order, without their partitions. With `open_ms`, only those whose transaction is older.
-    ///
-    /// # Errors
-    /// See [`TransactionError`].
     #[boxed]
     pub async fn list_transactional_ids(
         &self,
@@ -147,9 +126,6 @@ impl Engine {
     }
 
     /// The producers that a partition remembers, by id; none if the topic has no such partition.
-    ///
-    /// # Errors
-    /// See [`FetchError`].
     #[boxed]
     pub async fn describe_producers(
         &self,

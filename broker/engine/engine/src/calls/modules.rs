@@ -63,9 +63,6 @@ impl Engine {
     }
 
     /// Describes a module.
-    ///
-    /// # Errors
-    /// See [`ModuleError`].
     #[boxed]
     pub async fn module(&self, who: &Principal, name: &ModuleName) -> Result<ModuleInfo, ModuleError> {
         self.authorize(who, Operation::Describe, Resource::Module(name))?;
@@ -91,9 +88,6 @@ impl Engine {
     }
 
     /// Deletes a module that is not in use, with all its versions.
-    ///
-    /// # Errors
-    /// See [`ModuleError`].
     #[boxed]
     pub async fn delete_module(&self, who: &Principal, name: &ModuleName) -> Result<(), ModuleError> {
         self.authorize(who, Operation::Delete, Resource::Module(name))?;
@@ -106,9 +100,6 @@ impl Engine {
     }
 
     /// The bytes of a version, as they were uploaded.
-    ///
-    /// # Errors
-    /// See [`ModuleError`].
     #[boxed]
     pub async fn module_wasm(&self, who: &Principal, name: &ModuleName, version: u32) -> Result<Bytes, ModuleError> {
         self.authorize(who, Operation::Read, Resource::Module(name))?;
@@ -124,9 +115,6 @@ impl Engine {
     }
 
     /// A filter for reads. `config` is JSON text. Its time counts against the quota of `who`.
-    ///
-    /// # Errors
-    /// See [`ModuleError`].
     #[boxed]
     pub async fn record_filter(
         &self,

@@ -70,9 +70,6 @@ impl Engine {
     /// Stores batches as they are, all in one partition. All are checked before the first is stored: CRC, counts,
     /// offsets, sizes, no control batches, and no other transaction than the request's. If the sequence of a later
     /// batch is refused, the earlier ones are stored, and the result says which.
-    ///
-    /// # Errors
-    /// See [`ProduceError`].
     #[boxed]
     pub async fn produce_batches(
         &self,
@@ -138,9 +135,6 @@ impl Engine {
     }
 
     /// Reads a partition; waits at most `request.wait` for the first record, and only while `who` may read it.
-    ///
-    /// # Errors
-    /// See [`FetchError`].
     #[boxed]
     pub async fn fetch(
         &self,
@@ -168,9 +162,6 @@ impl Engine {
     }
 
     /// The offsets of a time, in every partition.
-    ///
-    /// # Errors
-    /// See [`FetchError`].
     #[boxed]
     pub async fn offsets_for_time(
         &self,
@@ -183,9 +174,6 @@ impl Engine {
     }
 
     /// The number of offsets of a topic in equal periods of time.
-    ///
-    /// # Errors
-    /// See [`FetchError`].
     #[boxed]
     pub async fn volume(
         &self,

@@ -19,18 +19,12 @@ use crate::topics::{AlterTopic, CreateTopic, TopicDescription, TopicPage, Trunca
 
 impl Engine {
     /// Creates a topic, durably.
-    ///
-    /// # Errors
-    /// See [`TopicError`].
     #[boxed]
     pub async fn create_topic(&self, who: &Principal, new: CreateTopic) -> Result<TopicDescription, TopicError> {
         self.create_topic_on(who, new, Vec::new()).await
     }
 
     /// Creates a topic with the replicas of each partition. Without any, they are chosen by load and rack.
-    ///
-    /// # Errors
-    /// See [`TopicError`].
     #[boxed]
     pub async fn create_topic_on(
         &self,
@@ -45,9 +39,6 @@ impl Engine {
     }
 
     /// Checks whether [`create_topic`](Self::create_topic) would succeed, and changes nothing.
-    ///
-    /// # Errors
-    /// See [`TopicError`].
     #[boxed]
     pub async fn check_new_topic(&self, who: &Principal, new: CreateTopic) -> Result<(), TopicError> {
         self.authorize_creation(who, &new)?;
@@ -55,9 +46,6 @@ impl Engine {
     }
 
     /// Describes a topic. A missing one is created first, if the first produce would create it.
-    ///
-    /// # Errors
-    /// See [`TopicError`].
     #[boxed]
     pub async fn describe_or_create_topic(
         &self,
@@ -88,9 +76,6 @@ impl Engine {
 
     /// At most `limit` topics whose names come after `after`, including internal ones, without those that `who` may not
     /// see. It asks no other node, as [`describe_topic`](Self::describe_topic).
-    ///
-    /// # Errors
-    /// See [`TopicError`].
     pub fn list_topics(
         &self,
         who: &Principal,
@@ -125,9 +110,6 @@ impl Engine {
     }
 
     /// Describes a topic with the newest metadata and the marks of its leaders, as far as the other nodes answer.
-    ///
-    /// # Errors
-    /// See [`TopicError`].
     #[boxed]
     pub async fn inspect_topic(&self, who: &Principal, name: &TopicName) -> Result<TopicDescription, TopicError> {
         let context = &self.parts.context;
@@ -137,9 +119,6 @@ impl Engine {
     }
 
     /// Describes a topic without asking another node. The marks of partitions that other nodes lead can be old.
-    ///
-    /// # Errors
-    /// See [`TopicError`].
     pub fn describe_topic(&self, who: &Principal, name: &TopicName) -> Result<TopicDescription, TopicError> {
         self.authorize(who, Operation::Describe, Resource::Topic(name))?;
         let topic = self.parts.context.catalog.get(name).ok_or_else(|| TopicError::NotFound(name.clone()))?;
@@ -154,9 +133,6 @@ impl Engine {
     }
 
     /// Changes a topic, durably.
-    ///
-    /// # Errors
-    /// See [`TopicError`].
     #[boxed]
     pub async fn alter_topic(
         &self,
@@ -171,9 +147,6 @@ impl Engine {
     }
 
     /// Checks whether [`alter_topic`](Self::alter_topic) would succeed, and changes nothing.
-    ///
-    /// # Errors
-    /// See [`TopicError`].
     #[boxed]
     pub async fn check_topic_change(
         &self,
@@ -186,18 +159,12 @@ impl Engine {
     }
 
     /// Deletes a topic with all its records.
-    ///
-    /// # Errors
-    /// See [`TopicError`].
     #[boxed]
     pub async fn delete_topic(&self, who: &Principal, name: &TopicName) -> Result<(), TopicError> {
         self.delete_topic_if(who, name, None).await
     }
 
     /// The same, but with `if_version` only while the topic has this id and version.
-    ///
-    /// # Errors
-    /// See [`TopicError`].
     #[boxed]
     pub async fn delete_topic_if(
         &self,
@@ -260,9 +227,6 @@ impl Engine {
     }
 
     /// How far the partitions of a topic are compacted, by number; empty if the topic is not compacted.
-    ///
-    /// # Errors
-    /// See [`TopicError`].
     #[boxed]
     pub async fn topic_compaction(
         &self,

@@ -14,9 +14,6 @@ use crate::write::execute::{ExecuteRequest, Executed};
 impl Engine {
     /// Starts a producer under a transactional id. Earlier producers with this id are fenced, and their open
     /// transaction is aborted before this returns. Transactions are aborted after `timeout_ms`.
-    ///
-    /// # Errors
-    /// See [`TransactionError`].
     #[boxed]
     pub async fn init_transactional_producer(
         &self,
@@ -36,9 +33,6 @@ impl Engine {
     }
 
     /// Begins a transaction. Repeated while the transaction is open, it returns the same one.
-    ///
-    /// # Errors
-    /// See [`TransactionError`].
     #[boxed]
     pub async fn begin_transaction(
         &self,
@@ -57,9 +51,6 @@ impl Engine {
     }
 
     /// Adds offsets of a group to a transaction. They are committed with it, or dropped if it is aborted.
-    ///
-    /// # Errors
-    /// See [`TransactionError`].
     #[boxed]
     pub async fn add_transaction_offsets(
         &self,
@@ -76,9 +67,6 @@ impl Engine {
     /// Ends a transaction. Returns when the outcome can be read, with the epoch of the producer's next transaction. The
     /// same end again returns the same. With the permission to alter the cluster, every transaction can be aborted, including the
     /// broker's own.
-    ///
-    /// # Errors
-    /// See [`TransactionError`].
     #[boxed]
     pub async fn end_transaction(
         &self,

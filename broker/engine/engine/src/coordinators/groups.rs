@@ -115,9 +115,6 @@ impl Groups {
     }
 
     /// A group as its coordinator knows it.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     pub(crate) async fn view(&self, group: &GroupName) -> Result<(GroupView, LastFetches), GroupError> {
         let found = self.existing_coordinator(group).await?.view(group.clone()).await?;
         let (view, last_fetches) = found.ok_or_else(|| GroupError::NotFound(group.clone()))?;
@@ -126,9 +123,6 @@ impl Groups {
     }
 
     /// Deletes a group without members, also one of the broker's own.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     pub(crate) async fn delete(&self, group: &GroupName) -> Result<(), GroupError> {
         self.existing_coordinator(group).await?.delete(group.clone()).await
     }

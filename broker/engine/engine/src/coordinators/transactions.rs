@@ -76,9 +76,6 @@ impl Transactions {
     }
 
     /// Checks the request of a user's producer to start, before anything is stored for it.
-    ///
-    /// # Errors
-    /// See [`TransactionError`].
     pub(crate) fn check_producer(&self, id: &TransactionalId, timeout_ms: u64) -> Result<(), TransactionError> {
         let checked = TransactionCoordinator::check_init(id, timeout_ms, self.timeout_ms_max);
         init_reply(checked.map(Progress::Done), drop).map(drop)
@@ -91,9 +88,6 @@ impl Transactions {
 
     /// Starts a producer under a transactional id, also one of the broker's own. Earlier producers with this id are
     /// fenced, and their open transaction is aborted before this returns. Transactions are aborted after `timeout_ms`.
-    ///
-    /// # Errors
-    /// See [`TransactionError`].
     pub(crate) async fn start_producer(
         &self,
         id: &TransactionalId,
@@ -107,9 +101,6 @@ impl Transactions {
     }
 
     /// Begins a transaction of a producer. Repeated while the transaction is open, it returns the same one.
-    ///
-    /// # Errors
-    /// See [`TransactionError`].
     pub(crate) async fn begin(&self, producer: Producer) -> Result<TransactionHandle, TransactionError> {
         let coordinator = self.coordinator_of_producer(producer.id).await?;
         coordinator.ok_or(TransactionError::UnknownProducer(producer.id, producer.epoch))?.begin(producer).await
@@ -117,9 +108,6 @@ impl Transactions {
 
     /// Ends a transaction. Returns when the outcome can be read, with the epoch of the producer's next transaction. The
     /// same end again returns the same.
-    ///
-    /// # Errors
-    /// See [`TransactionError`].
     pub(crate) async fn end(
         &self,
         transaction: TransactionHandle,
@@ -152,9 +140,6 @@ impl Transactions {
     }
 
     /// Adds checked offsets to a transaction.
-    ///
-    /// # Errors
-    /// See [`TransactionError`].
     pub(crate) async fn add_offsets(
         &self,
         transaction: TransactionHandle,

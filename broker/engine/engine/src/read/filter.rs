@@ -49,9 +49,6 @@ impl fmt::Debug for RecordFilter {
 
 impl RecordFilter {
     /// Checks that the module exists and accepts the config.
-    ///
-    /// # Errors
-    /// See [`ModuleError`].
     pub(crate) async fn new(
         modules: &Arc<Modules>,
         who: &Principal,

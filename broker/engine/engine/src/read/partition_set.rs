@@ -195,9 +195,6 @@ impl PartitionSet {
 
     /// Reads all partitions once, in turn, until there is enough. No position moves before [`finish_round`](Self::finish_round), so
     /// a round that fails or is withheld skips nothing.
-    ///
-    /// # Errors
-    /// See [`FetchError`].
     pub(crate) async fn read_round(&self, max_records: usize, max_bytes: usize) -> Result<Round, RoundError> {
         self.wait_for_turn().await;
         // Also while other partitions always have records, so that the reader never waits.

@@ -101,9 +101,6 @@ impl TopicsStart {
 
 impl TopicReader {
     /// A reader of all partitions of a topic.
-    ///
-    /// # Errors
-    /// See [`FetchError`].
     pub(crate) async fn new(
         context: &Arc<Context>,
         who: &Principal,
@@ -159,9 +156,6 @@ impl TopicReader {
 
 impl TopicsReader {
     /// A reader of all partitions of several topics.
-    ///
-    /// # Errors
-    /// See [`FetchError`].
     pub(crate) async fn new(
         context: &Arc<Context>,
         who: &Principal,
@@ -259,9 +253,6 @@ impl TopicsReader {
     }
 
     /// As [`TopicReader::next`].
-    ///
-    /// # Errors
-    /// See [`FetchError`].
     #[boxed]
     pub async fn next(
         &mut self,

@@ -47,9 +47,6 @@ pub struct Volume {
 type Found = (Offset, Timestamp);
 
 /// Counts the offsets of a topic below the last stable ones.
-///
-/// # Errors
-/// See [`FetchError`].
 pub(crate) async fn volume(
     context: &Context,
     topic: &Topic,

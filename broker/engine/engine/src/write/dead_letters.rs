@@ -118,9 +118,6 @@ impl DeadLetters {
 
     /// Stores the dead letter of a processor, in its transaction if it has one. Creates the topic if it does not exist.
     /// `location` replaces the key of a record without one.
-    ///
-    /// # Errors
-    /// See [`DeadLetterError`].
     pub(crate) async fn store(
         &self,
         who: &Principal,

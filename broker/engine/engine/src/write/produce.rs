@@ -128,9 +128,6 @@ impl RecordWriter {
     }
 
     /// Stores batches as they are, all in one partition. All are checked before the first is stored.
-    ///
-    /// # Errors
-    /// See [`ProduceError`].
     pub(crate) async fn produce_batches(
         &self,
         who: &Principal,
@@ -152,9 +149,6 @@ impl RecordWriter {
     }
 
     /// Checks records without storing them or creating a topic. Returns the number of partitions that they can go to.
-    ///
-    /// # Errors
-    /// See [`ProduceError`].
     pub(crate) async fn check_request(
         &self,
         who: &Principal,

@@ -13,7 +13,7 @@ pub(crate) struct Queue {
     pub(crate) outputs: Arc<Vec<Output>>,
     /// The index of the first one that is not taken.
     pub(crate) next: usize,
-    /// See [`Output::advances_to`].
+    /// How far a record's event time may be after its stored timestamp, and still advance stream time.
     pub(crate) ahead_ms: i64,
     /// Whether more records follow, which may be earlier than those of other partitions.
     pub(crate) has_more: bool,

@@ -12,9 +12,6 @@ use crate::service::ProcessorService;
 impl ProcessorService {
     /// Lines of the log of a version (none: of the active one) from number `from` on. A line is missing if `who` may not read the
     /// topics whose records the module had when it wrote the line.
-    ///
-    /// # Errors
-    /// See [`ModuleError`].
     #[boxed]
     pub async fn module_logs(
         &self,
@@ -29,9 +26,6 @@ impl ProcessorService {
     }
 
     /// The statistics of a version (none: the active one) since it was loaded, on all nodes that answer.
-    ///
-    /// # Errors
-    /// See [`ModuleError`].
     #[boxed]
     pub async fn module_stats(&self, who: &Principal, module: &ModuleRef) -> Result<ModuleStats, ModuleError> {
         self.engine.authorize(who, Operation::Describe, Resource::Module(&module.name))?;
@@ -39,9 +33,6 @@ impl ProcessorService {
     }
 
     /// Runs a version on records without any effect. The same dry run returns the same outputs, logs and instructions.
-    ///
-    /// # Errors
-    /// See [`ModuleError`].
     #[boxed]
     pub async fn dry_run_module(
         &self,

@@ -36,9 +36,6 @@ impl ProcessorService {
     ///
     /// The caller and the owner both need to read the sources and modules, and to write to the sink, the topic for late records and
     /// that for dead letters. All changes of processors continue if the future is dropped.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
     #[boxed]
     pub async fn put_processor(
         &self,
@@ -59,9 +56,6 @@ impl ProcessorService {
     /// Makes the change of a statement that was planned with the image `known`, and returns when the tasks have followed. Returns
     /// false, and changes nothing, if the statement must be planned again with a newer image. The processors need the permissions
     /// that they need elsewhere.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
     #[boxed]
     pub async fn apply_statement(
         &self,
@@ -118,9 +112,6 @@ impl ProcessorService {
     }
 
     /// A page of the processors after a name, and whether there are more, without those that `who` may not see.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
     #[boxed]
     pub async fn processors(
         &self,
@@ -132,9 +123,6 @@ impl ProcessorService {
     }
 
     /// As [`processors`](Self::processors), with all that may read a topic.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
     #[boxed]
     pub async fn processors_of_topic(
         &self,
@@ -171,9 +159,6 @@ impl ProcessorService {
     }
 
     /// Describes a processor. What may contain records needs the permission to read its sources.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
     #[boxed]
     pub async fn processor(&self, who: &Principal, name: &ProcessorName) -> Result<ProcessorInfo, ProcessorError> {
         self.authorize_processor(who, Operation::Describe, name).await?;
@@ -195,9 +180,6 @@ impl ProcessorService {
 
     /// Pauses a processor at the next batch boundary, or resumes it, also after an error. Returns when the tasks have
     /// followed.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
     #[boxed]
     pub async fn pause_processor(
         &self,
@@ -230,9 +212,6 @@ impl ProcessorService {
     }
 
     /// Sets the positions of a processor that does not run. One with state loses it, and is paused afterwards.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
     #[boxed]
     pub async fn reset_processor(
         &self,
@@ -245,9 +224,6 @@ impl ProcessorService {
     }
 
     /// Deletes a processor, and its positions and state unless `keep_state` is set.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
     #[boxed]
     pub async fn delete_processor(
         &self,
@@ -276,9 +252,6 @@ impl ProcessorService {
 
     /// Lines of a processor's log, starting with number `from`: errors, rejected and late records, and what its modules log. A
     /// line is missing if `who` may not read the topics whose records it may contain.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
     #[boxed]
     pub async fn processor_logs(
         &self,
@@ -295,9 +268,6 @@ impl ProcessorService {
     }
 
     /// Runs a document on stored records, and stores nothing. So `who` needs only to read its sources and modules.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
     #[boxed]
     pub async fn dry_run_processor(
         &self,
@@ -340,9 +310,6 @@ impl ProcessorService {
     }
 
     /// The records and modules that made the committed value of a window. A running aggregate has no `window_start`.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
     #[boxed]
     pub async fn explain_window(
         &self,

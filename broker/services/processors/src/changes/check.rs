@@ -34,9 +34,6 @@ type WrongFields = Vec<(String, String)>;
 /// Checks that a document is valid, and that everything in it exists. Returns the active versions of its modules. A dry run needs
 /// no permission for the outputs, so they count as existing if `who` may not see them. So does `new_topic`, which is created together
 /// with the processor.
-///
-/// # Errors
-/// See [`ProcessorError`].
 pub(crate) async fn check(
     engine: &EngineHandle,
     who: &Principal,

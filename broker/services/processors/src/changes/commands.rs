@@ -46,9 +46,6 @@ impl Processors {
     /// Creates a processor, or changes its document at the next batch boundary. Returns when the tasks run with the new
     /// document, and whether the processor is new. The same document again restarts a processor that stopped because of
     /// a record.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
     pub(crate) async fn put(
         self: &Arc<Self>,
         who: &Principal,
@@ -93,9 +90,6 @@ impl Processors {
     }
 
     /// Pauses a processor at the next batch boundary, or resumes it. Returns when the tasks have followed.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
     pub(crate) async fn pause(
         self: &Arc<Self>,
         who: &Principal,
@@ -117,9 +111,6 @@ impl Processors {
     }
 
     /// Gives a processor another owner. Returns when the tasks have followed.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
     pub(crate) async fn set_owner(
         self: &Arc<Self>,
         who: &Principal,
@@ -141,9 +132,6 @@ impl Processors {
     }
 
     /// Sets the positions of a processor that does not run, and discards its state.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
     pub(crate) async fn reset(
         self: &Arc<Self>,
         who: &Principal,
@@ -181,9 +169,6 @@ impl Processors {
     }
 
     /// Deletes a processor, and its positions and state unless `keep_state` is set. Also deletes a state that was kept.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
     pub(crate) async fn delete(
         self: &Arc<Self>,
         who: &Principal,

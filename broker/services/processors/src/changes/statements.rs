@@ -31,7 +31,6 @@ pub struct StatementChange {
 }
 
 impl Processors {
-    /// See [`ProcessorService::apply_statement`](crate::ProcessorService::apply_statement).
     pub(crate) async fn apply_statement(
         self: &Arc<Self>,
         who: &Principal,

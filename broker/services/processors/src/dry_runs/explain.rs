@@ -31,9 +31,6 @@ struct Replay {
 }
 
 /// Explains the committed value of the window with this start. Of two sessions with the same start, it takes the later one.
-///
-/// # Errors
-/// See [`ProcessorError`].
 pub(crate) async fn explain_window(
     engine: &EngineHandle,
     processors: &Processors,

@@ -53,9 +53,6 @@ struct ModuleRun {
 }
 
 /// Runs a version of a module on records or a group.
-///
-/// # Errors
-/// See [`ModuleError`].
 pub(crate) async fn dry_run_module(
     engine: &EngineHandle,
     slots: &DryRunSlots,

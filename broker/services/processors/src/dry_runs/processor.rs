@@ -16,9 +16,6 @@ use crate::steps::slices::Slices;
 
 /// Runs a document that was checked, on the same number of records from each partition of its sources. A document to compare
 /// with gets the same records.
-///
-/// # Errors
-/// See [`ProcessorError`].
 pub(crate) async fn dry_run_processor(
     engine: &EngineHandle,
     slices: &Slices,

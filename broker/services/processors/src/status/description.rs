@@ -68,9 +68,6 @@ pub(crate) struct ClusterReport {
 
 impl Processors {
     /// A page of the processors after a name, and whether there are more.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
     pub(crate) async fn list(
         &self,
         after: Option<&ProcessorName>,
@@ -91,9 +88,6 @@ impl Processors {
     }
 
     /// A processor.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
     pub(crate) async fn get(&self, name: &ProcessorName) -> Result<ProcessorInfo, ProcessorError> {
         self.info(&self.definition(name)?).await
     }

@@ -64,9 +64,6 @@ impl PeerCall for ReadWindows {
 
 impl Processors {
     /// A page of committed values, and whether more follow. It is no snapshot: the tasks take turns between its slices.
-    ///
-    /// # Errors
-    /// See [`ProcessorError`].
     pub(crate) async fn query(
         &self,
         name: &ProcessorName,

@@ -67,7 +67,6 @@ pub(super) enum FlawKind {
 
 /// The records of a batch with one kind of flaw.
 pub(super) struct Flaw {
-    /// See [`Findings::count`](super::findings::Findings::count).
     pub(crate) cause: String,
     pub(crate) rule: WarningRule,
     /// What is wrong with the first record.

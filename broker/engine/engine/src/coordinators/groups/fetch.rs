@@ -34,9 +34,6 @@ const REMOTE_NEWS_DELAY: Duration = Duration::from_millis(100);
 impl Groups {
     /// Reads the partitions of a member from its cursor on; waits at most `fetch.wait` for records or another
     /// assignment. The member releases the partitions that an earlier response listed as revoked.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     pub(crate) async fn fetch(
         &self,
         who: &Principal,
@@ -53,9 +50,6 @@ impl Groups {
 
     /// Whether a member continues exactly at a cursor: it holds partitions, and all that it keeps were delivered in the
     /// same holding and still have the records after the cursor.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     pub(crate) async fn resumes(
         &self,
         group: &GroupName,

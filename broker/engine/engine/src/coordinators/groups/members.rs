@@ -17,9 +17,6 @@ use super::{Groups, assignors};
 
 impl Groups {
     /// Adds a new member. Never waits for other members.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     pub(crate) async fn join(
         &self,
         who: &Principal,
@@ -57,9 +54,6 @@ impl Groups {
     }
 
     /// Renews the member's session.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     pub(crate) async fn heartbeat(&self, group: &GroupName, member: &MemberId) -> Result<Membership, GroupError> {
         let coordinator = self.coordinator_of_member(group, member).await?;
         let (now, view) = coordinator.heartbeat(group.clone(), member.clone()).await?;
@@ -67,9 +61,6 @@ impl Groups {
     }
 
     /// Commits offsets of partitions that the member holds, durably.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     pub(crate) async fn commit(
         &self,
         group: &GroupName,
@@ -118,9 +109,6 @@ impl Groups {
     }
 
     /// Removes the member. Its partitions are assigned to others at once.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     pub(crate) async fn leave(&self, group: &GroupName, member: &MemberId) -> Result<(), GroupError> {
         self.coordinator_of_member(group, member).await?.leave(group.clone(), member.clone()).await
     }

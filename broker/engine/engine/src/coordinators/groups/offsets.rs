@@ -35,9 +35,6 @@ type ResolvedOffset = (Arc<Topic>, Arc<PartitionHandle>, Offset);
 
 impl Groups {
     /// The committed offsets of a group, by topic and partition, without those of deleted topics.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     #[boxed]
     pub(crate) async fn offsets(&self, group: &GroupName) -> Result<Vec<CommittedOffset>, GroupError> {
         let coordinator = self.existing_coordinator(group).await?;
@@ -48,9 +45,6 @@ impl Groups {
     }
 
     /// Commits offsets of a group without members, durably, all in one batch. With `dry_run`, only returns them.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     #[boxed]
     pub(crate) async fn commit_offsets(
         &self,

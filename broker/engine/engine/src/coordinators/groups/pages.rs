@@ -12,9 +12,6 @@ const SPARE_GROUPS: usize = 5;
 
 impl Groups {
     /// The first `limit` visible groups after a name, in order.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     pub(crate) async fn page(
         &self,
         mut after: Option<GroupName>,

@@ -79,9 +79,6 @@ impl Groups {
 
     /// Checks offsets that will be committed with a transaction. Changes nothing. The
     /// caller adds the group to the transaction next, and then the [offsets](Self::add_pending).
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     pub(crate) async fn check_pending(&self, offsets: TransactionOffsets) -> Result<PendingOffsets, GroupError> {
         let TransactionOffsets { group, member_id, offsets: list } = &offsets;
         refuse_internal(group)?;
