@@ -87,7 +87,8 @@ pub struct NodeDisk {
 }
 
 /// `low`: below `--disk-warn-free-bytes`. `critical`: below `--disk-min-free-bytes`, so producers are rejected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+// Nodes also send it to each other, and those of older releases must be able to read it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum DiskState {
     /// It has enough space.
@@ -96,6 +97,18 @@ pub enum DiskState {
     Low,
     /// It has passed the second one.
     Critical,
+}
+
+impl DiskState {
+    /// The value as text.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Low => "low",
+            Self::Critical => "critical",
+        }
+    }
 }
 
 /// How many partitions are in which condition. A partition can count several times.

@@ -58,7 +58,7 @@ pub struct RedriveRange {
 }
 
 /// What one request of a redrive has done.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RedriveReport {
     /// One for each dead letter, at most 1,000.
     pub results: Vec<RedriveResult>,

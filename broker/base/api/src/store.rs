@@ -113,7 +113,8 @@ pub enum ObjectKind {
 }
 
 /// A partition whose leader cannot upload. Its disk grows meanwhile.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+// Nodes also send it to each other, and those of older releases must be able to read it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 pub struct FailedUpload {
     /// The topic.
     pub topic: String,
@@ -209,7 +210,7 @@ pub struct Tier {
 }
 
 /// The Iceberg table of a topic.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IcebergTable {
     /// The URL of its current metadata file; null before the first commit.
     #[schema(required = true)]

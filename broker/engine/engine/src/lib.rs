@@ -37,16 +37,16 @@ mod restore;
 mod tests;
 
 pub use background::compaction::{CompactedPartition, CompactedTopic, CompactionFailure, PartitionCompaction};
-pub use background::tier::{FailedUpload, Repair, RepairError, UploadMark};
+pub use background::tier::{Repair, RepairError, UploadMark};
 pub use calls::{Issued, NewToken, OwnAccess, TokenInfo};
 pub use cluster::{
     ClusterDescription, Election, ElectionOutcome, NodeDescription, PartitionReplicas, RebalanceDescription,
 };
 pub use coordinators::groups::{
-    AssignorName, CommitWhat, CommittedOffset, Forecast, ForecastState, GroupActivity, GroupCursor, GroupDescription,
-    GroupFetch, GroupFetched, GroupMember, GroupOffset, GroupOptions, GroupPart, GroupPosition, GroupSettingError,
-    GroupStats, GroupTopic, JoinGroup, KafkaGroupError, Lag, Loss, Membership, OffsetCommit, OffsetReset,
-    RejectRecords, ResetCause, TransactionOffset, TransactionOffsets, new_member_id,
+    AssignorName, CommitWhat, CommittedOffset, Forecast, GroupActivity, GroupCursor, GroupDescription, GroupFetch,
+    GroupFetched, GroupMember, GroupOffset, GroupOptions, GroupPart, GroupPosition, GroupSettingError, GroupStats,
+    GroupTopic, JoinGroup, KafkaGroupError, Lag, Loss, Membership, OffsetCommit, OffsetReset, RejectRecords,
+    TransactionOffset, TransactionOffsets, new_member_id,
 };
 pub use coordinators::pattern::{PatternError, select_by_pattern};
 pub use coordinators::transactions::OpenTransactions;
@@ -80,17 +80,14 @@ pub use levada_replicas::ReplicationStats;
 pub use levada_replication::{ClusterTiming, UPKEEP_LEVEL};
 pub use module_changes::{ModuleInfo, ModuleVersionInfo, PutModule};
 pub use node::context::EngineStore;
-pub use node::disks::{DiskReport, DiskState, Watermarks};
+pub use node::disks::{DiskReport, Watermarks};
 pub use read::{
     FetchRequest, Fetched, FetchedRecords, Filtered, FoundOffset, KafkaFetch, KafkaFetchPartition, KafkaFetched,
     OffsetQuery, PartitionAddress, Positions, RecordFilter, TimeOffset, TopicPart, TopicReader, TopicStart,
-    TopicsReader, TopicsStart, UnpackedStart, Volume, VolumeRequest,
+    TopicsReader, TopicsStart, UnpackedStart, VolumeRequest,
 };
-pub use topics::{
-    AlterTopic, CreateTopic, PartitionDescription, PartitionState, TierDescription, TopicDescription, TopicPage,
-    Truncated,
-};
-pub use write::dead_letters::{Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult};
+pub use topics::{AlterTopic, CreateTopic, PartitionDescription, TopicDescription, TopicPage, Truncated};
+pub use write::dead_letters::Redrive;
 pub use write::execute::{ExecuteRecord, ExecuteRequest, Executed, ExecutedRecord};
 pub use write::produce::{
     Accepted, AcceptedBatch, Acks, BatchesRequest, Idempotence, KAFKA_RECORD_ERRORS_MAX, KafkaBatch, Placed,

@@ -42,8 +42,8 @@ pub(crate) use partition_set::PartitionSet;
 pub use sections::Sections;
 pub(crate) use sections::call_section;
 pub use topic_reader::{Positions, TopicPart, TopicReader, TopicStart, TopicsReader, TopicsStart};
+pub use volume::VolumeRequest;
 pub(crate) use volume::volume;
-pub use volume::{Volume, VolumeRequest};
 
 /// So many reads without a record that counts are made for one response, even if the client does not wait.
 pub(crate) const IDLE_READS_MIN: u32 = 64;

@@ -31,10 +31,7 @@ pub(crate) use directories::remove_old_aside;
 pub(crate) use full_disk::Reserve;
 pub(crate) use reconcile::Reconciler;
 pub(crate) use retention::apply_retention;
-pub use types::{
-    AlterTopic, CreateTopic, PartitionDescription, PartitionState, TierDescription, TopicDescription, TopicPage,
-    Truncated,
-};
+pub use types::{AlterTopic, CreateTopic, PartitionDescription, TopicDescription, TopicPage, Truncated};
 
 use crate::node::broadcast::CatchUp;
 use crate::node::context::Context;

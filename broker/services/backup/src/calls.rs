@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use futures_util::future::join3;
-use levada_engine::FailedUpload;
+use levada_api::FailedUpload;
+use levada_api::StoreState;
 use levada_metadata::{Command, FinishedBackup, Image, StoreChange, StoreHealth};
 use levada_model::{Operation, Principal, Resource, StoreId, TopicName};
 use levada_object_store::{Store, StoreRoot, StoreStats};
@@ -40,23 +41,6 @@ pub struct StoreDescription {
     pub last_backup: Option<FinishedBackup>,
     /// The topics of users whose records no backup has.
     pub topics_without_tier: Vec<TopicName>,
-}
-
-/// Whether the store of a cluster works.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StoreState {
-    /// The cluster has not written to it yet.
-    Unused,
-    /// It works.
-    Ok,
-    /// It answers, but uploads or the sweep fail.
-    Failing,
-    /// It answers, but objects are missing or damaged.
-    Damaged,
-    /// The store does not answer this node, or has rejected its last call.
-    Unavailable,
-    /// Another cluster uses the store.
-    TakenOver,
 }
 
 impl ArchiveService {

@@ -24,7 +24,7 @@ mod schedule;
 mod service;
 
 pub use backup::BackupMade;
-pub use calls::{BACKUP_WAIT_MAX, StoreDescription, StoreState};
+pub use calls::{BACKUP_WAIT_MAX, StoreDescription};
 pub use error::{ArchiveError, ClaimError, RestoreError};
 pub use levada_metadata::FinishedBackup as BackupSummary;
 pub use levada_metadata::{BadObject, ObjectKind, StoreHealth};

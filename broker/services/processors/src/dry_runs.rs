@@ -16,5 +16,5 @@ pub(crate) use processor::dry_run_processor;
 pub(crate) use slots::DryRunSlots;
 pub use types::{
     CompareWith, DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunRecord, DryRunReport, DryRunRow, DryRunSide,
-    DryRunTopic, ExplainedRecord, Explanation, ProcessorDryRun,
+    DryRunTopic, Explanation, ProcessorDryRun,
 };

@@ -43,7 +43,7 @@ pub use changes::statements::StatementChange;
 pub use document::{START_RULE, named_start, to_spec};
 pub use dry_runs::{
     CompareWith, DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunRecord, DryRunReport, DryRunRow, DryRunSide,
-    DryRunTopic, ExplainedRecord, Explanation, ProcessorDryRun,
+    DryRunTopic, Explanation, ProcessorDryRun,
 };
 pub use error::ProcessorError;
 pub use in_memory::{InputRole, MemoryRun, RunError, RunMode, RunStep, SinkRecord};
@@ -58,7 +58,4 @@ pub use status::omissions::Freshness;
 pub use status::writers::{PendingRows, WriterLag};
 pub use steps::slices::Slices;
 pub use steps::stored_records::{ReadSize, StoredRecords};
-pub use types::{
-    FailedRecord, Omission, ProcessorInfo, ProcessorReset, ProcessorState, ProcessorTask, ProcessorWaiting,
-    ResetOutcome,
-};
+pub use types::{FailedRecord, Omission, ProcessorInfo, ProcessorReset, ProcessorState, ResetOutcome};

@@ -1,5 +1,6 @@
 //! Requests and results of the calls on processors. Not here: what a processor's document says (the metadata).
 
+use levada_api::ProcessorTask;
 use levada_metadata::{QuerySpec, StartPosition};
 use levada_model::{Offset, PartitionIndex, Principal, ProcessorName, Record, Timestamp, TopicName};
 use serde::{Deserialize, Serialize};
@@ -57,15 +58,15 @@ pub struct FailedRecord {
     pub record: Option<(Timestamp, Record)>,
 }
 
-/// Why a task waits.
+/// Why a task waits, as nodes report it to each other.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ProcessorWaiting {
+pub(crate) struct ProcessorWaiting {
     /// The reason.
-    pub reason: String,
+    pub(crate) reason: String,
     /// The record that is retried, if it is one.
-    pub offset: Option<Offset>,
+    pub(crate) offset: Option<Offset>,
     /// The number of attempts for it.
-    pub attempts: Option<u32>,
+    pub(crate) attempts: Option<u32>,
 }
 
 impl ProcessorWaiting {
@@ -73,48 +74,6 @@ impl ProcessorWaiting {
     pub(crate) fn because(reason: String) -> Self {
         Self { reason, offset: None, attempts: None }
     }
-}
-
-/// A partition that a processor reads.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ProcessorTask {
-    /// The topic.
-    pub topic: TopicName,
-    /// The partition.
-    pub partition: PartitionIndex,
-    /// Next to process.
-    pub position: Offset,
-    /// Last stable offset less position.
-    pub lag: u64,
-    /// The highest timestamp of a processed record.
-    pub stream_time: Option<Timestamp>,
-    /// Records that were skipped: by `then: skip`, or because they have no valid timestamp or no key.
-    pub skipped: u64,
-    /// Offsets that were removed before they were processed: expired, deleted, or damaged.
-    pub lost: u64,
-    /// Records that failed.
-    pub errors: u64,
-    /// Records that were read.
-    pub records_in: u64,
-    /// Records that were stored in the sink.
-    pub records_out: u64,
-    /// How often a record came too late for a window.
-    pub dropped_late: u64,
-    /// Records in which a built-in aggregate found no number.
-    pub not_numbers: u64,
-    /// How often an SQL expression failed for a record, and gave NULL.
-    pub failed_expressions: u64,
-    /// For each step, the records that it passed on since the steps last changed; empty for regrouped records. A join has the
-    /// steps of a side at its source, and its own steps at the regrouped records.
-    pub steps_out: Vec<u64>,
-    /// The accumulators in its state.
-    pub state_entries: u64,
-    /// The memory of its state.
-    pub state_bytes: u64,
-    /// The memory that the rest of its state would need, which is in a scratch file.
-    pub evicted_bytes: u64,
-    /// Why it waits, if it cannot continue now.
-    pub waiting: Option<ProcessorWaiting>,
 }
 
 /// New positions for a processor.

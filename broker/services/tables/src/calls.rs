@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use levada_api::IcebergTable;
 use levada_iceberg::{Table, TableError};
 use levada_metadata::{Image, ObjectKind, StoreHealth, TopicImage};
 use levada_model::{Operation, Principal, Resource, TopicId, TopicName};
@@ -21,23 +22,6 @@ const ERROR_WAIT: Duration = Duration::from_secs(1);
 /// How long the catalog waits for the first commit of a table, also at a new location.
 const FIRST_COMMIT_WAIT: Duration = Duration::from_secs(5);
 
-/// The state of a table after its last commit.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TableStatus {
-    /// The URL of its metadata file. None for a moment after the table was turned on.
-    pub metadata_location: Option<String>,
-    /// The rows that it has now.
-    pub rows: u64,
-    /// Those of them with a `record_error`.
-    pub bad_rows: u64,
-    /// The offsets that were truncated or damaged before the table read them, and the rows that a restore gave up.
-    pub skipped: u64,
-    /// The offsets between its positions and the last stable offsets.
-    pub lag: u64,
-    /// Why it does not advance, cannot merge its small files, or cannot be read.
-    pub error: Option<String>,
-}
-
 /// What an engine needs to read a table.
 #[derive(Clone, Debug)]
 pub struct LoadedTable {
@@ -51,22 +35,22 @@ impl TableService {
     /// None if the topic has no table. It checks no permission, and uses the marks that this node knows: call it after the topic
     /// was described. `health` is what the checks of the store have found.
     #[boxed]
-    pub async fn table_status(&self, name: &TopicName, health: &StoreHealth) -> Option<TableStatus> {
+    pub async fn table_status(&self, name: &TopicName, health: &StoreHealth) -> Option<IcebergTable> {
         let image = self.engine.image();
         let topic = topic_with_table(&image, name)?;
         let status = self.status(&image, topic);
         let error = self.ask_error(&image, topic).await.or_else(|| bad_file(health, name));
-        Some(TableStatus { error, ..status })
+        Some(IcebergTable { error, ..status })
     }
 
     /// The tables whose task runs on this node.
     #[must_use]
-    pub fn local_tables(&self) -> Vec<(TopicName, TableStatus)> {
+    pub fn local_tables(&self) -> Vec<(TopicName, IcebergTable)> {
         let image = self.engine.image();
         let names = Vec::from_iter(self.running.lock().iter().flatten().map(|(_, running)| running.name.clone()));
         let statuses = names.into_iter().filter_map(|name| {
             let topic = topic_with_table(&image, &name)?;
-            Some((name, TableStatus { error: self.error(topic.id), ..self.status(&image, topic) }))
+            Some((name, IcebergTable { error: self.error(topic.id), ..self.status(&image, topic) }))
         });
         statuses.collect()
     }
@@ -121,11 +105,11 @@ impl TableService {
     }
 
     /// Without the error.
-    fn status(&self, image: &Image, topic: &TopicImage) -> TableStatus {
+    fn status(&self, image: &Image, topic: &TopicImage) -> IcebergTable {
         let commit = image.table(topic.id).and_then(|row| row.commit.as_ref());
         let open = self.engine.topic_by_id(topic.id);
         let file = self.metadata_file(image, topic.id);
-        TableStatus {
+        IcebergTable {
             metadata_location: file.map(|(folder, path)| folder.store.url_of(&folder.key(&path))),
             rows: commit.map_or(0, |commit| commit.rows),
             bad_rows: commit.map_or(0, |commit| commit.bad_rows),

@@ -17,7 +17,7 @@ mod reads;
 mod service;
 mod task;
 
-pub use calls::{LoadedTable, TableStatus};
+pub use calls::LoadedTable;
 pub use error::CatalogError;
 pub use files::{check_file, reached, without_objects};
 pub use memory::TABLES_MEMORY_BYTES;

@@ -112,6 +112,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "levada-engine",
         &[
             "levada-access",
+            "levada-api",
             "levada-engine-errors",
             "levada-access-control",
             "levada-module-registry",
@@ -166,6 +167,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "levada-tables",
         &[
+            "levada-api",
             "levada-engine",
             "levada-iceberg",
             "levada-log",
@@ -181,6 +183,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "levada-backup",
         &[
             "levada-access",
+            "levada-api",
             "levada-replication",
             "levada-coordinator",
             "levada-engine",

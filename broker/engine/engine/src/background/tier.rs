@@ -14,5 +14,4 @@ pub(crate) use repair::RepairTier;
 pub use repair::{Repair, RepairError};
 pub use upload_marks::UploadMark;
 pub(crate) use upload_marks::UploadTo;
-pub use uploader::FailedUpload;
 pub(crate) use uploader::{ReadFailedUploads, Uploader};

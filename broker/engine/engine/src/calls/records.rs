@@ -2,6 +2,7 @@
 
 use std::pin::pin;
 
+use levada_api::TopicVolume;
 use levada_coordinator::TransactionHandle;
 use levada_engine_errors::{ClusterError, FetchError, ProduceError, TransactionError};
 use levada_membership::MetadataError;
@@ -14,8 +15,8 @@ use levada_threads::boxed;
 use crate::engine::Engine;
 use crate::node::producer_ids::FIRST_EPOCH;
 use crate::read::{
-    FetchRequest, Fetched, TimeOffset, TopicReader, TopicStart, TopicsReader, TopicsStart, Volume, VolumeRequest,
-    fetch, offsets_for_time, volume,
+    FetchRequest, Fetched, TimeOffset, TopicReader, TopicStart, TopicsReader, TopicsStart, VolumeRequest, fetch,
+    offsets_for_time, volume,
 };
 use crate::write::produce::{Accepted, BatchesRequest, Idempotence, ProduceRequest, Produced};
 
@@ -180,7 +181,7 @@ impl Engine {
         who: &Principal,
         topic: &TopicName,
         request: VolumeRequest,
-    ) -> Result<Volume, FetchError> {
+    ) -> Result<TopicVolume, FetchError> {
         self.authorize(who, Operation::Read, Resource::Topic(topic))?;
         let context = &self.parts.context;
         context.read_topic(topic, |topic| async move { volume(context, &topic, request, self.now()).await }).await

@@ -9,6 +9,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use levada_access_control::TallyKind;
+use levada_api::{RedriveOutcome, RedriveRange, RedriveReport, RedriveResult};
 use levada_engine_errors::{FetchError, GroupError, RedriveError, RedriveFailure};
 use levada_log::RecordRef;
 use levada_metadata::StartPosition;
@@ -23,10 +24,8 @@ use crate::coordinators::groups::OffsetCommit;
 use crate::engine::Engine;
 use crate::read::FetchRequest;
 use crate::topics::TopicDescription;
-use crate::write::dead_letters::{
-    Origins, Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult, original_record,
-};
-use crate::write::produce::{Idempotence, ProduceRecord, ProduceRequest};
+use crate::write::dead_letters::{Origins, Redrive, original_record};
+use crate::write::produce::{Idempotence, Placed, ProduceRecord, ProduceRequest};
 
 /// Most dead letters of one read.
 const READ_RECORDS: usize = 100;
@@ -118,9 +117,9 @@ impl<'a> Run<'a> {
         // A dry run of a commit finds the offsets, and fails if the progress could not be committed later.
         let starts = self.engine.parts.groups.commit_offsets(&self.group, starts.collect(), true).await?;
         let ranges = starts.iter().zip(&self.topic.partitions).map(|(start, described)| RedriveRange {
-            partition: start.partition,
-            from: start.committed,
-            to: described.last_stable_offset.max(start.committed),
+            partition: start.partition.0,
+            from: start.committed.0,
+            to: described.last_stable_offset.max(start.committed).0,
         });
         Ok(ranges.collect())
     }
@@ -138,7 +137,7 @@ impl<'a> Run<'a> {
 
     fn checked_ranges(&self) -> Result<Vec<RedriveRange>, RedriveError> {
         let partitions = self.topic.partitions.iter();
-        let mut ends: BTreeMap<_, _> = partitions.map(|it| (it.partition, it.high_watermark)).collect();
+        let mut ends: BTreeMap<_, _> = partitions.map(|it| (it.partition.0, it.high_watermark.0)).collect();
         for (index, range) in self.request.remaining.iter().enumerate() {
             if range.from > range.to || ends.remove(&range.partition).is_none_or(|end| range.to > end) {
                 return Err(RedriveError::Range(index));
@@ -160,11 +159,11 @@ impl<'a> Run<'a> {
             self.engine.parts.context.access.audit(TallyKind::Change, self.who, "redrive", self.topic.name.as_str());
             let progress = ranges.iter().map(|range| OffsetCommit {
                 topic: self.topic.name.clone(),
-                partition: range.partition,
-                offset: StartPosition::Offset(range.from),
+                partition: PartitionIndex(range.partition),
+                offset: StartPosition::Offset(Offset(range.from)),
             });
             let committed = self.engine.parts.groups.commit_offsets(&self.group, progress.collect(), false).await;
-            let has_sent = self.report.results.iter().any(|result| matches!(result.outcome, RedriveOutcome::Sent(_)));
+            let has_sent = self.report.results.iter().any(|result| result.outcome == RedriveOutcome::Sent);
             committed.map_err(if has_sent { RedriveError::Uncommitted } else { RedriveError::Group })?;
         }
         ranges.retain(|range| range.from < range.to && self.left > 0);
@@ -179,37 +178,38 @@ impl<'a> Run<'a> {
 
     /// Sends the dead letters of a range, and leaves the rest in it. If a dead letter is refused, the range ends before it.
     async fn send_range<E: RedriveFailure>(&mut self, range: &mut RedriveRange) -> Result<(), E> {
+        let partition = PartitionIndex(range.partition);
         while range.from < range.to && !self.is_done() {
-            let read = self.engine.fetch(self.who, &self.topic.name, range.partition, read_from(range.from)).await;
+            let read = self.engine.fetch(self.who, &self.topic.name, partition, read_from(Offset(range.from))).await;
             let mut fetched = match read {
                 Err(FetchError::BelowStart { log_start_offset, .. }) => {
-                    self.report.lost.push(RedriveRange { to: log_start_offset, ..*range });
-                    range.from = log_start_offset;
+                    self.report.lost.push(RedriveRange { to: log_start_offset.0, ..*range });
+                    range.from = log_start_offset.0;
                     continue;
                 }
                 read => read.map_err(RedriveError::from)?,
             };
-            let gaps = fetched.gaps.iter().map(|gap| RedriveRange { from: gap.from, to: gap.to, ..*range });
+            let gaps = fetched.gaps.iter().map(|gap| RedriveRange { from: gap.from.0, to: gap.to.0, ..*range });
             self.report.lost.extend(gaps);
             // An open transaction hides what follows. Only an empty read proves this: the marks of a follower can be old.
-            if fetched.next_offset <= range.from {
+            if fetched.next_offset.0 <= range.from {
                 range.to = range.from;
             }
             for record in fetched.take_records() {
                 let record = record.map_err(RedriveError::from)?;
-                range.from = record.offset.min(range.to);
+                range.from = record.offset.0.min(range.to);
                 if range.from == range.to || self.is_done() {
                     return Ok(());
                 }
-                let result = self.redrive_record::<E>(range.partition, record).await?;
+                let result = self.redrive_record::<E>(partition, record).await?;
                 match result.outcome {
-                    RedriveOutcome::Refused(_) => range.to = range.from,
-                    _ => range.from = range.from.advance(1),
+                    RedriveOutcome::Refused => range.to = range.from,
+                    _ => range.from += 1,
                 }
-                self.left -= u64::from(matches!(result.outcome, RedriveOutcome::Sent(_) | RedriveOutcome::WouldBeSent));
+                self.left -= u64::from(matches!(result.outcome, RedriveOutcome::Sent | RedriveOutcome::WouldBeSent));
                 self.report.results.push(result);
             }
-            range.from = fetched.next_offset.min(range.to);
+            range.from = fetched.next_offset.0.min(range.to);
         }
         Ok(())
     }
@@ -221,24 +221,40 @@ impl<'a> Run<'a> {
         found: RecordRef,
     ) -> Result<RedriveResult, E> {
         let offset = found.offset;
+        let skipped = RedriveResult {
+            partition: partition.0,
+            offset: offset.0,
+            outcome: RedriveOutcome::Skipped,
+            to: None,
+            to_partition: None,
+            to_offset: None,
+            redrive_count: None,
+            reason: None,
+        };
         let (letter, to) = match self.request.check_letter(&self.topic.name, &self.origins, &found.record) {
             Ok(checked) => checked,
-            Err(reason) => {
-                return Ok(RedriveResult { partition, offset, target: None, outcome: RedriveOutcome::Skipped(reason) });
-            }
+            Err(reason) => return Ok(RedriveResult { reason: Some(reason), ..skipped }),
         };
-        let outcome = if self.request.dry_run {
-            RedriveOutcome::WouldBeSent
-        } else {
-            if let Some(ticks) = &mut self.ticks {
-                ticks.tick().await;
+        let result =
+            RedriveResult { to: Some(to.to_string()), redrive_count: Some(letter.redrive_count + 1), ..skipped };
+        if self.request.dry_run {
+            return Ok(RedriveResult { outcome: RedriveOutcome::WouldBeSent, ..result });
+        }
+        if let Some(ticks) = &mut self.ticks {
+            ticks.tick().await;
+        }
+        match self.store(&to, original_record(found.record, &letter), partition, offset).await.map_err(E::from) {
+            Ok((outcome, placed)) => Ok(RedriveResult {
+                outcome,
+                to_partition: Some(placed.partition.0),
+                to_offset: placed.offset.map(|offset| offset.0),
+                ..result
+            }),
+            Err(error) => {
+                let reason = error.refusal().ok_or(error)?;
+                Ok(RedriveResult { outcome: RedriveOutcome::Refused, reason: Some(reason), ..result })
             }
-            match self.store(&to, original_record(found.record, &letter), partition, offset).await.map_err(E::from) {
-                Ok(outcome) => outcome,
-                Err(error) => RedriveOutcome::Refused(error.refusal().ok_or(error)?),
-            }
-        };
-        Ok(RedriveResult { partition, offset, target: Some((to, letter.redrive_count + 1)), outcome })
+        }
     }
 
     /// Stores the record of the dead letter at this offset.
@@ -248,7 +264,7 @@ impl<'a> Run<'a> {
         record: ProduceRecord,
         partition: PartitionIndex,
         offset: Offset,
-    ) -> Result<RedriveOutcome, RedriveError> {
+    ) -> Result<(RedriveOutcome, Placed), RedriveError> {
         // With a rate, the dead letter was read long ago.
         self.engine.authorize(self.who, Operation::Read, Resource::Topic(&self.topic.name)).map_err(denied)?;
         // Producing to a deleted topic would create it again, without its consumers.
@@ -259,7 +275,7 @@ impl<'a> Run<'a> {
         let request = ProduceRequest { records: vec![record], once, ..ProduceRequest::default() };
         let produced = self.engine.produce(self.who, to, request).await?;
         let placed = produced.records[0].clone()?;
-        Ok(if produced.duplicate { RedriveOutcome::SentAlready(placed) } else { RedriveOutcome::Sent(placed) })
+        Ok((if produced.duplicate { RedriveOutcome::SentAlready } else { RedriveOutcome::Sent }, placed))
     }
 }
 

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use levada_api::DiskState;
 use levada_engine_errors::{AdminError, ClusterError};
 use levada_metadata::{Command, Image, Move, Rebalance, RebalanceChange, RebalancePlan, RebalanceProgress};
 use levada_model::{NodeId, limits};
@@ -16,7 +17,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::node::broadcast::ANSWER_WAIT_MAX;
 use crate::node::context::Context;
-use crate::node::disks::DiskState;
 
 /// The last rebalance, and all partitions that move.
 #[derive(Clone, Debug)]

@@ -39,7 +39,7 @@ pub use activity::{GroupActivity, GroupTopic};
 pub(crate) use activity::{GroupSelection, ReadGroupActivity};
 pub(crate) use assignors::AssignorVote;
 pub(crate) use coordinator::LastFetches;
-pub use forecast::{Forecast, ForecastState, Lag, Loss};
+pub use forecast::{Forecast, Lag, Loss};
 pub use kafka::KafkaGroupError;
 pub(crate) use kind::GroupKind;
 pub use members::new_member_id;
@@ -51,7 +51,7 @@ pub(crate) use transaction_offsets::{EndTransactionError, PendingOffsets, Pendin
 pub use types::{
     AssignorName, CommitWhat, CommittedOffset, GroupCursor, GroupDescription, GroupFetch, GroupFetched, GroupMember,
     GroupOffset, GroupOptions, GroupPart, GroupPosition, GroupStats, JoinGroup, Membership, OffsetCommit, OffsetReset,
-    RejectRecords, ResetCause, TransactionOffset, TransactionOffsets,
+    RejectRecords, TransactionOffset, TransactionOffsets,
 };
 
 /// Most logs whose segments are read for forecasts at the same time.

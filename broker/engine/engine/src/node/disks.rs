@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use levada_api::DiskState;
 use levada_engine_errors::ProduceError;
 use levada_log::DiskSpace;
 use levada_membership::Metadata;
@@ -35,18 +36,6 @@ pub struct Watermarks {
     pub warn_free_bytes: Option<u64>,
     /// Below this it is [`DiskState::Critical`].
     pub min_free_bytes: Option<u64>,
-}
-
-/// How a disk's free space compares with its watermarks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum DiskState {
-    /// Above both.
-    Ok,
-    /// The node warns.
-    Low,
-    /// Partitions with a replica on the node reject producers.
-    Critical,
 }
 
 /// The disk with a node's data directory.
@@ -93,18 +82,6 @@ impl Watermarks {
         });
         let state = below.map_or(DiskState::Ok, |(state, _)| state);
         DiskReport { free_bytes, total_bytes, warn_free_bytes, min_free_bytes, state }
-    }
-}
-
-impl DiskState {
-    /// The state as a word.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Ok => "ok",
-            Self::Low => "low",
-            Self::Critical => "critical",
-        }
     }
 }
 
@@ -206,7 +183,8 @@ fn log_change(DiskReport { free_bytes, warn_free_bytes, min_free_bytes, state, .
 
 #[cfg(test)]
 mod tests {
-    use super::DiskState::{Critical, Low, Ok};
+    use levada_api::DiskState::{Critical, Low, Ok};
+
     use super::*;
 
     const GIB: u64 = 1 << 30;

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
+use levada_api::TopicVolume;
 use levada_engine_errors::FetchError;
 use levada_log::Batch;
 use levada_model::{Offset, Timestamp, limits};
@@ -30,19 +31,6 @@ pub struct VolumeRequest {
     pub buckets: u64,
 }
 
-/// The number of offsets in equal periods.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Volume {
-    /// The start of the first bucket.
-    pub from: Timestamp,
-    /// The end of the last bucket, which may be shorter than the others.
-    pub to: Timestamp,
-    /// The length of a bucket.
-    pub bucket_ms: u64,
-    /// For each bucket, the offsets between the position of its start and that of its end, in all available partitions.
-    pub counts: Vec<u64>,
-}
-
 /// The offset and the time of a record.
 type Found = (Offset, Timestamp);
 
@@ -52,7 +40,7 @@ pub(crate) async fn volume(
     topic: &Topic,
     request: VolumeRequest,
     now: Timestamp,
-) -> Result<Volume, FetchError> {
+) -> Result<TopicVolume, FetchError> {
     refresh_marks(topic.state_full().partitions()).await?;
     let partitions: Vec<_> = topic.state().partitions().filter(|partition| partition.is_available()).cloned().collect();
     let mut firsts = Vec::new();
@@ -79,7 +67,7 @@ pub(crate) async fn volume(
             counts[bucket] += count;
         }
     }
-    Ok(Volume { from, to, bucket_ms, counts })
+    Ok(TopicVolume { from: from.0, to: to.0, bucket_ms, counts })
 }
 
 /// The first record of a time or later; without a time, the first of all.

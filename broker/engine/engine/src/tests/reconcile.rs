@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use levada_api::PartitionState;
 use levada_log::{SimStorage, Storage};
 use levada_metadata::Command;
 use levada_model::{ManualClock, Offset, PartitionIndex, Principal, Record, Timestamp, TopicId, TopicName};
@@ -10,7 +11,7 @@ use uuid::Uuid;
 
 use super::open_on;
 use crate::engine::Engine;
-use crate::topics::{PartitionState, TopicDescription};
+use crate::topics::TopicDescription;
 use crate::write::produce::{ProduceRecord, ProduceRequest};
 
 fn name() -> TopicName {

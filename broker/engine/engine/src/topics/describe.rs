@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use levada_api::{PartitionState, Tier};
 use levada_metadata::Image;
 use levada_topic_catalog::{PartitionHandle, Topic};
 use tokio::time::timeout;
 
-use super::{PartitionDescription, PartitionState, TierDescription, TopicDescription};
+use super::{PartitionDescription, TopicDescription};
 use crate::node::context::Context;
 
 /// How long a description waits for the controller.
@@ -76,13 +77,19 @@ fn describe_partition(partition: &PartitionHandle, image: &Image, active_count: 
     }
 }
 
-/// It reads no file and calls no node, so every node can describe every partition.
-pub(crate) fn describe_tier(partition: &PartitionHandle, image: &Image) -> Option<TierDescription> {
+/// It reads no file and calls no node, so every node can describe every partition. The pending bytes are estimated from the
+/// average size of the local records, and are 0 only if no record is pending.
+pub(crate) fn describe_tier(partition: &PartitionHandle, image: &Image) -> Option<Tier> {
     let row = image.tier(partition.topic_id(), partition.index())?;
     let (local_start_offset, end_offset) = (partition.local_start(), row.end.max(partition.log_start()));
     let high_watermark = partition.high_watermark();
     let [local, pending] = [local_start_offset, end_offset.max(local_start_offset)]
         .map(|from| u128::from(high_watermark.0.saturating_sub(from.0)));
     let pending_bytes = (u128::from(partition.size_bytes()) * pending).div_ceil(local.max(1));
-    Some(TierDescription { local_start_offset, end_offset, bytes: row.bytes, pending_bytes: pending_bytes as u64 })
+    Some(Tier {
+        local_start_offset: local_start_offset.0,
+        end_offset: end_offset.0,
+        bytes: row.bytes,
+        pending_bytes: pending_bytes as u64,
+    })
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use levada_api::{PartitionState, Tier};
 use levada_model::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicName};
 use serde_json::Value;
 
@@ -95,29 +96,7 @@ pub struct PartitionDescription {
     /// Why it can neither be read nor written; none if it can.
     pub unavailable: Option<Arc<str>>,
     /// What it has in the object store, if its topic has a tier.
-    pub tier: Option<TierDescription>,
-}
-
-/// The tier of a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TierDescription {
-    /// The first offset on the disks. Only the store has the records before it.
-    pub local_start_offset: Offset,
-    /// The store has the records from the log start up to this offset.
-    pub end_offset: Offset,
-    /// Bytes of the batches in the store.
-    pub bytes: u64,
-    /// Bytes that are not uploaded yet, estimated from the average size of the local records. 0 only if there are none.
-    pub pending_bytes: u64,
-}
-
-/// Whether a partition takes writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PartitionState {
-    /// It does.
-    Active,
-    /// It does not; it is dropped when retention has emptied it.
-    Retiring,
+    pub tier: Option<Tier>,
 }
 
 /// A page of a listing.

@@ -33,8 +33,8 @@ use crate::topics::{CreateTopic, TopicChanges};
 use crate::write::produce::{Acks, check_replicas, keyed_producer};
 use source::Letter;
 
+pub use redrive::Redrive;
 pub(crate) use redrive::{Origins, original_record};
-pub use redrive::{Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult};
 pub use source::{Origin, RecordLocation};
 
 /// Bytes of letters that are built and stored at once, except a single larger one.

@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use flate2::read::GzDecoder;
-use levada_engine::{Idempotence, ModuleUse, PartitionState, ProduceRequest, StartPosition};
+use levada_api::PartitionState;
+use levada_engine::{Idempotence, ModuleUse, ProduceRequest, StartPosition};
 use levada_extension::{HostUsage, ModuleDigest, ModuleHost, ModuleLoadError, ModuleVersion};
 use levada_fake_host::{HostHandle, module};
 use levada_harness::{Bench, Node, all, fetch, me, name, produce, record, request, set, until, values};

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use levada_api::PartitionState;
 use levada_engine::{
-    AlterTopic, CreateTopic, Engine, EngineOptions, FetchError, PartitionError, PartitionState, ProduceError,
-    RecordFault, StartPosition, StoreError, TopicError,
+    AlterTopic, CreateTopic, Engine, EngineOptions, FetchError, PartitionError, ProduceError, RecordFault,
+    StartPosition, StoreError, TopicError,
 };
 use levada_harness::{
     Bench, all, create, fetch, me, name, offsets, p, produce, record, request, set, simulate, to, until,

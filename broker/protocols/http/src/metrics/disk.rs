@@ -1,6 +1,7 @@
 //! The metrics of this node's disk. They come from memory, so they are also there while the disk hangs.
 
-use levada_engine::{DiskState, Engine, SyncStats};
+use levada_api::DiskState;
+use levada_engine::{Engine, SyncStats};
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 

@@ -1,6 +1,7 @@
 //! The lag of groups and processors, with its forecasts. Only the node that coordinates one reports it.
 
-use levada_engine::{Forecast, ForecastState, Lag};
+use levada_api::ForecastState;
+use levada_engine::{Forecast, Lag};
 use prometheus_client::registry::Registry;
 
 use super::bounded::{BoundedMetric, NEVER, Rest};

@@ -1,16 +1,17 @@
 //! The metrics of the object store, of backups and of tables. Only the node with the task of a table reports that table.
 
-use levada_backup::{ArchiveService, StoreState};
+use levada_api::{IcebergTable, StoreState};
+use levada_backup::ArchiveService;
 use levada_engine::Stats;
 use levada_model::Timestamp;
-use levada_tables::{TableService, TableStatus};
+use levada_tables::TableService;
 use prometheus_client::registry::Registry;
 
 use super::bounded::{BoundedMetric, Rest};
 use super::{counter, gauge};
 
 /// The name, the help and the value of a gauge that each table has.
-type TableGauge = (&'static str, &'static str, fn(&TableStatus) -> u64);
+type TableGauge = (&'static str, &'static str, fn(&IcebergTable) -> u64);
 
 const TABLE_GAUGES: [TableGauge; 5] = [
     ("table_lag", "Offsets that are not in the table yet", |table| table.lag),

@@ -5,11 +5,7 @@ use levada_engine::Loss;
 
 /// The fields `catch_up_ms`, `loss_in_ms` and `forecast`.
 pub(super) fn forecast_fields(forecast: &levada_engine::Forecast) -> (Option<u64>, Option<u64>, Option<Forecast>) {
-    let state = match forecast.state {
-        levada_engine::ForecastState::Known => ForecastState::Known,
-        levada_engine::ForecastState::Measuring => ForecastState::Measuring,
-        levada_engine::ForecastState::Unavailable => ForecastState::Unavailable,
-    };
+    let state = forecast.state;
     let mut text = match (state, forecast.catch_up_ms) {
         (_, Some(0)) => "It keeps up with the producers.".to_owned(),
         (_, Some(ms)) => format!("At the present rates it catches up in {}.", time_text(ms)),
@@ -37,7 +33,7 @@ fn time_text(ms: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use levada_engine::ForecastState::{Known, Measuring};
+    use levada_api::ForecastState::{Known, Measuring};
     use levada_model::{PartitionIndex, TopicName};
 
     use super::*;

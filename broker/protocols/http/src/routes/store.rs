@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use http::StatusCode;
 use levada_api::{
-    Backup, BackupList, BadObject, BehindPartition, ErrorCode, FailedUpload, ObjectKind, Problem, Store, StoreCheck,
-    StoreState, StoreTotals, StoredBackup,
+    Backup, BackupList, BadObject, BehindPartition, ErrorCode, ObjectKind, Problem, Store, StoreCheck, StoreTotals,
+    StoredBackup,
 };
 use levada_backup::{BackupSummary, StoreDescription, VerifyOptions};
 use levada_engine::Engine;
@@ -159,27 +159,14 @@ async fn forget(
 }
 
 async fn described(engine: &Engine, store: StoreDescription) -> Json<Store> {
-    let failed_uploads = store.failed_uploads.into_iter().map(|failed| FailedUpload {
-        topic: failed.topic.to_string(),
-        partition: failed.partition.0,
-        node: failed.node.0,
-        error: failed.error,
-    });
     Json(Store {
         url: store.url,
         id: store.id.map(|id| id.to_string()),
-        state: match store.state {
-            levada_backup::StoreState::Unused => StoreState::Unused,
-            levada_backup::StoreState::Ok => StoreState::Ok,
-            levada_backup::StoreState::Failing => StoreState::Failing,
-            levada_backup::StoreState::Damaged => StoreState::Damaged,
-            levada_backup::StoreState::Unavailable => StoreState::Unavailable,
-            levada_backup::StoreState::TakenOver => StoreState::TakenOver,
-        },
+        state: store.state,
         error: store.error,
         last_backup: store.last_backup.as_ref().map(stored_backup),
         bad_objects: store.health.bad.into_iter().map(bad_object).collect(),
-        failed_uploads: failed_uploads.collect(),
+        failed_uploads: store.failed_uploads,
         checked_at: store.health.last_check.map(|check| check.time.0),
         swept_at: store.health.swept_at.map(|time| time.0),
         sweep_error: store.health.sweep_error,

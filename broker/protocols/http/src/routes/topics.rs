@@ -9,14 +9,14 @@ use axum::response::{IntoResponse, Response};
 use futures_util::future::join_all;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use levada_api::{
-    AlterTopic, CreateTopic, ErrorCode, IcebergTable, Partition, PartitionState, PartitionerFallbacks, Problem, Tier,
-    Topic, TopicList, TopicSetting, TopicSettingList, TruncateTopic, TruncatedPartition, TruncatedTopic, echo,
+    AlterTopic, CreateTopic, ErrorCode, Partition, PartitionerFallbacks, Problem, Topic, TopicList, TopicSetting,
+    TopicSettingList, TruncateTopic, TruncatedPartition, TruncatedTopic, echo,
 };
 use levada_backup::StoreHealth;
 use levada_engine::{Engine, TopicDescription, TopicError};
 use levada_model::{ConfigKey, NodeId, Offset, PartitionIndex, Principal, TopicId, TopicName};
 use levada_processors::Freshness;
-use levada_tables::{TableService, TableStatus};
+use levada_tables::TableService;
 use serde_json::Value;
 
 use crate::backend::Backend;
@@ -281,7 +281,7 @@ async fn topic(tables: &TableService, health: &StoreHealth, description: TopicDe
     let warning = "Kafka clients still see the retiring partitions, and their producers still write to them. Such a \
                    partition stays until these producers have stopped and retention has emptied it and all later ones.";
     Topic {
-        table: tables.table_status(&description.name, health).await.map(table),
+        table: tables.table_status(&description.name, health).await,
         warning: has_retiring.then(|| warning.to_owned()),
         omissions: Vec::new(),
         name: description.name.to_string(),
@@ -295,10 +295,6 @@ async fn topic(tables: &TableService, health: &StoreHealth, description: TopicDe
             .partitioner_fault
             .map(|reason| PartitionerFallbacks { count: description.partitioner_fallbacks, reason }),
     }
-}
-
-fn table(TableStatus { metadata_location, rows, bad_rows, skipped, lag, error }: TableStatus) -> IcebergTable {
-    IcebergTable { metadata_location, rows, bad_rows, skipped, lag, error }
 }
 
 pub(super) fn node_numbers(nodes: &[NodeId]) -> Vec<u32> {
@@ -316,17 +312,9 @@ fn partition(description: levada_engine::PartitionDescription) -> Partition {
         high_watermark: description.high_watermark.0,
         last_stable_offset: description.last_stable_offset.0,
         size_bytes: description.size_bytes,
-        state: match description.state {
-            levada_engine::PartitionState::Active => PartitionState::Active,
-            levada_engine::PartitionState::Retiring => PartitionState::Retiring,
-        },
+        state: description.state,
         unavailable: description.unavailable.map(|reason| reason.to_string()),
         compaction: None,
-        tier: description.tier.map(|tier| Tier {
-            local_start_offset: tier.local_start_offset.0,
-            end_offset: tier.end_offset.0,
-            bytes: tier.bytes,
-            pending_bytes: tier.pending_bytes,
-        }),
+        tier: description.tier,
     }
 }

@@ -11,7 +11,8 @@ mod sweeps;
 use std::ops::Range;
 use std::time::Duration;
 
-use levada_backup::{ArchiveError, ArchiveOptions, RestoreError, RestoreOptions, RestoreReport, StoreState, restore};
+use levada_api::StoreState;
+use levada_backup::{ArchiveError, ArchiveOptions, RestoreError, RestoreOptions, RestoreReport, restore};
 use levada_engine::{Engine, OffsetCommit, StartPosition};
 use levada_harness::{eventually, pass};
 use levada_model::{BackupId, GroupName, Offset, Principal};

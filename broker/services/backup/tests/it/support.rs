@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
+use levada_api::IcebergTable;
 use levada_backup::{ArchiveOptions, ArchiveService, BackupMade, RestoreOptions, RestoreReport, restore};
 use levada_engine::{
     AlterTopic, Engine, EngineHandle, EngineOptions, EngineStore, Idempotence, OpenError, ProduceRecord,
@@ -18,7 +19,7 @@ use levada_metadata::Image;
 use levada_model::{BackupId, Principal, TopicId, TransactionalId};
 use levada_object_store::SimStore;
 use levada_processors::ProcessorService;
-use levada_tables::{TableService, TableStatus};
+use levada_tables::TableService;
 use serde_json::Value;
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
@@ -129,7 +130,7 @@ impl Node {
         self.handle().image()
     }
 
-    pub(crate) async fn table_status(&self, topic: &str) -> Option<TableStatus> {
+    pub(crate) async fn table_status(&self, topic: &str) -> Option<IcebergTable> {
         self.tables.table_status(&name(topic), &self.archive.store_health()).await
     }
 

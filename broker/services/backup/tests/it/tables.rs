@@ -5,10 +5,10 @@ mod life;
 
 use std::time::Duration;
 
+use levada_api::IcebergTable;
 use levada_engine::{AlterTopic, Engine, ProduceRecord};
 use levada_harness::{eventually, pass};
 use levada_iceberg::{Files, Table, TableError, read_rows};
-use levada_tables::TableStatus;
 use serde_json::{Map, Value, json};
 
 use crate::support::*;
@@ -41,15 +41,15 @@ async fn write(engine: &Engine, partition: u32, numbers: impl IntoIterator<Item 
     offsets(&produce(engine, "t", numbered(partition, numbers)).await);
 }
 
-async fn status(node: &Node) -> TableStatus {
+async fn status(node: &Node) -> IcebergTable {
     node.describe_topic(&me(), &name("t")).expect("it exists");
     node.table_status("t").await.expect("it has a table")
 }
 
 /// Waits until the table has all that can be read.
-async fn caught_up(node: &Node) -> TableStatus {
+async fn caught_up(node: &Node) -> IcebergTable {
     eventually("the table has caught up", async || {
-        matches!(status(node).await, TableStatus { metadata_location: Some(_), lag: 0, error: None, .. })
+        matches!(status(node).await, IcebergTable { metadata_location: Some(_), lag: 0, error: None, .. })
     })
     .await;
     status(node).await

@@ -4,6 +4,7 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use levada_api::ExplainedRecord;
 use levada_engine::EngineHandle;
 use levada_extension::{ModuleCallError, ModuleWork};
 use levada_model::{ModuleDigest, ModuleName, Offset, Principal, ProcessorName, Timestamp, limits};
@@ -11,7 +12,7 @@ use levada_streams::{Calls, ProcessError, Recomputation, StateQuery};
 
 use super::history::History;
 use super::slots::DryRunSlots;
-use super::types::{ExplainedRecord, Explanation};
+use super::types::Explanation;
 use crate::aggregation::Aggregation;
 use crate::aggregation::aggregator::LoadedAggregator;
 use crate::error::ProcessorError;
@@ -120,7 +121,12 @@ impl Replay {
         for offset in self.recomputation.add(calls, &self.aggregation.keyed(outputs, i64::MAX))? {
             let output = &outputs[outputs.partition_point(|output| output.offset < offset)];
             let (topic, partition, offset) = source_location(output, calls);
-            self.explanation.records.push(ExplainedRecord { topic, partition, offset, time: output.timestamp });
+            self.explanation.records.push(ExplainedRecord {
+                topic: topic.into(),
+                partition: partition.0,
+                offset: offset.0,
+                time: output.timestamp.0,
+            });
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use levada_api::DryRunFailure;
 use levada_extension::GroupWindow;
 use levada_model::{Offset, PartitionIndex, limits};
 
@@ -40,7 +41,8 @@ impl Report {
         let trace = tally.trace.as_mut().expect("a dry run has a trace");
         for (place, reason) in trace.failures.drain(..) {
             if self.fits(reason.len()) {
-                self.result.failed.push((source_of(place.input).1, place.offset, reason));
+                let (_, partition) = source_of(place.input);
+                self.result.failed.push(DryRunFailure { partition: partition.0, offset: place.offset.0, reason });
             }
         }
         for ((_, timestamp, record), Cause { place, window }) in records.into_iter().zip(trace.causes.drain(..)) {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use levada_api::{DryRunFailure, ExplainedRecord};
 use levada_extension::{LogLine, ModuleCallError, ModuleWorld, Verdict};
 use levada_metadata::{ProcessorSpec, StartPosition};
 use levada_model::{
@@ -147,8 +148,8 @@ pub enum DryRunOutput {
 pub struct ProcessorDryRun {
     /// The records that the sink would get. In a comparison, only those that differ.
     pub rows: Vec<DryRunRow>,
-    /// Records that failed, each with the reason.
-    pub failed: Vec<(PartitionIndex, Offset, String)>,
+    /// Records that failed.
+    pub failed: Vec<DryRunFailure>,
     /// Records that were read.
     pub records_in: u64,
     /// How often a record was late for a window.
@@ -192,17 +193,4 @@ pub struct Explanation {
     pub truncated: bool,
     /// Whether some of the records are deleted.
     pub expired: bool,
-}
-
-/// A record of a window, in its source.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ExplainedRecord {
-    /// Its topic.
-    pub topic: TopicName,
-    /// Its partition.
-    pub partition: PartitionIndex,
-    /// Its offset.
-    pub offset: Offset,
-    /// Its event time.
-    pub time: Timestamp,
 }

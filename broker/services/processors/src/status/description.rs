@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use levada_api::{ProcessorTask, TaskWaiting};
 use levada_engine::{ANSWER_WAIT_MAX, PartitionHandle, Topic, refresh_marks};
 use levada_extension::TopicPartition;
 use levada_metadata::ProcessorSpec;
@@ -27,7 +28,7 @@ use crate::state::window_stores::RESTORING;
 use crate::steps::counts::Counts;
 use crate::steps::findings::join_warnings;
 use crate::steps::pipeline::steps_at;
-use crate::types::{ProcessorInfo, ProcessorState, ProcessorTask, ProcessorWaiting};
+use crate::types::{ProcessorInfo, ProcessorState, ProcessorWaiting};
 
 /// Most processors of a list that are described at the same time.
 const DESCRIBED_AT_ONCE_MAX: usize = 32;
@@ -260,12 +261,12 @@ pub(crate) fn describe_task(
     let position = position.unwrap_or(Position::at(partition.log_start()));
     counts.steps_out.resize(steps_at(spec, topic.name()).len(), 0);
     ProcessorTask {
-        topic: topic.name().clone(),
-        partition: partition.index(),
-        position: position.next,
+        topic: topic.name().to_string(),
+        partition: partition.index().0,
+        position: position.next.0,
         // A record is not done before the last row of the windows that it closed.
         lag: partition.lag(position.next, Isolation::ReadCommitted) + u64::from(has_backlog),
-        stream_time: position.stream_time,
+        stream_time: position.stream_time.map(|time| time.0),
         skipped: counts.skipped,
         lost: counts.lost,
         errors: counts.errors,
@@ -278,6 +279,10 @@ pub(crate) fn describe_task(
         state_entries,
         state_bytes,
         evicted_bytes,
-        waiting,
+        waiting: waiting.map(|waiting| TaskWaiting {
+            reason: waiting.reason,
+            offset: waiting.offset.map(|offset| offset.0),
+            attempts: waiting.attempts,
+        }),
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::findings::{Findings, Totals, Warning, join_warnings};
 use super::outcome::{BatchOutcome, Flaw};
 
-/// The counts of [`ProcessorTask`](crate::ProcessorTask). The names are part of the change log's format.
+/// The counts of [`ProcessorTask`](levada_api::ProcessorTask). The names are part of the change log's format.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Counts {
     pub(crate) skipped: u64,

@@ -4,7 +4,6 @@ use levada_engine::StartPosition;
 use levada_fake_host::{HostHandle, module};
 use levada_harness::{Bench, Node, create, modules, poll_times, produce, record};
 use levada_log::CrashPlan;
-use levada_model::Offset;
 use serde_json::json;
 
 use super::*;
@@ -99,7 +98,7 @@ async fn latest_includes_all_records_produced_after_the_response_also_over_a_pow
         let cut = bench.with(disk.crash(&CrashPlan::all_lost()));
         caught_up(&engine).await;
         assert_eq!(out(&engine, "out", 0).await, ["behind"], "{guarantee:?}");
-        assert_eq!(info(&engine).await.tasks[0].position, Offset(2));
+        assert_eq!(info(&engine).await.tasks[0].position, 2);
         engine.close().await.expect("closed");
         drop(engine);
         let engine = modules::open(&cut, &host);

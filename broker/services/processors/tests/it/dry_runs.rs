@@ -36,7 +36,7 @@ async fn a_dry_run_returns_the_output_and_stores_nothing() {
     let tried = trial(StartPosition::Earliest, 100).await;
     let wanted = [(0, 0, "A"), (0, 2, "twice/1"), (0, 2, "twice/2"), (0, 5, "B"), (1, 0, "C")];
     assert_eq!(rows(&tried), wanted.map(|(partition, offset, value)| (partition, offset, value.to_owned())));
-    let mut failed: Vec<_> = tried.failed.iter().map(|(_, offset, reason)| (offset.0, &**reason)).collect();
+    let mut failed: Vec<_> = tried.failed.iter().map(|failed| (failed.offset, &*failed.reason)).collect();
     failed.sort();
     assert_eq!(failed, [(3, "it trapped"), (4, "reject is not for us")]);
     assert_eq!(tried.records_in, 7);

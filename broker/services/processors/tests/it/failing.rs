@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use levada_engine::StartPosition;
 use levada_fake_host::{HostHandle, module};
 use levada_harness::{Node, START, create, fetch, modules, produce, record, request};
-use levada_model::{Offset, limits};
+use levada_model::limits;
 use levada_processors::{Guarantee, ProcessorSpec, ProcessorState, Then};
 use serde_json::json;
 
@@ -115,7 +115,7 @@ async fn a_processor_pauses_at_the_failed_record_and_resumes_there() {
         assert!(reason.contains("it trapped") || reason.contains("is not for us"), "{reason}");
         assert_eq!(at, Some(2));
         let task = info(&engine).await.tasks.remove(0);
-        assert_eq!((task.position, task.lag), (Offset(2), 2));
+        assert_eq!((task.position, task.lag), (2, 2));
         assert_eq!(out(&engine, "out", 0).await, ["a", "b"], "what came before is there");
         let calls = host.0.calls.lock().len();
         pause(&engine, false).await;

@@ -38,8 +38,8 @@ async fn records_that_pass_a_filter_go_to_the_sink_as_they_are_and_in_order() {
         assert_eq!((found[0].record.clone(), found[0].timestamp), (first.record, Timestamp(START.0 - 5)));
         assert_eq!(found[1].record.value.as_deref(), Some(br#"{"n": 3, "ok": true}"#.as_slice()));
         let task = counted(&engine, 4).await;
-        assert_eq!((task.position, task.records_in, task.records_out), (Offset(4), 4, 2));
-        assert_eq!((task.skipped, task.errors, task.stream_time), (0, 0, Some(START)));
+        assert_eq!((task.position, task.records_in, task.records_out), (4, 4, 2));
+        assert_eq!((task.skipped, task.errors, task.stream_time), (0, 0, Some(START.0)));
         let stats = engine.processors.stats();
         assert_eq!((stats.processors, stats.processor_records_in, stats.processor_records_out), (1, 4, 2));
     }
@@ -84,7 +84,7 @@ async fn the_time_of_a_record_may_be_in_its_value_and_records_without_one_are_sk
     assert_eq!(times, [1_700_000_000_123, 1_700_000_000_456]);
     let task = counted(&engine, 4).await;
     assert_eq!((task.skipped, task.records_in, task.records_out), (2, 4, 2));
-    assert_eq!(task.stream_time, Some(Timestamp(1_700_000_000_456)));
+    assert_eq!(task.stream_time, Some(1_700_000_000_456));
 }
 
 #[tokio::test]

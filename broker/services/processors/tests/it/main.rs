@@ -11,14 +11,14 @@ mod once;
 mod steps;
 mod windows;
 
+use levada_api::ProcessorTask;
 use levada_engine::StartPosition;
 use levada_extension::JsonTest;
 use levada_harness::processors::{P, called, failing, from, put, put_as, spec, transform};
 use levada_harness::{Node, all, me, name, until};
 use levada_model::GroupName;
 use levada_processors::{
-    Guarantee, OnError, ProcessorError, ProcessorInfo, ProcessorSpec, ProcessorState, ProcessorStep, ProcessorTask,
-    Then,
+    Guarantee, OnError, ProcessorError, ProcessorInfo, ProcessorSpec, ProcessorState, ProcessorStep, Then,
 };
 use serde_json::Value;
 

@@ -11,7 +11,7 @@ use super::*;
 
 async fn reset(engine: &Node, start: StartPosition, dry_run: bool) -> Result<Vec<u64>, ProcessorError> {
     let reset = engine.processors.reset_processor(&me(), &called(P), ProcessorReset { start, dry_run }).await?;
-    Ok(reset.tasks.into_iter().map(|task| task.position.0).collect())
+    Ok(reset.tasks.into_iter().map(|task| task.position).collect())
 }
 
 #[tokio::test]
@@ -49,7 +49,7 @@ async fn only_a_stopped_processor_can_be_reset() {
     pause(&engine, true).await;
     assert_eq!(reset(&engine, StartPosition::Tail(1), true).await.expect("tried"), [1, 0]);
     let positions: Vec<_> = info(&engine).await.tasks.iter().map(|task| task.position).collect();
-    assert_eq!(positions, [Offset(2), Offset(1)], "nothing was moved");
+    assert_eq!(positions, [2, 1], "nothing was moved");
     assert_eq!(reset(&engine, StartPosition::Tail(1), false).await.expect("moved"), [1, 0]);
     pause(&engine, false).await;
     caught_up(&engine).await;

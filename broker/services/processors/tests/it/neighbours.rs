@@ -45,7 +45,7 @@ async fn poisoned_tasks_report_their_record_and_block_no_others() {
     let reported = info(&engine).await;
     assert_eq!(reported.state, ProcessorState::Running);
     let waiting = reported.tasks[7].waiting.clone().expect("it waits");
-    assert_eq!((&*waiting.reason, waiting.offset), ("it trapped", Some(Offset(0))));
+    assert_eq!((&*waiting.reason, waiting.offset), ("it trapped", Some(0)));
     assert!(waiting.attempts.is_some_and(|attempts| (1..100).contains(&attempts)), "{waiting:?}");
     put_beside(&engine, 2).await;
     produce(&engine, "other", vec![record("k", "a")]).await;
@@ -71,7 +71,7 @@ async fn at_the_limit_of_batches_finished_work_is_committed_and_a_pause_works() 
     produce(&engine, "other", vec![record("k", "b")]).await;
     until("what is done is committed", async || out(&engine, "beside", 0).await == ["a"]).await;
     let paused = engine.processors.pause_processor(&me(), &called("q"), true).await.expect("there");
-    assert_eq!((paused.state, paused.tasks[0].position), (ProcessorState::Paused, Offset(1)));
+    assert_eq!((paused.state, paused.tasks[0].position), (ProcessorState::Paused, 1));
     host.hold(false);
     caught_up(&engine).await;
 }
@@ -104,7 +104,7 @@ async fn a_processor_is_paused_even_if_the_validator_of_its_sink_hangs() {
         put(&engine, ProcessorSpec { guarantee, ..spec(vec![]) }).await;
         until("the validator is asked", async || !host.0.calls.lock().is_empty()).await;
         assert_eq!(pause(&engine, true).await.state, ProcessorState::Paused);
-        assert_eq!(info(&engine).await.tasks[0].position, Offset(0), "nothing is done");
+        assert_eq!(info(&engine).await.tasks[0].position, 0, "nothing is done");
         host.hold(false);
         pause(&engine, false).await;
         caught_up(&engine).await;
@@ -180,7 +180,7 @@ async fn a_sink_deleted_during_a_batch_is_not_created_again() {
     assert!(reason.contains("out"), "{reason}");
     let gone = engine.describe_topic(&me(), &name("out"));
     assert!(matches!(gone, Err(TopicError::NotFound(_))), "{gone:?}");
-    assert_eq!(info(&engine).await.tasks[0].position, Offset(0), "the record is not lost");
+    assert_eq!(info(&engine).await.tasks[0].position, 0, "the record is not lost");
 }
 
 #[tokio::test]
@@ -215,6 +215,6 @@ async fn offsets_that_are_gone_before_they_are_processed_are_counted() {
     engine.truncate_topic(&me(), &name("in"), expired).await.expect("truncated");
     pause(&engine, false).await;
     let task = counted(&engine, 1).await;
-    assert_eq!((task.lost, task.skipped, task.position), (3, 0, Offset(4)));
+    assert_eq!((task.lost, task.skipped, task.position), (3, 0, 4));
     assert_eq!(out(&engine, "out", 0).await, ["d"]);
 }

@@ -13,10 +13,11 @@ mod times;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use levada_api::ProcessorTask;
 use levada_engine::StartPosition;
 use levada_harness::{eventually, fetch, me, name, pass};
 use levada_model::{Offset, ProcessorName};
-use levada_processors::{ProcessorInfo, ProcessorTask};
+use levada_processors::ProcessorInfo;
 use serde_json::Value;
 
 use crate::support::{Cluster, Node, soak};

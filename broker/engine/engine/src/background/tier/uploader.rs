@@ -8,8 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use levada_api::FailedUpload;
 use levada_metadata::{Command, Image, TierEntry};
-use levada_model::{Backoff, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName, limits};
+use levada_model::{Backoff, LeaderEpoch, NodeId, Offset, PartitionIndex, limits};
 use levada_object_store::{STORE_BACKOFF, Store, StoreError};
 use levada_partition::PartitionKey;
 use levada_peers::PeerCall;
@@ -29,19 +30,6 @@ use crate::node::context::Context;
 const VISIT_INTERVAL: Duration = Duration::from_secs(1);
 /// Most partitions of a node that upload at the same time.
 const UPLOADS_AT_ONCE: usize = 32;
-
-/// A partition whose last upload has failed.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct FailedUpload {
-    /// The topic.
-    pub topic: TopicName,
-    /// The partition.
-    pub partition: PartitionIndex,
-    /// Its leader.
-    pub node: NodeId,
-    /// Why it failed.
-    pub error: String,
-}
 
 /// Asks a node for its failed uploads.
 #[derive(Serialize, Deserialize)]
@@ -159,8 +147,8 @@ impl Uploader {
         let failed = errors.into_iter().filter_map(|(key, error)| {
             // It may have lost its tier or its leadership since.
             self.upload_of(&image, key)?;
-            let topic = image.topics.by_id(key.0)?.0.clone();
-            Some(FailedUpload { topic, partition: key.1, node: self.context.node(), error })
+            let topic = image.topics.by_id(key.0)?.0.to_string();
+            Some(FailedUpload { topic, partition: key.1.0, node: self.context.node().0, error })
         });
         failed.collect()
     }

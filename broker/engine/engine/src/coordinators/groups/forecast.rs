@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use levada_api::ForecastState;
 use levada_coordinator::{CatchUp, Coordinator, Outlook, Reading};
 use levada_model::{GroupName, NodeId, PartitionIndex, TopicName};
 use levada_partition::Isolation;
@@ -40,17 +41,6 @@ pub struct Forecast {
     pub catch_up_ms: Option<u64>,
     /// The first loss among the partitions whose leaders have answered.
     pub loss: Option<Loss>,
-}
-
-/// How much of a forecast is known.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ForecastState {
-    /// All of it.
-    Known,
-    /// The reader or a producer has only just begun. A loss is that of a reader that reads nothing more.
-    Measuring,
-    /// The coordinator, a leader or the store does not answer, or a node has an older version.
-    Unavailable,
 }
 
 /// Retention removes records that a reader has not read.

@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use levada_api::ResetCause;
 use levada_coordinator::{AssignmentEpoch, MemberView, OwnedPartition, PartitionStart};
 use levada_engine_errors::{FetchError, GroupError};
 use levada_extension::{TopicPartition, murmur2};
@@ -22,7 +23,7 @@ use levada_topic_catalog::{PartitionHandle, Topic};
 use tokio::sync::Notify;
 
 use super::marks::refresh_soon;
-use super::types::{GroupCursor, GroupPart, GroupPosition, OffsetReset, ResetCause};
+use super::types::{GroupCursor, GroupPart, GroupPosition, OffsetReset};
 use crate::node::context::Context;
 use crate::read::{PartitionKey, PartitionReader, PartitionSet};
 

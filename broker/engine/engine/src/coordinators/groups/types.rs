@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use levada_api::ResetCause;
 use levada_coordinator::{AssignmentEpoch, AssignorFallback, GroupState, MemberState, Start};
 use levada_metadata::StartPosition;
 use levada_model::{
@@ -225,17 +226,6 @@ pub struct OffsetReset {
     pub to: Offset,
     /// Why.
     pub cause: ResetCause,
-}
-
-/// Why a position was changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ResetCause {
-    /// The committed offset has expired, so the group's start applies.
-    Expired,
-    /// It was below the log start, which is the new position.
-    BelowStart,
-    /// It was beyond the end, so the group's start applies. After an unclean election, the first new record does.
-    BeyondEnd,
 }
 
 /// The offsets of a member's commit.

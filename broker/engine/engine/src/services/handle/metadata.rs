@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use levada_api::FailedUpload;
 use levada_engine_errors::TopicError;
 use levada_membership::{Change, MetadataError};
 use levada_metadata::{Command, Image, Refusal, StoreImage};
@@ -11,7 +12,7 @@ use levada_threads::boxed;
 use thiserror::Error;
 
 use super::EngineHandle;
-use crate::background::tier::{FailedUpload, Repair, RepairError, UploadMark};
+use crate::background::tier::{Repair, RepairError, UploadMark};
 use crate::node::context::EngineStore;
 use crate::topics::{CreateTopic, ProposeError};
 

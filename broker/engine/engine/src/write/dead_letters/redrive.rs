@@ -1,4 +1,4 @@
-//! Redrive: its request and report, which dead letters are sent back, and as which records. Not here: the run itself, which
+//! Redrive: its request, which dead letters are sent back, and as which records. Not here: the run itself, which
 //! makes the calls of a client (`calls::redrive`).
 //!
 //! Each writer of a topic can write any headers, and a redrive has the permissions of its caller. So a header only selects among
@@ -9,11 +9,12 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use levada_access_control::Access;
+use levada_api::RedriveRange;
 use levada_metadata::{Image, StartPosition, Then};
 use levada_model::dead_letter::{DeadLetter, SUFFIX, redrive_group, redriven_headers};
-use levada_model::{Offset, Operation, PartitionIndex, Record, Resource, Timestamp, TopicName};
+use levada_model::{Operation, Record, Resource, Timestamp, TopicName};
 
-use crate::write::produce::{Placed, ProduceRecord};
+use crate::write::produce::ProduceRecord;
 
 /// Which dead letters to send back, and how fast.
 #[derive(Clone, Debug)]
@@ -32,58 +33,8 @@ pub struct Redrive {
     pub dry_run: bool,
     /// The request ends after about this time, even if dead letters remain.
     pub wait: Duration,
-    /// [`RedriveReport::remaining`] of the run's last request; empty for a new run.
+    /// The field `remaining` in the report of the run's last request; empty for a new run.
     pub remaining: Vec<RedriveRange>,
-}
-
-/// Offsets of a partition of dead letters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RedriveRange {
-    /// The partition.
-    pub partition: PartitionIndex,
-    /// The first offset.
-    pub from: Offset,
-    /// The offset after the last one.
-    pub to: Offset,
-}
-
-/// What one request of a redrive has done.
-#[derive(Debug, Default)]
-pub struct RedriveReport {
-    /// One for each dead letter.
-    pub results: Vec<RedriveResult>,
-    /// Offsets that were deleted or damaged before they could be sent.
-    pub lost: Vec<RedriveRange>,
-    /// What the run has not reached yet; empty at its end.
-    pub remaining: Vec<RedriveRange>,
-}
-
-/// The result for one dead letter.
-#[derive(Debug)]
-pub struct RedriveResult {
-    /// The partition of the dead letter.
-    pub partition: PartitionIndex,
-    /// Its offset.
-    pub offset: Offset,
-    /// The topic and the header `redrive_count` of the new record; none if the dead letter was skipped.
-    pub target: Option<(TopicName, u32)>,
-    /// What happened.
-    pub outcome: RedriveOutcome,
-}
-
-/// What happened to a dead letter.
-#[derive(Debug)]
-pub enum RedriveOutcome {
-    /// It was sent.
-    Sent(Placed),
-    /// An earlier request has sent it. It was not stored again.
-    SentAlready(Placed),
-    /// It would be sent without `dry_run`.
-    WouldBeSent,
-    /// It cannot be sent back, for this reason. The run continues after it.
-    Skipped(String),
-    /// The target topic rejected it, for this reason. The run of its partition ends here.
-    Refused(String),
 }
 
 /// The topics to which the dead letters of one topic may go back.

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use levada_engine::{Engine, Forecast, ForecastState};
+use levada_api::ForecastState;
+use levada_engine::{Engine, Forecast};
 use levada_harness::processors::{called, put, spec};
 use levada_harness::{Calls, Cluster, Effect, create, eventually, me, name, pass, produce, record, simulate};
 use levada_model::{GroupName, Rate};

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use levada_api::DiskState;
 use levada_engine::{
-    Acks, BatchesRequest, DiskState, Health, Idempotence, OffsetCommit, ProduceError, ProduceRecord, ProduceRequest,
+    Acks, BatchesRequest, Health, Idempotence, OffsetCommit, ProduceError, ProduceRecord, ProduceRequest,
     StartPosition, TransactionOutcome, Watermarks,
 };
 use levada_harness::{

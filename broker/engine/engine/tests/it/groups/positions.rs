@@ -1,6 +1,7 @@
 //! Positions that have become invalid: they are reset, and the reset is reported.
 
-use levada_engine::{GroupFetch, JoinGroup, OffsetReset, ResetCause};
+use levada_api::ResetCause;
+use levada_engine::{GroupFetch, JoinGroup, OffsetReset};
 use levada_harness::{Bench, LONG, create, me, name, p, produce, record};
 use levada_log::{CrashPlan, Damage};
 use levada_model::Offset;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use levada_engine::{AlterTopic, Engine, GroupStart, JoinGroup, OffsetCommit, OffsetReset, ResetCause, StartPosition};
+use levada_api::ResetCause;
+use levada_engine::{AlterTopic, Engine, GroupStart, JoinGroup, OffsetCommit, OffsetReset, StartPosition};
 use levada_harness::{Bench, START, create, me, name, p, produce, to, until};
 use levada_model::{Offset, Timestamp};
 use proptest::prelude::{Just, ProptestConfig, Strategy, prop_oneof, proptest};

@@ -1,9 +1,8 @@
 //! Producing records in a transaction, and ending it.
 
 use bytes::BytesMut;
-use levada_engine::{
-    Acks, AlterTopic, BatchesRequest, PartitionError, PartitionState, ProduceError, StoreError, TransactionError,
-};
+use levada_api::PartitionState;
+use levada_engine::{Acks, AlterTopic, BatchesRequest, PartitionError, ProduceError, StoreError, TransactionError};
 use levada_harness::{Bench, START, create, offsets, produce, record, to};
 use levada_log::{AppendError, BatchBuilder, Marker, NewBatch, TransactionEnd};
 use levada_model::{LeaderEpoch, Offset, ProducerEpoch, Record, Timestamp};

@@ -81,7 +81,7 @@ async fn of_processors(
     for (name, processor) in &image.processors {
         if backend.engine.allows(who, Operation::Describe, Resource::Processor(name)) {
             let sources = processor.spec.sources.iter();
-            readers.extend(sources.map(|source| reader(&source.topic, ReaderKind::Processor, name.as_str())));
+            readers.extend(sources.map(|source| reader(source.topic.as_str(), ReaderKind::Processor, name.as_str())));
         }
     }
     Ok(readers)
@@ -91,21 +91,21 @@ fn of_group(name: &GroupName, group: &GroupActivity) -> impl Iterator<Item = Rea
     group.topics.iter().map(|(topic, read)| Reader {
         lag: Some(read.lag),
         members: Some(read.members),
-        ..reader(topic, ReaderKind::Group, name.as_str())
+        ..reader(topic.as_str(), ReaderKind::Group, name.as_str())
     })
 }
 
 fn of_processor(info: &ProcessorInfo) -> impl Iterator<Item = Reader> {
     let mut lags = BTreeMap::new();
     for task in &info.tasks {
-        *lags.entry(&task.topic).or_default() += task.lag;
+        *lags.entry(task.topic.as_str()).or_default() += task.lag;
     }
     let name = info.name.as_str();
     lags.into_iter().map(|(topic, lag)| Reader { lag: Some(lag), ..reader(topic, ReaderKind::Processor, name) })
 }
 
-fn reader(topic: &TopicName, kind: ReaderKind, name: &str) -> Reader {
-    let (topic, name) = (topic.to_string(), name.to_owned());
+fn reader(topic: &str, kind: ReaderKind, name: &str) -> Reader {
+    let (topic, name) = (topic.to_owned(), name.to_owned());
     Reader {
         topic,
         kind,

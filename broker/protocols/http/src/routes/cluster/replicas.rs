@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use levada_api::{
-    ChangedPartitions, Cluster, DiskState, ElectLeaders, Node, NodeDisk, PartitionReplicas, Problem, ReassignPartition,
+    ChangedPartitions, Cluster, ElectLeaders, Node, NodeDisk, PartitionReplicas, Problem, ReassignPartition,
 };
 use levada_engine::{ClusterDescription, DiskReport, Election, ElectionOutcome, Engine};
 use levada_model::{NodeId, Operation, PartitionIndex, Resource, TopicName};
@@ -171,12 +171,7 @@ fn topic(name: &str) -> Result<TopicName, Problem> {
 }
 
 fn disk(report: DiskReport) -> NodeDisk {
-    let state = match report.state {
-        levada_engine::DiskState::Ok => DiskState::Ok,
-        levada_engine::DiskState::Low => DiskState::Low,
-        levada_engine::DiskState::Critical => DiskState::Critical,
-    };
-    NodeDisk { free_bytes: report.free_bytes, total_bytes: report.total_bytes, state }
+    NodeDisk { free_bytes: report.free_bytes, total_bytes: report.total_bytes, state: report.state }
 }
 
 fn nodes(engine: &Engine, cluster: &ClusterDescription) -> Vec<Node> {

@@ -3,9 +3,7 @@
 use axum::extract::{FromRequest, Request, State};
 use axum::response::Response;
 use levada_access::Quota;
-use levada_api::{
-    ErrorCode, GroupHeartbeat, GroupRecords, OffsetReset, Problem, ReadGroup, ResetCause, ValueForm, echo,
-};
+use levada_api::{ErrorCode, GroupHeartbeat, GroupRecords, OffsetReset, Problem, ReadGroup, ValueForm, echo};
 use levada_engine::{GroupCursor, GroupFetch};
 use levada_model::limits::READ_RECORDS_DEFAULT;
 use serde::Serialize;
@@ -148,14 +146,5 @@ struct Rest {
 }
 
 fn reset(reset: levada_engine::OffsetReset) -> OffsetReset {
-    OffsetReset {
-        topic: reset.topic.into(),
-        partition: reset.partition.0,
-        offset: reset.to.0,
-        cause: match reset.cause {
-            levada_engine::ResetCause::Expired => ResetCause::Expired,
-            levada_engine::ResetCause::BelowStart => ResetCause::BelowStart,
-            levada_engine::ResetCause::BeyondEnd => ResetCause::BeyondEnd,
-        },
-    }
+    OffsetReset { topic: reset.topic.into(), partition: reset.partition.0, offset: reset.to.0, cause: reset.cause }
 }

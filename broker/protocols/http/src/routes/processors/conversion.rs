@@ -1,8 +1,6 @@
 //! Converts the engine's types of processors for responses.
 
-use levada_api::{
-    Processor, ProcessorFailure, ProcessorQuery, ProcessorState, ProcessorTask, RecordOut, Rendering, TaskWaiting,
-};
+use levada_api::{Processor, ProcessorFailure, ProcessorQuery, ProcessorState, RecordOut, Rendering};
 use levada_model::{Offset, PartitionIndex, Record, Timestamp, TimestampType};
 use levada_processors::{ProcessorInfo, ProcessorService};
 use serde_json::value::RawValue;
@@ -47,37 +45,10 @@ pub(super) async fn processor(service: &ProcessorService, info: ProcessorInfo) -
         failure,
         warning: info.warning,
         omissions,
-        tasks: info.tasks.into_iter().map(task).collect(),
+        tasks: info.tasks,
         catch_up_ms,
         loss_in_ms,
         forecast,
-    }
-}
-
-pub(super) fn task(task: levada_processors::ProcessorTask) -> ProcessorTask {
-    ProcessorTask {
-        topic: task.topic.into(),
-        partition: task.partition.0,
-        position: task.position.0,
-        lag: task.lag,
-        stream_time: task.stream_time.map(|time| time.0),
-        dropped_late: task.dropped_late,
-        skipped: task.skipped,
-        not_numbers: task.not_numbers,
-        failed_expressions: task.failed_expressions,
-        lost: task.lost,
-        errors: task.errors,
-        records_in: task.records_in,
-        records_out: task.records_out,
-        steps_out: task.steps_out,
-        state_entries: task.state_entries,
-        state_bytes: task.state_bytes,
-        evicted_bytes: task.evicted_bytes,
-        waiting: task.waiting.map(|waiting| TaskWaiting {
-            reason: waiting.reason,
-            offset: waiting.offset.map(|offset| offset.0),
-            attempts: waiting.attempts,
-        }),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use levada_api::{DryRunFailure, DryRunProcessor, Problem, ProcessorDryRun, RowDifference};
+use levada_api::{DryRunProcessor, Problem, ProcessorDryRun, RowDifference};
 use levada_engine::StartPosition;
 use levada_model::limits::{DRY_RUN_OUTPUT_BYTES_MAX, DRY_RUN_RECORDS_MAX};
 use levada_model::{Offset, PartitionIndex, ProcessorName, Record, Timestamp};
@@ -91,12 +91,7 @@ fn compared(json: &RawValue, name: ProcessorName) -> Result<CompareWith, Problem
 /// The report, up to [`DRY_RUN_OUTPUT_BYTES_MAX`] of JSON. The engine limits the bytes of its records, but JSON can be much longer.
 fn response(report: levada_processors::ProcessorDryRun) -> ProcessorDryRun {
     let mut room = ResponseRoom { bytes: ENVELOPE_BYTES + to_line(&report.warning).len() };
-    let failed = report.failed.into_iter().map(|(partition, offset, reason)| DryRunFailure {
-        partition: partition.0,
-        offset: offset.0,
-        reason,
-    });
-    let failed = failed.take_while(|failure| room.take(failure)).collect();
+    let failed = report.failed.into_iter().take_while(|failure| room.take(failure)).collect();
     let differences = report.differences.map(|pairs| {
         let pairs = pairs.into_iter().map(|(own, other)| RowDifference { row: own.map(row), compared: other.map(row) });
         pairs.take_while(|pair| room.take(&(pair, &pair.row))).collect::<Vec<_>>()

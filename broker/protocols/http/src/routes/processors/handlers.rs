@@ -8,7 +8,7 @@ use levada_engine::StartPosition;
 use levada_model::{Offset, ProcessorName};
 use levada_processors::{ResetOutcome, named_start};
 
-use super::conversion::{processor, task};
+use super::conversion::processor;
 use super::document::{DocumentBody, without_option_names};
 use crate::problems::invalid_field;
 use crate::problems::processors::problem;
@@ -184,5 +184,5 @@ pub(super) async fn reset(
     let reset = levada_processors::ProcessorReset { start, dry_run };
     let ResetOutcome { tasks, discarded_entries } =
         processors.reset_processor(&who, &name, reset).await.map_err(problem)?;
-    Ok(Json(ProcessorReset { dry_run, discarded_entries, tasks: tasks.into_iter().map(task).collect() }))
+    Ok(Json(ProcessorReset { dry_run, discarded_entries, tasks }))
 }

@@ -2,7 +2,7 @@
 
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use levada_api::{ErrorCode, ExplainedModule, ExplainedRecord, Problem, StateEntry, StatePage, WindowExplanation};
+use levada_api::{ErrorCode, ExplainedModule, Problem, StateEntry, StatePage, WindowExplanation};
 use levada_extension::GroupWindow;
 use levada_model::{Principal, ProcessorName, Timestamp};
 use levada_processors::{Freshness, ProcessorService, StateQuery};
@@ -80,12 +80,6 @@ pub(super) async fn explain(
     let key = key.ok_or_else(|| Problem::new(ErrorCode::InvalidParameter, "the query parameter key is missing"))?;
     let explained = processors.explain_window(&who, &name, key, start).await.map_err(problem)?;
     let StateEntry { key, window_start, window_end, value, open, error: _ } = entry(explained.entry);
-    let offsets = explained.records.into_iter().map(|record| ExplainedRecord {
-        topic: record.topic.into(),
-        partition: record.partition.0,
-        offset: record.offset.0,
-        time: record.time.0,
-    });
     let modules = explained.modules.iter();
     let modules =
         modules.map(|(name, digest)| ExplainedModule { module: name.to_string(), digest: digest.to_string() });
@@ -98,7 +92,7 @@ pub(super) async fn explain(
         recomputed: json_or_null(explained.recomputed),
         matches: explained.matches,
         omissions: omissions(&processors, &who, &name).await,
-        offsets: offsets.collect(),
+        offsets: explained.records,
         modules: modules.collect(),
         truncated: explained.truncated,
         expired: explained.expired,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::HeaderMap;
 use levada_api::media::JSON;
 use levada_api::{ErrorCode, Problem, TopicVolume};
-use levada_engine::{Volume, VolumeRequest};
+use levada_engine::VolumeRequest;
 use levada_model::Timestamp;
 use levada_model::limits::VOLUME_MS_MAX;
 use levada_model::limits::{VOLUME_BUCKETS_DEFAULT, VOLUME_BUCKETS_MAX};
@@ -51,8 +51,7 @@ pub(super) async fn read_volume(
         return Err(invalid_value("to", format!("a time after {}", earliest.0), &to.0.to_string()).into());
     }
     let volume = in_time(engine.volume(&who, &topic, VolumeRequest { from, to, buckets })).await?;
-    let Volume { from, to, bucket_ms, counts } = volume.map_err(|error| fetch::problem(&error))?;
-    Ok(Json(TopicVolume { from: from.0, to: to.0, bucket_ms, counts }))
+    Ok(Json(volume.map_err(|error| fetch::problem(&error))?))
 }
 
 /// Stops a count that takes too long.

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use levada_api::{GroupStart, Problem, Redrive, RedriveOutcome, RedriveRange, RedriveReport, RedriveResult};
+use levada_api::{GroupStart, Problem, Redrive, RedriveReport};
 use levada_engine::StartPosition;
-use levada_model::{Offset, PartitionIndex, Timestamp, TopicName, limits};
+use levada_model::{Timestamp, TopicName, limits};
 
 use crate::problems::invalid_field;
 use crate::request::{JsonBody, NoParams, TopicPath};
@@ -40,22 +40,12 @@ pub(super) async fn redrive(
     _: NoParams,
     JsonBody(request): JsonBody<Redrive>,
 ) -> Result<Json<RedriveReport>, ProblemResponse> {
-    let report = engine.redrive::<ProblemResponse>(&who, &topic, engine_request(request)?).await?;
-    Ok(Json(RedriveReport {
-        results: report.results.into_iter().map(result).collect(),
-        lost: report.lost.into_iter().map(range).collect(),
-        remaining: report.remaining.into_iter().map(range).collect(),
-    }))
+    Ok(Json(engine.redrive::<ProblemResponse>(&who, &topic, engine_request(request)?).await?))
 }
 
 fn engine_request(request: Redrive) -> Result<levada_engine::Redrive, Problem> {
     let to = request.to.as_deref().map(TopicName::new).transpose();
     let wait_ms = request.wait_ms.unwrap_or(limits::REDRIVE_WAIT_MS_DEFAULT).min(limits::READ_WAIT_MS_MAX);
-    let remaining = request.remaining.into_iter().flatten().map(|range| levada_engine::RedriveRange {
-        partition: PartitionIndex(range.partition),
-        from: Offset(range.from),
-        to: Offset(range.to),
-    });
     Ok(levada_engine::Redrive {
         max: request.max.unwrap_or(u64::MAX),
         rate: request.rate,
@@ -68,31 +58,6 @@ fn engine_request(request: Redrive) -> Result<levada_engine::Redrive, Problem> {
         }),
         dry_run: request.dry_run,
         wait: Duration::from_millis(wait_ms),
-        remaining: remaining.collect(),
+        remaining: request.remaining.unwrap_or_default(),
     })
-}
-
-fn result(result: levada_engine::RedriveResult) -> RedriveResult {
-    let (outcome, placed, reason) = match result.outcome {
-        levada_engine::RedriveOutcome::Sent(placed) => (RedriveOutcome::Sent, Some(placed), None),
-        levada_engine::RedriveOutcome::SentAlready(placed) => (RedriveOutcome::SentAlready, Some(placed), None),
-        levada_engine::RedriveOutcome::WouldBeSent => (RedriveOutcome::WouldBeSent, None, None),
-        levada_engine::RedriveOutcome::Skipped(reason) => (RedriveOutcome::Skipped, None, Some(reason)),
-        levada_engine::RedriveOutcome::Refused(reason) => (RedriveOutcome::Refused, None, Some(reason)),
-    };
-    let (to, redrive_count) = result.target.map(|(to, count)| (to.to_string(), count)).unzip();
-    RedriveResult {
-        partition: result.partition.0,
-        offset: result.offset.0,
-        outcome,
-        to,
-        to_partition: placed.map(|placed| placed.partition.0),
-        to_offset: placed.and_then(|placed| placed.offset).map(|offset| offset.0),
-        redrive_count,
-        reason,
-    }
-}
-
-fn range(range: levada_engine::RedriveRange) -> RedriveRange {
-    RedriveRange { partition: range.partition.0, from: range.from.0, to: range.to.0 }
 }

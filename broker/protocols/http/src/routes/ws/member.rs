@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use levada_access::Quota;
-use levada_api::{JoinGroup, Problem, ServerFrame, SkipCause, StreamGap, StreamMember};
+use levada_api::{JoinGroup, Problem, ResetCause, ServerFrame, SkipCause, StreamGap, StreamMember};
 use levada_engine::{
     ColdReadError, CommitWhat, Engine, GroupCursor, GroupError, GroupFetch, GroupFetched, MemberState, Membership,
-    OffsetReset, ResetCause,
+    OffsetReset,
 };
 use levada_log::RecordsError;
 use levada_model::limits::{READ_BYTES_DEFAULT, READ_RECORDS_MAX, READ_WAIT_MS_MAX, WS_SUBSCRIPTION_TOPICS_MAX};

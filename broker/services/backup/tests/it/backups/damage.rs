@@ -404,7 +404,7 @@ fn a_lost_manifest_shows_as_a_failed_upload_and_is_written_again_from_the_cold_o
         write_large(&node, "t", 8..14).await;
         eventually("the upload has failed", async || !describe(&node).await.failed_uploads.is_empty()).await;
         let failed = describe(&node).await.failed_uploads.remove(0);
-        assert_eq!((failed.topic, failed.partition, failed.node.0), (name("t"), p(0), leader));
+        assert_eq!((failed.topic.as_str(), failed.partition, failed.node), ("t", 0, leader));
         assert!(failed.error.contains(".manifest is missing"), "{}", failed.error);
 
         assert_eq!(verify(&node, true, true).await.bad, []);

@@ -60,7 +60,7 @@ fn processors_wait_for_a_hung_store_without_their_permits_and_then_process_each_
         let info = node.processors.processor(&me(), &processors[0]).await.expect("a processor");
         assert_eq!(info.state, ProcessorState::Running);
         for task in info.tasks {
-            assert_eq!((task.position.0, task.lag, task.lost), (0, 7, 0));
+            assert_eq!((task.position, task.lag, task.lost), (0, 7, 0));
             assert!(task.waiting.expect("it says why").reason.contains("the store has not answered"));
         }
         site.bucket.set_faults(Faults::default());

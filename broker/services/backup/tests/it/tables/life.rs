@@ -190,7 +190,7 @@ fn a_table_begins_with_cold_records() {
         eventually("records have left the disk", async || {
             node.run_maintenance().await;
             let topic = node.describe_topic(&me(), &name("t")).expect("it exists");
-            topic.partitions[0].tier.as_ref().is_some_and(|tier| tier.local_start_offset > Offset(0))
+            topic.partitions[0].tier.as_ref().is_some_and(|tier| tier.local_start_offset > 0)
         })
         .await;
         let schema = json!({ "properties": { "n": { "type": "integer" } } });

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use levada_backup::StoreState;
+use levada_api::StoreState;
 use levada_engine::{ColdReadError, FetchError};
 use levada_harness::{eventually, pass, simulate};
 use levada_model::Offset;

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use levada_api::Tier;
 use levada_backup::ArchiveOptions;
-use levada_engine::{Engine, StartPosition, TierDescription};
+use levada_engine::{Engine, StartPosition};
 use levada_harness::{Calls, Effect, eventually, pass};
 use levada_log::Damage;
 use levada_model::{Offset, limits};
@@ -107,8 +108,7 @@ fn every_node_describes_what_is_local_stored_and_pending() {
         move_to_store(&site).await;
         write(&site, 4..6).await;
         let bytes = row(&site).bytes;
-        let expected =
-            TierDescription { local_start_offset: Offset(3), end_offset: Offset(4), bytes, pending_bytes: bytes / 2 };
+        let expected = Tier { local_start_offset: 3, end_offset: 4, bytes, pending_bytes: bytes / 2 };
         for node in [1, 2, 3] {
             let described = site.node(node).inspect_topic(&me(), &name("t")).await.expect("the topic exists");
             assert_eq!(described.partitions[0].tier.as_ref(), Some(&expected), "at node {node}");

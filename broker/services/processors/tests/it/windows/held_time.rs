@@ -165,7 +165,7 @@ fn a_cluster_with_an_older_node_gets_no_release_record_and_no_newer_field() {
         put(&engine, spec).await;
         pass(Duration::from_secs(2)).await;
         process(&engine, in_partition(0, records("a@1 a@11 a@2"))).await;
-        let read: u64 = info(&engine).await.tasks[2..].iter().map(|task| task.position.0).sum();
+        let read: u64 = info(&engine).await.tasks[2..].iter().map(|task| task.position).sum();
         assert_eq!((read, late(&engine).await), (4, 1), "three records and the marker of their transaction");
     });
 }

@@ -51,7 +51,7 @@ async fn another_window_size_is_refused_until_a_reset() {
     let broker = Broker::running(aggregating(count())).await;
     broker.process("a@1 a@11 a@12").await;
     let preview = broker.reset(StartPosition::Tail(2), true).await.expect("a preview");
-    assert_eq!((preview.discarded_entries, preview.tasks[0].position, preview.tasks[0].lag), (2, Offset(1), 2));
+    assert_eq!((preview.discarded_entries, preview.tasks[0].position, preview.tasks[0].lag), (2, 1, 2));
     assert!(matches!(broker.reset(StartPosition::Tail(2), false).await, Err(ProcessorError::Running)));
     for paused in [false, true] {
         pause(&broker, paused).await;

@@ -33,7 +33,7 @@ async fn history_of_several_partitions_and_sources_is_merged_by_time_and_no_reco
     broker.process("a@12000").await;
     let wanted: Vec<_> = (0..12).map(|n| format!("a[{},{})=1110", n * 1_000, (n + 1) * 1_000)).collect();
     assert_eq!(broker.rows().await, wanted);
-    let topics: Vec<_> = info(&broker).await.tasks.iter().map(|task| task.topic.to_string()).collect();
+    let topics: Vec<_> = info(&broker).await.tasks.iter().map(|task| task.topic.clone()).collect();
     assert_eq!(topics, ["in", "in", "more", GROUPS, GROUPS]);
 }
 

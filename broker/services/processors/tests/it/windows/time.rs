@@ -12,7 +12,7 @@ fn idle(idle_ms: u64) -> AggregationSpec {
 async fn until_stream_time(broker: &Broker, time: i64) {
     long_wait()
         .until("stream time has moved", async || {
-            info(broker).await.tasks.first().is_some_and(|task| task.stream_time == Some(Timestamp(time)))
+            info(broker).await.tasks.first().is_some_and(|task| task.stream_time == Some(time))
         })
         .await;
 }
