@@ -222,7 +222,7 @@ impl Membership {
     /// Whether a step of the start has succeeded. If not, this reports it and pauses.
     async fn succeeds(&self, step: Result<(), MetadataError>) -> bool {
         let Err(error) = step else { return true };
-        if matches!(error, MetadataError::Unavailable { is_full: false, .. }) {
+        if matches!(error, MetadataError::Fenced { is_full: false, .. }) {
             self.fail(NodeFailure::Broken(error.to_string()));
             return std::future::pending().await;
         }

@@ -23,6 +23,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use levada_metadata::{Applied, Command, Image, Refusal};
 use levada_model::{ClusterError, Incarnation, NodeId, Vital};
+use levada_partition::FenceError;
 use levada_threads::{WatchedValue, run_blocking};
 use thiserror::Error;
 use tokio::time::timeout;
@@ -125,12 +126,10 @@ pub enum MetadataError {
     #[error(transparent)]
     Cluster(#[from] ClusterError),
     /// This node could not make it durable.
-    #[error("{reason}")]
-    Unavailable {
-        /// What happened.
-        reason: String,
-        /// Whether the change may be there after a restart.
-        possible: bool,
+    #[error("{error}")]
+    Fenced {
+        /// What happened, and whether the change may be there after a restart.
+        error: FenceError,
         /// Whether the only reason is a full disk: then a later command may succeed.
         is_full: bool,
     },

@@ -1,5 +1,6 @@
-//! Why a partition did not store an append.
+//! Why a partition did not store an append, and why a fenced log directory accepts no change.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use levada_log::AppendError;
@@ -22,13 +23,8 @@ pub enum PartitionError {
     #[error("partition {0} cannot open a file, because the broker has reached its limit of open files; try again")]
     OutOfFiles(PartitionIndex),
     /// The log directory rejects writes.
-    #[error("the log directory rejects writes: {reason}")]
-    Fenced {
-        /// The first failure.
-        reason: Arc<str>,
-        /// Whether the records may be stored all the same, and show after a restart.
-        possible: bool,
-    },
+    #[error("the log directory rejects writes: {0}")]
+    Fenced(FenceError),
     /// The partition stopped before the records were committed: they may be stored, and a failover may take them back.
     #[error("partition {0} stopped before the records were committed; they may be stored")]
     Uncommitted(PartitionIndex),
@@ -53,4 +49,28 @@ pub enum PartitionError {
     /// Its directory has another partition's log; nothing was stored.
     #[error(transparent)]
     Unavailable(#[from] PartitionUnavailable),
+}
+
+/// The node accepts no change, because its disk has failed or is full. The variant `Fenced` of each error has it.
+#[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
+#[error("{reason}")]
+pub struct FenceError {
+    /// What happened.
+    pub reason: Arc<str>,
+    /// Whether the change may be stored all the same, and show after a restart.
+    pub possible: bool,
+}
+
+impl FenceError {
+    /// The error of a change that was not stored.
+    #[must_use]
+    pub fn new(reason: impl Display) -> Self {
+        Self { reason: reason.to_string().into(), possible: false }
+    }
+
+    /// The same error, with a possible effect if `possible` is true or it had one before.
+    #[must_use]
+    pub fn or_possible(self, possible: bool) -> Self {
+        Self { possible: self.possible || possible, ..self }
+    }
 }

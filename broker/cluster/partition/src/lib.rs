@@ -23,7 +23,7 @@ pub use clock_guard::ClockGuard;
 pub use counters::{AppendCounters, Counter, PartitionCounters};
 pub use directory::{DirectoryOptions, LogDirectory, WriteFailure};
 pub use durations::{Durations, SyncStats};
-pub use error::PartitionError;
+pub use error::{FenceError, PartitionError};
 pub use isolation::Isolation;
 pub use latency::{Latencies, LatencyCounters};
 pub use log_threads::LogThreads;

@@ -4,6 +4,7 @@ use levada_access::AccessRefusal;
 use levada_membership::MetadataError;
 use levada_metadata::Refusal;
 use levada_model::{ClusterError, Denied, NodeId};
+use levada_partition::FenceError;
 use thiserror::Error;
 
 /// Why a call about principals, credentials, grants or quotas failed.
@@ -22,13 +23,8 @@ pub enum AccessError {
     #[error("node {0} runs with --auth=off; restart it without that flag first")]
     OpenNode(NodeId),
     /// The metadata cannot be written.
-    #[error("{reason}")]
-    Unavailable {
-        /// What happened.
-        reason: String,
-        /// Whether the change may be there after a restart.
-        possible: bool,
-    },
+    #[error("{0}")]
+    Fenced(FenceError),
     /// The cluster cannot make the change now.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
@@ -46,7 +42,7 @@ impl From<MetadataError> for AccessError {
         match error {
             MetadataError::Refused(Refusal::Access(refusal)) => Self::Refused(refusal),
             MetadataError::Refused(refusal) => Self::invalid(refusal.to_string()),
-            MetadataError::Unavailable { reason, possible, .. } => Self::Unavailable { reason, possible },
+            MetadataError::Fenced { error, .. } => Self::Fenced(error),
             MetadataError::Cluster(error) => Self::Cluster(error),
         }
     }

@@ -2,6 +2,7 @@
 
 use levada_metadata::NodeRefusal;
 use levada_model::{ClusterError, Denied, NodeId, PartitionIndex, TopicName};
+use levada_partition::FenceError;
 use thiserror::Error;
 
 /// Why a drain, a removal, a reassignment, a rebalance or an election failed.
@@ -32,13 +33,8 @@ pub enum AdminError {
     #[error("cannot plan a rebalance: {0}")]
     RebalanceBlocked(String),
     /// The metadata cannot be written.
-    #[error("{reason}")]
-    Unavailable {
-        /// What happened.
-        reason: String,
-        /// Whether the change may be there after a restart.
-        possible: bool,
-    },
+    #[error("{0}")]
+    Fenced(FenceError),
     /// The cluster cannot make the change now.
     #[error(transparent)]
     Cluster(#[from] ClusterError),

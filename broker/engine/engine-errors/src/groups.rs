@@ -5,6 +5,7 @@ use levada_log::StorageError;
 use levada_model::{
     ClusterError, Denied, GroupName, InstanceId, MemberId, ModuleRef, Offset, PartitionIndex, TopicName,
 };
+use levada_partition::FenceError;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -159,11 +160,6 @@ pub enum GroupError {
     #[serde(skip)]
     Store(#[from] ColdReadError),
     /// The disk failed or is full.
-    #[error("groups cannot be changed now: {reason}")]
-    Fenced {
-        /// What happened.
-        reason: String,
-        /// Whether the change may be stored.
-        possible: bool,
-    },
+    #[error("groups cannot be changed now: {0}")]
+    Fenced(FenceError),
 }

@@ -3,6 +3,9 @@
 //! They are together, and below all parts of the engine, because they contain each other: a produce can fail because of
 //! its transaction, and a transaction because of its records.
 //!
+//! Three causes occur in most of them, and each has one type: `Denied`, `ClusterError` and `FenceError`. A protocol translates the
+//! type, not each variant. The variants stay in each enum, because the message and Kafka's code depend on the kind of call.
+//!
 //! Not here: the error codes of the protocols (`levada_http`, `levada_kafka`). Crates above the engine get these types from
 //! `levada_engine`.
 
@@ -29,3 +32,16 @@ pub use records::{
 pub use redrive::{RedriveError, RedriveFailure};
 pub use topics::TopicError;
 pub use transactions::TransactionError;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fence_keeps_the_form_that_nodes_of_older_releases_send() {
+        let json = r#"{"Fenced":{"reason":"the disk is full","possible":true}}"#;
+        let error: GroupError = serde_json::from_str(json).expect("an error");
+        assert_eq!(error.to_string(), "groups cannot be changed now: the disk is full");
+        assert_eq!(serde_json::to_string(&error).expect("JSON"), json);
+    }
+}

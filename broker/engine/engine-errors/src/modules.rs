@@ -2,9 +2,10 @@
 
 use levada_extension::{ModuleConfigError, ModuleLoadError};
 use levada_log::StorageError;
-use levada_metadata::ModuleUse;
-use levada_model::{ClusterError, Denied, ModuleName, ModuleRef, ProcessorName, ShareUsed};
-use levada_partition::PartitionError;
+use levada_membership::MetadataError;
+use levada_metadata::{ModuleUse, Refusal};
+use levada_model::{ClusterError, Denied, ModuleName, ModuleRef, ProcessorName, ShareUsed, limits};
+use levada_partition::{FenceError, PartitionError};
 use thiserror::Error;
 
 use crate::{FetchError, TopicError};
@@ -98,13 +99,8 @@ pub enum ModuleError {
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The metadata cannot be changed.
-    #[error("modules cannot be changed now: {reason}")]
-    Fenced {
-        /// What happened.
-        reason: String,
-        /// Whether the change may be stored.
-        possible: bool,
-    },
+    #[error("modules cannot be changed now: {0}")]
+    Fenced(FenceError),
 }
 
 impl From<TopicError> for ModuleError {
@@ -112,7 +108,7 @@ impl From<TopicError> for ModuleError {
         match error {
             TopicError::Closing => Self::Closing,
             TopicError::Cluster(error) => Self::Cluster(ClusterError { possible: false, ..error }),
-            TopicError::Fenced { reason, .. } => Self::Fenced { reason, possible: false },
+            TopicError::Fenced(error) => Self::Fenced(FenceError { possible: false, ..error }),
             error => Self::Busy(error.to_string()),
         }
     }
@@ -124,6 +120,26 @@ impl From<PartitionError> for ModuleError {
         match error {
             PartitionError::Cluster(error) => Self::Cluster(ClusterError { possible: false, ..error }),
             error => Self::Busy(format!("the topic of modules: {error}")),
+        }
+    }
+}
+
+impl From<MetadataError> for ModuleError {
+    fn from(error: MetadataError) -> Self {
+        let refusal = match error {
+            MetadataError::Refused(refusal) => refusal,
+            MetadataError::Cluster(error) => return Self::Cluster(error),
+            MetadataError::Fenced { error, .. } => return Self::Fenced(error),
+        };
+        match refusal {
+            Refusal::NoModule(name) => Self::NotFound(name),
+            Refusal::NoModuleVersion { name, version } => Self::NoVersion { name, version },
+            Refusal::TooManyModules => Self::TooMany { what: "modules", limit: limits::MODULES_MAX as u64 },
+            Refusal::TooManyModuleVersions => {
+                Self::TooMany { what: "versions of a module", limit: limits::MODULE_VERSIONS_MAX as u64 }
+            }
+            // Refusals of changes of topics and processors.
+            refusal => Self::Fenced(FenceError::new(refusal)),
         }
     }
 }

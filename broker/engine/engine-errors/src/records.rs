@@ -9,7 +9,7 @@ use levada_model::{
     Denied, LeaderEpoch, ModuleRef, NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicName,
     limits,
 };
-use levada_partition::{PartitionError, PartitionUnavailable};
+use levada_partition::{FenceError, PartitionError, PartitionUnavailable};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -407,7 +407,7 @@ pub enum ProduceError {
     TransactionAcks,
     /// The disk failed or is full, so no producer id can be assigned.
     #[error("no producer id can be assigned now: {0}")]
-    Fenced(String),
+    Fenced(FenceError),
 }
 
 /// Why the batch of a Kafka producer was not stored.

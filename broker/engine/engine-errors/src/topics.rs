@@ -2,7 +2,7 @@
 
 use levada_log::StorageError;
 use levada_model::{ConfigError, Denied, Offset, PartitionIndex, TopicName};
-use levada_partition::PartitionUnavailable;
+use levada_partition::{FenceError, PartitionUnavailable};
 use thiserror::Error;
 
 use crate::{ClusterError, ModuleError};
@@ -132,11 +132,6 @@ pub enum TopicError {
     #[error("the broker has reached its limit of open files, so this is not possible now; try again")]
     OutOfFiles,
     /// The disk failed or is full.
-    #[error("no changes are accepted now: {reason}")]
-    Fenced {
-        /// What happened.
-        reason: String,
-        /// Whether the change, or a part of it, may be stored.
-        possible: bool,
-    },
+    #[error("no changes are accepted now: {0}")]
+    Fenced(FenceError),
 }

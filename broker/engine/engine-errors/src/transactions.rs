@@ -5,6 +5,7 @@ use std::sync::Arc;
 use levada_coordinator::{self as coordinator, AddError, TransactionOutcome};
 use levada_log::StorageError;
 use levada_model::{ClusterError, Denied, ProducerEpoch, ProducerId, TopicName};
+use levada_partition::FenceError;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -121,13 +122,8 @@ pub enum TransactionError {
     #[error("the state of transactions cannot be read: {0}")]
     Storage(StorageError),
     /// The disk failed or is full.
-    #[error("transactions cannot be changed now: {reason}")]
-    Fenced {
-        /// What happened.
-        reason: String,
-        /// Whether the change may be stored.
-        possible: bool,
-    },
+    #[error("transactions cannot be changed now: {0}")]
+    Fenced(FenceError),
 }
 
 impl TransactionError {
@@ -147,7 +143,7 @@ impl TransactionError {
             Self::Closing
             | Self::Overloaded
             | Self::Storage(_)
-            | Self::Fenced { .. }
+            | Self::Fenced(_)
             | Self::NotFound
             | Self::ProducerFenced => Self::Unanswered(Box::new(self)),
             Self::Cluster(error) => Self::Cluster(error.or_possible(true)),

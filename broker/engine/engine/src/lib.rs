@@ -72,7 +72,7 @@ pub use levada_membership::{ClusterOptions, NodeFailure, RecoveredCluster, Recov
 pub use levada_metadata::{
     ModuleUse, Move, NodeRefusal, RebalancePlan, RebalanceProgress, RebalanceState, StartPosition,
 };
-pub use levada_partition::{Durations, Isolation, PartitionError, PartitionUnavailable, SyncStats};
+pub use levada_partition::{Durations, FenceError, Isolation, PartitionError, PartitionUnavailable, SyncStats};
 pub use levada_peers::{
     PeerCall, PeerError, PeerFuture, PeerMessage, PeerRejection, PeerTls, Peers, REDEEM_CALL, TLS_CALL_PREFIX,
 };

@@ -13,6 +13,7 @@ use levada_engine_errors::{GroupError, ModuleError};
 use levada_extension::{
     ModuleConfigError, ModuleDescription, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWorld,
 };
+use levada_membership::MetadataError;
 use levada_metadata::{
     Command, Image, ModuleImage, ModuleUse, ModuleVersionImage, Refusal, module_uses, topic_modules,
 };
@@ -21,6 +22,7 @@ use levada_model::{
     ModuleName, ModuleRef, Principal, ProcessorName, Resource, ShareUse, ShareUsed, Timestamp, TopicConfig, check_share,
 };
 use levada_module_registry::{ModuleSource, config_error, host_error};
+use levada_partition::FenceError;
 use levada_threads::run_blocking;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -29,7 +31,7 @@ use crate::coordinators::groups::{AssignorVote, Groups};
 use crate::node::broadcast::{ANSWER_WAIT_MAX, CatchUp};
 use crate::node::context::Context;
 use crate::services::service::Service;
-use crate::topics::{ProposeError, TopicChanges};
+use crate::topics::TopicChanges;
 use module_topic::{ModuleTopic, Upload};
 
 /// A module of the registry.
@@ -125,7 +127,7 @@ impl ModuleChanges {
         modules.begin_upload(digest);
         let put = self.compile_and_store(who, name, wasm, digest, activate).await;
         // If the metadata may have the version, the next start decides.
-        if !matches!(put, Err(ModuleError::Fenced { possible: true, .. })) {
+        if !matches!(put, Err(ModuleError::Fenced(FenceError { possible: true, .. }))) {
             run_blocking(move || modules.end_upload(digest)).await;
         }
         put
@@ -391,7 +393,7 @@ impl ModuleChanges {
     ) -> Result<Option<Arc<Image>>, ModuleError> {
         let _change = self.topics.begin_change().await?;
         match self.topics.propose_if(self.context.audited(who, command), condition).await {
-            Err(ProposeError::Refused(Refusal::ModuleInUse(name))) => {
+            Err(MetadataError::Refused(Refusal::ModuleInUse(name))) => {
                 let by = used_by(&self.context.metadata.image(), &self.groups.known_votes(), &name);
                 Err(ModuleError::InUse { by, name })
             }

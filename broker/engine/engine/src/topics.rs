@@ -10,7 +10,7 @@ use levada_membership::{Change, MetadataError};
 use levada_metadata::{Command, Image, ModuleSetting, Refusal};
 use levada_model::{ConfigError, ConfigKey, NodeId, Principal, TopicConfig, TopicId, TopicName, limits};
 use levada_module_registry::CheckedSettings;
-use levada_partition::WriteFailure;
+use levada_partition::{FenceError, WriteFailure};
 use levada_threads::{random_id, run_blocking, run_to_completion};
 use levada_topic_catalog::{Topic, TopicState};
 use serde_json::Value;
@@ -55,21 +55,6 @@ pub(crate) struct TopicChanges {
     reserve: Reserve,
     /// Called when a disk that was full or hung accepts writes again.
     after_disk_returns: OnceLock<Box<dyn Fn() + Send + Sync>>,
-}
-
-/// Why a command was not applied.
-pub(crate) enum ProposeError {
-    /// The metadata do not allow it; nothing was changed.
-    Refused(Refusal),
-    /// There is no quorum.
-    Cluster(ClusterError),
-    /// The disk failed or is full.
-    Fenced {
-        /// What happened.
-        reason: String,
-        /// Whether the change may be stored.
-        possible: bool,
-    },
 }
 
 impl TopicChanges {
@@ -154,13 +139,9 @@ impl TopicChanges {
         &self,
         command: Command,
         condition: impl Fn(&Image) -> bool + Send + Sync,
-    ) -> Result<Option<Change>, ProposeError> {
+    ) -> Result<Option<Change>, MetadataError> {
         let command = self.context.metadata.image().with_spread(command);
-        self.context.metadata.propose_if(command, &condition).await.map_err(|error| match error {
-            MetadataError::Refused(refusal) => ProposeError::Refused(refusal),
-            MetadataError::Cluster(error) => ProposeError::Cluster(error),
-            MetadataError::Unavailable { reason, possible, .. } => ProposeError::Fenced { reason, possible },
-        })
+        self.context.metadata.propose_if(command, &condition).await
     }
 
     /// The client's next request may go to another node, and should find the change there. A node that does not answer in time
@@ -259,7 +240,7 @@ impl TopicChanges {
         let is_taken_back = matches!(delete.await, Ok(true));
         let error = match error.is_out_of_files() {
             true if is_taken_back => TopicError::OutOfFiles,
-            true => TopicError::Fenced { reason: error.to_string(), possible: true },
+            true => TopicError::Fenced(FenceError::new(error).or_possible(true)),
             false => self.fenced(error, !is_taken_back),
         };
         if is_taken_back {
@@ -411,7 +392,7 @@ impl TopicChanges {
             return Err(TopicError::Closing);
         }
         match self.context.directory.fenced() {
-            Some(reason) => Err(TopicError::Fenced { reason: reason.to_string(), possible: false }),
+            Some(reason) => Err(TopicError::Fenced(FenceError::new(reason))),
             None => Ok(changes),
         }
     }
@@ -433,15 +414,15 @@ impl TopicChanges {
     ) -> Result<bool, TopicError> {
         match self.propose_if(self.context.audited(who, command), condition).await {
             Ok(change) => Ok(change.is_some()),
-            Err(ProposeError::Fenced { reason, possible }) => Err(TopicError::Fenced { reason, possible }),
-            Err(ProposeError::Cluster(error)) => Err(error.into()),
-            Err(ProposeError::Refused(refusal)) => Err(refused(refusal)),
+            Err(MetadataError::Fenced { error, .. }) => Err(TopicError::Fenced(error)),
+            Err(MetadataError::Cluster(error)) => Err(error.into()),
+            Err(MetadataError::Refused(refusal)) => Err(refused(refusal)),
         }
     }
 
     /// A disk that fails for one thing is not trusted with the next.
     fn fenced(&self, error: &impl WriteFailure, possible: bool) -> TopicError {
-        TopicError::Fenced { reason: self.context.directory.fence(error).to_string(), possible }
+        TopicError::Fenced(FenceError { reason: self.context.directory.fence(error), possible })
     }
 }
 
@@ -471,7 +452,7 @@ fn refused(refusal: Refusal) -> TopicError {
         Refusal::MissingModule { setting, module } => {
             TopicError::Module { setting: setting.name(), error: Box::new(ModuleError::NotFound(module.name)) }
         }
-        refusal => TopicError::Fenced { reason: refusal.to_string(), possible: false },
+        refusal => TopicError::Fenced(FenceError::new(refusal)),
     }
 }
 

@@ -7,7 +7,7 @@ use levada_engine_errors::ClusterError;
 use levada_membership::MetadataError;
 use levada_metadata::{Command, Image, TierChange, TierEntry};
 use levada_model::{Offset, TopicName};
-use levada_partition::{Partition, PartitionError};
+use levada_partition::{FenceError, Partition, PartitionError};
 use levada_threads::run_blocking;
 
 use crate::Catalog;
@@ -48,14 +48,14 @@ impl PartitionHandle {
         replica.check_available()?;
         let directory = &self.routes.directory;
         if let Some(reason) = directory.fenced().filter(|_| !directory.is_full()) {
-            return Err(PartitionError::Fenced { reason, possible: false });
+            return Err(PartitionError::Fenced(FenceError { reason, possible: false }));
         }
         self.raise_stored_start(&replica, before).await?;
         run_blocking(move || replica.truncate_front(before)).await.map_err(|error| {
             if error.is_out_of_files() {
                 PartitionError::OutOfFiles(self.index())
             } else {
-                PartitionError::Fenced { reason: directory.fence(&error), possible: true }
+                PartitionError::Fenced(FenceError { reason: directory.fence(&error), possible: true })
             }
         })
     }
@@ -74,9 +74,7 @@ impl PartitionHandle {
         self.routes.metadata.propose(Command::ChangeTiers(vec![entry])).await.map_err(|error| match error {
             MetadataError::Cluster(error) => PartitionError::Cluster(error),
             MetadataError::Refused(_) => ClusterError::leader_moved(partition).into(),
-            MetadataError::Unavailable { reason, possible, .. } => {
-                PartitionError::Fenced { reason: reason.into(), possible }
-            }
+            MetadataError::Fenced { error, .. } => PartitionError::Fenced(error),
         })?;
         self.follow_tier(replica, &self.routes.metadata.image());
         Ok(())

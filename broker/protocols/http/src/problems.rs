@@ -17,6 +17,7 @@ mod topics;
 pub(crate) mod transactions;
 
 use levada_api::{Effect, ErrorCode, Problem, echo};
+use levada_engine::FenceError;
 use levada_extension::{ModuleCallError, StopCause};
 use levada_model::{Denied, GroupName, NameError};
 
@@ -65,6 +66,11 @@ fn module_fault(fault: &ModuleCallError, detail: String) -> Problem {
 pub(crate) fn unknown_member(group: &GroupName, member: &str) -> Problem {
     let detail = format!("group {group} has no member {:?}; join again", echo(member));
     Problem::new(ErrorCode::UnknownMember, detail)
+}
+
+/// A change that the disk does not accept; `detail` names the change.
+fn fenced(error: &FenceError, detail: String) -> Problem {
+    Problem::new(ErrorCode::LogFenced, detail).effect(effect(error.possible))
 }
 
 /// The effect of a write that failed with the disk, or in the cluster.

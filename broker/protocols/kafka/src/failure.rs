@@ -109,7 +109,7 @@ impl From<TopicError> for Failure {
             | TopicError::Storage(_)
             | TopicError::Unavailable(_)
             | TopicError::OutOfFiles
-            | TopicError::Fenced { .. } => ErrorCode::KAFKA_STORAGE_ERROR,
+            | TopicError::Fenced(_) => ErrorCode::KAFKA_STORAGE_ERROR,
         };
         Self::new(code, error)
     }
@@ -125,7 +125,7 @@ impl From<AdminError> for Failure {
             | AdminError::NodeNeeded(_)
             | AdminError::RebalanceBlocked(_) => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
             AdminError::NotReassigning(..) => ErrorCode::NO_REASSIGNMENT_IN_PROGRESS,
-            AdminError::Unavailable { .. } => ErrorCode::KAFKA_STORAGE_ERROR,
+            AdminError::Fenced(_) => ErrorCode::KAFKA_STORAGE_ERROR,
             AdminError::Cluster(_) => ErrorCode::REQUEST_TIMED_OUT,
         };
         Self::new(code, error)

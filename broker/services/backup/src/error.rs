@@ -121,7 +121,7 @@ impl From<MetadataError> for ArchiveError {
         match error {
             MetadataError::Refused(_) => Self::store_changed(),
             MetadataError::Cluster(error) => Self::Cluster(error),
-            MetadataError::Unavailable { reason, .. } => Self::Unavailable(reason),
+            MetadataError::Fenced { error, .. } => Self::Unavailable(error.to_string()),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Why calls on processors are refused.
 
 use levada_access::QuotaExceeded;
-use levada_engine::{GroupError, TransactionError};
+use levada_engine::{FenceError, GroupError, TransactionError};
 use levada_log::StorageError;
 use levada_model::{ClusterError, Denied, NodeId, ProcessorName, ShareUsed};
 use serde::{Deserialize, Serialize};
@@ -92,13 +92,8 @@ pub enum ProcessorError {
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The metadata cannot be changed.
-    #[error("processors cannot be changed now: {reason}")]
-    Fenced {
-        /// What happened.
-        reason: String,
-        /// Whether the change may be stored.
-        possible: bool,
-    },
+    #[error("processors cannot be changed now: {0}")]
+    Fenced(FenceError),
 }
 
 impl ProcessorError {
@@ -128,7 +123,7 @@ impl From<GroupError> for ProcessorError {
         match error {
             GroupError::Closing => Self::Closing,
             GroupError::Storage(error) => Self::Storage(error),
-            GroupError::Fenced { reason, possible } => Self::Fenced { reason, possible },
+            GroupError::Fenced(error) => Self::Fenced(error),
             error => Self::busy(error),
         }
     }
@@ -139,7 +134,7 @@ impl From<TransactionError> for ProcessorError {
         match error {
             TransactionError::Closing => Self::Closing,
             TransactionError::Storage(error) => Self::Storage(error),
-            TransactionError::Fenced { reason, possible } => Self::Fenced { reason, possible },
+            TransactionError::Fenced(error) => Self::Fenced(error),
             error => Self::busy(error),
         }
     }

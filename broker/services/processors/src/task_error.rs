@@ -123,7 +123,7 @@ impl From<DeadLetterError> for Halt {
                 error @ (TopicError::Cluster(_)
                 | TopicError::OutOfFiles
                 | TopicError::Storage(_)
-                | TopicError::Fenced { .. }),
+                | TopicError::Fenced(_)),
             ) => Self::Restart(error.to_string()),
             error @ (DeadLetterError::Topic(_) | DeadLetterError::Keyless(_)) => Self::failed(error),
             DeadLetterError::Produce(error) => error.into(),

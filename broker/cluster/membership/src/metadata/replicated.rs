@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 use levada_log::Storage;
 use levada_metadata::{Applied, Command, Image, NodeRefusal, Refusal, Registration, decode_result};
 use levada_model::{ClusterCause, ClusterError, ClusterId, Incarnation, NodeId};
+use levada_partition::FenceError;
 use levada_peers::PeerClient;
 use levada_raft::{Quorum, QuorumError, QuorumOptions, Stored};
 use levada_replication::FIRST_NODE;
@@ -210,7 +211,7 @@ impl ReplicatedMetadata {
             let Some(answer) = answer.map_err(|error| explain(&host, &quorum, error))? else { return Ok(None) };
             let result = decode_result(answer.as_bytes()).map_err(|error| {
                 let reason = format!("the result of a change of the metadata: {error}");
-                MetadataError::Unavailable { reason, possible: true, is_full: false }
+                MetadataError::Fenced { error: FenceError::new(reason).or_possible(true), is_full: false }
             })?;
             Ok(Some(Change { applied: result?, image: host.image.load_full() }))
         }
@@ -338,7 +339,7 @@ fn explain(host: &QuorumHost, quorum: &Quorum, error: QuorumError) -> MetadataEr
     match error {
         QuorumError::NoQuorum { possible } => no_quorum(host, quorum).or_possible(possible).into(),
         QuorumError::Unavailable { error, possible } => {
-            MetadataError::Unavailable { reason: error.reason, possible, is_full: error.is_full }
+            MetadataError::Fenced { error: FenceError::new(error.reason).or_possible(possible), is_full: error.is_full }
         }
     }
 }

@@ -9,6 +9,7 @@ use flate2::read::GzDecoder;
 use levada_log::{CrashPlan, SimStorage, Storage};
 use levada_metadata::{Applied, Command, Image, Refusal, Stage, StoreChange, arbitrary};
 use levada_model::{ManualClock, ProducerId, StoreId, Timestamp, TopicId, TopicName, limits};
+use levada_partition::FenceError;
 use levada_replication::FIRST_NODE;
 use levada_threads::Simulation;
 use proptest::collection::vec;
@@ -246,7 +247,7 @@ async fn metadata_of_an_earlier_version_open_on_a_full_disk_and_are_rewritten_wh
     assert_eq!(Image { nodes: Arc::default(), ..Image::clone(&metadata.image()) }, *expected);
     let take = Command::TakeProducerIds { count: 10 };
     let taken = propose(&metadata, &take).await;
-    assert!(matches!(taken, Err(MetadataError::Unavailable { is_full: true, .. })), "{taken:?}");
+    assert!(matches!(taken, Err(MetadataError::Fenced { is_full: true, .. })), "{taken:?}");
     disk.set_free_bytes(1 << 30);
     let change = propose(&metadata, &take).await.expect("there is space");
     assert_eq!(change.image.topics, expected.topics);
@@ -294,7 +295,7 @@ async fn a_command_after_the_close_changes_nothing() {
     let metadata = open(&disk);
     metadata.close();
     let take = propose(&metadata, &Command::TakeProducerIds { count: 10 }).await;
-    assert!(matches!(take, Err(MetadataError::Unavailable { possible: false, .. })), "{take:?}");
+    assert!(matches!(take, Err(MetadataError::Fenced { error: FenceError { possible: false, .. }, .. })), "{take:?}");
     assert_eq!(stored(&disk).next_producer_id.0, 0);
 }
 
@@ -307,10 +308,16 @@ async fn after_a_failed_write_all_commands_are_rejected() {
     assert!(matches!(propose(&metadata, &create).await, Err(MetadataError::Refused(Refusal::NotFound(_)))));
     disk.fail_sync(true);
     let take = Command::TakeProducerIds { count: 1 };
-    assert!(matches!(propose(&metadata, &take).await, Err(MetadataError::Unavailable { possible: true, .. })));
+    assert!(matches!(
+        propose(&metadata, &take).await,
+        Err(MetadataError::Fenced { error: FenceError { possible: true, .. }, .. })
+    ));
     disk.fail_sync(false);
     assert!(
-        matches!(propose(&metadata, &take).await, Err(MetadataError::Unavailable { possible: false, .. })),
+        matches!(
+            propose(&metadata, &take).await,
+            Err(MetadataError::Fenced { error: FenceError { possible: false, .. }, .. })
+        ),
         "it is unknown what the disk holds"
     );
 }
@@ -341,10 +348,10 @@ async fn a_command_fails_on_a_full_disk_and_the_next_succeeds_when_there_is_spac
         }
         assert!(failed < 10_000, "the file is full at last");
     };
-    assert!(matches!(error, MetadataError::Unavailable { is_full: true, .. }), "{error}");
+    assert!(matches!(error, MetadataError::Fenced { is_full: true, .. }), "{error}");
     let before = metadata.image();
     let again = propose(&metadata, &create(failed)).await;
-    assert!(matches!(again, Err(MetadataError::Unavailable { is_full: true, .. })), "{again:?}");
+    assert!(matches!(again, Err(MetadataError::Fenced { is_full: true, .. })), "{again:?}");
     let delete = Command::DeleteTopic { name: TopicName::new("topic-0").expect("within the rule") };
     disk.set_free_bytes(1 << 20);
     propose(&metadata, &delete).await.expect("there is space again");

@@ -22,7 +22,9 @@ use tokio::time::Instant;
 
 use super::queue::{Pending, Queue};
 use crate::log_threads::Job;
-use crate::{Acks, AppendResult, AppendResults, NewAppend, Partition, PartitionError, PendingAppend, StopReason};
+use crate::{
+    Acks, AppendResult, AppendResults, FenceError, NewAppend, Partition, PartitionError, PendingAppend, StopReason,
+};
 
 /// Groups that a producer stores at most on its own thread before a log thread continues.
 const INLINE_GROUPS_MAX: usize = 3;
@@ -376,7 +378,7 @@ impl Partition {
     /// The error of an append in a directory that rejects writes. If another replica can lead, a retry succeeds there soon.
     fn fenced_error(&self, reason: Arc<str>, possible: bool) -> PartitionError {
         if !self.replica.lock().can_resign {
-            return PartitionError::Fenced { reason, possible };
+            return PartitionError::Fenced(FenceError { reason, possible });
         }
         let message = format!(
             "the leader of partition {} cannot write, and another replica must take over: {reason}",
@@ -467,7 +469,7 @@ impl Drop for PanicGuard<'_> {
         }
         let partition = self.0;
         let reason = partition.directory.fence_as(&"the owner of a partition panicked", false);
-        let error = PartitionError::Fenced { reason, possible: true };
+        let error = PartitionError::Fenced(FenceError { reason, possible: true });
         while let Some(group) = partition.take_group() {
             reject(group, &error);
         }

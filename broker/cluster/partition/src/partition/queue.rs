@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::PartitionError;
+use crate::{FenceError, PartitionError};
 
 /// Batches to append, one after another, to one partition.
 #[derive(Debug)]
@@ -95,7 +95,7 @@ impl PendingAppend {
     pub async fn results(self) -> AppendResults {
         self.results.await.unwrap_or_else(|_| {
             let reason = "the owner of the partition panicked".into();
-            vec![Err(PartitionError::Fenced { reason, possible: true }); self.batches]
+            vec![Err(PartitionError::Fenced(FenceError { reason, possible: true })); self.batches]
         })
     }
 

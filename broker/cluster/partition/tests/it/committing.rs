@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use levada_log::CrashPlan;
 use levada_model::Offset;
-use levada_partition::{Isolation, PartitionError, StopReason};
+use levada_partition::{FenceError, Isolation, PartitionError, StopReason};
 use levada_replication::PartitionImage;
 use levada_threads::Simulation;
 use tokio::sync::Notify;
@@ -87,7 +87,7 @@ async fn waiting_results_become_errors_when_the_partition_stops_or_its_owner_pan
     assert_eq!(stored(committed).await, (0, false));
     for results in [waiting, breaks] {
         let results = results.await.expect("no panic of the client");
-        assert!(matches!(results[..], [Err(PartitionError::Fenced { possible: true, .. })]), "{results:?}");
+        assert!(matches!(results[..], [Err(PartitionError::Fenced(FenceError { possible: true, .. }))]), "{results:?}");
     }
 }
 

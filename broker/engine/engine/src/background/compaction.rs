@@ -14,7 +14,7 @@ use std::time::Duration;
 use levada_engine_errors::TopicError;
 use levada_log::{CompactionPass, CompactionState, UncompactedReason};
 use levada_model::{PartitionIndex, TopicName, Vital};
-use levada_partition::{CompactError, Partition, remedy};
+use levada_partition::{CompactError, FenceError, Partition, remedy};
 use levada_threads::{run_blocking, spawn_task};
 use levada_topic_catalog::Topic;
 use parking_lot::Mutex;
@@ -89,7 +89,7 @@ impl Compaction {
             return Err(TopicError::NotCompacted(name.clone()));
         }
         if let Some(reason) = self.context.directory.fenced() {
-            return Err(TopicError::Fenced { reason: reason.to_string(), possible: false });
+            return Err(TopicError::Fenced(FenceError::new(reason)));
         }
         if accept_loss {
             state.replicas().for_each(|partition| partition.accept_loss());
@@ -158,11 +158,11 @@ impl Compaction {
                 reason: remedy(damage),
             },
             CompactError::Unavailable(error) => error.into(),
-            CompactError::Fenced(reason) => TopicError::Fenced { reason: reason.to_string(), possible: false },
+            CompactError::Fenced(reason) => TopicError::Fenced(FenceError::new(reason)),
             CompactError::Gone if self.context.is_closing() => TopicError::Closing,
             CompactError::Gone if topic.is_deleted() => TopicError::NotFound(topic.name().clone()),
             CompactError::Gone => match self.context.directory.fenced() {
-                Some(reason) => TopicError::Fenced { reason: reason.to_string(), possible: false },
+                Some(reason) => TopicError::Fenced(FenceError::new(reason)),
                 None if topic.state().replicas().all(|other| !Arc::ptr_eq(&other, partition)) => return None,
                 // Nothing else ends a log that its topic has.
                 None => TopicError::Closing,

@@ -9,6 +9,7 @@ use levada_engine_errors::{AdminError, ClusterError};
 use levada_membership::MetadataError;
 use levada_metadata::{Applied, Command, Image, NodeRefusal, RebalanceChange, RebalancePlan, Refusal};
 use levada_model::{NodeId, Operation, PartitionIndex, Principal, Resource, TopicName, limits};
+use levada_partition::FenceError;
 use levada_replication::{ReplicaChange, RowChange};
 use levada_threads::boxed;
 
@@ -181,9 +182,9 @@ impl Engine {
                 AdminError::NoNode(node)
             }
             MetadataError::Refused(Refusal::Node(refusal)) => AdminError::NodeNeeded(refusal),
-            MetadataError::Unavailable { reason, possible, .. } => AdminError::Unavailable { reason, possible },
+            MetadataError::Fenced { error, .. } => AdminError::Fenced(error),
             MetadataError::Cluster(error) => AdminError::Cluster(error),
-            other => AdminError::Unavailable { reason: other.to_string(), possible: false },
+            other => AdminError::Fenced(FenceError::new(other)),
         })?;
         Ok(change.applied)
     }

@@ -5,6 +5,7 @@ use levada_engine_errors::ModuleError;
 use levada_extension::HostUsage;
 use levada_metadata::ModuleUse;
 use levada_model::{ModuleName, ModuleRef, Operation, Principal, Resource, limits};
+use levada_partition::FenceError;
 use levada_threads::{boxed, run_to_completion};
 
 use crate::engine::Engine;
@@ -38,7 +39,7 @@ impl Engine {
         }
         // Before the version is compiled.
         if let Some(reason) = context.directory.fenced() {
-            return Err(ModuleError::Fenced { reason: reason.to_string(), possible: false });
+            return Err(ModuleError::Fenced(FenceError::new(reason)));
         }
         let upload = context.modules.uploads.try_take(who).map_err(|error| ModuleError::Busy(error.to_string()))?;
         let (changes, uploader, name) = (self.parts.module_changes.clone(), who.clone(), name.clone());

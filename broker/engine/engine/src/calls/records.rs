@@ -9,7 +9,7 @@ use levada_membership::MetadataError;
 use levada_model::{
     Denied, Operation, PartitionIndex, Principal, ProducerEpoch, ProducerId, Resource, Timestamp, TopicName,
 };
-use levada_partition::Isolation;
+use levada_partition::{FenceError, Isolation};
 use levada_threads::boxed;
 
 use crate::engine::Engine;
@@ -130,7 +130,7 @@ impl Engine {
         let id = give.await.map_err(|error| match error {
             // An id that is taken and not used has no effect.
             MetadataError::Cluster(error) => ClusterError { possible: false, ..error }.into(),
-            error => ProduceError::Fenced(error.to_string()),
+            error => ProduceError::Fenced(FenceError::new(error)),
         })?;
         Ok((id, FIRST_EPOCH))
     }

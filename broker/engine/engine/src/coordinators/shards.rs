@@ -28,7 +28,7 @@ use levada_extension::partition_of_key;
 use levada_membership::{Metadata, MetadataError};
 use levada_metadata::Command;
 use levada_model::{ClusterError, LeaderEpoch, PartitionIndex, Principal, Tick, TopicName};
-use levada_partition::Partition;
+use levada_partition::{FenceError, Partition};
 use levada_topic_catalog::{Catalog, PartitionHandle, Topic};
 use serde_json::{Value, json};
 use tokio::sync::Notify;
@@ -187,8 +187,8 @@ impl<K: Kind> ShardSet<K> {
         if self.closing.load(Ordering::Acquire) {
             return Some(ShardError::Closing);
         }
-        let reason = self.context.directory.fenced()?.to_string();
-        Some(ShardError::Fenced { reason, possible: false })
+        let reason = self.context.directory.fenced()?;
+        Some(ShardError::Fenced(FenceError { reason, possible: false }))
     }
 
     fn in_partition(self: &Arc<Self>, partition: &PartitionHandle) -> Option<CoordinatorHandle<K>> {

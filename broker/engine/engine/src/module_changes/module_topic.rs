@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use levada_engine_errors::{FetchError, ModuleError};
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
-use levada_metadata::{Command, Image, ModuleImage, ModuleVersionImage, Refusal};
+use levada_metadata::{Command, Image, ModuleImage, ModuleVersionImage};
 use levada_model::{ModuleDigest, ModuleName, Offset, PartitionIndex, Principal, Record, limits};
 use levada_module_registry::ModuleSource;
 use levada_partition::{Isolation, NewAppend, PartitionError};
@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::node::context::Context;
 use crate::read::{Fetched, PartitionReader};
-use crate::topics::{CreateTopic, ProposeError, TopicChanges};
+use crate::topics::{CreateTopic, TopicChanges};
 
 /// The size of a chunk, except the last one of a module.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -216,26 +216,6 @@ impl ChunkLog<'_> {
             FetchError::Cluster(error) => error.into(),
             error => ModuleError::Busy(format!("the topic {} cannot be read: {error}", topic.name())),
         })
-    }
-}
-
-impl From<ProposeError> for ModuleError {
-    fn from(error: ProposeError) -> Self {
-        let refusal = match error {
-            ProposeError::Refused(refusal) => refusal,
-            ProposeError::Cluster(error) => return Self::Cluster(error),
-            ProposeError::Fenced { reason, possible } => return Self::Fenced { reason, possible },
-        };
-        match refusal {
-            Refusal::NoModule(name) => Self::NotFound(name),
-            Refusal::NoModuleVersion { name, version } => Self::NoVersion { name, version },
-            Refusal::TooManyModules => Self::TooMany { what: "modules", limit: limits::MODULES_MAX as u64 },
-            Refusal::TooManyModuleVersions => {
-                Self::TooMany { what: "versions of a module", limit: limits::MODULE_VERSIONS_MAX as u64 }
-            }
-            // Refusals of changes of topics and processors.
-            refusal => Self::Fenced { reason: refusal.to_string(), possible: false },
-        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use levada_engine_errors::TopicError;
 use levada_model::{Offset, PartitionIndex, TopicName};
-use levada_partition::PartitionError;
+use levada_partition::{FenceError, PartitionError};
 use levada_threads::run_to_completion;
 use levada_topic_catalog::{PartitionHandle, refresh_marks};
 
@@ -84,9 +84,7 @@ fn topic_error(error: PartitionError, has_others: bool) -> TopicError {
     match error {
         PartitionError::OutOfFiles(_) => TopicError::OutOfFiles,
         PartitionError::Cluster(error) => error.or_possible(has_others).into(),
-        PartitionError::Fenced { reason, possible } => {
-            TopicError::Fenced { reason: reason.to_string(), possible: possible || has_others }
-        }
-        error => TopicError::Fenced { reason: error.to_string(), possible: has_others },
+        PartitionError::Fenced(error) => TopicError::Fenced(error.or_possible(has_others)),
+        error => TopicError::Fenced(FenceError::new(error).or_possible(has_others)),
     }
 }

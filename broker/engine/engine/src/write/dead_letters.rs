@@ -22,7 +22,7 @@ use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_model::{
     GroupName, MemberId, PartitionIndex, Principal, Record, Sequence, Timestamp, TopicName, dead_letter,
 };
-use levada_partition::{NewAppend, PartitionError};
+use levada_partition::{FenceError, NewAppend, PartitionError};
 use levada_threads::{CpuWork, run_cpu_work};
 use levada_topic_catalog::{PartitionHandle, Topic, TopicState};
 
@@ -324,7 +324,7 @@ fn topic_error(source: &TopicName, error: TopicError) -> GroupError {
         TopicError::Closing => GroupError::Closing,
         error @ TopicError::OutOfFiles => busy(source, &error),
         TopicError::Storage(error) => GroupError::Storage(error),
-        TopicError::Fenced { reason, possible } => GroupError::Fenced { reason, possible },
+        TopicError::Fenced(error) => GroupError::Fenced(error),
         error => GroupError::DeadLetters { topic: source.clone(), reason: error.to_string() },
     }
 }
@@ -333,10 +333,8 @@ fn store_error(source: &TopicName, error: &PartitionError) -> GroupError {
     match error {
         PartitionError::Cluster(error) => error.clone().into(),
         PartitionError::Closing => GroupError::Closing,
-        PartitionError::Fenced { reason, possible } => {
-            GroupError::Fenced { reason: reason.to_string(), possible: *possible }
-        }
-        PartitionError::Uncommitted(_) => GroupError::Fenced { reason: error.to_string(), possible: true },
+        PartitionError::Fenced(error) => GroupError::Fenced(error.clone()),
+        PartitionError::Uncommitted(_) => GroupError::Fenced(FenceError::new(error).or_possible(true)),
         // A retry creates a deleted topic again, and chooses other partitions.
         PartitionError::Overloaded(_)
         | PartitionError::OutOfFiles(_)

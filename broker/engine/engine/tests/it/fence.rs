@@ -2,8 +2,8 @@
 //! disk no restart is needed.
 
 use levada_engine::{
-    Engine, GroupError, Health, Idempotence, OffsetCommit, PartitionError, ProduceRequest, StartPosition, StoreError,
-    TopicError,
+    Engine, FenceError, GroupError, Health, Idempotence, OffsetCommit, PartitionError, ProduceRequest, StartPosition,
+    StoreError, TopicError,
 };
 use levada_harness::{Bench, all, create, fetch, me, name, offsets, p, produce, record, request, until};
 use levada_log::SimStorage;
@@ -14,7 +14,9 @@ use serde_json::json;
 async fn fenced(engine: &Engine, topic: &str) -> bool {
     let produced = engine.produce(&me(), &name(topic), request(vec![record("", "lost")])).await.expect("taken");
     let fault = produced.records[0].as_ref().expect_err("the disk fails").clone();
-    let StoreError::Partition(PartitionError::Fenced { reason, possible }) = &*fault else { panic!("{fault}") };
+    let StoreError::Partition(PartitionError::Fenced(FenceError { reason, possible })) = &*fault else {
+        panic!("{fault}")
+    };
     assert_eq!(engine.health(), Health::Fenced { reason: reason.to_string() });
     *possible
 }
@@ -40,11 +42,11 @@ async fn only_reads_go_on(engine: &Engine) {
         assert_eq!(fetched.high_watermark.0, 2);
     }
     let refused = engine.delete_topic(&me(), &name("t")).await.expect_err("no changes");
-    assert!(matches!(refused, TopicError::Fenced { possible: false, .. }));
+    assert!(matches!(refused, TopicError::Fenced(FenceError { possible: false, .. })));
     let commit = OffsetCommit { topic: name("t"), partition: p(0), offset: StartPosition::Earliest };
     let group = GroupName::new("g").expect("a group");
     let refused = engine.commit_group_offsets(&me(), &group, vec![commit], false).await.expect_err("no commits");
-    assert!(matches!(refused, GroupError::Fenced { possible: false, .. }));
+    assert!(matches!(refused, GroupError::Fenced(FenceError { possible: false, .. })));
     engine.run_maintenance().await;
     assert!(engine.close().await.is_err(), "it is not clean");
 }
@@ -78,7 +80,10 @@ async fn writes_succeed_without_a_restart_when_a_full_disk_has_space_again() {
         let big = "x".repeat(100_000);
         let produced = engine.produce(&me(), &name(topic), request(vec![record("", &big)])).await.expect("taken");
         let fault = produced.records[0].as_ref().expect_err("the disk is full").clone();
-        assert!(matches!(&*fault, StoreError::Partition(PartitionError::Fenced { possible: true, .. })), "{fault}");
+        assert!(
+            matches!(&*fault, StoreError::Partition(PartitionError::Fenced(FenceError { possible: true, .. }))),
+            "{fault}"
+        );
         engine.run_maintenance().await;
         assert!(matches!(engine.health(), Health::Fenced { .. }), "it is full still");
         let refused = engine.produce(&me(), &name(topic), keyed()).await.expect("taken");
@@ -162,7 +167,7 @@ async fn metadata_that_cannot_be_written_change_nothing_and_fence() {
     disk.fail_sync(true);
     let new = levada_engine::CreateTopic { name: name("new"), partitions: 1, config: Default::default() };
     let refused = engine.create_topic(&me(), new).await.expect_err("no changes");
-    assert!(matches!(refused, TopicError::Fenced { possible: true, .. }), "it may show after a restart");
+    assert!(matches!(refused, TopicError::Fenced(FenceError { possible: true, .. })), "it may show after a restart");
     assert!(engine.describe_topic(&me(), &name("new")).is_err());
     assert!(!fenced(&engine, "t").await);
 }
@@ -178,7 +183,10 @@ async fn a_panic_in_an_owner_fences_the_directory_and_fails_waiting_requests() {
     gate.break_writes();
     let produced = engine.produce(&me(), &name("t"), request(vec![record("", "lost")])).await.expect("taken");
     let fault = produced.records[0].as_ref().expect_err("its effect before the panic is unknown");
-    assert!(matches!(**fault, StoreError::Partition(PartitionError::Fenced { possible: true, .. })), "{fault}");
+    assert!(
+        matches!(**fault, StoreError::Partition(PartitionError::Fenced(FenceError { possible: true, .. }))),
+        "{fault}"
+    );
     until("it is fenced", async || engine.health() != Health::Serving).await;
     for topic in ["t", "u"] {
         assert!(!fenced(&engine, topic).await);

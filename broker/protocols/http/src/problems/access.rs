@@ -5,7 +5,7 @@ use levada_api::{ErrorCode, Problem};
 use levada_engine::{AccessError, NoPlace};
 use levada_model::Denied;
 
-use super::{cluster, denied, effect};
+use super::{cluster, denied, fenced};
 use crate::response::ProblemResponse;
 
 /// A credential that is not valid: 401.
@@ -46,9 +46,7 @@ impl From<AccessError> for ProblemResponse {
             }
             AccessError::OlderNode(_) => Problem::new(ErrorCode::UpgradePending, detail),
             AccessError::OpenNode(_) => Problem::new(ErrorCode::LoginOff, detail),
-            AccessError::Unavailable { possible, .. } => {
-                Problem::new(ErrorCode::LogFenced, detail).effect(effect(possible))
-            }
+            AccessError::Fenced(error) => fenced(&error, detail),
         })
     }
 }

@@ -4,7 +4,7 @@ use levada_api::{ErrorCode, Problem};
 use levada_engine::AdminError;
 use levada_model::{ClusterCause, ClusterError};
 
-use super::{denied, effect};
+use super::{denied, effect, fenced};
 use crate::response::ProblemResponse;
 
 /// The cluster cannot serve a request now.
@@ -34,9 +34,7 @@ impl From<AdminError> for ProblemResponse {
             }
             AdminError::NodeNeeded(_) => Problem::new(ErrorCode::NodeInUse, detail),
             AdminError::RebalanceBlocked(_) => Problem::new(ErrorCode::RebalanceBlocked, detail),
-            AdminError::Unavailable { possible, .. } => {
-                Problem::new(ErrorCode::LogFenced, detail).effect(effect(possible))
-            }
+            AdminError::Fenced(error) => fenced(&error, detail),
         })
     }
 }

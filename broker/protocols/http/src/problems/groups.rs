@@ -4,7 +4,7 @@ use levada_api::{Effect, ErrorCode, Problem, RefusedCommit};
 use levada_engine::GroupError;
 use levada_model::{GroupName, PartitionIndex, TopicName};
 
-use super::{cluster, denied, effect, invalid_field, unknown_member};
+use super::{cluster, denied, effect, fenced, invalid_field, unknown_member};
 use crate::response::ProblemResponse;
 
 impl From<GroupError> for ProblemResponse {
@@ -63,7 +63,7 @@ fn problem(error: GroupError, pointer: impl Fn(usize) -> String) -> Problem {
         GroupError::Overloaded | GroupError::TooManyPending { .. } => Problem::new(ErrorCode::Overloaded, detail),
         GroupError::Store(error) => super::fetch::cold_read(&error),
         GroupError::Storage(_) => Problem::new(ErrorCode::StorageFailed, detail),
-        GroupError::Fenced { possible, .. } => Problem::new(ErrorCode::LogFenced, detail).effect(effect(possible)),
+        GroupError::Fenced(error) => fenced(&error, detail),
     }
 }
 

@@ -4,7 +4,7 @@ use levada_api::{ErrorCode, ModuleUse, ModuleUseKind, Problem};
 use levada_engine::ModuleError;
 use levada_extension::ModuleLoadError;
 
-use super::{cluster, denied, effect, fetch};
+use super::{cluster, denied, fenced, fetch};
 
 /// A call that failed.
 pub(crate) fn problem(error: ModuleError) -> Problem {
@@ -44,7 +44,7 @@ pub(crate) fn problem(error: ModuleError) -> Problem {
         ModuleError::NoHost => Problem::new(ErrorCode::ModulesOff, detail),
         ModuleError::Closing => Problem::new(ErrorCode::ShuttingDown, detail),
         ModuleError::Storage(_) => Problem::new(ErrorCode::StorageFailed, detail),
-        ModuleError::Fenced { possible, .. } => Problem::new(ErrorCode::LogFenced, detail).effect(effect(possible)),
+        ModuleError::Fenced(error) => fenced(&error, detail),
     }
 }
 

@@ -3,7 +3,7 @@
 use levada_api::{ErrorCode, Problem};
 use levada_processors::ProcessorError;
 
-use super::{cluster, denied, effect};
+use super::{cluster, denied, effect, fenced};
 
 /// A call that failed.
 pub(crate) fn problem(error: ProcessorError) -> Problem {
@@ -32,7 +32,7 @@ pub(crate) fn problem(error: ProcessorError) -> Problem {
         ProcessorError::Busy { possible, .. } => Problem::new(ErrorCode::Overloaded, detail).effect(effect(possible)),
         ProcessorError::Closing => Problem::new(ErrorCode::ShuttingDown, detail),
         ProcessorError::Storage(_) => Problem::new(ErrorCode::StorageFailed, detail),
-        ProcessorError::Fenced { possible, .. } => Problem::new(ErrorCode::LogFenced, detail).effect(effect(possible)),
+        ProcessorError::Fenced(error) => fenced(&error, detail),
     }
 }
 

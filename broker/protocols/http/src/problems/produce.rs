@@ -6,7 +6,7 @@ use levada_extension::ModuleCallError;
 use levada_log::AppendError;
 use levada_model::limits::REQUEST_RECORDS_MAX;
 
-use super::{cluster, denied, effect, invalid_field, module_fault, transactions};
+use super::{cluster, denied, fenced, invalid_field, module_fault, transactions};
 use crate::response::ProblemResponse;
 
 /// Returns the JSON pointer of a record in the body; none if the body has no pointers to records.
@@ -80,7 +80,7 @@ pub(crate) fn problem(error: ProduceError, pointer: RecordPointer) -> Problem {
         // No record was stored; the topic may exist now, which harms no retry.
         ProduceError::AutoCreate(error) => Problem { detail, ..ProblemResponse::from(error).0 },
         ProduceError::Closing => Problem::new(ErrorCode::ShuttingDown, detail),
-        ProduceError::Fenced(_) => Problem::new(ErrorCode::LogFenced, detail).effect(effect(false)),
+        ProduceError::Fenced(error) => fenced(&error, detail),
         ProduceError::UnknownProducer(..) => Problem::new(ErrorCode::UnknownProducer, detail),
         ProduceError::Incomplete(error) => Problem { detail, ..problem(*error, pointer) }.effect(Effect::Partial),
     }
@@ -158,9 +158,7 @@ pub(crate) fn append(error: &StoreError) -> Problem {
         | StoreError::Partition(PartitionError::PlacementChanged)
         | StoreError::Partition(PartitionError::Retiring(_)) => Problem::new(ErrorCode::Overloaded, detail),
         StoreError::OtherTry(_) => Problem::new(ErrorCode::Overloaded, detail).effect(Effect::Possible),
-        StoreError::Partition(PartitionError::Fenced { possible, .. }) => {
-            Problem::new(ErrorCode::LogFenced, detail).effect(effect(*possible))
-        }
+        StoreError::Partition(PartitionError::Fenced(error)) => fenced(error, detail),
         StoreError::Partition(PartitionError::Uncommitted(_)) => {
             Problem::new(ErrorCode::ShuttingDown, detail).effect(Effect::Possible)
         }

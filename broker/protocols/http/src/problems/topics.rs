@@ -5,7 +5,7 @@ use levada_api::{Effect, ErrorCode, Problem};
 use levada_engine::{ModuleError, TopicError};
 use levada_model::ConfigError;
 
-use super::{cluster, denied, effect, modules};
+use super::{cluster, denied, fenced, modules};
 use crate::response::ProblemResponse;
 
 fn config(error: &ConfigError) -> Problem {
@@ -38,7 +38,7 @@ fn is_invalid_setting(error: &ModuleError) -> bool {
         | ModuleError::NoHost
         | ModuleError::Closing
         | ModuleError::Storage(_)
-        | ModuleError::Fenced { .. } => false,
+        | ModuleError::Fenced(_) => false,
     }
 }
 
@@ -51,6 +51,7 @@ impl From<TopicError> for ProblemResponse {
         let code = match &error {
             TopicError::Denied(error) => return Self(denied(error)),
             TopicError::Cluster(error) => return Self(cluster::problem(error)),
+            TopicError::Fenced(fence) => return Self(fenced(fence, error.to_string())),
             TopicError::Config(error) => return Self(config(error)),
             TopicError::NotFound(_) => ErrorCode::TopicNotFound,
             TopicError::Exists(_) => ErrorCode::TopicExists,
@@ -72,12 +73,10 @@ impl From<TopicError> for ProblemResponse {
             TopicError::Storage(_) => ErrorCode::StorageFailed,
             TopicError::Closing => ErrorCode::ShuttingDown,
             TopicError::OutOfFiles => ErrorCode::Overloaded,
-            TopicError::Fenced { .. } => ErrorCode::LogFenced,
         };
         let problem = Problem::new(code, error.to_string());
         Self(match error {
             TopicError::BeyondEnd { high_watermark, .. } => problem.with(|m| m.high_watermark = Some(high_watermark.0)),
-            TopicError::Fenced { possible, .. } => problem.effect(effect(possible)),
             TopicError::PartitionCount { .. } => problem.at("/partitions", error.to_string()),
             TopicError::Keyless { .. } => problem.at("/config/cleanup.policy", error.to_string()),
             TopicError::Module { setting, .. } => problem.at(format!("/config/{setting}"), error.to_string()),

@@ -4,7 +4,7 @@ use levada_api::{ErrorCode, Problem};
 use levada_engine::{GroupError, ProduceError, TransactionError};
 use levada_model::GroupName;
 
-use super::{cluster, denied, effect, groups, invalid_field, produce};
+use super::{cluster, denied, effect, fenced, groups, invalid_field, produce};
 use crate::response::ProblemResponse;
 
 /// The offsets of a request.
@@ -67,9 +67,7 @@ pub(crate) fn transaction_problem(error: &TransactionError) -> Problem {
         TransactionError::Closing => Problem::new(ErrorCode::ShuttingDown, detail),
         TransactionError::Overloaded => Problem::new(ErrorCode::Overloaded, detail),
         TransactionError::Storage(_) => Problem::new(ErrorCode::StorageFailed, detail),
-        TransactionError::Fenced { possible, .. } => {
-            Problem::new(ErrorCode::LogFenced, detail).effect(effect(*possible))
-        }
+        TransactionError::Fenced(error) => fenced(error, detail),
         TransactionError::Produce { .. } | TransactionError::Group(_) => {
             unreachable!("an error of records or offsets: {detail}")
         }
@@ -94,6 +92,7 @@ fn too_large(detail: String, name: &str, limit: usize) -> Problem {
 
 #[cfg(test)]
 mod tests {
+    use levada_engine::FenceError;
     use levada_model::limits::TRANSACTIONAL_IDS_MAX;
 
     use super::*;
@@ -108,7 +107,7 @@ mod tests {
 
     #[test]
     fn an_end_without_a_response_always_has_a_possible_effect() {
-        let fenced = TransactionError::Fenced { reason: "full".into(), possible: false };
+        let fenced = TransactionError::Fenced(FenceError { reason: "full".into(), possible: false });
         for (why, code) in [
             (TransactionError::Closing, ErrorCode::ShuttingDown),
             (TransactionError::Overloaded, ErrorCode::Overloaded),

@@ -66,7 +66,7 @@ impl From<AccessError> for Failure {
             AccessError::Refused(AccessRefusal::Limit { .. })
             | AccessError::OlderNode(_)
             | AccessError::OpenNode(_) => ErrorCode::POLICY_VIOLATION,
-            AccessError::Unavailable { .. } => ErrorCode::KAFKA_STORAGE_ERROR,
+            AccessError::Fenced(_) => ErrorCode::KAFKA_STORAGE_ERROR,
             AccessError::Cluster(_) => ErrorCode::REQUEST_TIMED_OUT,
         };
         Self::new(code, error)

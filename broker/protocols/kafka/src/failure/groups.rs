@@ -52,7 +52,7 @@ pub(super) fn group_code(error: &GroupError) -> ErrorCode {
         GroupError::UnknownMember(_) => ErrorCode::UNKNOWN_MEMBER_ID,
         GroupError::Active(_) => ErrorCode::NON_EMPTY_GROUP,
         GroupError::Loading => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
-        GroupError::Closing | GroupError::Fenced { .. } => ErrorCode::NOT_COORDINATOR,
+        GroupError::Closing | GroupError::Fenced(_) => ErrorCode::NOT_COORDINATOR,
         GroupError::Cluster(_)
         | GroupError::Overloaded
         | GroupError::Storage(_)

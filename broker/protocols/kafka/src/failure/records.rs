@@ -111,7 +111,7 @@ fn partition_code(error: &PartitionError) -> ErrorCode {
         },
         PartitionError::Cluster(error) => append_code(error),
         PartitionError::Overloaded(_) | PartitionError::Keyless(_) => ErrorCode::REQUEST_TIMED_OUT,
-        PartitionError::OutOfFiles(_) | PartitionError::Fenced { .. } | PartitionError::Unavailable(_) => {
+        PartitionError::OutOfFiles(_) | PartitionError::Fenced(_) | PartitionError::Unavailable(_) => {
             ErrorCode::KAFKA_STORAGE_ERROR
         }
         PartitionError::Uncommitted(_) | PartitionError::Closing => ErrorCode::NOT_LEADER_OR_FOLLOWER,

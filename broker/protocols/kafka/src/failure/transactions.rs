@@ -71,7 +71,7 @@ pub(super) fn transaction_code(error: &TransactionError) -> ErrorCode {
         TransactionError::Group(error) => group_code(error),
         // The client retries until the result is certain.
         TransactionError::Loading | TransactionError::Unanswered(_) => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
-        TransactionError::Closing | TransactionError::Fenced { .. } => ErrorCode::NOT_COORDINATOR,
+        TransactionError::Closing | TransactionError::Fenced(_) => ErrorCode::NOT_COORDINATOR,
         TransactionError::Cluster(_) | TransactionError::Overloaded | TransactionError::Storage(_) => {
             ErrorCode::COORDINATOR_NOT_AVAILABLE
         }

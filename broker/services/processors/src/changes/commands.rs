@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_engine::{CommandError, GroupError};
+use levada_engine::{CommandError, FenceError, GroupError};
 use levada_extension::ModuleDigest;
 use levada_membership::Change;
 use levada_metadata::{Applied, Command, Image, ProcessorImage, ProcessorSpec, QuerySpec, Refusal, ResetImage};
@@ -270,7 +270,7 @@ impl Processors {
             }
             CommandError::Refused(refusal) => refusal_error(refusal),
             CommandError::Cluster(error) => ProcessorError::Cluster(error),
-            CommandError::Fenced { reason, possible } => ProcessorError::Fenced { reason, possible },
+            CommandError::Fenced(error) => ProcessorError::Fenced(error),
             CommandError::Closing => ProcessorError::Closing,
         })
     }
@@ -297,9 +297,7 @@ impl Processors {
                 Ok(()) | Err(GroupError::NotFound(_)) => return Ok(()),
                 Err(GroupError::Closing) => return Err(ProcessorError::Closing),
                 Err(GroupError::Storage(error)) => return Err(ProcessorError::Storage(error)),
-                Err(GroupError::Fenced { reason, .. }) => {
-                    return Err(ProcessorError::Fenced { reason, possible: true });
-                }
+                Err(GroupError::Fenced(error)) => return Err(ProcessorError::Fenced(error.or_possible(true))),
                 Err(error) => {
                     tracing::debug!(processor = %name, %error, "the positions of a processor are deleted later");
                     sleep(backoff.next_wait()).await;
@@ -405,6 +403,6 @@ fn refusal_error(refusal: Refusal) -> ProcessorError {
         Refusal::StateConflict { field } => state_conflict(field, true),
         refusal @ Refusal::StateChanged(_) => ProcessorError::busy(refusal),
         // Refusals of changes of topics and modules.
-        refusal => ProcessorError::Fenced { reason: refusal.to_string(), possible: false },
+        refusal => ProcessorError::Fenced(FenceError::new(refusal)),
     }
 }

@@ -3,7 +3,7 @@
 use levada_engine_errors::{ClusterError, GroupError, TopicError, TransactionError};
 use levada_log::{AppendError, StorageError};
 use levada_model::PartitionIndex;
-use levada_partition::PartitionError;
+use levada_partition::{FenceError, PartitionError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
@@ -27,13 +27,8 @@ pub(crate) enum ShardError {
     #[error("the state of the coordinator cannot be read: {0}")]
     Storage(StorageError),
     /// The disk failed or is full.
-    #[error("nothing can be changed now: {reason}")]
-    Fenced {
-        /// What happened.
-        reason: String,
-        /// Whether the change may be stored.
-        possible: bool,
-    },
+    #[error("nothing can be changed now: {0}")]
+    Fenced(FenceError),
 }
 
 /// The error of the calls to a kind of coordinators.
@@ -51,7 +46,7 @@ impl CallError for GroupError {
         let possible = match self {
             Self::Cluster(error) => return Some(error.clone()),
             Self::Closing => false,
-            Self::Fenced { possible, .. } if can_move => *possible,
+            Self::Fenced(error) if can_move => error.possible,
             _ => return None,
         };
         Some(ClusterError::leader_moved(partition).or_possible(possible))
@@ -68,9 +63,7 @@ impl CallError for TransactionError {
             Self::Unanswered(error) => Some(error.failover_cause(partition, can_move)?.or_possible(true)),
             Self::Cluster(error) => Some(error.clone()),
             Self::Closing => Some(ClusterError::leader_moved(partition)),
-            Self::Fenced { possible, .. } if can_move => {
-                Some(ClusterError::leader_moved(partition).or_possible(*possible))
-            }
+            Self::Fenced(error) if can_move => Some(ClusterError::leader_moved(partition).or_possible(error.possible)),
             _ => None,
         }
     }
@@ -87,10 +80,8 @@ impl From<&PartitionError> for ShardError {
             PartitionError::Cluster(error) => Self::Cluster(error.clone()),
             PartitionError::Closing => Self::Closing,
             PartitionError::Overloaded(_) | PartitionError::OutOfFiles(_) => Self::Overloaded,
-            PartitionError::Fenced { reason, possible } => {
-                Self::Fenced { reason: reason.to_string(), possible: *possible }
-            }
-            PartitionError::Uncommitted(_) => Self::Fenced { reason: error.to_string(), possible: true },
+            PartitionError::Fenced(error) => Self::Fenced(error.clone()),
+            PartitionError::Uncommitted(_) => Self::Fenced(FenceError::new(error).or_possible(true)),
             PartitionError::Unavailable(error) => Self::Storage(StorageError {
                 operation: "open",
                 path: error.partition.to_string(),
@@ -134,7 +125,7 @@ impl From<TopicError> for ShardError {
             TopicError::Cluster(error) => Self::Cluster(ClusterError { possible: false, ..error }),
             TopicError::Storage(error) => Self::Storage(error),
             // Nothing can depend on a topic without records.
-            TopicError::Fenced { reason, .. } => Self::Fenced { reason, possible: false },
+            TopicError::Fenced(error) => Self::Fenced(FenceError { possible: false, ..error }),
             error => {
                 tracing::error!(%error, "the topic of a coordinator cannot be created");
                 Self::Loading
@@ -151,7 +142,7 @@ impl From<ShardError> for GroupError {
             ShardError::Closing => Self::Closing,
             ShardError::Overloaded => Self::Overloaded,
             ShardError::Storage(error) => Self::Storage(error),
-            ShardError::Fenced { reason, possible } => Self::Fenced { reason, possible },
+            ShardError::Fenced(error) => Self::Fenced(error),
         }
     }
 }
@@ -164,7 +155,7 @@ impl From<ShardError> for TransactionError {
             ShardError::Closing => Self::Closing,
             ShardError::Overloaded => Self::Overloaded,
             ShardError::Storage(error) => Self::Storage(error),
-            ShardError::Fenced { reason, possible } => Self::Fenced { reason, possible },
+            ShardError::Fenced(error) => Self::Fenced(error),
         }
     }
 }

@@ -14,6 +14,7 @@ use levada_coordinator::{
 use levada_engine_errors::TransactionError;
 use levada_membership::MetadataError;
 use levada_model::{ClusterError, ProducerId, TransactionalId};
+use levada_partition::FenceError;
 use tokio::sync::Notify;
 
 use super::TransactionsCoordinator;
@@ -79,7 +80,7 @@ impl TransactionsCoordinator {
         // An id that is taken and not used has no effect.
         self.context().producer_ids.give_transactional().await.map_err(|error| match error {
             MetadataError::Cluster(error) => ClusterError { possible: false, ..error }.into(),
-            error => TransactionError::Fenced { reason: error.to_string(), possible: false },
+            error => TransactionError::Fenced(FenceError::new(error)),
         })
     }
 }

@@ -8,13 +8,14 @@ use levada_engine_errors::TopicError;
 use levada_membership::{Change, MetadataError};
 use levada_metadata::{Command, Image, Refusal, StoreImage};
 use levada_model::{ClusterError, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
+use levada_partition::FenceError;
 use levada_threads::boxed;
 use thiserror::Error;
 
 use super::EngineHandle;
 use crate::background::tier::{Repair, RepairError, UploadMark};
 use crate::node::context::EngineStore;
-use crate::topics::{CreateTopic, ProposeError};
+use crate::topics::CreateTopic;
 
 /// Why a command of a service was not applied.
 #[derive(Debug, Error)]
@@ -26,13 +27,8 @@ pub enum CommandError {
     #[error(transparent)]
     Cluster(ClusterError),
     /// The disk failed or is full.
-    #[error("{reason}")]
-    Fenced {
-        /// What happened.
-        reason: String,
-        /// Whether the change may be stored.
-        possible: bool,
-    },
+    #[error("{0}")]
+    Fenced(FenceError),
     /// The engine is closing.
     #[error("the engine is closing")]
     Closing,
@@ -67,7 +63,7 @@ impl EngineHandle {
         condition: &(dyn Fn(&Image) -> bool + Sync),
     ) -> Result<Option<Change>, CommandError> {
         let changes = self.topics.begin_change().await.map_err(|error| match error {
-            TopicError::Fenced { reason, possible } => CommandError::Fenced { reason, possible },
+            TopicError::Fenced(error) => CommandError::Fenced(error),
             _ => CommandError::Closing,
         })?;
         let before = self.image();
@@ -82,9 +78,9 @@ impl EngineHandle {
         let change =
             self.topics.propose_if(self.context.audited(who, command), condition).await.map_err(
                 |error| match error {
-                    ProposeError::Refused(refusal) => CommandError::Refused(refusal),
-                    ProposeError::Cluster(error) => CommandError::Cluster(error),
-                    ProposeError::Fenced { reason, possible } => CommandError::Fenced { reason, possible },
+                    MetadataError::Refused(refusal) => CommandError::Refused(refusal),
+                    MetadataError::Cluster(error) => CommandError::Cluster(error),
+                    MetadataError::Fenced { error, .. } => CommandError::Fenced(error),
                 },
             )?;
         drop(changes);

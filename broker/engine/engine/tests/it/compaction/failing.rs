@@ -1,6 +1,6 @@
 //! A failed compaction delays the compaction of its partition, and has no other effect.
 
-use levada_engine::{Engine, EngineOptions, Health, OffsetCommit, StartPosition, TopicError};
+use levada_engine::{Engine, EngineOptions, FenceError, Health, OffsetCommit, StartPosition, TopicError};
 use levada_harness::{Bench, LONG, START, all, create, fetch, me, name, p, produce, record, values};
 use levada_log::{Damage, SimStorage};
 use levada_model::{GroupName, Offset, Timestamp};
@@ -217,7 +217,7 @@ async fn a_fenced_directory_is_not_compacted() {
         .expect("judged");
     assert!(produced.records[0].is_err());
     let refused = try_compact(&engine, "t", LONG).await.expect_err("no writes are taken");
-    assert!(matches!(refused, TopicError::Fenced { possible: false, .. }));
+    assert!(matches!(refused, TopicError::Fenced(FenceError { possible: false, .. })));
     engine.run_compaction();
     assert_eq!((engine.stats().compaction_passes, engine.stats().compaction_failures), (0, 0));
 }

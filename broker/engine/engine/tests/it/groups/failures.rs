@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use levada_engine::{Engine, GroupDescription, GroupError, GroupState, OffsetCommit, StartPosition};
+use levada_engine::{Engine, FenceError, GroupDescription, GroupError, GroupState, OffsetCommit, StartPosition};
 use levada_harness::{Bench, Gate, LONG, Wait, create, me, name, p, poll_times, until};
 use levada_log::{CrashPlan, SimStorage};
 use levada_model::{Offset, limits};
@@ -21,14 +21,14 @@ async fn a_failed_sync_fails_running_requests_and_hides_their_changes() {
     member.commit_offset("t", 0, 1).await.expect("committed");
     disk.fail_sync(true);
     let refused = member.commit().await;
-    assert!(matches!(refused, Err(GroupError::Fenced { possible: true, .. })), "{refused:?}");
+    assert!(matches!(refused, Err(GroupError::Fenced(FenceError { possible: true, .. }))), "{refused:?}");
     for refused in [
         member.heartbeat().await.map(drop),
         member.commit().await.map(drop),
         engine.join_group(&me(), &group("g"), joining(&["t"])).await.map(drop),
         engine.leave_group(&me(), &group("g"), &member.id).await,
     ] {
-        assert!(matches!(refused, Err(GroupError::Fenced { possible: false, .. })), "{refused:?}");
+        assert!(matches!(refused, Err(GroupError::Fenced(FenceError { possible: false, .. }))), "{refused:?}");
     }
     assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 1)], "reads continue, at what was synced");
     assert_eq!(engine.describe_group(&me(), &group("g")).await.expect("a group").members.len(), 1);

@@ -63,7 +63,7 @@ fn of_transaction(error: &TransactionError) -> Refusal {
         TransactionError::ProducerFenced => Refusal::Fenced,
         TransactionError::Ended { .. } => Refusal::Ended,
         TransactionError::ConcurrentTransactions | TransactionError::Overloaded => Refusal::Later,
-        TransactionError::Loading | TransactionError::Closing | TransactionError::Fenced { .. } => Refusal::Unknown,
+        TransactionError::Loading | TransactionError::Closing | TransactionError::Fenced(_) => Refusal::Unknown,
         TransactionError::Cluster(error) => of_cluster(error),
         TransactionError::Unanswered(_) => Refusal::Unknown,
         TransactionError::Produce { error, .. } => of_produce(error),
@@ -93,7 +93,7 @@ fn of_append(fault: &StoreError) -> Refusal {
         StoreError::Partition(PartitionError::Overloaded(_)) | StoreError::Partition(PartitionError::OutOfFiles(_)) => {
             Refusal::Later
         }
-        StoreError::Partition(PartitionError::Closing) | StoreError::Partition(PartitionError::Fenced { .. }) => {
+        StoreError::Partition(PartitionError::Closing) | StoreError::Partition(PartitionError::Fenced(_)) => {
             Refusal::Unknown
         }
         other => wrong(other),
@@ -102,7 +102,7 @@ fn of_append(fault: &StoreError) -> Refusal {
 
 pub(crate) fn of_group(error: &GroupError) -> Refusal {
     match error {
-        GroupError::Loading | GroupError::Closing | GroupError::Fenced { .. } => Refusal::Unknown,
+        GroupError::Loading | GroupError::Closing | GroupError::Fenced(_) => Refusal::Unknown,
         GroupError::Cluster(error) => of_cluster(error),
         GroupError::Overloaded => Refusal::Later,
         other => wrong(other),

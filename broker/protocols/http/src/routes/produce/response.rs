@@ -102,12 +102,12 @@ mod tests {
     use std::sync::Arc;
 
     use levada_api::ErrorCode;
-    use levada_engine::{PartitionError, StoreError};
+    use levada_engine::{FenceError, PartitionError, StoreError};
 
     use super::*;
 
     fn fenced(possible: bool) -> StoreError {
-        StoreError::Partition(PartitionError::Fenced { reason: "the disk".into(), possible })
+        StoreError::Partition(PartitionError::Fenced(FenceError { reason: "the disk".into(), possible }))
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Failing disks, full queues and dropped requests: acknowledged results remain, and no request hangs.
 
-use levada_engine::{OffsetCommit, StartPosition};
+use levada_engine::{FenceError, OffsetCommit, StartPosition};
 use levada_harness::{Gate, LONG, create, poll_times, produce, until};
 use levada_log::CrashPlan;
 use levada_model::limits;
@@ -33,14 +33,17 @@ async fn a_failed_disk_fails_all_waiting_requests_and_rejects_new_ones() {
         while let Some(ended) = timeout(LONG, ending.join_next()).await.expect("no request hangs") {
             let refused = ended.expect("no panic");
             let may_stand = match &refused {
-                Err(TransactionError::Fenced { possible, .. }) => *possible && of != "t",
-                Err(TransactionError::Unanswered(why)) => matches!(**why, TransactionError::Fenced { .. }) && of == "t",
+                Err(TransactionError::Fenced(FenceError { possible, .. })) => *possible && of != "t",
+                Err(TransactionError::Unanswered(why)) => matches!(**why, TransactionError::Fenced(_)) && of == "t",
                 _ => false,
             };
             assert!(may_stand, "{refused:?}");
         }
         for refused in [try_start(&engine, "a").await.map(drop), end(&engine, transaction, ABORT).await.map(drop)] {
-            assert!(matches!(refused, Err(TransactionError::Fenced { possible: false, .. })), "{refused:?}");
+            assert!(
+                matches!(refused, Err(TransactionError::Fenced(FenceError { possible: false, .. }))),
+                "{refused:?}"
+            );
         }
         drop(engine);
         let engine = bench.with(disk.restart()).open();
@@ -246,11 +249,11 @@ async fn a_request_that_waits_for_a_marker_returns_when_the_coordinators_log_fai
     }
     disk.fail_sync(true);
     let failed = try_send(&engine, neighbour, "u", &["y"]).await;
-    assert!(matches!(failed, Err(TransactionError::Fenced { .. })), "{failed:?}");
+    assert!(matches!(failed, Err(TransactionError::Fenced(_))), "{failed:?}");
     // The marker is still being written, so only the loss of the coordinator can end the wait.
     let ended = timeout(LONG, ending).await.expect("it is reported").expect("no panic");
     assert!(
-        matches!(&ended, Err(TransactionError::Unanswered(why)) if matches!(**why, TransactionError::Fenced { .. })),
+        matches!(&ended, Err(TransactionError::Unanswered(why)) if matches!(**why, TransactionError::Fenced(_))),
         "{ended:?}"
     );
     gate.open();
