@@ -4,7 +4,7 @@ use std::mem;
 
 use levada_api::{CallStep, ProcessorJoin, ProcessorRow, RowKindWord, SelectStep, SinkRow};
 use levada_engine::Extension;
-use levada_extension::{JsonMap, JsonPointerError, MappedValue};
+use levada_extension::{JsonMap, JsonPointer, JsonPointerError, MappedValue};
 use levada_metadata::{
     AggregateSpec, AggregationSpec, FieldSource, KeyPointers, ProcessorSpec, ProcessorStep, StateLayout,
 };
@@ -300,8 +300,9 @@ pub(crate) fn steps_at<'a>(spec: &'a ProcessorSpec, topic: &TopicName) -> &'a [P
 /// The columns that the pointers name; none if one of them points to anything else.
 fn group_columns(group_by: &KeyPointers, columns: &Columns) -> Option<Vec<String>> {
     let names = group_by.as_slice().iter().map(|pointer| {
-        let name = pointer.strip_prefix('/').filter(|name| !name.contains('/'))?.replace("~1", "/").replace("~0", "~");
-        columns.named.iter().any(|(column, _)| *column == name).then_some(name)
+        let pointer: JsonPointer = pointer.parse().ok()?;
+        let [name] = pointer.names().collect::<Vec<_>>()[..] else { return None };
+        columns.named.iter().any(|(column, _)| column == name).then(|| name.to_owned())
     });
     names.collect::<Option<_>>().filter(|_| !group_by.is_of_key())
 }
