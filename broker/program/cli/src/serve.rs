@@ -14,7 +14,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Args;
 use levada_access::Invitation;
-use levada_backup::ArchiveOptions;
+use levada_backup::BackupOptions;
 use levada_client::{Client, ClientOptions};
 use levada_node::{
     ClusterSecret, ClusterSettings, EngineSettings, KafkaSettings, Node, NodeOptions, OptionError, ServerOptions,
@@ -163,7 +163,7 @@ impl ServeConfig {
             region: self.store_region.clone(),
             credentials: self.store_credentials.as_deref().map(str::parse).transpose()?.unwrap_or_default(),
             cache_bytes: self.store_cache_bytes,
-            backups: ArchiveOptions {
+            backups: BackupOptions {
                 backup_interval: Duration::from_millis(self.backup_interval_ms),
                 backup_keep: Duration::from_millis(self.backup_keep_ms),
             },

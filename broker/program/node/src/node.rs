@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_access::{JwtVerifier, Secret};
-use levada_backup::{ArchiveOptions, ArchiveService};
+use levada_backup::{BackupOptions, BackupService};
 use levada_engine::{
     AccessOptions, CloseError, ClusterOptions, Engine, EngineOptions, EngineStore, GroupOptions, NodeFailure,
     OpenError, RecoveredCluster, RecoveryLosses, new_operator_token,
@@ -266,15 +266,15 @@ fn start_kafka(
 }
 
 /// Opens the engine with the processors, the queries, the backups and the tables above it. Blocks.
-fn open(options: EngineOptions, settings: &EngineSettings, backups: ArchiveOptions) -> Result<Backend, OpenError> {
-    let (engine, (processors, archive, tables)) = Engine::open_with_all(options, |engine| {
+fn open(options: EngineOptions, settings: &EngineSettings, backups: BackupOptions) -> Result<Backend, OpenError> {
+    let (engine, (processors, backup_service, tables)) = Engine::open_with_all(options, |engine| {
         let processors = Arc::new(ProcessorService::new(engine.clone(), settings.streams_memory_bytes as u64));
-        let archive = Arc::new(ArchiveService::new(engine.clone(), backups));
+        let backup_service = Arc::new(BackupService::new(engine.clone(), backups));
         let tables = Arc::new(TableService::new(engine));
-        (vec![processors.clone(), archive.clone(), tables.clone()], (processors, archive, tables))
+        (vec![processors.clone(), backup_service.clone(), tables.clone()], (processors, backup_service, tables))
     })?;
     let queries = QueryService::new(processors.clone(), settings.sql_memory_bytes as u64);
-    Ok(Backend { engine, processors, queries, archive, tables })
+    Ok(Backend { engine, processors, queries, backup_service, tables })
 }
 
 /// Gives the engine to other nodes when it is open, and to clients when it is ready.

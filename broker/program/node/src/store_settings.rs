@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use levada_backup::ArchiveOptions;
+use levada_backup::BackupOptions;
 use levada_engine::EngineStore;
 use levada_object_store::{Credentials, OptionsError, StoreOptions, StoreRoot, StoreUrl};
 
@@ -23,7 +23,7 @@ pub struct StoreSettings {
     /// Most memory for cold reads.
     pub cache_bytes: usize,
     /// How often backups are made, and how long they are kept.
-    pub backups: ArchiveOptions,
+    pub backups: BackupOptions,
 }
 
 impl Default for StoreSettings {
@@ -34,7 +34,7 @@ impl Default for StoreSettings {
             region: None,
             credentials: Credentials::default(),
             cache_bytes: StoreOptions::CACHE_BYTES,
-            backups: ArchiveOptions::default(),
+            backups: BackupOptions::default(),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use levada_backup::ArchiveService;
+use levada_backup::BackupService;
 use levada_engine::Engine;
 use levada_processors::ProcessorService;
 use levada_queries::QueryService;
@@ -18,7 +18,7 @@ pub struct Backend {
     /// Statements and queries of SQL, and look-ups by key.
     pub queries: Arc<QueryService>,
     /// Backups, and the health of the store.
-    pub archive: Arc<ArchiveService>,
+    pub backup_service: Arc<BackupService>,
     /// Topics as Iceberg tables.
     pub tables: Arc<TableService>,
 }

@@ -274,7 +274,7 @@ impl EncodeMetric for FilledHistogram {
 }
 
 fn backend_registry(
-    Backend { engine, processors, queries, archive, tables }: &Backend,
+    Backend { engine, processors, queries, backup_service, tables }: &Backend,
     topics: &TopicMetrics,
 ) -> Registry {
     let (stats, replication, streams) = (engine.stats(), engine.replication_stats(), processors.stats());
@@ -319,7 +319,7 @@ fn backend_registry(
     cluster::register(&mut registry, &engine.describe_cluster());
     disk::register(&mut registry, engine);
     topics.register(&mut registry, engine);
-    store::register(&mut registry, &stats, archive, tables);
+    store::register(&mut registry, &stats, backup_service, tables);
     registry.register("groups", "Consumer groups", groups(&stats.groups));
     registry.register(
         "processor_commit_seconds",

@@ -15,7 +15,7 @@ use levada_object_store::{Store, names};
 use levada_threads::boxed;
 
 use crate::check::Depth;
-use crate::error::ArchiveError;
+use crate::error::BackupError;
 use crate::format::{Backup, Mark, Positions};
 use crate::health::Health;
 use crate::owner::{check_owner, new_id};
@@ -43,7 +43,7 @@ pub(crate) async fn back_up_and_check(
     health: &Health,
     who: &Principal,
     wait: Duration,
-) -> Result<BackupMade, ArchiveError> {
+) -> Result<BackupMade, BackupError> {
     let (made, store) = back_up(health, who, wait).await?;
     let bad = match health.check_all(&store, Depth::Sizes).await {
         Ok(findings) => findings.bad_objects(),
@@ -61,7 +61,7 @@ pub(crate) async fn back_up(
     health: &Health,
     who: &Principal,
     wait: Duration,
-) -> Result<(BackupMade, Store), ArchiveError> {
+) -> Result<(BackupMade, Store), BackupError> {
     let engine = &health.engine;
     let store = open_store(engine).await?;
     check_owner(engine, &store).await?;
@@ -102,12 +102,12 @@ pub(crate) fn uses_store(engine: &EngineHandle, image: &Image) -> bool {
     engine.store().is_some_and(|store| store.has_url || image.store.is_some() || image.needs_store())
 }
 
-async fn open_store(engine: &EngineHandle) -> Result<Store, ArchiveError> {
+async fn open_store(engine: &EngineHandle) -> Result<Store, BackupError> {
     engine.catch_up().await?;
-    let store = engine.store().filter(|_| uses_store(engine, &engine.image())).ok_or(ArchiveError::Unused)?;
+    let store = engine.store().filter(|_| uses_store(engine, &engine.image())).ok_or(BackupError::Unused)?;
     match engine.use_store().await {
         Ok(own) => Ok(store.root.store(own.id)),
-        Err(reason) => Err(store.root.failure().map_or(ArchiveError::Unavailable(reason), ArchiveError::Store)),
+        Err(reason) => Err(store.root.failure().map_or(BackupError::Unavailable(reason), BackupError::Store)),
     }
 }
 
@@ -151,12 +151,12 @@ async fn add_backup(
     engine: &EngineHandle,
     who: &Principal,
     store: &Store,
-) -> Result<(BackupId, Arc<Image>), ArchiveError> {
+) -> Result<(BackupId, Arc<Image>), BackupError> {
     for _ in 0..ATTEMPTS {
         let own = engine.image().store.clone().filter(|own| own.id == store.id());
-        let own = own.ok_or_else(ArchiveError::store_changed)?;
+        let own = own.ok_or_else(BackupError::store_changed)?;
         if own.is_taken_over {
-            return Err(ArchiveError::TakenOver);
+            return Err(BackupError::TakenOver);
         }
         let id = new_id(own.generation, own.last_number() + 1);
         match engine.propose(who, Command::ChangeStore(StoreChange::AddBackup { store: own.id, id })).await {
@@ -167,7 +167,7 @@ async fn add_backup(
             Err(error) => return Err(error.into()),
         }
     }
-    Err(ArchiveError::Conflict("too many other backups are made at the same time; try again".to_owned()))
+    Err(BackupError::Conflict("too many other backups are made at the same time; try again".to_owned()))
 }
 
 /// Stores the modules of an image that the store does not have, or has damaged.
@@ -176,7 +176,7 @@ async fn put_modules(
     store: &Store,
     image: &Image,
     known: &StoreHealth,
-) -> Result<(), ArchiveError> {
+) -> Result<(), BackupError> {
     if image.modules.is_empty() {
         return Ok(());
     }
@@ -189,7 +189,7 @@ async fn put_modules(
                 continue;
             }
             let wasm = engine.module_bytes(version).await.map_err(|error| {
-                ArchiveError::Unavailable(format!(
+                BackupError::Unavailable(format!(
                     "a backup needs the module {name}, which cannot be read: {error}; if this lasts, upload it again or delete it"
                 ))
             })?;

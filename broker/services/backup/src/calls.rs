@@ -12,9 +12,9 @@ use levada_threads::{boxed, random_id};
 use tokio::time::timeout;
 
 use crate::backup::{BACKUP_WAIT_DEFAULT, BackupMade, back_up_and_check, store_of, uses_store};
-use crate::error::ArchiveError;
+use crate::error::BackupError;
 use crate::repair::{Verified, VerifyOptions, verify};
-use crate::service::ArchiveService;
+use crate::service::BackupService;
 use crate::{format, owner, schedule};
 
 /// The longest wait for uploads that a client may ask for.
@@ -43,13 +43,13 @@ pub struct StoreDescription {
     pub topics_without_tier: Vec<TopicName>,
 }
 
-impl ArchiveService {
+impl BackupService {
     /// Describes the store, and calls it once to see whether it answers.
     ///
     /// # Errors
     /// Only without the permission.
     #[boxed]
-    pub async fn describe_store(&self, who: &Principal) -> Result<StoreDescription, ArchiveError> {
+    pub async fn describe_store(&self, who: &Principal) -> Result<StoreDescription, BackupError> {
         self.authorize(who)?;
         // Without a quorum, the node's own image is the best answer.
         _ = timeout(DESCRIBE_WAIT, self.engine.catch_up()).await;
@@ -58,7 +58,7 @@ impl ArchiveService {
         let error = async {
             match root.filter(|_| uses_store(&self.engine, &image)) {
                 None => None,
-                Some(_) if own.is_some_and(|own| own.is_taken_over) => Some(ArchiveError::TakenOver.to_string()),
+                Some(_) if own.is_some_and(|own| own.is_taken_over) => Some(BackupError::TakenOver.to_string()),
                 Some(root) => probe(root, id).await,
             }
         };
@@ -88,7 +88,7 @@ impl ArchiveService {
 
     /// Makes a backup now. It waits for uploads for `wait`: 30 s by default, and [`BACKUP_WAIT_MAX`] at most.
     #[boxed]
-    pub async fn back_up(&self, who: &Principal, wait: Option<Duration>) -> Result<BackupMade, ArchiveError> {
+    pub async fn back_up(&self, who: &Principal, wait: Option<Duration>) -> Result<BackupMade, BackupError> {
         self.authorize(who)?;
         back_up_and_check(&self.health, who, wait.unwrap_or(BACKUP_WAIT_DEFAULT).min(BACKUP_WAIT_MAX)).await
     }
@@ -96,9 +96,9 @@ impl ArchiveService {
     /// Checks the objects that the cluster and its newest backup need. It ends when `who` loses the permission.
     ///
     /// # Errors
-    /// See [`ArchiveError`]. A bad object is no error.
+    /// See [`BackupError`]. A bad object is no error.
     #[boxed]
-    pub async fn verify_store(&self, who: &Principal, options: VerifyOptions) -> Result<Verified, ArchiveError> {
+    pub async fn verify_store(&self, who: &Principal, options: VerifyOptions) -> Result<Verified, BackupError> {
         let store = self.used_store(who).await?;
         let verified = async {
             let _turn = self.verifying.lock().await;
@@ -114,9 +114,9 @@ impl ArchiveService {
 
     /// The readable backups in the store, newest first, also those of earlier owners.
     #[boxed]
-    pub async fn list_backups(&self, who: &Principal) -> Result<Vec<FinishedBackup>, ArchiveError> {
+    pub async fn list_backups(&self, who: &Principal) -> Result<Vec<FinishedBackup>, BackupError> {
         match self.used_store(who).await {
-            Err(ArchiveError::Unused) => Ok(Vec::new()),
+            Err(BackupError::Unused) => Ok(Vec::new()),
             store => Ok(format::summaries(&store?).await?),
         }
     }
@@ -124,9 +124,9 @@ impl ArchiveService {
     /// Makes this cluster the owner of the store, which stops the other one. It changes nothing if this cluster is the owner.
     ///
     /// # Errors
-    /// [`ArchiveError::Conflict`] if the store may lose, or has lost, objects that this cluster needs.
+    /// [`BackupError::Conflict`] if the store may lose, or has lost, objects that this cluster needs.
     #[boxed]
-    pub async fn take_over(&self, who: &Principal) -> Result<StoreDescription, ArchiveError> {
+    pub async fn take_over(&self, who: &Principal) -> Result<StoreDescription, BackupError> {
         owner::take_over(&self.engine, who, &self.used_store(who).await?).await?;
         self.describe_store(who).await
     }
@@ -134,9 +134,9 @@ impl ArchiveService {
     /// Gives up all objects and backups, and begins a store with a new id at the same URL. It deletes nothing.
     ///
     /// # Errors
-    /// See [`ArchiveError`]. The URL must accept writes.
+    /// See [`BackupError`]. The URL must accept writes.
     #[boxed]
-    pub async fn forget_store(&self, who: &Principal) -> Result<StoreDescription, ArchiveError> {
+    pub async fn forget_store(&self, who: &Principal) -> Result<StoreDescription, BackupError> {
         let new = self.used_store(who).await?.root().store(StoreId(random_id()));
         new.create().await?;
         self.engine.propose(who, Command::ChangeStore(StoreChange::Forget { id: new.id() })).await?;
@@ -174,14 +174,14 @@ impl ArchiveService {
         schedule::backup_age(&self.engine)
     }
 
-    fn authorize(&self, who: &Principal) -> Result<(), ArchiveError> {
+    fn authorize(&self, who: &Principal) -> Result<(), BackupError> {
         Ok(self.engine.authorize(who, Operation::Alter, Resource::Cluster)?)
     }
 
-    async fn used_store(&self, who: &Principal) -> Result<Store, ArchiveError> {
+    async fn used_store(&self, who: &Principal) -> Result<Store, BackupError> {
         self.authorize(who)?;
         self.engine.catch_up().await?;
-        store_of(&self.engine, &self.engine.image()).ok_or(ArchiveError::Unused)
+        store_of(&self.engine, &self.engine.image()).ok_or(BackupError::Unused)
     }
 }
 

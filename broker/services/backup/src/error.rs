@@ -12,7 +12,7 @@ use thiserror::Error;
 
 /// Why a call about the store failed.
 #[derive(Debug, Error)]
-pub enum ArchiveError {
+pub enum BackupError {
     /// The principal may not change the cluster.
     #[error(transparent)]
     Denied(#[from] Denied),
@@ -109,14 +109,14 @@ pub enum RestoreError {
     Directory(#[from] NewDirectoryError),
 }
 
-impl ArchiveError {
+impl BackupError {
     /// A take-over or a new store came between two steps.
     pub(crate) fn store_changed() -> Self {
         Self::Conflict("another request has changed the store or its owner at the same time; try again".to_owned())
     }
 }
 
-impl From<MetadataError> for ArchiveError {
+impl From<MetadataError> for BackupError {
     fn from(error: MetadataError) -> Self {
         match error {
             MetadataError::Refused(_) => Self::store_changed(),
@@ -126,7 +126,7 @@ impl From<MetadataError> for ArchiveError {
     }
 }
 
-impl From<GroupError> for ArchiveError {
+impl From<GroupError> for BackupError {
     fn from(error: GroupError) -> Self {
         match error {
             GroupError::Cluster(error) => Self::Cluster(error),

@@ -15,7 +15,7 @@ use levada_threads::boxed;
 use parking_lot::Mutex;
 
 use crate::check::{Check, Depth, Findings};
-use crate::error::ArchiveError;
+use crate::error::BackupError;
 
 /// The health of a cluster's store, as one node reads and changes it.
 pub(crate) struct Health {
@@ -41,7 +41,7 @@ impl Health {
     }
 
     /// Checks all that the cluster and its newest backup need, and notes the result.
-    pub(crate) async fn check_all(&self, store: &Store, depth: Depth) -> Result<Findings, ArchiveError> {
+    pub(crate) async fn check_all(&self, store: &Store, depth: Depth) -> Result<Findings, BackupError> {
         self.check_with(store, depth, BTreeSet::new()).await
     }
 
@@ -52,7 +52,7 @@ impl Health {
         store: &Store,
         depth: Depth,
         mut suspects: BTreeSet<String>,
-    ) -> Result<Findings, ArchiveError> {
+    ) -> Result<Findings, BackupError> {
         let known = self.known().bad;
         suspects.extend(known.iter().map(|bad| bad.key().to_owned()));
         let findings = self.check(store, depth, suspects, None).await?;
@@ -63,7 +63,7 @@ impl Health {
 
     /// Checks the topics in which this node has come across a bad object that is not known, or has repaired one.
     #[boxed]
-    pub(crate) async fn follow_sightings(&self, store: &Store) -> Result<(), ArchiveError> {
+    pub(crate) async fn follow_sightings(&self, store: &Store) -> Result<(), BackupError> {
         let _following = self.following.lock().await;
         let sightings = store.root().sightings().read(Clone::clone);
         self.check_sightings(store, sightings.clone()).await?;
@@ -76,7 +76,7 @@ impl Health {
         &self,
         store: &Store,
         mut sightings: BTreeMap<String, Sighting>,
-    ) -> Result<(), ArchiveError> {
+    ) -> Result<(), BackupError> {
         let known = self.known();
         sightings.retain(|key, sighting| *sighting == Sighting::Repaired || !known.is_bad(key));
         let topics: BTreeSet<_> = sightings.keys().filter_map(|key| topic_of(key)).collect();
@@ -95,7 +95,7 @@ impl Health {
     }
 
     /// Keeps the result of a check or sweep.
-    pub(crate) async fn note(&self, store: &Store, change: HealthChange) -> Result<(), ArchiveError> {
+    pub(crate) async fn note(&self, store: &Store, change: HealthChange) -> Result<(), BackupError> {
         let before = self.known();
         let mut after = before.clone();
         after.apply(&change);
@@ -119,7 +119,7 @@ impl Health {
         depth: Depth,
         mut suspects: BTreeSet<String>,
         only: Option<&BTreeSet<TopicId>>,
-    ) -> Result<Findings, ArchiveError> {
+    ) -> Result<Findings, BackupError> {
         suspects.extend(store.root().sightings().read(|all| Vec::from_iter(all.keys().cloned())));
         let mut findings = self.check_once(store, &Check::new(store, depth, &suspects), only, only.is_none()).await?;
         if findings.bad.is_empty() {
@@ -142,10 +142,10 @@ impl Health {
         check: &Check<'_>,
         only: Option<&BTreeSet<TopicId>>,
         has_backup: bool,
-    ) -> Result<Findings, ArchiveError> {
+    ) -> Result<Findings, BackupError> {
         self.engine.catch_up().await?;
         let image = self.engine.image();
-        let own = image.store.as_ref().filter(|own| own.id == store.id()).ok_or_else(ArchiveError::store_changed)?;
+        let own = image.store.as_ref().filter(|own| own.id == store.id()).ok_or_else(BackupError::store_changed)?;
         let (mut of_backup, backup) = match own.last_backup {
             Some(last) => check.backup(last.id).await?,
             None => (Findings::default(), None),

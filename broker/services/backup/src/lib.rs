@@ -1,7 +1,7 @@
 //! Backups of a cluster in the object store. This crate also checks that the store is whole, deletes what no backup needs, and
 //! builds a new cluster from a backup.
 //!
-//! [`ArchiveService`] stands above the engine and has the calls of clients; [`restore`] and [`list_backups`] need no engine.
+//! [`BackupService`] stands above the engine and has the calls of clients; [`restore`] and [`list_backups`] need no engine.
 //! Not here: uploads and cold reads (the engine), the store's client (`levada_object_store`), and the tasks of tables (`levada_tables`).
 
 // What is in the store.
@@ -25,12 +25,12 @@ mod service;
 
 pub use backup::BackupMade;
 pub use calls::{BACKUP_WAIT_MAX, StoreDescription};
-pub use error::{ArchiveError, ClaimError, RestoreError};
+pub use error::{BackupError, ClaimError, RestoreError};
 pub use levada_metadata::FinishedBackup as BackupSummary;
 pub use levada_metadata::{BadObject, ObjectKind, StoreHealth};
 pub use repair::{Verified, VerifyOptions};
 pub use restore::{
     BehindPartition, RestoreOptions, RestoreProgress, RestoreReport, RestoreStep, list_backups, restore,
 };
-pub use schedule::ArchiveOptions;
-pub use service::ArchiveService;
+pub use schedule::BackupOptions;
+pub use service::BackupService;

@@ -15,7 +15,7 @@ use levada_object_store::names::{self, BackupKind};
 use levada_threads::random_id;
 
 use crate::check::{Check, Depth};
-use crate::error::{ArchiveError, ClaimError};
+use crate::error::{BackupError, ClaimError};
 use crate::format::BackupObject;
 
 /// What a cluster saw when it found that it owns its store.
@@ -28,14 +28,14 @@ pub(crate) struct Ownership {
 }
 
 /// Checks that no other cluster uses the store. If one does, this cluster becomes taken over.
-pub(crate) async fn check_owner(engine: &EngineHandle, store: &Store) -> Result<Ownership, ArchiveError> {
+pub(crate) async fn check_owner(engine: &EngineHandle, store: &Store) -> Result<Ownership, BackupError> {
     let objects = BackupObject::list(store).await?;
     // After the listing, so that the image knows each own backup in it.
     engine.catch_up().await?;
     let image = engine.image();
-    let own = image.store.clone().filter(|own| own.id == store.id()).ok_or_else(ArchiveError::store_changed)?;
+    let own = image.store.clone().filter(|own| own.id == store.id()).ok_or_else(BackupError::store_changed)?;
     if own.is_taken_over {
-        return Err(ArchiveError::TakenOver);
+        return Err(BackupError::TakenOver);
     }
     let Some(foreign) = objects.iter().find(|object| is_foreign(object.id, object.kind, &own)) else {
         return Ok(Ownership { objects, image, own });
@@ -46,17 +46,17 @@ pub(crate) async fn check_owner(engine: &EngineHandle, store: &Store) -> Result<
         object = %store.url_of(&foreign.key()),
         "another cluster uses the store; this one stops uploads, tables, backups and sweeps until `levada store take-over`"
     );
-    Err(ArchiveError::TakenOver)
+    Err(BackupError::TakenOver)
 }
 
 /// Makes this cluster the owner again, if the store still has all that its image reaches.
-pub(crate) async fn take_over(engine: &EngineHandle, who: &Principal, store: &Store) -> Result<(), ArchiveError> {
+pub(crate) async fn take_over(engine: &EngineHandle, who: &Principal, store: &Store) -> Result<(), BackupError> {
     match check_owner(engine, store).await {
-        Err(ArchiveError::TakenOver) => {}
+        Err(BackupError::TakenOver) => {}
         owned => return owned.map(drop),
     }
     let image = engine.image();
-    let own = image.store.as_ref().filter(|own| own.id == store.id()).ok_or_else(ArchiveError::store_changed)?;
+    let own = image.store.as_ref().filter(|own| own.id == store.id()).ok_or_else(BackupError::store_changed)?;
     let newest = own.backups.last().copied().unwrap_or(BackupId { generation: own.generation, number: 0, random: 0 });
     let claimed = async {
         check_floors(&BackupObject::list(store).await?, newest)?;
@@ -70,9 +70,9 @@ pub(crate) async fn take_over(engine: &EngineHandle, who: &Principal, store: &St
     let generation = match claimed.await {
         Ok(claim) => claim.generation,
         Err(ClaimError::Store(error)) if !error.is_damage() => return Err(error.into()),
-        Err(error @ ClaimError::Contested) => return Err(ArchiveError::Conflict(error.to_string())),
+        Err(error @ ClaimError::Contested) => return Err(BackupError::Conflict(error.to_string())),
         Err(error) => {
-            return Err(ArchiveError::Conflict(format!(
+            return Err(BackupError::Conflict(format!(
                 "this cluster cannot take the store over: {error}; or give up its objects with `levada store forget`"
             )));
         }

@@ -14,7 +14,7 @@ use levada_threads::boxed;
 
 use crate::backup::{BACKUP_WAIT_DEFAULT, back_up};
 use crate::check::{Depth, Findings};
-use crate::error::ArchiveError;
+use crate::error::BackupError;
 use crate::health::Health;
 use crate::owner::check_owner;
 use crate::reach::{Content, manifest_facts};
@@ -55,7 +55,7 @@ pub(crate) async fn verify(
     who: &Principal,
     store: &Store,
     options: VerifyOptions,
-) -> Result<Verified, ArchiveError> {
+) -> Result<Verified, BackupError> {
     let depth = if options.reads { Depth::All } else { Depth::Sizes };
     let mut findings = health.check_all(store, depth).await?;
     let mut repairs = Repairs { health, store, failures: BTreeMap::new() };
@@ -84,7 +84,7 @@ pub(crate) async fn verify(
 
 impl Repairs<'_> {
     /// A version hint is in no manifest, and no backup needs it. But only the next commit of its table would write it again.
-    async fn write_missing_hints(&self) -> Result<Vec<BadObject>, ArchiveError> {
+    async fn write_missing_hints(&self) -> Result<Vec<BadObject>, BackupError> {
         let (image, mut written) = (self.health.engine.image(), Vec::new());
         for (name, topic) in image.topics.iter().filter(|_| image.owns_store()) {
             let Some(commit) = image.table(topic.id).and_then(|row| row.commit.as_ref()) else { continue };
@@ -108,7 +108,7 @@ impl Repairs<'_> {
     }
 
     /// Returns whether a manifest was among the objects, so that the objects in it are not checked yet.
-    async fn repair_all(&mut self, findings: &Findings) -> Result<bool, ArchiveError> {
+    async fn repair_all(&mut self, findings: &Findings) -> Result<bool, BackupError> {
         let mut left = BTreeMap::<_, Vec<_>>::new();
         for (bad, content) in &findings.bad {
             let Err(error) = self.repair(bad, content).await? else { continue };
@@ -132,7 +132,7 @@ impl Repairs<'_> {
     }
 
     /// The outer error ends all repairs.
-    async fn repair(&self, bad: &BadObject, content: &Content) -> Result<Result<(), RepairError>, ArchiveError> {
+    async fn repair(&self, bad: &BadObject, content: &Content) -> Result<Result<(), RepairError>, BackupError> {
         let engine = &self.health.engine;
         match content {
             Content::Records(topic, partition, object) => {
@@ -159,7 +159,7 @@ impl Repairs<'_> {
         topic: TopicId,
         partition: PartitionIndex,
         facts: &ManifestFacts,
-    ) -> Result<Result<(), RepairError>, ArchiveError> {
+    ) -> Result<Result<(), RepairError>, BackupError> {
         let is_written = self.store.tier(topic, partition).put_manifest_again(facts).await?;
         Ok(if is_written { Ok(()) } else { Err(RepairError::NotOnDisk) })
     }

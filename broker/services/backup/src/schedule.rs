@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::backup::{back_up_and_check, store_of, uses_store};
 use crate::check::Depth;
-use crate::error::ArchiveError;
+use crate::error::BackupError;
 use crate::health::Health;
 use crate::owner::check_owner;
 use crate::sweep::{BACKUPS_MAX, sweep};
@@ -28,20 +28,20 @@ const TIME_MAX: Duration = Duration::from_hours(10 * 365 * 24);
 
 /// How often backups are made, and how long they are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ArchiveOptions {
+pub struct BackupOptions {
     /// The time from one backup to the next. A backup waits for uploads for half of it.
     pub backup_interval: Duration,
     /// A cluster can be restored to any backup within this time, and to the newest one before it.
     pub backup_keep: Duration,
 }
 
-impl Default for ArchiveOptions {
+impl Default for BackupOptions {
     fn default() -> Self {
         Self { backup_interval: Duration::from_mins(10), backup_keep: Duration::from_hours(24) }
     }
 }
 
-impl ArchiveOptions {
+impl BackupOptions {
     /// Checks both times.
     ///
     /// # Errors
@@ -70,7 +70,7 @@ pub(crate) async fn check_owner_once(engine: EngineHandle) {
         && let Some(store) = store_of(&engine, &engine.image())
     {
         match check_owner(&engine, &store).await {
-            Ok(_) | Err(ArchiveError::TakenOver) => return,
+            Ok(_) | Err(BackupError::TakenOver) => return,
             Err(error) => tracing::warn!(%error, "the owner of the store is not checked yet"),
         }
         sleep_until(Instant::now() + backoff.next_wait()).await;
@@ -78,7 +78,7 @@ pub(crate) async fn check_owner_once(engine: EngineHandle) {
 }
 
 /// Runs until the metadata close. The interval counts from the last backup, so restarts and failovers delay none.
-pub(crate) async fn back_up_regularly(health: Arc<Health>, options: ArchiveOptions) {
+pub(crate) async fn back_up_regularly(health: Arc<Health>, options: BackupOptions) {
     let engine = health.engine.clone();
     let (started, mut backoff) = (Instant::now(), STORE_BACKOFF);
     while wait_for_duty(&engine).await {
@@ -97,7 +97,7 @@ pub(crate) async fn back_up_regularly(health: Arc<Health>, options: ArchiveOptio
 }
 
 /// Runs until the metadata close. The first sweep comes early, for a node that restarts more often than it would sweep.
-pub(crate) async fn sweep_regularly(health: Arc<Health>, options: ArchiveOptions) {
+pub(crate) async fn sweep_regularly(health: Arc<Health>, options: BackupOptions) {
     let engine = health.engine.clone();
     let (period, mut backoff) = (options.backup_keep / SWEEPS_PER_KEEP, STORE_BACKOFF);
     sleep_until(Instant::now() + period.min(options.backup_interval)).await;
@@ -108,7 +108,7 @@ pub(crate) async fn sweep_regularly(health: Arc<Health>, options: ArchiveOptions
             // Also if nothing can be deleted, but not with each retry, and not just after a backup has checked.
             let age_ms = health.known().last_check.map(|check| engine.now().0.abs_diff(check.time.0));
             let is_check_due = age_ms.is_none_or(|ms| Duration::from_millis(ms) >= period / 2);
-            if is_check_due && !matches!(result, Err(ArchiveError::TakenOver)) {
+            if is_check_due && !matches!(result, Err(BackupError::TakenOver)) {
                 result = result.and(health.check_all(&store, Depth::Sizes).await.map(drop));
             }
             note_sweep(&health, &store, &result).await;
@@ -139,14 +139,14 @@ pub(crate) async fn follow_sightings(health: Arc<Health>) {
     }
 }
 
-async fn note_sweep(health: &Health, store: &Store, result: &Result<(), ArchiveError>) {
+async fn note_sweep(health: &Health, store: &Store, result: &Result<(), BackupError>) {
     let change = match result {
         Ok(()) => HealthChange::Swept(health.engine.now()),
         Err(error) => {
             tracing::warn!(%error, "a sweep of the store failed");
             // Another owner shows by itself, and a conflict means that another node sweeps.
             let is_known = health.known().sweep_error == Some(error.to_string());
-            if is_known || matches!(error, ArchiveError::TakenOver | ArchiveError::Conflict(_)) {
+            if is_known || matches!(error, BackupError::TakenOver | BackupError::Conflict(_)) {
                 return;
             }
             HealthChange::SweepFailed(error.to_string())

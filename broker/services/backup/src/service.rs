@@ -10,24 +10,24 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use crate::health::Health;
-use crate::schedule::{ArchiveOptions, back_up_regularly, check_owner_once, follow_sightings, sweep_regularly};
+use crate::schedule::{BackupOptions, back_up_regularly, check_owner_once, follow_sightings, sweep_regularly};
 
 /// The backups and sweeps of a node. [`Engine::open_with`](levada_engine::Engine::open_with) creates it; it starts and
 /// stops with that engine.
-pub struct ArchiveService {
+pub struct BackupService {
     pub(crate) engine: EngineHandle,
     pub(crate) health: Arc<Health>,
     /// Locked by the check on request that runs, which bounds their memory.
     pub(crate) verifying: tokio::sync::Mutex<()>,
-    options: ArchiveOptions,
+    options: BackupOptions,
     /// The regular backups and sweeps. Empty before the start, and none after the stop.
     tasks: Mutex<Option<JoinSet<()>>>,
 }
 
-impl ArchiveService {
-    /// The options must have passed their [check](ArchiveOptions::check).
+impl BackupService {
+    /// The options must have passed their [check](BackupOptions::check).
     #[must_use]
-    pub fn new(engine: EngineHandle, options: ArchiveOptions) -> Self {
+    pub fn new(engine: EngineHandle, options: BackupOptions) -> Self {
         Self {
             health: Arc::new(Health::new(engine.clone())),
             verifying: ().into(),
@@ -55,7 +55,7 @@ impl ArchiveService {
     }
 }
 
-impl Service for ArchiveService {
+impl Service for BackupService {
     fn follow_image(&self) -> bool {
         self.start_tasks();
         true

@@ -14,7 +14,7 @@ use levada_object_store::names::{self, BackupKind, Name};
 use levada_object_store::{Listed, Store, StoreError};
 use uuid::Uuid;
 
-use crate::error::ArchiveError;
+use crate::error::BackupError;
 use crate::format::{Backup, CALLS_MAX};
 use crate::owner::{Ownership, check_owner, is_before};
 use crate::reach::{Row, list_topic};
@@ -30,7 +30,7 @@ struct Sweep<'a> {
 }
 
 /// Sweeps, if an own backup is older than `keep`. After a failure in one topic it continues with the others.
-pub(crate) async fn sweep(engine: &EngineHandle, store: &Store, keep: Duration) -> Result<(), ArchiveError> {
+pub(crate) async fn sweep(engine: &EngineHandle, store: &Store, keep: Duration) -> Result<(), BackupError> {
     let ownership = check_owner(engine, store).await?;
     let Some(base) = select_base(engine, store, &ownership, keep).await? else { return Ok(()) };
     engine.propose(&Principal::broker(), Command::ChangeStore(StoreChange::ForgetBefore { base: base.id })).await?;
@@ -40,7 +40,7 @@ pub(crate) async fn sweep(engine: &EngineHandle, store: &Store, keep: Duration) 
     for topic in list_topics(store).await? {
         match sweep.sweep_topic(topic).await {
             Ok(count) => deleted += count,
-            Err(ArchiveError::Store(error)) => failure = Some(error),
+            Err(BackupError::Store(error)) => failure = Some(error),
             Err(error) => return Err(error),
         }
     }
@@ -52,7 +52,7 @@ pub(crate) async fn sweep(engine: &EngineHandle, store: &Store, keep: Duration) 
 
 impl Sweep<'_> {
     /// Returns the number of deleted objects. One topic at a time, so that the memory does not grow with the whole store.
-    async fn sweep_topic(&self, topic: TopicId) -> Result<usize, ArchiveError> {
+    async fn sweep_topic(&self, topic: TopicId) -> Result<usize, BackupError> {
         let rows = Row::all_of(&self.base.image, topic);
         if rows.is_empty() && has_topic(&self.engine.image(), topic) {
             return Ok(0);
@@ -108,7 +108,7 @@ impl Sweep<'_> {
         Ok(keys)
     }
 
-    async fn sweep_backups(&self) -> Result<usize, ArchiveError> {
+    async fn sweep_backups(&self) -> Result<usize, BackupError> {
         let objects = self.confirm().await?.objects;
         let keys: Vec<_> = objects.iter().filter(|it| is_before(it.id, self.base.id)).map(|it| it.key()).collect();
         self.store.delete(&keys).await?;
@@ -117,12 +117,12 @@ impl Sweep<'_> {
 
     /// Checks the owner, and that the base is still the oldest own backup. A later sweep forgets deletions before it stores its
     /// floor, so a restore could still begin that needs those topics.
-    async fn confirm(&self) -> Result<Ownership, ArchiveError> {
+    async fn confirm(&self) -> Result<Ownership, BackupError> {
         let ownership = check_owner(self.engine, self.store).await?;
         if ownership.own.backups.first() == Some(&self.base.id) {
             Ok(ownership)
         } else {
-            Err(ArchiveError::store_changed())
+            Err(BackupError::store_changed())
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The metrics of the object store, of backups and of tables. Only the node with the task of a table reports that table.
 
 use levada_api::{IcebergTable, StoreState};
-use levada_backup::ArchiveService;
+use levada_backup::BackupService;
 use levada_engine::Stats;
 use levada_model::Timestamp;
 use levada_tables::TableService;
@@ -21,9 +21,9 @@ const TABLE_GAUGES: [TableGauge; 5] = [
     ("table_failing", "1 while an error stops the table", |table| table.error.is_some().into()),
 ];
 
-pub(super) fn register(registry: &mut Registry, engine: &Stats, archive: &ArchiveService, tables: &TableService) {
-    let (state, store) = (archive.store_state(), archive.store_stats());
-    let health = archive.store_health();
+pub(super) fn register(registry: &mut Registry, engine: &Stats, backup_service: &BackupService, tables: &TableService) {
+    let (state, store) = (backup_service.store_state(), backup_service.store_stats());
+    let health = backup_service.store_health();
     for (name, help, value) in [
         ("store_available", "0 while calls of the object store fail", u64::from(state != StoreState::Unavailable)),
         ("store_taken_over", "1 while another cluster owns the object store", (state == StoreState::TakenOver).into()),
@@ -35,7 +35,7 @@ pub(super) fn register(registry: &mut Registry, engine: &Stats, archive: &Archiv
         (
             "store_failing_uploads",
             "Partitions that this node leads and cannot upload",
-            archive.failed_uploads_here().len() as u64,
+            backup_service.failed_uploads_here().len() as u64,
         ),
         (
             "store_sweep_failing",
@@ -66,7 +66,7 @@ pub(super) fn register(registry: &mut Registry, engine: &Stats, archive: &Archiv
     ] {
         registry.register(name, help, counter(value));
     }
-    if let Some(age) = archive.backup_age() {
+    if let Some(age) = backup_service.backup_age() {
         let help = "Age of the newest backup; absent before the first one";
         registry.register("backup_age_seconds", help, gauge(age.as_secs()));
     }

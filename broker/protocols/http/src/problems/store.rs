@@ -1,7 +1,7 @@
 //! Errors of the object store, and of the calls for its backups.
 
 use levada_api::{Effect, ErrorCode, Problem};
-use levada_backup::ArchiveError;
+use levada_backup::BackupError;
 use levada_object_store::StoreError;
 
 use super::{cluster, denied};
@@ -13,17 +13,17 @@ pub(crate) fn problem(error: &StoreError) -> Problem {
     Problem::new(code, error.to_string())
 }
 
-impl From<ArchiveError> for ProblemResponse {
-    fn from(error: ArchiveError) -> Self {
+impl From<BackupError> for ProblemResponse {
+    fn from(error: BackupError) -> Self {
         let detail = error.to_string();
         Self(match &error {
-            ArchiveError::Denied(error) => denied(error),
-            ArchiveError::Cluster(error) => cluster::problem(error),
-            ArchiveError::Store(error) => problem(error),
-            ArchiveError::Unused => Problem::new(ErrorCode::StoreUnused, detail),
-            ArchiveError::TakenOver => Problem::new(ErrorCode::StoreTakenOver, detail),
-            ArchiveError::Conflict(_) => Problem::new(ErrorCode::StoreConflict, detail),
-            ArchiveError::Unavailable(_) => Problem::new(ErrorCode::StoreChangeFailed, detail).effect(Effect::Possible),
+            BackupError::Denied(error) => denied(error),
+            BackupError::Cluster(error) => cluster::problem(error),
+            BackupError::Store(error) => problem(error),
+            BackupError::Unused => Problem::new(ErrorCode::StoreUnused, detail),
+            BackupError::TakenOver => Problem::new(ErrorCode::StoreTakenOver, detail),
+            BackupError::Conflict(_) => Problem::new(ErrorCode::StoreConflict, detail),
+            BackupError::Unavailable(_) => Problem::new(ErrorCode::StoreChangeFailed, detail).effect(Effect::Possible),
         })
     }
 }

@@ -36,11 +36,11 @@ pub(super) fn routes() -> ApiRouter {
 #[utoipa::path(get, path = "/v1/store", operation_id = "describe_store", tag = "Object store",
     responses((status = 200, description = "The store", body = Store)))]
 async fn describe(
-    OpenBackend(Backend { engine, archive, .. }): OpenBackend,
+    OpenBackend(Backend { engine, backup_service, .. }): OpenBackend,
     Caller(who): Caller,
     _: NoParams,
 ) -> Result<Json<Store>, ProblemResponse> {
-    Ok(described(&engine, archive.describe_store(&who).await?).await)
+    Ok(described(&engine, backup_service.describe_store(&who).await?).await)
 }
 
 /// Check that the store is whole, and repair it
@@ -58,13 +58,13 @@ async fn describe(
         (status = 503, description = "`store-unavailable`, `store-change-failed`, `no-quorum` or a similar code"),
     ))]
 async fn verify(
-    OpenBackend(Backend { archive, .. }): OpenBackend,
+    OpenBackend(Backend { backup_service, .. }): OpenBackend,
     Caller(who): Caller,
     mut params: Params,
 ) -> Result<Json<StoreCheck>, ProblemResponse> {
     let options = VerifyOptions { reads: params.flag("read")?, repairs: params.flag("repair")? };
     params.finish()?;
-    let verified = archive.verify_store(&who, options).await?;
+    let verified = backup_service.verify_store(&who, options).await?;
     let bad = verified.bad.into_iter().map(|(bad, repair_error)| BadObject { repair_error, ..bad_object(bad) });
     Ok(Json(StoreCheck {
         objects: verified.objects,
@@ -86,13 +86,13 @@ async fn verify(
         (status = 503, description = "`store-unavailable`, `store-change-failed`, `no-quorum` or a similar code"),
     ))]
 async fn back_up(
-    OpenBackend(Backend { archive, .. }): OpenBackend,
+    OpenBackend(Backend { backup_service, .. }): OpenBackend,
     Caller(who): Caller,
     mut params: Params,
 ) -> Result<(StatusCode, Json<Backup>), ProblemResponse> {
     let wait = params.integer("wait_ms")?.map(Duration::from_millis);
     params.finish()?;
-    let made = archive.back_up(&who, wait).await?;
+    let made = backup_service.back_up(&who, wait).await?;
     let behind =
         made.behind.iter().map(|(topic, index)| BehindPartition { topic: topic.to_string(), partition: index.0 });
     let bad_objects = made.bad.into_iter().map(bad_object).collect();
@@ -107,11 +107,11 @@ async fn back_up(
         (status = 503, description = "`store-unavailable` or a similar code"),
     ))]
 async fn list_backups(
-    OpenBackend(Backend { archive, .. }): OpenBackend,
+    OpenBackend(Backend { backup_service, .. }): OpenBackend,
     Caller(who): Caller,
     _: NoParams,
 ) -> Result<Json<BackupList>, ProblemResponse> {
-    Ok(Json(BackupList { backups: archive.list_backups(&who).await?.iter().map(stored_backup).collect() }))
+    Ok(Json(BackupList { backups: backup_service.list_backups(&who).await?.iter().map(stored_backup).collect() }))
 }
 
 /// Make this cluster the owner of the store again
@@ -124,11 +124,11 @@ async fn list_backups(
         (status = 503, description = "`store-unavailable`, `store-change-failed`, `no-quorum` or a similar code"),
     ))]
 async fn take_over(
-    OpenBackend(Backend { engine, archive, .. }): OpenBackend,
+    OpenBackend(Backend { engine, backup_service, .. }): OpenBackend,
     Caller(who): Caller,
     _: NoParams,
 ) -> Result<Json<Store>, ProblemResponse> {
-    Ok(described(&engine, archive.take_over(&who).await?).await)
+    Ok(described(&engine, backup_service.take_over(&who).await?).await)
 }
 
 /// Give up a lost store
@@ -143,7 +143,7 @@ async fn take_over(
         (status = 503, description = "`store-unavailable`, `store-change-failed`, `no-quorum` or a similar code"),
     ))]
 async fn forget(
-    OpenBackend(Backend { engine, archive, .. }): OpenBackend,
+    OpenBackend(Backend { engine, backup_service, .. }): OpenBackend,
     Caller(who): Caller,
     _: AcceptsJson,
     mut params: Params,
@@ -155,7 +155,7 @@ async fn forget(
             "this loses the records that only the store has, and all backups; confirm it with accept_loss=true";
         return Err(Problem::new(ErrorCode::InvalidParameter, detail).into());
     }
-    Ok(described(&engine, archive.forget_store(&who).await?).await)
+    Ok(described(&engine, backup_service.forget_store(&who).await?).await)
 }
 
 async fn described(engine: &Engine, store: StoreDescription) -> Json<Store> {

@@ -69,7 +69,7 @@ async fn create(
     params(PageParams),
     responses((status = 200, description = "A page of topics", body = TopicList)))]
 async fn list(
-    OpenBackend(Backend { engine, archive, tables, .. }): OpenBackend,
+    OpenBackend(Backend { engine, backup_service, tables, .. }): OpenBackend,
     Caller(who): Caller,
     mut params: Params,
 ) -> Result<Json<TopicList>, ProblemResponse> {
@@ -77,7 +77,7 @@ async fn list(
     params.finish()?;
     let page = engine.inspect_topics(&who, after.as_ref(), limit).await;
     let next_cursor = page.next_after.map(|name| next_cursor(name.as_str()));
-    let health = archive.store_health();
+    let health = backup_service.store_health();
     let topics = join_all(page.topics.into_iter().map(|description| topic(&tables, &health, description))).await;
     Ok(Json(TopicList { topics, next_cursor }))
 }
@@ -236,13 +236,13 @@ fn truncate_problem(error: TopicError, request: &TruncateTopic) -> ProblemRespon
 
 /// The topic with its ETag: its id and version, so that a new topic with the same name has another.
 async fn described(
-    Backend { engine, archive, processors, tables, .. }: &Backend,
+    Backend { engine, backup_service, processors, tables, .. }: &Backend,
     who: &Principal,
     description: TopicDescription,
 ) -> Response {
     let etag = HeaderValue::try_from(etag(&description)).expect("id and number are plain text");
     let name = description.name.clone();
-    let mut topic = topic(tables, &archive.store_health(), description).await;
+    let mut topic = topic(tables, &backup_service.store_health(), description).await;
     compaction::add_compaction(engine, who, &name, &mut topic).await;
     let omissions = processors.topic_omissions(who, &name, Freshness::Recent).await;
     topic.omissions = omissions.into_iter().map(|omission| omission.text).collect();

@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use levada_api::StoreState;
-use levada_backup::{ArchiveError, ArchiveOptions, RestoreError, RestoreOptions, RestoreReport, restore};
+use levada_backup::{BackupError, BackupOptions, RestoreError, RestoreOptions, RestoreReport, restore};
 use levada_engine::{Engine, OffsetCommit, StartPosition};
 use levada_harness::{eventually, pass};
 use levada_model::{BackupId, GroupName, Offset, Principal};
@@ -30,7 +30,7 @@ fn operator() -> Principal {
 
 /// Nodes that start from now on sweep, and make backups only on request.
 fn sweep_regularly() {
-    set_archive_options(ArchiveOptions { backup_interval: NEVER, backup_keep: KEEP });
+    set_backup_options(BackupOptions { backup_interval: NEVER, backup_keep: KEEP });
 }
 
 /// Waits until a sweep has ended whose base is the newest backup.
@@ -60,7 +60,7 @@ async fn commit(engine: &Engine, of: &str, topic: &str, offset: u64) {
 }
 
 async fn state(site: &Site) -> StoreState {
-    site.node(1).archive.describe_store(&operator()).await.expect("a description").state
+    site.node(1).backup_service.describe_store(&operator()).await.expect("a description").state
 }
 
 /// Checks a backup in a copy of the bucket, which has no faults.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use levada_api::IcebergTable;
-use levada_backup::{ArchiveOptions, ArchiveService, BackupMade, RestoreOptions, RestoreReport, restore};
+use levada_backup::{BackupMade, BackupOptions, BackupService, RestoreOptions, RestoreReport, restore};
 use levada_engine::{
     AlterTopic, Engine, EngineHandle, EngineOptions, EngineStore, Idempotence, OpenError, ProduceRecord,
     ProduceRequest, TopicError, TransactionHandle,
@@ -27,8 +27,8 @@ pub(crate) const SECOND: Duration = Duration::from_secs(1);
 pub(crate) const NEVER: Duration = Duration::from_hours(365 * 24);
 
 thread_local! {
-    static ARCHIVE_OPTIONS: Cell<ArchiveOptions> =
-        const { Cell::new(ArchiveOptions { backup_interval: NEVER, backup_keep: NEVER }) };
+    static BACKUP_OPTIONS: Cell<BackupOptions> =
+        const { Cell::new(BackupOptions { backup_interval: NEVER, backup_keep: NEVER }) };
 }
 
 /// A cluster of one node is a single broker that can be killed and started again.
@@ -37,7 +37,7 @@ pub(crate) type Cluster = ClusterOf<Node>;
 /// An engine with the processors, the backups and the tables above it.
 #[derive(Clone)]
 pub(crate) struct Node {
-    pub(crate) archive: Arc<ArchiveService>,
+    pub(crate) backup_service: Arc<BackupService>,
     pub(crate) tables: Arc<TableService>,
     pub(crate) processors: Arc<ProcessorService>,
     pub(crate) engine: Engine,
@@ -54,8 +54,8 @@ pub(crate) struct Site {
 type Configure = Arc<dyn Fn(u32, &mut EngineOptions) + Send + Sync>;
 
 /// Sets the options of the nodes that this test starts from now on. Without it, no backup or sweep comes by itself.
-pub(crate) fn set_archive_options(options: ArchiveOptions) {
-    ARCHIVE_OPTIONS.set(options);
+pub(crate) fn set_backup_options(options: BackupOptions) {
+    BACKUP_OPTIONS.set(options);
 }
 
 /// Runs a test on a new site, in simulated time.
@@ -111,13 +111,13 @@ pub(crate) fn is_soak() -> bool {
 
 impl OpenNode for Node {
     fn open(options: EngineOptions) -> Result<Self, OpenError> {
-        let (engine, (processors, archive, tables)) = Engine::open_with_all(options, |engine| {
+        let (engine, (processors, backup_service, tables)) = Engine::open_with_all(options, |engine| {
             let processors = Arc::new(ProcessorService::new(engine.clone(), 1 << 30));
-            let archive = Arc::new(ArchiveService::new(engine.clone(), ARCHIVE_OPTIONS.get()));
+            let backup_service = Arc::new(BackupService::new(engine.clone(), BACKUP_OPTIONS.get()));
             let tables = Arc::new(TableService::new(engine));
-            (vec![processors.clone(), archive.clone(), tables.clone()], (processors, archive, tables))
+            (vec![processors.clone(), backup_service.clone(), tables.clone()], (processors, backup_service, tables))
         })?;
-        Ok(Self { archive, tables, processors, engine })
+        Ok(Self { backup_service, tables, processors, engine })
     }
 }
 
@@ -131,7 +131,7 @@ impl Node {
     }
 
     pub(crate) async fn table_status(&self, topic: &str) -> Option<IcebergTable> {
-        self.tables.table_status(&name(topic), &self.archive.store_health()).await
+        self.tables.table_status(&name(topic), &self.backup_service.store_health()).await
     }
 
     pub(crate) fn topic_id(&self, topic: &str) -> TopicId {
@@ -174,7 +174,11 @@ impl Site {
 
     /// Makes a backup at the first running node, and so uploads all committed records.
     pub(crate) async fn back_up(&self) -> BackupMade {
-        self.node(self.other_than(&[])).archive.back_up(&Principal::operator(), None).await.expect("a backup is made")
+        self.node(self.other_than(&[]))
+            .backup_service
+            .back_up(&Principal::operator(), None)
+            .await
+            .expect("a backup is made")
     }
 
     /// Empties the bucket, like a directory whose file system is gone. Returns what it had.

@@ -64,11 +64,11 @@ fn objects_of(site: &Site, topic: &str, ending: &str) -> Vec<String> {
 }
 
 async fn verify(node: &Node, reads: bool, repairs: bool) -> Verified {
-    node.archive.verify_store(&operator(), VerifyOptions { reads, repairs }).await.expect("the store answers")
+    node.backup_service.verify_store(&operator(), VerifyOptions { reads, repairs }).await.expect("the store answers")
 }
 
 async fn describe(node: &Node) -> StoreDescription {
-    node.archive.describe_store(&operator()).await.expect("a description")
+    node.backup_service.describe_store(&operator()).await.expect("a description")
 }
 
 fn paths_of(bad: &[BadObject]) -> Vec<String> {

@@ -15,7 +15,7 @@ async fn two_backups(site: &Site) -> BackupId {
 }
 
 async fn assert_stopped(site: &Site) {
-    assert!(matches!(site.node(1).archive.back_up(&me(), None).await, Err(ArchiveError::TakenOver)));
+    assert!(matches!(site.node(1).backup_service.back_up(&me(), None).await, Err(BackupError::TakenOver)));
     assert_eq!(state(site).await, StoreState::TakenOver);
 }
 
@@ -100,7 +100,7 @@ fn a_restore_stops_the_old_cluster_which_can_take_the_store_back_until_the_new_o
         pass_sweep().await;
         assert_eq!(site.bucket.paths(), before);
 
-        assert_eq!(node.archive.take_over(&me()).await.expect("nothing is deleted").state, StoreState::Ok);
+        assert_eq!(node.backup_service.take_over(&me()).await.expect("nothing is deleted").state, StoreState::Ok);
         assert_stopped(&new).await;
         assert_eq!(site.back_up().await.id.generation, 3);
         let (newest, _) = site.restore().await;
@@ -108,7 +108,7 @@ fn a_restore_stops_the_old_cluster_which_can_take_the_store_back_until_the_new_o
 
         newest.back_up().await;
         pass_sweep().await;
-        assert_fails(node.archive.take_over(&me()).await, "has begun to delete");
+        assert_fails(node.backup_service.take_over(&me()).await, "has begun to delete");
         assert_eq!(state(&newest).await, StoreState::Ok);
     });
 }
@@ -141,7 +141,7 @@ fn of_a_directory_and_its_copy_the_one_that_is_later_with_its_backup_stops() {
         // It has lost an object that it needs, so it cannot become the owner.
         let manifest = copy.node(1).image().tier(site.node(1).topic_id("t"), p(0)).and_then(|row| row.manifest.clone());
         site.bucket.remove(&paths(&site, &manifest.expect("a manifest"))[0]);
-        assert_fails(copy.node(1).archive.take_over(&me()).await, "is missing");
+        assert_fails(copy.node(1).backup_service.take_over(&me()).await, "is missing");
         assert_eq!(all(&site.restore().await.0.node(1), "t", 0, 0).await, numbered(0..6));
     });
 }

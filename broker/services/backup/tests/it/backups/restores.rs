@@ -317,7 +317,7 @@ fn a_restore_names_the_stores_and_backups_that_there_are() {
         let made = site.back_up().await;
         assert_fails(dry_run(&site, Some(BackupId { number: 9, ..made.id })).await, "`levada store backups` lists");
 
-        let other = site.node(1).archive.forget_store(&me()).await.expect("a new store").id.expect("its id");
+        let other = site.node(1).backup_service.forget_store(&me()).await.expect("a new store").id.expect("its id");
         assert_fails(dry_run(&site, None).await, &format!("--store-id: {}, {}", id.min(other), id.max(other)));
         for (store_id, exists) in [(id, true), (StoreId(Default::default()), false)] {
             let options = RestoreOptions { store_id: Some(store_id), dry_run: true, ..site.restore_options() };

@@ -61,7 +61,7 @@ fn no_object_has_a_secret_and_a_restore_keeps_principals_and_grants_but_no_token
             node.handle().propose(&operator(), Command::ChangeTrust(change)).await.expect("it is stored");
         }
         // With the credential of its principal, whose audit entry is still in the backup's image.
-        node.archive.back_up(&who, None).await.expect("a backup");
+        node.backup_service.back_up(&who, None).await.expect("a backup");
 
         let image = node.image();
         let stored = json!([image.access.credentials, image.access.settings.ticket_key, image.trust]);

@@ -31,7 +31,7 @@ async fn act(node: &Node, dice: &mut Dice) {
             let end = node.describe_topic(&me(), &name(topic)).map_or(0, |it| it.partitions[0].high_watermark.0);
             _ = node.truncate_topic(&me(), &name(topic), vec![(p(0), Offset(end / 2))]).await;
         }
-        2 | 3 => _ = node.archive.back_up(&me(), Some(SECOND)).await,
+        2 | 3 => _ = node.backup_service.back_up(&me(), Some(SECOND)).await,
         _ => {
             let records: Vec<ProduceRecord> = (0..3).map(|key| record(&key.to_string(), &"x".repeat(100))).collect();
             _ = node.produce(&me(), &name(topic), request(records)).await;
@@ -109,7 +109,7 @@ async fn run(seed: u64) {
 
 #[test]
 fn no_sweep_deletes_what_an_image_or_a_backup_reaches_while_nodes_and_calls_fail() {
-    set_archive_options(ArchiveOptions { backup_interval: 4 * SECOND, backup_keep: 8 * SECOND });
+    set_backup_options(BackupOptions { backup_interval: 4 * SECOND, backup_keep: 8 * SECOND });
     for seed in seeds() {
         assert!(std::panic::catch_unwind(|| simulate(seed, run(seed))).is_ok(), "seed {seed} failed");
     }

@@ -245,7 +245,7 @@ fn a_cluster_whose_store_was_taken_over_writes_nothing() {
         caught_up(&node).await;
         site.back_up().await;
         site.restore().await.0.kill(1);
-        node.archive.back_up(&me(), None).await.expect_err("the store is taken over");
+        node.backup_service.back_up(&me(), None).await.expect_err("the store is taken over");
         let objects = site.bucket.paths();
         write(&node, 0, [1]).await;
         fails_with(&node, "another cluster").await;

@@ -133,7 +133,7 @@ fn an_upload_of_an_open_transaction_is_found() {
         let once = Idempotence::Transaction { transaction, sequence: None };
         let open = ProduceRequest { once, ..request(vec![to(0, "open")]) };
         assert!(node.produce(&me(), &name("t"), open).await.expect("it is accepted").records[0].is_ok());
-        node.archive.back_up(&me(), Some(Duration::from_secs(1))).await.expect("the store works");
+        node.backup_service.back_up(&me(), Some(Duration::from_secs(1))).await.expect("the store works");
         pass(Duration::from_secs(1)).await;
         assert!(row(site).end >= Offset(1));
         let mut invariants = Invariants::default();

@@ -43,7 +43,7 @@ fn writes_hot_reads_starts_and_elections_continue_and_uploads_catch_up_afterward
             assert_eq!(all(&site.node(1), "t", 0, local_start).await.len() as u64, end - local_start);
 
             let leader = site.node(site.leader("t", 0).await);
-            let described = leader.archive.describe_store(&me()).await.expect("a description");
+            let described = leader.backup_service.describe_store(&me()).await.expect("a description");
             assert_eq!(described.state, StoreState::Unavailable, "{faults:?}");
             assert!(described.error.as_ref().is_some_and(|error| error.contains(message)), "{described:?}");
             assert!(leader.stats().store_pending_bytes > 0);
@@ -68,7 +68,7 @@ fn the_calls_during_an_outage_become_rare_and_read_no_log() {
         assert!((3..=9).contains(&(site.bucket.calls(Call::Get) - gets)), "{}", site.bucket.calls(Call::Get) - gets);
         assert_eq!(site.bucket.calls(Call::Put), puts);
         site.bucket.set_faults(Faults::default());
-        let made = site.node(1).archive.back_up(&me(), Some(5 * SECOND)).await.expect("a backup");
+        let made = site.node(1).backup_service.back_up(&me(), Some(5 * SECOND)).await.expect("a backup");
         assert_eq!(made.behind, [], "a backup does not wait for the backoff");
     });
 }
@@ -166,7 +166,7 @@ fn a_backlog_is_uploaded_over_a_link_on_which_an_object_needs_longer_than_a_put_
         site.bucket.set_faults(Faults { time_per_kib: 8 * 60 * SECOND, ..Faults::default() });
         write(&site, 0..4).await;
         pass(6 * 60 * SECOND).await;
-        let described = site.node(1).archive.describe_store(&me()).await.expect("a description");
+        let described = site.node(1).backup_service.describe_store(&me()).await.expect("a description");
         assert!(described.error.is_some_and(|error| error.contains("were not stored within 5 minutes")));
         pass(8 * 60 * SECOND).await;
         assert_eq!(row(&site).end, Offset(3));

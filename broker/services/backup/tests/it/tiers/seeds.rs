@@ -7,7 +7,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use levada_backup::ArchiveOptions;
+use levada_backup::BackupOptions;
 use levada_engine::{ClusterTiming, EngineOptions, Idempotence, ProduceRequest, TransactionOutcome};
 use levada_harness::{Calls, Effect, eventually, me, name, p, pass, request, simulate, to, try_all};
 use levada_history::Dice;
@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 use super::invariants::Invariants;
 use super::{SEGMENT_BYTES, create_on, elect_unclean, hold_back, replica, row, tier, value};
-use crate::support::{Cluster, SECOND, Site, is_soak, paths, seeds, set_archive_options, try_alter};
+use crate::support::{Cluster, SECOND, Site, is_soak, paths, seeds, set_backup_options, try_alter};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const WRITE_INTERVAL: Duration = Duration::from_millis(400);
@@ -77,10 +77,7 @@ fn run_seed(seed: u64, mistake: Option<Mistake>) -> Result<String, String> {
 }
 
 async fn run(seed: u64, mistake: Option<Mistake>) -> Result<String, String> {
-    set_archive_options(ArchiveOptions {
-        backup_interval: Duration::from_secs(4),
-        backup_keep: Duration::from_secs(8),
-    });
+    set_backup_options(BackupOptions { backup_interval: Duration::from_secs(4), backup_keep: Duration::from_secs(8) });
     let site = Site::start_with(3, |_, options| configure(options)).await;
     create_on(&site, &[&[2, 3], &[3, 2]], &[("local.retention.bytes", json!(SEGMENT_BYTES))]).await;
     let (invariants, acknowledged, dead, is_stopped) = Default::default();
@@ -290,7 +287,7 @@ impl Run {
     async fn check_records(&self) {
         let site = &self.site;
         eventually("all is uploaded", async || {
-            site.node(1).archive.back_up(&me(), None).await.is_ok_and(|made| made.behind.is_empty())
+            site.node(1).backup_service.back_up(&me(), None).await.is_ok_and(|made| made.behind.is_empty())
         })
         .await;
         pass(Duration::from_secs(5)).await;

@@ -52,7 +52,7 @@ fn with_a_url_new_topics_of_users_get_a_tier_unless_they_say_otherwise() {
             assert_eq!(has_tier(&node, topic), expected, "{topic}");
         }
         site.back_up().await;
-        let described = node.archive.describe_store(&me()).await.expect("a description");
+        let described = node.backup_service.describe_store(&me()).await.expect("a description");
         assert_eq!(described.topics_without_tier, [name("off"), name("off-as-text")]);
         begin_with(&node, "plain", "p", vec![to(0, "a")]).await;
         let image = node.image();
@@ -117,14 +117,14 @@ fn a_controller_without_the_url_does_not_put_the_store_of_a_cluster_into_its_dir
         create(&site.node(2), "t", 1, &[]).await;
         pass(5 * SECOND).await;
         assert_eq!(own.paths(), [""; 0]);
-        let error = site.node(1).archive.back_up(&me(), None).await.expect_err("it has no URL").to_string();
+        let error = site.node(1).backup_service.back_up(&me(), None).await.expect_err("it has no URL").to_string();
         assert!(error.contains("node 1 has no --store-url"), "{error}");
     });
 }
 
 #[test]
 fn nothing_uses_the_store_until_the_last_node_is_upgraded() {
-    set_archive_options(levada_backup::ArchiveOptions { backup_interval: 5 * SECOND, backup_keep: NEVER });
+    set_backup_options(levada_backup::BackupOptions { backup_interval: 5 * SECOND, backup_keep: NEVER });
     simulate(1, async {
         let level = Arc::new(AtomicU32::new(STORE_LEVEL - 1));
         let shared = level.clone();
@@ -143,13 +143,13 @@ fn nothing_uses_the_store_until_the_last_node_is_upgraded() {
         site.kill(1);
         site.in_sync().await;
         pass(10 * SECOND).await;
-        let error = node.archive.back_up(&me(), None).await.expect_err("a dead node counts").to_string();
+        let error = node.backup_service.back_up(&me(), None).await.expect_err("a dead node counts").to_string();
         assert!(error.contains(older), "{error}");
         assert_eq!((site.bucket.paths(), site.calls("upload-to"), node.image().store.is_none()), (vec![], 0, true));
 
         level.store(STORE_LEVEL, Ordering::Relaxed);
         site.restart(1).await;
-        eventually("backups begin", async || node.archive.backup_age().is_some()).await;
+        eventually("backups begin", async || node.backup_service.backup_age().is_some()).await;
         create(&node, "v", 1, &[]).await;
         assert!(has_tier(&node, "v") && !has_tier(&node, "u"));
     });

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use levada_api::Tier;
-use levada_backup::ArchiveOptions;
+use levada_backup::BackupOptions;
 use levada_engine::{Engine, StartPosition};
 use levada_harness::{Calls, Effect, eventually, pass};
 use levada_log::Damage;
@@ -122,7 +122,7 @@ fn every_node_describes_what_is_local_stored_and_pending() {
 /// KAFKA-16511: an object of a former leader stayed in the store for ever.
 #[test]
 fn a_leader_that_pauses_after_its_puts_publishes_nothing_and_its_objects_are_swept() {
-    set_archive_options(ArchiveOptions { backup_interval: NEVER, backup_keep: 8 * SECOND });
+    set_backup_options(BackupOptions { backup_interval: NEVER, backup_keep: 8 * SECOND });
     on_site(3, async |site| {
         create_on(&site, &[&[2, 3]], &[]).await;
         let paused = site.bucket.pause_after(Call::Put, ".manifest");
@@ -206,7 +206,7 @@ fn a_disk_that_fails_at_any_step_of_a_publication_and_a_removal_loses_no_record(
             let paused = site.bucket.pause_after(Call::Put, ".manifest");
             write(&site, first..end).await;
             let (node, who) = (site.node(1), me());
-            let (_, ()) = tokio::join!(node.archive.back_up(&who, Some(SECOND)), async {
+            let (_, ()) = tokio::join!(node.backup_service.back_up(&who, Some(SECOND)), async {
                 paused.reached().await;
                 site.disk(1).fail_after(if is_soak() { step } else { 3 * step });
                 drop(paused);
