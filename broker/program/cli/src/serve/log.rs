@@ -49,18 +49,19 @@ impl LogFilter {
     pub(super) fn new(text: &str) -> Result<Self, Usage> {
         let invalid = |rule: String| Usage(OptionError::new("--log-level", text, rule).to_string());
         let directives = text.trim_end_matches(',').split(',').map(|directive| read_directive(directive.trim()));
-        let mut directives = directives.collect::<Result<Vec<_>, _>>().map_err(invalid)?;
-        // A later directive replaces an earlier one. So a module comes after the crate whose alias covers it too.
-        directives.sort_by_key(|(target, _)| target.matches("::").count());
-        let mut filter = format!("{RAFT}=off,");
+        let directives = directives.collect::<Result<Vec<_>, _>>().map_err(invalid)?;
+        // A later directive replaces an earlier one. So the targets that the user has named come last.
+        let mut implied = String::new();
+        let mut named = String::new();
         for (target, level) in directives {
             if target.is_empty() {
-                filter += &format!("{level},");
-            } else {
-                filter.extend(aliases::resolve(target).iter().map(|target| format!("{target}={level},")));
+                named += &format!("{level},");
+                continue;
             }
+            named += &format!("{}={level},", aliases::current_path(target));
+            implied.extend(aliases::moved_out_of(target).map(|path| format!("{path}={level},")));
         }
-        let filter = EnvFilter::try_new(format!("{filter}{PANIC}=error"));
+        let filter = EnvFilter::try_new(format!("{RAFT}=off,{implied}{named}{PANIC}=error"));
         filter.map(Self).map_err(|_| invalid(LEVELS.to_owned()))
     }
 }
@@ -129,8 +130,8 @@ fn check_target(target: &str) -> Result<(), String> {
         crates.map(|name| if name == "levada-cli" { "levada" } else { name }.replace('-', "_")).collect();
     let known =
         if target.starts_with("levada::") { OWN_TARGETS.to_vec() } else { crates.iter().map(String::as_str).collect() };
-    let path = &aliases::resolve(target)[0];
-    if known.iter().any(|name| aliases::is_within(path, name)) {
+    let path = aliases::current_path(target);
+    if known.iter().any(|name| aliases::is_within(&path, name)) {
         return Ok(());
     }
     let similar = closest(target, &known).unwrap_or("levada_http");
@@ -195,11 +196,19 @@ mod tests {
 
     #[test]
     fn a_filter_of_a_release_selects_the_same_events() {
-        let LogFilter(filter) =
-            LogFilter::new("levada_engine::catalog=off,warn,levada_engine=debug,levada_server").expect("valid");
+        let LogFilter(filter) = LogFilter::new(
+            "levada_engine::catalog=off,warn,levada_engine=debug,levada_server,levada_tables=info,levada_archive=off",
+        )
+        .expect("valid");
         let text = filter.to_string();
         let directives: Vec<_> = text.split(',').collect();
-        for wanted in ["warn", "levada_http=trace", "levada_module_registry=debug", "levada_topic_catalog=off"] {
+        for wanted in [
+            "warn",
+            "levada_http=trace",
+            "levada_module_registry=debug",
+            "levada_topic_catalog=off",
+            "levada_tables=info",
+        ] {
             assert!(directives.contains(&wanted), "{wanted} is not in {text}");
         }
     }

@@ -35,17 +35,20 @@ const ALIASES: &[(&str, &str)] = &[
     ("levada_table", "levada_iceberg"),
 ];
 
-/// The targets of this program that a target of a filter means. The first one is the target itself, under its current path. The
-/// others are modules that were inside it in a release.
-pub(super) fn resolve(target: &str) -> Vec<String> {
+/// The path that a target has in this program.
+pub(super) fn current_path(target: &str) -> String {
     let around = ALIASES.iter().filter(|(alias, _)| is_within(target, alias));
-    let own = match around.max_by_key(|(alias, _)| alias.len()) {
+    match around.max_by_key(|(alias, _)| alias.len()) {
         Some((alias, path)) => target.replacen(alias, path, 1),
         None => target.to_owned(),
-    };
-    let inside = ALIASES.iter().filter(|(alias, path)| is_within(alias, target) && !is_within(path, &own));
-    let others: Vec<_> = inside.map(|(_, path)| (*path).to_owned()).collect();
-    [vec![own], others].concat()
+    }
+}
+
+/// The modules that were inside a target in a release, and are outside of it in this program.
+pub(super) fn moved_out_of(target: &str) -> impl Iterator<Item = &'static str> {
+    let current = current_path(target);
+    let moved = ALIASES.iter().filter(move |(alias, path)| is_within(alias, target) && !is_within(path, &current));
+    moved.map(|(_, path)| *path)
 }
 
 /// Whether the path is that of the module, or of a module in it.
@@ -71,7 +74,8 @@ mod tests {
             ("levada_processors::processors::runner", &["levada_processors::runner"]),
             ("levada_tables", &["levada_tables"]),
         ] {
-            assert_eq!(resolve(target), meant);
+            assert_eq!(current_path(target), meant[0]);
+            assert_eq!(moved_out_of(target).collect::<Vec<_>>(), meant[1..]);
         }
     }
 
