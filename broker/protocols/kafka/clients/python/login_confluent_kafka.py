@@ -8,10 +8,11 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
 
 
 class Steps:
+    producer: Producer
+
     def __init__(self, address: str, authority: str) -> None:
         self.common = {"bootstrap.servers": address, "security.protocol": "SASL_SSL", "ssl.ca.location": authority}
         self.config: dict[str, Any] = {}
-        self.producer: Producer | None = None
         self.throttle_times: list[float] = []
         self.errors: list[KafkaError] = []
 
@@ -38,7 +39,7 @@ class Steps:
     def read(self, topic: str) -> str:
         consumer = Consumer({**self.config, "group.id": topic, "auto.offset.reset": "earliest"})
         consumer.subscribe([topic])
-        value = consumer.poll().value().decode()
+        value: str = consumer.poll().value().decode()
         consumer.close()
         return value
 
