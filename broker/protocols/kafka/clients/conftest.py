@@ -11,7 +11,7 @@ def pytest_addoption(parser):
 
 
 def pytest_collection_modifyitems(items):
-    """A test that names a release runs only if that release is installed."""
+    """A test that names a release in its parameters runs only if that is one of RELEASES."""
     items[:] = [item for item in items if not hasattr(item, "callspec") or item.callspec.params.get("release", "newest") in RELEASES]
 
 

@@ -106,3 +106,6 @@ if __name__ == "__main__":
     with ThreadPoolExecutor() as pool:
         list(pool.map(install_releases, [install_java, install_go, install_python, install_node]))
     install_go("newest", "login")
+    if "old" not in RELEASES:
+        # Some tests need requests that only the old kafka-python sends.
+        install_python("old")

@@ -89,12 +89,11 @@ def test_a_client_logs_in_and_is_denied_throttled_and_revoked(sandbox: Sandbox, 
     assert secure.records(name)[-1]["value_text"] == "b"
 
 
-@pytest.mark.parametrize("release", ["old"])
-def test_old_kafka_python_logs_in_with_frames_that_have_no_header(sandbox: Sandbox, secure: SecureLevada, release: str) -> None:
+def test_old_kafka_python_logs_in_with_frames_that_have_no_header(sandbox: Sandbox, secure: SecureLevada) -> None:
     token = secure.create_user("raw")
     for mechanism in MECHANISMS[:2]:
         arguments = [secure.address, secure.authority, mechanism, "raw"]
-        sandbox.run(*login_command("kafka-python", release), *arguments, lines=[token["id"], token["token"]])
+        sandbox.run(*login_command("kafka-python", "old"), *arguments, lines=[token["id"], token["token"]])
     assert [record["value_text"] for record in secure.records("raw")] == MECHANISMS[:2]
 
 

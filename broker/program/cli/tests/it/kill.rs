@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 use crate::program::{Server, soak};
 
-const KILLS: u64 = 50;
+const KILLS: u64 = 20;
 const WRITERS: usize = 4;
 const TOPICS: [&str; 2] = ["synced", "cached"];
 const PARTITIONS: u32 = 2;

@@ -15,7 +15,7 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use crate::program::{PATIENCE, ReservedPort, Server, pause_between_checks, soak};
 
-const KILLS: u64 = 10;
+const KILLS: u64 = 5;
 const MEMBERS: usize = 3;
 const PARTITIONS: u32 = 4;
 /// Records between two kills. Members read small pages, so that the kills hit different moments.

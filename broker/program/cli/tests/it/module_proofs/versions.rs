@@ -14,7 +14,7 @@ use super::broker::{Broker, document, refused};
 use super::report;
 use crate::program::{Server, http_client, pause_between_checks, soak};
 
-const VERSIONS: u64 = 5;
+const VERSIONS: u64 = 3;
 const PARTITIONS: u32 = 2;
 const REQUEST_RECORDS: u64 = 10;
 

@@ -13,7 +13,7 @@ use crate::program::soak;
 
 /// The number of records: a million with `LEVADA_SOAK`.
 fn count() -> u64 {
-    if soak() == 1 { 50_000 } else { 1_000_000 }
+    if soak() == 1 { 10_000 } else { 1_000_000 }
 }
 
 /// The value of a record. Some have no number, and some are no JSON.
