@@ -5,8 +5,6 @@
 export LEVADA_DISK_WARN_FREE_BYTES=0 LEVADA_DISK_MIN_FREE_BYTES=0
 # Go's compiler needs less CPU time if it collects garbage less often.
 export GOGC=400
-# With huge pages for its allocator, rustc has fewer page faults.
-export MALLOC_CONF=thp:always,metadata_thp:always
 cd "$(dirname "$0")/.." || exit
 
 missing() {
@@ -56,13 +54,19 @@ has_go() {
 } >/dev/null 2>&1
 has_go || install golang-go
 has_go || missing "Go 1.21 is needed; this system has an older one"
-# For libFuzzer.
+# For jemalloc and libFuzzer.
+command -v make >/dev/null || install make
 command -v c++ >/dev/null || install g++
 
 step() {
   echo "== $*"
   local TIMEFORMAT="== $*: %0R s, with %0U + %0S s of CPU time"
   { time "$@"; } 2>&1
+}
+
+# Runs cargo with huge pages for the allocator of rustc, which then has fewer page faults. Levada would read the variable too.
+compile() {
+  MALLOC_CONF=thp:always,metadata_thp:always "$@"
 }
 
 target=$(cargo metadata --no-deps --format-version 1 | python3 -c 'import json, sys; print(json.load(sys.stdin)["target_directory"])')

@@ -2,8 +2,6 @@
 //! failure, 2 wrong usage). Not here: what the commands do.
 
 mod access;
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-mod allocator;
 mod bench;
 mod cluster;
 mod config;
@@ -117,6 +115,11 @@ enum Command {
     CompileModule(host::CompileCommand),
 }
 
+/// glibc's allocator would keep the memory of a burst, once for each arena. A thread of jemalloc returns free memory to the system.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
 fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
@@ -128,12 +131,6 @@ fn main() -> ExitCode {
     };
     if let Command::CompileModule(command) = &cli.command {
         return command.run();
-    }
-    #[cfg(all(target_os = "linux", target_env = "gnu"))]
-    if matches!(cli.command, Command::Serve(_))
-        && let Err(error) = allocator::prepare_for_broker()
-    {
-        return failure::report(&error.into());
     }
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
