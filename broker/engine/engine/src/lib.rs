@@ -1,7 +1,8 @@
 //! The engine of one node: topics, records, consumer groups, transactions and modules.
 //!
-//! Every call names its [`Principal`](levada_model::Principal) and checks its permissions. Not here: HTTP, wire types,
-//! WebAssembly (modules are called through the traits of `levada_extension`), and processors (a [`Service`] above the engine).
+//! Every call names its [`Principal`](levada_model::Principal) and checks its permissions. Plain reports are types of
+//! `levada_api`. Not here: HTTP, WebAssembly (modules are called through the traits of `levada_extension`), and processors
+//! (a [`Service`] above the engine).
 //!
 //! Four crates below it have the running topics (`levada_topic_catalog`), the loaded modules (`levada_module_registry`), logins and
 //! quotas (`levada_access_control`), and the errors (`levada_engine_errors`). The engine exports what its users need of them.

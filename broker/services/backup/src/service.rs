@@ -5,14 +5,13 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use levada_engine::{EngineHandle, Service};
 use levada_model::Vital;
-use levada_peers::{PeerMessage, PeerRejection};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use crate::health::Health;
 use crate::schedule::{BackupOptions, back_up_regularly, check_owner_once, follow_sightings, sweep_regularly};
 
-/// The backups and sweeps of a node. [`Engine::open_with`](levada_engine::Engine::open_with) creates it; it starts and
+/// The backups and sweeps of a node. [`Engine::open_with_all`](levada_engine::Engine::open_with_all) creates it; it starts and
 /// stops with that engine.
 pub struct BackupService {
     pub(crate) engine: EngineHandle,
@@ -59,14 +58,6 @@ impl Service for BackupService {
     fn follow_image(&self) -> bool {
         self.start_tasks();
         true
-    }
-
-    fn serve_peer<'a>(
-        &'a self,
-        name: &'a str,
-        _message: PeerMessage,
-    ) -> BoxFuture<'a, Result<PeerMessage, PeerRejection>> {
-        Box::pin(async move { Err(PeerRejection::UnknownCall(name.to_owned())) })
     }
 
     fn stop(&self) -> BoxFuture<'_, ()> {

@@ -45,7 +45,7 @@ impl PeerCall for ReadTableError {
 }
 
 impl TableService {
-    /// The service starts and stops with the engine; see [`Engine::open_with`](levada_engine::Engine::open_with).
+    /// The service starts and stops with the engine; see [`Engine::open_with_all`](levada_engine::Engine::open_with_all).
     #[must_use]
     pub fn new(engine: EngineHandle) -> Self {
         Self { engine, memory: Memory::new(), running: Mutex::new(Some(BTreeMap::new())), followed: Mutex::default() }

@@ -23,8 +23,10 @@ pub trait Service: Send + Sync + 'static {
     fn serve_peer<'a>(
         &'a self,
         name: &'a str,
-        message: PeerMessage,
-    ) -> BoxFuture<'a, Result<PeerMessage, PeerRejection>>;
+        _message: PeerMessage,
+    ) -> BoxFuture<'a, Result<PeerMessage, PeerRejection>> {
+        Box::pin(async move { Err(PeerRejection::UnknownCall(name.to_owned())) })
+    }
 
     /// Tests whether a version of a module can take over the state of a processor, before the version becomes active.
     fn check_version<'a>(
