@@ -120,8 +120,6 @@ pub const PARTITION_QUEUE_APPENDS_MAX: usize = 4_096;
 pub const PARTITION_QUEUE_BYTES_MAX: usize = 64 << 20;
 /// Most memory of the broker for recent batches, which readers at the end of a log get without a file.
 pub const TAIL_CACHE_BYTES_MAX: usize = 64 << 20;
-/// Most free memory that the broker keeps for a few seconds, for the buffers of the next large requests.
-pub const FREE_BLOCKS_BYTES_MAX: usize = 32 << 20;
 /// Default of `--compaction-memory-bytes`: memory for the keys during a compaction (Kafka's `log.cleaner.dedupe.buffer.size`,
 /// which is 128 MiB).
 pub const COMPACTION_MEMORY_BYTES: usize = 64 << 20;
