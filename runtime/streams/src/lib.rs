@@ -12,6 +12,7 @@
 mod calls;
 mod change_log;
 mod delayed_ends;
+mod file;
 mod inline;
 mod joiner;
 mod operator;
@@ -29,6 +30,7 @@ mod types;
 pub use calls::supports_merge;
 pub use change_log::{Changes, CommitReader, RestoreError, StoredCommit};
 pub use delayed_ends::{DELAY_STEP, DelayedEnds};
+pub use file::{FileError, FileWriter, StateFile};
 pub use inline::GroupKey;
 pub use operator::Operator;
 pub use options::{JoinKind, JoinOptions, JoinShape, OperatorOptions};

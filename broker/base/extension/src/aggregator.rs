@@ -1,5 +1,6 @@
 //! Aggregators: they compute values from the records of a group.
 
+mod entries;
 mod native;
 mod ranges;
 
@@ -8,6 +9,7 @@ use levada_model::Timestamp;
 
 use crate::{CallBatch, ModuleCallError, Moment};
 
+pub use entries::{Entries, EntryAggregator, EntrySet, VisitEntry};
 pub use native::NativeAggregator;
 pub use ranges::{RangeFold, merge_into_ranges};
 
@@ -59,6 +61,11 @@ pub trait Aggregator: Send + Sync {
 
     /// Its faster way to add each record to many accumulators. Modules have none.
     fn as_range_fold(&self) -> Option<&dyn RangeFold> {
+        None
+    }
+
+    /// Its calls for groups of any size. Only aggregates of SQL that keep all values of a group have them.
+    fn as_entry_aggregator(&self) -> Option<&dyn EntryAggregator> {
         None
     }
 }

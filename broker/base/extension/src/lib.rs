@@ -12,7 +12,10 @@ mod module;
 mod partitioner;
 mod transform;
 
-pub use aggregator::{Aggregator, Group, GroupWindow, Groups, NativeAggregator, RangeFold, merge_into_ranges};
+pub use aggregator::{
+    Aggregator, Entries, EntryAggregator, EntrySet, Group, GroupWindow, Groups, NativeAggregator, RangeFold,
+    VisitEntry, merge_into_ranges,
+};
 pub use assignor::{
     Assignment, AssignmentError, Assignor, AssignorError, AssignorInput, AssignorMember, AssignorPartition,
     AssignorTopic, CooperativeStickyAssignor, NATIVE_ASSIGNORS, RangeAssignor, RoundRobinAssignor, StickyAssignor,

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub const FIRST_NODE: NodeId = NodeId(1);
 
 /// Says which commands and peer calls this version knows. A version that adds one raises it.
-pub const FEATURE_LEVEL: u32 = 9;
+pub const FEATURE_LEVEL: u32 = 10;
 
 /// From this feature level on, a node may ask a leader to become [final](crate::Leader::is_final).
 pub const EPOCH_START_LEVEL: u32 = 2;
@@ -66,6 +66,9 @@ pub const TABLE_FORMS_LEVEL: u32 = 9;
 
 /// From this feature level on, the positions of processors have their counts, which no node gives to a client.
 pub const COMMITTED_COUNTS_LEVEL: u32 = 9;
+
+/// From this feature level on, the change log of an SQL aggregate may have entries, and merges of sessions that are not complete.
+pub const ENTRIES_LEVEL: u32 = 10;
 
 /// All nodes that have ever joined. Removed ones stay, so that no id is given twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
