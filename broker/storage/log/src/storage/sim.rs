@@ -47,6 +47,8 @@ struct Shared {
     healed: Condvar,
     /// The paths that cannot be opened.
     denied: Mutex<Vec<PathBuf>>,
+    /// A folder, and how many changes of its files still succeed.
+    countdown: Mutex<Option<(PathBuf, u64)>>,
     open_files: AtomicUsize,
 }
 
@@ -75,6 +77,8 @@ struct Planted {
 struct SimFile {
     shared: Arc<Shared>,
     node: Arc<FileNode>,
+    /// The path at which it was opened.
+    path: PathBuf,
 }
 
 impl fmt::Debug for SimStorage {
@@ -132,6 +136,18 @@ impl SimStorage {
         self.0.state.lock().changes_left = Some(changes);
     }
 
+    /// As [`fail_after`](Self::fail_after), but only the writes, lengths and syncs of files below this folder count. The disk
+    /// then stays as it is in the middle of that work, until the test cuts the power.
+    pub fn fail_after_changes_in(&self, folder: impl Into<PathBuf>, changes: u64) {
+        *self.0.countdown.lock() = Some((folder.into(), changes));
+    }
+
+    /// Whether every change fails.
+    #[must_use]
+    pub fn has_failed(&self) -> bool {
+        self.0.state.lock().changes_left == Some(0)
+    }
+
     /// Lets files grow by so many bytes in all; then a write stores what fits and fails with ENOSPC.
     pub fn set_free_bytes(&self, bytes: u64) {
         self.0.state.lock().free_bytes = Some(bytes);
@@ -172,6 +188,7 @@ impl SimStorage {
     /// Ends all injected faults; what was planted stays.
     pub fn heal(&self) {
         self.0.denied.lock().clear();
+        *self.0.countdown.lock() = None;
         let state = &mut *self.0.state.lock();
         *state = State {
             planted: state.planted,
@@ -252,9 +269,9 @@ impl SimStorage {
         Self(Arc::new(Shared::new(Arc::clone(&self.0.clock), self.0.block_bytes, tree, state)))
     }
 
-    fn handle(&self, node: Arc<FileNode>) -> Arc<dyn File> {
+    fn handle(&self, path: &Path, node: Arc<FileNode>) -> Arc<dyn File> {
         self.0.open_files.fetch_add(1, Ordering::Relaxed);
-        Arc::new(SimFile { shared: Arc::clone(&self.0), node })
+        Arc::new(SimFile { shared: Arc::clone(&self.0), node, path: path.to_owned() })
     }
 }
 
@@ -269,6 +286,7 @@ impl Shared {
             state: Mutex::new(state),
             healed: Condvar::new(),
             denied: Mutex::default(),
+            countdown: Mutex::default(),
             open_files,
         }
     }
@@ -340,13 +358,13 @@ impl Storage for SimStorage {
             }
             other => other,
         };
-        Ok(self.handle(node?))
+        Ok(self.handle(path, node?))
     }
 
     fn open_existing(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         self.0.check_descriptor()?;
         self.0.check_permission(path)?;
-        Ok(self.handle(self.0.tree.lock().file(path)?))
+        Ok(self.handle(path, self.0.tree.lock().file(path)?))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
@@ -401,6 +419,21 @@ impl Storage for SimStorage {
     }
 }
 
+impl SimFile {
+    /// [`Shared::change`], which also counts for the file's folder.
+    fn change(&self) -> io::Result<RwLockReadGuard<'_, ()>> {
+        if let Some((folder, left)) = &mut *self.shared.countdown.lock()
+            && self.path.starts_with(folder)
+        {
+            match left {
+                0 => self.shared.state.lock().changes_left = Some(0),
+                _ => *left -= 1,
+            }
+        }
+        self.shared.change()
+    }
+}
+
 impl Drop for SimFile {
     fn drop(&mut self) {
         self.shared.open_files.fetch_sub(1, Ordering::Relaxed);
@@ -420,7 +453,7 @@ impl File for SimFile {
     }
 
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<()> {
-        let _power = self.shared.change()?;
+        let _power = self.change()?;
         let now = self.shared.clock.now();
         let mut position = as_usize(position)?;
         let mut content = self.node.content.lock();
@@ -446,7 +479,7 @@ impl File for SimFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        let _power = self.shared.change()?;
+        let _power = self.change()?;
         let len = as_usize(len)?;
         let mut content = self.node.content.lock();
         let before = content.bytes().len();
@@ -463,7 +496,7 @@ impl File for SimFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let _power = self.shared.change()?;
+        let _power = self.change()?;
         let state = {
             let mut state = self.shared.state.lock();
             state.file_syncs += 1;
