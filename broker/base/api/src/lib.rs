@@ -68,8 +68,8 @@ pub use processors::{
     ProcessorFailure, ProcessorJoin, ProcessorList, ProcessorLog, ProcessorLogLine, ProcessorQuery, ProcessorReset,
     ProcessorRow, ProcessorSink, ProcessorSource, ProcessorState, ProcessorStep, ProcessorTable, ProcessorTask,
     ProcessorTime, ProcessorWindow, RecordPartWord, RecordWord, ResetProcessor, RowDifference, RowFormat, RowKindWord,
-    SelectStep, SessionWindow, SinkKeyWord, SinkRow, SlidingWindow, SqlAggregate, StateEntry, StatePage, TaskWaiting,
-    ThenWord, TransformStep, TumblingWindow, ValueFormatWord, WindowExplanation,
+    SelectStep, SessionWindow, SinkKeyWord, SinkRow, SlidingWindow, SqlAggregate, StateEntry, StatePage, TaskStandby,
+    TaskWaiting, ThenWord, TransformStep, TumblingWindow, ValueFormatWord, WindowExplanation,
 };
 pub use rebalance::{
     BeginRebalance, NodeLoad, PartitionMove, PlannedNode, Rebalance, RebalancePlan, RebalanceProgress, RebalanceState,

@@ -27,5 +27,5 @@ pub use rows::{
 };
 pub use state::{
     Processor, ProcessorFailure, ProcessorList, ProcessorQuery, ProcessorReset, ProcessorState, ProcessorTask,
-    ResetProcessor, TaskWaiting,
+    ResetProcessor, TaskStandby, TaskWaiting,
 };

@@ -153,11 +153,32 @@ pub struct ProcessorTask {
     pub state_entries: u64,
     /// The memory of its state.
     pub state_bytes: u64,
-    /// The memory that the rest of its state would need, which is on disk because of the memory limit.
+    /// The memory that the rest of its state would need, which is only in its state file because of the memory limit.
     pub evicted_bytes: u64,
+    /// The size of its state file on the disk; 0 without one.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub file_bytes: u64,
+    /// The bytes of the change log that its last start has read. With a state file or a standby, that is only the end of the log.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub restored_bytes: u64,
+    /// The other nodes that keep a copy of its state, so that it continues there quickly. A change log of up to 16 MiB needs none.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub standbys: Vec<TaskStandby>,
     /// Why it cannot continue now; null if it can. The processor is still running.
     #[schema(required = true)]
     pub waiting: Option<TaskWaiting>,
+}
+
+/// A copy of a task's state on another node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TaskStandby {
+    /// The node.
+    pub node: u32,
+    /// About how many bytes of the change log it has not read yet; 0 if it has read all.
+    pub lag_bytes: u64,
 }
 
 /// Why a task cannot continue now.

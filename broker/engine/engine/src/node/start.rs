@@ -78,16 +78,23 @@ fn list(storage: &dyn Storage, path: &Path) -> Result<Vec<String>, StorageError>
     storage.list(path).map_err(StorageError::at("list", path))
 }
 
-/// The folder for temporary files.
-pub(crate) fn scratch_dir(data_dir: &Path) -> PathBuf {
-    data_dir.join("scratch")
+/// The folder for the state that does not fit into memory.
+pub(crate) fn state_dir(data_dir: &Path) -> PathBuf {
+    data_dir.join("state")
 }
 
-/// Removes the temporary files that a crash has left. After an error, a file stays until the next start. Blocks.
+/// The folder for temporary files.
+pub(crate) fn scratch_dir(data_dir: &Path) -> PathBuf {
+    state_dir(data_dir).join("scratch")
+}
+
+/// Removes the temporary files that a crash has left, also in the folder of earlier versions. After an error, they stay until the
+/// next start. Blocks.
 pub(crate) fn remove_scratch_files(storage: &dyn Storage, data_dir: &Path) {
-    let folder = scratch_dir(data_dir);
-    for path in storage.list(&folder).unwrap_or_default().iter().map(|name| folder.join(name)) {
-        if let Err(error) = storage.remove_file(&path) {
+    for path in [scratch_dir(data_dir), data_dir.join("scratch")] {
+        if storage.list(&path).is_ok()
+            && let Err(error) = storage.remove_dir_all(&path)
+        {
             tracing::warn!(path = %path.display(), %error, "a scratch file was not removed");
         }
     }

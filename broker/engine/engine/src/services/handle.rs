@@ -21,6 +21,7 @@ use crate::background::tier::Uploader;
 use crate::coordinators::groups::Groups;
 use crate::coordinators::transactions::Transactions;
 use crate::node::context::Context;
+use crate::node::disks::DiskReport;
 use crate::node::start;
 use crate::topics::TopicChanges;
 use crate::write::dead_letters::DeadLetters;
@@ -88,7 +89,21 @@ impl EngineHandle {
         self.context.directory.time_range().earliest
     }
 
-    /// The file system, and the folder for temporary files. The folder may not exist yet; each start empties it.
+    /// Whether the disk of this node is below its second watermark, or full. Work that needs space should then wait.
+    #[must_use]
+    pub fn is_disk_low(&self) -> bool {
+        self.context.directory.is_full()
+            || self.context.disks.report_of(self.node()).is_some_and(DiskReport::is_critical)
+    }
+
+    /// The file system, and the folder for the state files of processors. The folder may not exist yet.
+    #[must_use]
+    pub fn state_dir(&self) -> (Arc<dyn Storage>, PathBuf) {
+        (self.context.directory.storage().clone(), start::state_dir(&self.context.data_dir))
+    }
+
+    /// The file system, and the folder for temporary files. The folder and its parent may not exist yet; each start removes the
+    /// folder.
     #[must_use]
     pub fn scratch_dir(&self) -> (Arc<dyn Storage>, PathBuf) {
         (self.context.directory.storage().clone(), start::scratch_dir(&self.context.data_dir))

@@ -1,5 +1,6 @@
 //! What tasks report about each partition that they read. They report a commit only when its outputs can be read.
 
+use levada_api::TaskStandby;
 use levada_model::Timestamp;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -32,6 +33,13 @@ pub(crate) struct Report {
     pub(crate) state_entries: u64,
     pub(crate) state_bytes: u64,
     pub(crate) evicted_bytes: u64,
+    #[serde(default)]
+    pub(crate) file_bytes: u64,
+    #[serde(default)]
+    pub(crate) restored_bytes: u64,
+    /// Each standby reports itself, and the node that has asked adds it here.
+    #[serde(skip)]
+    pub(crate) standbys: Vec<TaskStandby>,
     pub(crate) waiting: Option<ProcessorWaiting>,
 }
 

@@ -36,7 +36,9 @@ impl ScratchFile {
 
     fn insert(&mut self, values: &[(u64, Vec<u8>)]) -> Result<(), redb::Error> {
         if !self.is_created {
-            self.storage.create_dir(self.path.parent().expect("it is in the folder"))?;
+            let folder = self.path.parent().expect("it is in the folder");
+            self.storage.create_dir(folder.parent().expect("it is in the data directory"))?;
+            self.storage.create_dir(folder)?;
             let backend = FileBackend(Arc::new(UnsyncedFile(self.storage.open(&self.path)?)));
             self.is_created = true;
             self.database = Some(redb::Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(backend)?);

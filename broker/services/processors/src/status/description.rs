@@ -279,6 +279,9 @@ pub(crate) fn describe_task(
         state_entries,
         state_bytes,
         evicted_bytes,
+        file_bytes: report.file_bytes,
+        restored_bytes: report.restored_bytes,
+        standbys: report.standbys,
         waiting: waiting.map(|waiting| TaskWaiting {
             reason: waiting.reason,
             offset: waiting.offset.map(|offset| offset.0),
