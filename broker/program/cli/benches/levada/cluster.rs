@@ -1,12 +1,13 @@
 //! Three nodes against one, all on this machine: `cargo bench --bench levada -- cluster`.
 //!
-//! Further arguments select among these measurements: alone, produce, failover, idle, partitions. `LEVADA_BENCH_TURNS` (default 3)
-//! says how often a figure is measured, `LEVADA_BENCH_PARTITIONS` (default 10,000) scales the last two, `LEVADA_BENCH_IN` is a
-//! folder on the disk under test, and `LEVADA_PROGRAM` another build of the program. `LEVADA_BENCH_BEFORE` is an earlier build,
-//! with which the first is compared.
+//! Further arguments select among these measurements: alone, produce, failover, standby, idle, partitions. `LEVADA_BENCH_TURNS`
+//! (default 3) says how often a figure is measured. `LEVADA_BENCH_RECORDS` (default 1,000,000, at least 300,000) scales standby, and
+//! `LEVADA_BENCH_PARTITIONS` (default 10,000) the last two. `LEVADA_BENCH_IN` is a folder on the disk under test, and
+//! `LEVADA_PROGRAM` another build of the program. `LEVADA_BENCH_BEFORE` is an earlier build, with which the first is compared.
 
 mod alone;
 mod nodes;
+mod standby;
 
 use std::time::Instant;
 
@@ -34,6 +35,9 @@ pub(crate) fn run() {
     }
     if is_wanted("failover") {
         failover(turns);
+    }
+    if is_wanted("standby") {
+        standby::measure(number("LEVADA_BENCH_RECORDS", 1_000_000), turns);
     }
     if is_wanted("idle") {
         beside_idle(partitions, turns);

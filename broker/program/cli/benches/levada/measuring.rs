@@ -8,6 +8,7 @@ pub(crate) mod orders;
 pub(crate) mod process;
 pub(crate) mod table;
 pub(crate) mod turns;
+pub(crate) mod visits;
 
 use std::path::PathBuf;
 

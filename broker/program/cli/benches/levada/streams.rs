@@ -1,12 +1,15 @@
 //! Processors and SQL in the whole program, from log to sink with exactly-once and `fsync`: `cargo bench --bench levada -- streams`.
 //!
-//! Further arguments select among the measurements in `run`, and `sql` selects all whose names begin with `sql-`. restore-large
-//! needs 4 GiB of memory. `LEVADA_BENCH_RECORDS` (default 1,000,000) scales them, `LEVADA_BENCH_TURNS` (default 3) says how often a
-//! rate is measured, and `LEVADA_BENCH_IN` is a folder on the disk under test (default: the target folder).
+//! Further arguments select among the measurements in `run`, and among state-count, state-start, state-hot and state-distinct.
+//! `sql` selects all whose names begin with `sql-`, and `state` those with `state-`. restore-large needs 4 GiB of memory, and
+//! `state` needs 8 GiB. `LEVADA_BENCH_RECORDS` (default 1,000,000) scales them, `LEVADA_BENCH_TURNS` (default 3) says how often a
+//! rate is measured, `LEVADA_BENCH_IN` is a folder on the disk under test (default: the target folder), and `LEVADA_PROGRAM`
+//! another build of the program.
 
-mod cases;
+pub(crate) mod cases;
 mod sql;
 mod sql_latency;
+mod state;
 
 use cases::Setting;
 
@@ -36,9 +39,12 @@ pub(crate) fn run() {
         ("join-memory", sql::join_memory),
     ];
     table::head();
-    for (_, run) in
-        all.into_iter().filter(|(name, _)| is_wanted(name) || (name.starts_with("sql-") && is_wanted("sql")))
-    {
+    for (_, run) in all.into_iter().filter(|(name, _)| is_selected(name)) {
         run(&Setting { dir: temporary_dir().path(), turns, records });
     }
+    state::measure(10 * records);
+}
+
+fn is_selected(name: &str) -> bool {
+    is_wanted(name) || matches!(name.split_once('-'), Some((family @ ("sql" | "state"), _)) if is_wanted(family))
 }

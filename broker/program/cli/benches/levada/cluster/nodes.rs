@@ -84,9 +84,13 @@ impl Nodes {
             ["leader", "partition"].map(|name| found.expect("each node leads")[name].as_u64().expect("a number"));
         self.produce_to(partition, "before");
         let begun = Instant::now();
-        self.running.remove(&leader).expect("it runs").server.kill();
+        self.kill(leader);
         self.produce_to(partition, "after");
         (leader, begun.elapsed().as_secs_f64())
+    }
+
+    pub(crate) fn kill(&mut self, node: u64) {
+        self.running.remove(&node).expect("it runs").server.kill();
     }
 
     fn produce_to(&self, partition: u64, key: &str) {

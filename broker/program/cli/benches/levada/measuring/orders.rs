@@ -14,7 +14,7 @@ use serde_json::json;
 
 pub(crate) const CUSTOMERS: u64 = 10_000;
 /// The time of the first order.
-const FIRST_TIME_MS: u64 = 1_700_000_000_000;
+pub(crate) const FIRST_TIME_MS: u64 = 1_700_000_000_000;
 const BATCH_RECORDS: usize = 1_000;
 
 /// Selects the key of an order's record.
@@ -56,13 +56,20 @@ pub(crate) fn values(ids: Range<u64>) -> Vec<String> {
 
 /// A request body with stored batches.
 pub(crate) fn batches(values: &[String], key: KeyField) -> Vec<u8> {
+    to_batches(values, |value| {
+        let order = parse(value);
+        (order.time, [key(&order).to_owned(), value.clone()])
+    })
+}
+
+/// The same for any items. `record` returns the time, the key and the value.
+pub(crate) fn to_batches<T>(items: &[T], record: impl Fn(&T) -> (u64, [String; 2])) -> Vec<u8> {
     let mut body = Vec::new();
-    for values in values.chunks(BATCH_RECORDS) {
+    for items in items.chunks(BATCH_RECORDS) {
         let mut builder = BatchBuilder::new(NewBatch::default(), 0);
-        for value in values {
-            let order = parse(value);
-            let [key, value] = [key(&order), value].map(|text| Some(Bytes::from(text.to_owned())));
-            builder.push(Timestamp(order.time.cast_signed()), &Record { key, value, headers: Vec::new() });
+        for (time, [key, value]) in items.iter().map(&record) {
+            let (key, value) = (Some(Bytes::from(key)), Some(Bytes::from(value)));
+            builder.push(Timestamp(time.cast_signed()), &Record { key, value, headers: Vec::new() });
         }
         body.extend_from_slice(
             builder.finish().expect("nothing is compressed").stamp(Offset(0), LeaderEpoch(0)).bytes(),

@@ -62,9 +62,12 @@ impl Server {
 
     /// A line of its status in `/proc`.
     pub(crate) fn memory_kib(&self, name: &str) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("it lives");
-        let line = status.lines().find(|line| line.starts_with(name)).expect("a process has memory");
-        line.split_whitespace().nth(1).and_then(|n| n.parse().ok()).expect("a number of KiB")
+        self.read_number("status", name)
+    }
+
+    /// The bytes of all its calls that write.
+    pub(crate) fn written_bytes(&self) -> u64 {
+        self.read_number("io", "wchar:")
     }
 
     /// Ends it at once, as kill -9 does.
@@ -75,6 +78,12 @@ impl Server {
     /// Asks it to shut down, and waits.
     pub(crate) fn stop(mut self) {
         self.end(rustix::process::Signal::TERM);
+    }
+
+    fn read_number(&self, file: &str, name: &str) -> u64 {
+        let text = std::fs::read_to_string(format!("/proc/{}/{file}", self.child.id())).expect("it lives");
+        let line = text.lines().find(|line| line.starts_with(name)).expect("Linux has this line");
+        line.split_whitespace().nth(1).and_then(|n| n.parse().ok()).expect("a number")
     }
 
     fn end(&mut self, signal: rustix::process::Signal) {

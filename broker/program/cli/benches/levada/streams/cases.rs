@@ -12,7 +12,11 @@ use crate::measuring::broker::Broker;
 use crate::measuring::orders::{self, Count, KeyField};
 use crate::measuring::{median, table, thread_cpu_ns};
 
-const PROCESSOR: &str = "/v1/processors/p";
+pub(crate) const PROCESSOR: &str = "/v1/processors/p";
+/// A limit that every state fits in.
+pub(crate) const MEMORY_BYTES: u64 = 8_000_000_000;
+/// After this time, a processor counts as stuck.
+const WAIT_MAX: Duration = Duration::from_secs(1_200);
 pub(crate) const REQUEST_RECORDS: usize = 50_000;
 const TUMBLING: Count = Count { key_field: "customer", size_ms: 300_000, advance_ms: 300_000, is_final: false };
 const HOPPING: Count = Count { key_field: "shop", size_ms: 300_000, advance_ms: 5_000, is_final: false };
@@ -220,7 +224,11 @@ impl Loaded {
 }
 
 pub(crate) fn start(dir: &Path) -> Broker {
-    Broker::start(dir, &["--streams-memory-bytes=8000000000"])
+    start_with_memory(dir, MEMORY_BYTES)
+}
+
+pub(crate) fn start_with_memory(dir: &Path, limit_bytes: u64) -> Broker {
+    Broker::start(dir, &[&format!("--streams-memory-bytes={limit_bytes}")])
 }
 
 pub(crate) fn create(broker: &Broker, topic: &str, partitions: u32) {
@@ -232,10 +240,14 @@ fn store(broker: &Broker, values: &[String]) {
 }
 
 pub(crate) fn store_in(broker: &Broker, topic: &str, values: &[String], key: KeyField) {
-    let path = format!("/v1/topics/{topic}/records?partition=0");
     for values in values.chunks(REQUEST_RECORDS) {
-        broker.ask(Method::POST, &path, "application/vnd.levada.record-batch", orders::batches(values, key));
+        store_batches(broker, topic, orders::batches(values, key));
     }
+}
+
+pub(crate) fn store_batches(broker: &Broker, topic: &str, body: Vec<u8>) {
+    let path = format!("/v1/topics/{topic}/records?partition=0");
+    broker.ask(Method::POST, &path, "application/vnd.levada.record-batch", body);
 }
 
 fn counting(Count { key_field, size_ms, advance_ms, is_final }: Count) -> Value {
@@ -265,14 +277,21 @@ pub(crate) fn delete_processor_and_sink(broker: &Broker) {
 }
 
 /// Waits until a committed number of the processor has this sum over all tasks.
-#[expect(clippy::disallowed_methods, reason = "requests without a pause would add to the CPU time of the broker")]
 pub(crate) fn wait_for(broker: &Broker, field: &str, expected: u64) -> Value {
+    wait_until(broker, |processor| total(processor, field) >= expected)
+}
+
+/// Returns the first description of the processor that meets the condition.
+#[expect(clippy::disallowed_methods, reason = "requests without a pause would add to the CPU time of the broker")]
+pub(crate) fn wait_until(broker: &Broker, is_done: impl Fn(&Value) -> bool) -> Value {
+    let begun = Instant::now();
     loop {
         let processor = broker.get(PROCESSOR);
         assert_eq!(processor["state"], "running", "{processor}");
-        if total(&processor, field) >= expected {
+        if is_done(&processor) {
             return processor;
         }
+        assert!(begun.elapsed() < WAIT_MAX, "the processor is stuck: {processor}");
         let tasks = processor["tasks"].as_array().map_or(0, Vec::len) as u64;
         thread::sleep(Duration::from_millis(10 + tasks / 4));
     }

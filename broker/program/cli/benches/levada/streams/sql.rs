@@ -195,7 +195,7 @@ fn cpu_seconds(broker: &Broker, rows: u64, create: &dyn Fn()) -> f64 {
     broker.server.cpu_seconds() - before
 }
 
-fn wait_for_rows(broker: &Broker, rows: u64) {
+pub(crate) fn wait_for_rows(broker: &Broker, rows: u64) {
     assert_eq!(cases::total(&cases::wait_for(broker, "records_out", rows), "records_out"), rows);
 }
 
