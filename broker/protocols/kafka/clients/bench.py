@@ -9,10 +9,11 @@ import statistics
 import sys
 import tempfile
 from collections import defaultdict, namedtuple
+from collections.abc import Iterator
 from pathlib import Path
 
 from bench_chart import Bar, draw_chart
-from bench_streams import Queries
+from bench_streams import Queries, Query
 from install import KAFKA, TARGET, install_go, install_java, java_command
 from processes import Kafka, Levada, Sandbox, cpu_seconds, wait_for
 
@@ -43,6 +44,8 @@ def main():
     parser.add_argument("--parts", nargs="+", choices=PARTS, help="default: all; with --tls, one-node")
     parser.add_argument("--records", type=int, default=500_000, help="most records of 1 KiB in one load; a node needs three times this")
     parser.add_argument("--query-records", type=int, default=200_000, help="input records of a query in the part streams")
+    parser.add_argument("--keys", type=int, default=10_000_000, help="keys of the count in the part state, which has one turn")
+    parser.add_argument("--state-bytes", type=int, default=256 << 20, help="memory for these keys, in Levada and in RocksDB")
     parser.add_argument("--seconds", type=float, default=1, help="longest time of one load")
     parser.add_argument("--turns", type=int, default=3, help="turns of each server after its warm-up")
     parser.add_argument("--tls", action="store_true", help="both brokers use TLS; omits the bare server and Kafka's perf tools")
@@ -52,7 +55,8 @@ def main():
     if options.tls and parts != ["one-node"]:
         parser.error("--tls is only for the part one-node")
     install_java("broker")
-    install_go("newest", "load")
+    if "one-node" in parts or "three-nodes" in parts:
+        install_go("newest", "load")
     chart = {}
     for title, run in (PARTS[part] for part in parts):
         results = defaultdict(lambda: defaultdict(list))
@@ -92,11 +96,23 @@ def run_three_nodes(sandbox, options):
 
 def run_streams(sandbox, options):
     kafka, levada = Kafka(sandbox, BROKER_JVM, KAFKA_SETTINGS), Levada(sandbox, options.levada.resolve())
-    both = Queries(sandbox, kafka, levada, options.query_records)
+    both = Queries(sandbox, kafka, levada)
+    queries = both.load_orders(options.query_records)
     # The JVMs compile Kafka and Kafka Streams in a turn that does not count.
-    for query in both.queries:
+    for query in queries:
         both.in_kafka(query)
-    for query in both.queries * options.turns:
+    yield from compare_queries(both, queries * options.turns)
+
+
+def run_state(sandbox: Sandbox, options: argparse.Namespace) -> Iterator[tuple[str, tuple[str, Figures]]]:
+    kafka = Kafka(sandbox, BROKER_JVM, KAFKA_SETTINGS)
+    levada = Levada(sandbox, options.levada.resolve(), "--streams-memory-bytes", options.state_bytes)
+    both = Queries(sandbox, kafka, levada, options.state_bytes)
+    yield from compare_queries(both, [both.load_visits(options.keys)])
+
+
+def compare_queries(both: Queries, queries: list[Query]) -> Iterator[tuple[str, tuple[str, Figures]]]:
+    for query in queries:
         for name, run in (KAFKA_NAME, both.in_kafka), ("Levada, fsync", both.in_levada):
             cpu = run(query)
             yield name, (query.title, Figures(1 / sum(cpu), *cpu))
@@ -106,6 +122,7 @@ PARTS = {
     "one-node": ("One node", run_one_node),
     "three-nodes": ("Three nodes, acks=all", run_three_nodes),
     "streams": ("Queries, for each CPU second of Levada, and of Kafka Streams and its broker together", run_streams),
+    "state": ("A state that is larger than its memory, for each CPU second", run_state),
 }
 
 

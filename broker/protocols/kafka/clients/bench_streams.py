@@ -1,4 +1,7 @@
-"""The part `streams` of bench.py: the same queries in Levada and in Kafka Streams, on the same records. Plain loops check all rows."""
+"""The parts `streams` and `state` of bench.py: the same queries in Levada and in Kafka Streams, on the same records.
+
+Plain loops check all rows.
+"""
 
 import json
 import random
@@ -13,6 +16,8 @@ from processes import Kafka, Levada, Sandbox, cpu_seconds, run_steps, wait_for
 
 # The collector that needs the least CPU time.
 STREAMS_JVM = ["-XX:+UseParallelGC", "-Xms1G", "-Xmx1G"]
+# A step with 10 million records can take many minutes.
+QUERY_TIMEOUT_S = 3_600
 CUSTOMERS, WINDOW_MS = 10_000, 300_000
 FIELDS = "customer STRING, shop STRING, time BIGINT, amount BIGINT"
 DECLARATIONS = f"""
@@ -39,6 +44,7 @@ TUMBLING = {
     "window": {"tumbling": {"size_ms": WINDOW_MS}},
     "aggregate": {"count": {}},
 }
+DOCUMENTS = {"tumbling": TUMBLING, "count": {"sources": [{"topic": "visits"}], "aggregate": {"count": {}}}}
 
 
 class Order(NamedTuple):
@@ -63,10 +69,15 @@ class Query(NamedTuple):
 class Queries:
     """Both brokers with their input, and one JVM that runs the queries of Kafka Streams one after the other."""
 
-    def __init__(self, sandbox: Sandbox, kafka: Kafka, levada: Levada, records: int) -> None:
+    def __init__(self, sandbox: Sandbox, kafka: Kafka, levada: Levada, memory_bytes: int | None = None) -> None:
+        """Without `memory_bytes`, RocksDB has the defaults of Kafka Streams."""
         self.sandbox, self.kafka, self.levada, self.runs = sandbox, kafka, levada, 0
         self.data = sandbox.start(*java_command("StreamsData", "broker", STREAMS_JVM))
-        self.application = sandbox.start(*java_command("StreamsQueries", "broker", STREAMS_JVM), kafka.address)
+        options = STREAMS_JVM if memory_bytes is None else [*STREAMS_JVM, f"-Drocksdb.memory.bytes={memory_bytes}"]
+        self.application = sandbox.start(*java_command("StreamsQueries", "broker", options), kafka.address)
+
+    def load_orders(self, records: int) -> list[Query]:
+        """Stores the input of the part `streams`, and returns its queries."""
         # Recent times, so that retention deletes nothing.
         first_ms = int(time.time() * 1000) - 3_600_000
         orders, payments = new_orders(records, first_ms + 1), new_orders(records // 2, first_ms + 1_000)
@@ -76,14 +87,21 @@ class Queries:
         for topic, values in ("invoices", orders[: len(payments)]), ("payments", payments):
             self._load(topic, ((order.time, order.id, order._asdict()) for order in values))
         self._run_levada("sql", lines=[DECLARATIONS])
-        self.queries = list(expect(orders, payments, names))
+        return list(expect(orders, payments, names))
+
+    def load_visits(self, keys: int) -> Query:
+        """The same for the part `state`. Java makes these records, because Python would take minutes."""
+        for broker in self.kafka, self.levada:
+            run_steps(self.data, f"create {broker.address} visits")
+            expected = self.data.ask(f"visits {broker.address} visits {keys}", QUERY_TIMEOUT_S)
+        return Query("count", f"count of {keys:,} random keys", int(expected.split()[0]), "key value", expected)
 
     def in_kafka(self, query: Query) -> tuple[float, float]:
         """Returns the CPU seconds per record of the broker and the application, without the start and the end of the application."""
         sink, processes = self._create_sink(self.kafka, query), [self.kafka.process, self.application]
         assert self.application.ask(f"{query.name} {sink} {query.records}") == "running"
         before = [cpu_seconds(process.child.pid) for process in processes]
-        assert self.application.read() == "committed"
+        assert self.application.read(QUERY_TIMEOUT_S) == "committed"
         broker, application = (cpu_seconds(process.child.pid) - start for process, start in zip(processes, before))
         assert self.application.read() == "closed"
         self._check(self.kafka, query, sink)
@@ -96,9 +114,9 @@ class Queries:
         if query.name in STATEMENTS:
             self._run_levada("sql", STATEMENTS[query.name].format(sink))
         else:
-            self._run_levada("processor", "put", sink, "-", lines=[json.dumps({**TUMBLING, "sink": {"topic": sink}})])
+            self._run_levada("processor", "put", sink, "-", lines=[json.dumps({**DOCUMENTS[query.name], "sink": {"topic": sink}})])
         rows = int(query.expected.split()[0])
-        wait_for(lambda: sum(task["records_out"] for task in self.levada.http(f"processors/{sink}")["tasks"]), rows)
+        wait_for(lambda: sum(task["records_out"] for task in self.levada.http(f"processors/{sink}")["tasks"]), rows, QUERY_TIMEOUT_S)
         broker = cpu_seconds(self.levada.process.child.pid) - before
         self._run_levada("processor", "delete", sink)
         self._check(self.levada, query, sink)
@@ -117,7 +135,7 @@ class Queries:
         return sink
 
     def _check(self, broker: Kafka | Levada, query: Query, sink: str) -> None:
-        found = self.data.ask(f"check {broker.address} {sink} {query.columns}")
+        found = self.data.ask(f"check {broker.address} {sink} {query.columns}", QUERY_TIMEOUT_S)
         assert found == query.expected, f"{sink}: expected the rows and checksum {query.expected}, found {found}"
 
     def _run_levada(self, *arguments: str, lines: Iterable[str] = ()) -> None:

@@ -58,14 +58,14 @@ class Process:
         self.child.stdin.writelines(f"{line}\n" for line in lines)
         self.child.stdin.flush()
 
-    def read(self):
-        line = self.lines.get(timeout=TIMEOUT_S)
+    def read(self, timeout_s=TIMEOUT_S):
+        line = self.lines.get(timeout=timeout_s)
         assert line is not None, f"{self.child.args} has ended"
         return line
 
-    def ask(self, line):
+    def ask(self, line, timeout_s=TIMEOUT_S):
         self.write(line)
-        return self.read()
+        return self.read(timeout_s)
 
     def finish(self):
         """Closes the input, waits for a successful end, and returns the unread lines."""
@@ -162,9 +162,9 @@ def cpu_seconds(pid):
     return time.clock_gettime(~pid << 3 | 2)
 
 
-def wait_for(read, expected):
+def wait_for(read, expected, timeout_s=TIMEOUT_S):
     """Calls `read` until it returns `expected`."""
-    deadline = time.monotonic() + TIMEOUT_S
+    deadline = time.monotonic() + timeout_s
     while (found := read()) != expected:
         assert time.monotonic() < deadline, f"expected {expected}, found {found}"
         time.sleep(0.3)

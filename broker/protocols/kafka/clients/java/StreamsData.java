@@ -4,10 +4,14 @@ import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
 import java.util.Scanner;
+import java.util.SplittableRandom;
+import java.util.UUID;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.stream.Collectors;
 import java.util.zip.CRC32;
 import org.apache.kafka.clients.admin.Admin;
@@ -26,6 +30,8 @@ import org.apache.kafka.common.serialization.StringSerializer;
  * <pre>
  * create ADDRESS TOPIC           with one partition
  * load ADDRESS TOPIC             sends the file TOPIC.txt, whose lines have a timestamp, a key and a value
+ * visits ADDRESS TOPIC KEYS      sends a record for each random key, and then a second one for a key in 100; prints what
+ *                                check must print for the key and the value of their counts
  * check ADDRESS TOPIC COLUMN...  prints the number of committed rows, and the sum of the checksums of these columns
  * </pre>
  */
@@ -38,6 +44,7 @@ public class StreamsData {
             System.out.println(switch (words.get(0)) {
                 case "create" -> create(words.get(1), words.get(2));
                 case "load" -> load(words.get(1), words.get(2));
+                case "visits" -> visits(words.get(1), words.get(2), Integer.parseInt(words.get(3)));
                 case "check" -> check(words.get(1), words.get(2), words.subList(3, words.size()));
                 default -> throw new IllegalArgumentException("unknown step " + words);
             });
@@ -52,8 +59,7 @@ public class StreamsData {
     }
 
     private static String load(String address, String topic) throws IOException, InterruptedException, ExecutionException {
-        Map<String, Object> config = Map.of("bootstrap.servers", address, "batch.size", 128 << 10, "linger.ms", 100);
-        try (var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
+        try (var producer = newProducer(address)) {
             var results = Files.readAllLines(Path.of(topic + ".txt")).stream()
                 .map(line -> line.split(" ", 3))
                 .map(words -> producer.send(new ProducerRecord<>(topic, 0, Long.valueOf(words[0]), words[1], words[2])))
@@ -63,6 +69,27 @@ public class StreamsData {
             }
         }
         return "ok";
+    }
+
+    private static String visits(String address, String topic, int keys) throws ExecutionException {
+        int records = keys + keys / 100;
+        long sum = 0;
+        var failure = new AtomicReference<Exception>();
+        try (var producer = newProducer(address)) {
+            for (int at = 0; at < records; at++) {
+                // Two seeds never give the same first number.
+                var random = new SplittableRandom(at < keys ? at : (at - keys) * 100);
+                String key = HexFormat.of().toHexDigits(random.nextLong());
+                var user = new UUID(random.nextLong(), random.nextLong());
+                String value = "{\"user\":\"" + user + "\",\"shop\":\"shop-00\",\"time\":1700000000000,\"amount\":10000}";
+                producer.send(new ProducerRecord<>(topic, 0, key, value), (stored, error) -> failure.compareAndSet(null, error));
+                sum += checksum(key + (at < keys ? " 1" : " 2"));
+            }
+        }
+        if (failure.get() != null) {
+            throw new ExecutionException(failure.get());
+        }
+        return records + " " + sum;
     }
 
     private static String check(String address, String topic, List<String> columns)
@@ -80,14 +107,22 @@ public class StreamsData {
             while (consumer.position(partition) < end) {
                 for (var record : consumer.poll(Duration.ofMillis(100))) {
                     var row = JSON.readTree(record.value());
-                    var checksum = new CRC32();
-                    var text = columns.stream().map(column -> row.required(column).asText()).collect(Collectors.joining(" "));
-                    checksum.update(text.getBytes(StandardCharsets.UTF_8));
                     rows += 1;
-                    sum += checksum.getValue();
+                    sum += checksum(columns.stream().map(column -> row.required(column).asText()).collect(Collectors.joining(" ")));
                 }
             }
         }
         return rows + " " + sum;
+    }
+
+    private static KafkaProducer<String, String> newProducer(String address) {
+        Map<String, Object> config = Map.of("bootstrap.servers", address, "batch.size", 128 << 10, "linger.ms", 100);
+        return new KafkaProducer<>(config, new StringSerializer(), new StringSerializer());
+    }
+
+    private static long checksum(String text) {
+        var checksum = new CRC32();
+        checksum.update(text.getBytes(StandardCharsets.UTF_8));
+        return checksum.getValue();
     }
 }

@@ -19,25 +19,57 @@ import org.apache.kafka.streams.kstream.Materialized;
 import org.apache.kafka.streams.kstream.Produced;
 import org.apache.kafka.streams.kstream.StreamJoined;
 import org.apache.kafka.streams.kstream.TimeWindows;
+import org.apache.kafka.streams.state.RocksDBConfigSetter;
+import org.rocksdb.BlockBasedTableConfig;
+import org.rocksdb.Cache;
+import org.rocksdb.LRUCache;
+import org.rocksdb.Options;
+import org.rocksdb.WriteBufferManager;
 
 /**
  * The queries of bench_streams.py in Kafka Streams: exactly once, and without a cache, so that each change is a row. The topics have
  * the keys that the queries need, so nothing is repartitioned. The argument is the address. Each line of input has the name of a query,
  * its sink, and its number of input records. The program prints `running` after the start, `committed` at the end, and then `closed`.
+ * The property `rocksdb.memory.bytes` limits the memory of RocksDB.
  */
 public class StreamsQueries {
     private static final ObjectMapper JSON = new ObjectMapper();
     private static final Serde<String> TEXT = Serdes.String();
     private static final Serde<Order> ORDER = json(Order.class);
     private static final Consumed<String, Order> ORDERS = Consumed.with(TEXT, ORDER);
+    private static final Long MEMORY_BYTES = Long.getLong("rocksdb.memory.bytes");
 
     record Order(String id, String customer, String shop, long time, long amount) {}
     record Customer(String id, String name) {}
     record Large(String id, String customer, long amount) {}
     record Total(String customer, long n, long total) {}
     record Count(String key, long window_start, long window_end, long value) {}
+    record KeyCount(String key, long value) {}
     record Named(String id, String name, long amount) {}
     record Paid(String id, String customer, long amount) {}
+
+    /** One cache for blocks, indexes, Bloom filters and write buffers, as the manual of Kafka Streams advises for bounded memory. */
+    public static class BoundedMemory implements RocksDBConfigSetter {
+        // One shard, because a filter that is larger than its shard would be read again for each key.
+        private static final Cache CACHE = new LRUCache(MEMORY_BYTES, 0, false, 0.25);
+        private static final WriteBufferManager WRITE_BUFFERS = new WriteBufferManager(MEMORY_BYTES / 2, CACHE);
+
+        @Override
+        public void setConfig(String store, Options options, Map<String, Object> config) {
+            var tables = (BlockBasedTableConfig) options.tableFormatConfig();
+            tables.setBlockCache(CACHE).setCacheIndexAndFilterBlocks(true).setCacheIndexAndFilterBlocksWithHighPriority(true);
+            options.setTableFormatConfig(tables);
+            options.setWriteBufferManager(WRITE_BUFFERS);
+            options.setWriteBufferSize(MEMORY_BYTES / 8);
+            // Most keys are new, so each file and each write buffer has a filter that saves the search.
+            options.setOptimizeFiltersForHits(false);
+            options.setMemtablePrefixBloomSizeRatio(0.02);
+            options.setMemtableWholeKeyFiltering(true);
+        }
+
+        @Override
+        public void close(String store, Options options) {}
+    }
 
     public static void main(String[] arguments) throws InterruptedException, ExecutionException {
         try (var admin = Admin.create(Map.of("bootstrap.servers", arguments[0]))) {
@@ -84,6 +116,12 @@ public class StreamsQueries {
                 .toStream()
                 .map((at, n) -> KeyValue.pair(at.toString(), new Count(at.key(), at.window().start(), at.window().end(), n)))
                 .to(sink, rows(Count.class));
+            case "count" -> builder.stream("visits", Consumed.with(TEXT, Serdes.ByteArray()))
+                .groupByKey()
+                .count()
+                .toStream()
+                .mapValues(KeyCount::new)
+                .to(sink, rows(KeyCount.class));
             case "stream_table" -> builder.stream("orders", ORDERS)
                 .join(
                     builder.table("customers", Consumed.with(TEXT, json(Customer.class))),
@@ -116,6 +154,10 @@ public class StreamsQueries {
         config.put("statestore.cache.max.bytes", 0);
         config.put("state.dir", "streams-state");
         config.put("producer.transaction.timeout.ms", 120_000);
+        if (MEMORY_BYTES != null) {
+            config.put("rocksdb.config.setter", BoundedMemory.class);
+            config.put("producer.batch.size", 256 << 10);
+        }
         return config;
     }
 
