@@ -6,11 +6,14 @@
 mod aggregator;
 mod call;
 mod encoding;
+mod entry_calls;
+mod key;
 mod list;
 mod module;
 mod plan;
 mod state;
 mod sum;
+mod tail;
 #[cfg(test)]
 mod tests;
 

@@ -376,7 +376,7 @@ fn plain_json(text: &str) -> Value<'_> {
 }
 
 /// JSON text as a value of another type. The values in an array or an object stay JSON.
-fn open_json(text: &str) -> Value<'_> {
+pub(crate) fn open_json(text: &str) -> Value<'_> {
     match text.as_bytes().first() {
         Some(b'[') => Value::Array(json::elements(text).map(Value::json).collect()),
         Some(b'{') => Value::map(json::members(text).map(|(name, value)| (name, Value::json(value))).collect()),

@@ -1,4 +1,5 @@
-//! The calls of [`Aggregator`] for a query, and the same on states in memory.
+//! The calls of [`Aggregator`] for a query, and the same on states in memory. Not here: the calls with entries
+//! (`entry_calls`).
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -7,15 +8,17 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use levada_extension::{
-    Aggregator, CallBatch, Group, GroupWindow, Groups, ModuleCallError, RangeFold, merge_into_ranges,
+    Aggregator, CallBatch, EntryAggregator, Group, GroupWindow, Groups, ModuleCallError, RangeFold, merge_into_ranges,
 };
 use levada_model::Offset;
 
 use super::call::{AggregateCall, Change};
 use super::encoding::{StateError, TOO_LARGE, failed, too_large};
+use super::list::ListRule;
 use super::module::{counted, module_groups};
 use super::plan::{Plan, Slot};
-use super::state::GroupState;
+use super::state::{GroupState, Layout};
+use super::tail::Tails;
 use crate::faults::{Fault, Faults};
 use crate::formats::read_text_key;
 use crate::limits::SQL_AGGREGATE_CALL_BYTES_MAX;
@@ -72,7 +75,7 @@ impl SqlAggregator {
         GroupState::new(&self.plan.input.layout)
     }
 
-    /// Adds a row. `scratch` is memory that the next row can use again.
+    /// Adds a row. Only memory limits the values of `COUNT_DISTINCT`. `scratch` is memory that the next row can use again.
     ///
     /// # Errors
     /// Beyond a limit. The state may then have a part of the row.
@@ -84,7 +87,7 @@ impl SqlAggregator {
         scratch: &mut Vec<Value<'a>>,
         faults: &mut Faults,
     ) -> Result<(), ModuleCallError> {
-        self.apply(Change::Add, state, (offset, row), scratch, faults)
+        self.apply(Change::Add, state, (offset, row), scratch, &mut Tails::Memory, faults)
     }
 
     /// The row of a group; none if `HAVING` is not true. The result of a module is NULL, as for a group without rows.
@@ -103,6 +106,19 @@ impl SqlAggregator {
         Ok(self.write_row(state, group, &mut Vec::new(), faults, &mut out)?.then(|| out.into()))
     }
 
+    pub(super) fn layout(&self) -> &Layout {
+        &self.plan.input.layout
+    }
+
+    /// For the results of a merge, with the merged parts of the module.
+    pub(super) fn merge_answers(&self, groups: &Groups) -> Result<Answers<'_>, ModuleCallError> {
+        let mut answers = Answers::new(self.layout(), groups.groups.len());
+        if let Some(module) = &self.module {
+            answers.set_module_parts(module.merge(&module_groups(groups)?)?)?;
+        }
+        Ok(answers)
+    }
+
     fn faults(&self) -> MutexGuard<'_, AggregateFaults> {
         self.faults.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -114,6 +130,7 @@ impl SqlAggregator {
         state: &mut GroupState,
         (offset, text): (Offset, &'a [u8]),
         row: &mut Vec<Value<'a>>,
+        tails: &mut Tails<'_>,
         faults: &mut Faults,
     ) -> Result<(), ModuleCallError> {
         levada_model::give_way();
@@ -126,22 +143,27 @@ impl SqlAggregator {
             state.has_string_key |= matches!(key.evaluate(row, faults), Value::Json(text) if text.starts_with('"'));
         }
         for call in &input.calls {
-            call.apply(change, (row, offset.0), state, &input.layout, faults).map_err(|error| error.of(&call.label))?;
+            let applied = call.apply(change, (row, offset.0), state, &input.layout, tails, faults);
+            applied.map_err(|error| error.of(&call.label))?;
         }
-        state.check_size().map_err(|error| error.of("the aggregates of a group"))?;
+        state.limit_size(&input.layout, tails).map_err(|error| error.of("the aggregates of a group"))?;
         check_size(faults, false)
     }
 
     /// `fold` or `subtract`.
-    fn change(
+    pub(super) fn change(
         &self,
         change: Change,
         groups: &Groups,
         batch: &CallBatch,
         each_record: bool,
+        mut tails: Tails<'_>,
     ) -> Result<Vec<Bytes>, ModuleCallError> {
+        if change == Change::Subtract && !self.layout().subtracts {
+            return Err(ModuleCallError::Unsupported);
+        }
         let mut faults = Faults::new(batch.moment.time);
-        let mut answers = Answers::new(groups.fold_answers(each_record));
+        let mut answers = Answers::new(self.layout(), groups.fold_answers(each_record));
         if let (Some(module), Some(call)) = (&self.module, &self.plan.input.module) {
             let (inner, batch) = (module_groups(groups)?, call.batch(batch, &self.plan.input.decoder, &mut faults)?);
             answers.set_module_parts(match change {
@@ -155,10 +177,13 @@ impl SqlAggregator {
                 Change::Add if group.accumulators.is_empty() => state.clear(),
                 _ => self.read_only_accumulator(group, &mut state)?,
             }
+            if matches!(tails, Tails::None) {
+                check_no_set(&state).map_err(|error| of_group(error, &group.key))?;
+            }
             for place in &group.records {
                 let record = records.get(*place as usize);
                 let record = record.ok_or_else(|| failed(format!("a group contains the unknown record {place}")))?;
-                self.apply(change, &mut state, *record, &mut row, &mut faults)?;
+                self.apply(change, &mut state, *record, &mut row, &mut tails, &mut faults)?;
                 if each_record {
                     answers.push(&state, &group.key)?;
                 }
@@ -167,9 +192,12 @@ impl SqlAggregator {
                 answers.push(&state, &group.key)?;
             }
         }
-        if change == Change::Add {
-            gather(&mut self.faults().of_records, &mut faults);
+        let mut faults = faults.take();
+        if change == Change::Subtract {
+            // The other faults were counted when their rows were added.
+            faults.retain(|fault| self.plan.input.calls.iter().any(|call| call.has_misplaced(fault)));
         }
+        gather(&mut self.faults().of_records, faults);
         Ok(answers.finish())
     }
 
@@ -225,7 +253,7 @@ impl Aggregator for SqlAggregator {
     }
 
     fn fold(&self, groups: &Groups, batch: &CallBatch, each_record: bool) -> Result<Vec<Bytes>, ModuleCallError> {
-        self.change(Change::Add, groups, batch, each_record)
+        self.change(Change::Add, groups, batch, each_record, Tails::None)
     }
 
     fn result(&self, groups: &Groups) -> Result<Vec<Option<Bytes>>, ModuleCallError> {
@@ -241,21 +269,20 @@ impl Aggregator for SqlAggregator {
             let (start, group) = (out.len(), ResultOf { key: &group.key, window: group.window, module });
             ranges.push(self.write_row(&state, group, &mut row, &mut faults, &mut out)?.then_some(start..out.len()));
         }
-        gather(&mut self.faults().of_results, &mut faults);
+        gather(&mut self.faults().of_results, faults.take());
         let out = Bytes::from(out);
         Ok(ranges.into_iter().map(|range| range.map(|range| out.slice(range))).collect())
     }
 
     fn merge(&self, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
-        let mut answers = Answers::new(groups.groups.len());
-        if let Some(module) = &self.module {
-            answers.set_module_parts(module.merge(&module_groups(groups)?)?)?;
-        }
+        let mut answers = self.merge_answers(groups)?;
         let (layout, mut state, mut later) = (&self.plan.input.layout, self.new_state(), self.new_state());
         for group in &groups.groups {
             state.clear();
             for accumulator in &group.accumulators {
-                let merged = later.read(accumulator, layout).and_then(|()| state.merge(&later, layout));
+                let read = later.read(accumulator, layout).and_then(|()| check_no_set(&later));
+                let merged = read.and_then(|()| state.merge(&later, layout));
+                let merged = merged.and_then(|()| state.limit_size(layout, &mut Tails::None));
                 merged.map_err(|error| of_group(error, &group.key))?;
             }
             answers.push(&state, &group.key)?;
@@ -264,14 +291,11 @@ impl Aggregator for SqlAggregator {
     }
 
     fn subtract(&self, groups: &Groups, batch: &CallBatch) -> Result<Vec<Bytes>, ModuleCallError> {
-        if !self.plan.input.layout.subtracts {
-            return Err(ModuleCallError::Unsupported);
-        }
-        self.change(Change::Subtract, groups, batch, false)
+        self.change(Change::Subtract, groups, batch, false, Tails::None)
     }
 
     fn migrate(&self, from_version: u32, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
-        let (mut answers, mut state) = (Answers::new(groups.groups.len()), self.new_state());
+        let (mut answers, mut state) = (Answers::new(self.layout(), groups.groups.len()), self.new_state());
         match &self.module {
             Some(module) => answers.set_module_parts(module.migrate(from_version, &module_groups(groups)?)?)?,
             None if from_version == STATE_VERSION => (),
@@ -288,6 +312,10 @@ impl Aggregator for SqlAggregator {
         // It has the states of all windows in memory at once.
         (self.module.is_none() && self.plan.input.calls.iter().all(AggregateCall::is_small)).then_some(self)
     }
+
+    fn as_entry_aggregator(&self) -> Option<&dyn EntryAggregator> {
+        self.layout().lists.iter().any(ListRule::keeps_all).then_some(self)
+    }
 }
 
 impl RangeFold for SqlAggregator {
@@ -300,20 +328,21 @@ impl RangeFold for SqlAggregator {
         let layout = &self.plan.input.layout;
         let mut states = vec![self.new_state(); accumulators.len()];
         for (state, accumulator) in states.iter_mut().zip(accumulators) {
-            accumulator.map_or(Ok(()), |it| state.read(it, layout)).map_err(|error| error.of("a window"))?;
+            let read = accumulator.map_or(Ok(()), |it| state.read(it, layout));
+            read.and_then(|()| check_no_set(state)).map_err(|error| error.of("a window"))?;
         }
         let (mut faults, mut row, mut added) = (Faults::new(batch.moment.time), Vec::new(), Vec::new());
         for (record, range) in rows_of(batch)?.into_iter().zip(ranges) {
             let mut state = self.new_state();
-            self.apply(Change::Add, &mut state, record, &mut row, &mut faults)?;
+            self.apply(Change::Add, &mut state, record, &mut row, &mut Tails::None, &mut faults)?;
             added.push((range.clone(), state));
         }
         let merged = Cell::new(Ok(()));
         merge_into_ranges(&mut states, added, |state, later| merged.set(merged.get().and(state.merge(later, layout))));
         merged.get().map_err(|error| error.of("a window"))?;
-        let mut answers = Answers::new(states.len());
+        let mut answers = Answers::new(layout, states.len());
         states.iter().try_for_each(|state| answers.push(state, ""))?;
-        gather(&mut self.faults().of_records, &mut faults);
+        gather(&mut self.faults().of_records, faults.take());
         Ok(answers.finish())
     }
 }
@@ -328,7 +357,8 @@ struct ResultOf<'a> {
 }
 
 /// The accumulators that a call returns, in one buffer.
-struct Answers {
+pub(super) struct Answers<'a> {
+    layout: &'a Layout,
     count: usize,
     bytes: Vec<u8>,
     ranges: Vec<Range<usize>>,
@@ -336,9 +366,10 @@ struct Answers {
     module_parts: Vec<Bytes>,
 }
 
-impl Answers {
-    fn new(count: usize) -> Self {
+impl<'a> Answers<'a> {
+    fn new(layout: &'a Layout, count: usize) -> Self {
         Self {
+            layout,
             count,
             bytes: Vec::with_capacity(count * 16),
             ranges: Vec::with_capacity(count),
@@ -352,14 +383,16 @@ impl Answers {
     }
 
     #[inline]
-    fn push(&mut self, state: &GroupState, key: &str) -> Result<(), ModuleCallError> {
+    pub(super) fn push(&mut self, state: &GroupState, key: &str) -> Result<(), ModuleCallError> {
         let (start, module) = (self.bytes.len(), self.module_parts.get(self.ranges.len()));
-        state.write(module.map(|part| &part[..]), &mut self.bytes).map_err(|error| of_group(error, key))?;
+        state
+            .write(self.layout, module.map(|part| &part[..]), &mut self.bytes)
+            .map_err(|error| of_group(error, key))?;
         self.ranges.push(start..self.bytes.len());
         if self.bytes.len() > SQL_AGGREGATE_CALL_BYTES_MAX { Err(call_too_large()) } else { Ok(()) }
     }
 
-    fn finish(self) -> Vec<Bytes> {
+    pub(super) fn finish(self) -> Vec<Bytes> {
         let bytes = Bytes::from(self.bytes);
         self.ranges.into_iter().map(|range| bytes.slice(range)).collect()
     }
@@ -377,6 +410,11 @@ pub(super) fn check_size(faults: &Faults, is_call_too_large: bool) -> Result<(),
 
 pub(super) fn of_group(error: StateError, key: &str) -> ModuleCallError {
     error.of(&format!("group {key:?}"))
+}
+
+/// For the calls without entries.
+fn check_no_set(state: &GroupState) -> Result<(), StateError> {
+    if state.tails.set.is_some() { Err(StateError::NeedsEntries) } else { Ok(()) }
 }
 
 fn call_too_large() -> ModuleCallError {
@@ -415,8 +453,8 @@ fn read_keys<'a>(
 }
 
 /// Moves the faults of a call to those with the same cause.
-fn gather(all: &mut Vec<Fault>, of_call: &mut Faults) {
-    for fault in of_call.take() {
+fn gather(all: &mut Vec<Fault>, of_call: Vec<Fault>) {
+    for fault in of_call {
         match all.iter_mut().find(|known| known.cause == fault.cause) {
             Some(known) => known.offsets.extend(fault.offsets),
             None => all.push(fault),

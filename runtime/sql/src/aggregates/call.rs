@@ -6,10 +6,11 @@ use super::encoding::StateError;
 use super::list::{Keep, ListRule, Order, ValueList};
 use super::state::{GroupState, Layout};
 use super::sum::ExactSum;
+use super::tail::Tails;
 use crate::binder::{Scope, bind};
 use crate::error::SqlError;
 use crate::expression::Bound;
-use crate::faults::{Faults, excerpt};
+use crate::faults::{Fault, FaultKind, Faults, excerpt};
 use crate::functions::{self, Aggregate};
 use crate::limits::{SQL_COLLECTED_VALUES_MAX, SQL_VALUE_BYTES_MAX};
 use crate::scaled::Scaled;
@@ -61,7 +62,7 @@ enum Nulls {
 enum Output {
     First,
     Length,
-    /// So many entries, each once.
+    /// So many values, each once.
     Array(usize),
     /// So many values, each as often as it was added.
     Repeated(usize),
@@ -106,6 +107,11 @@ impl AggregateCall {
         }
     }
 
+    /// Whether a fault says that its list has a time in the wrong place.
+    pub(super) fn has_misplaced(&self, fault: &Fault) -> bool {
+        self.is_extreme && fault.kind == FaultKind::Doubtful && fault.cause.contains(&self.label)
+    }
+
     #[inline]
     pub(super) fn apply(
         &self,
@@ -113,19 +119,33 @@ impl AggregateCall {
         (row, offset): (&[Value<'_>], u64),
         state: &mut GroupState,
         layout: &Layout,
+        tails: &mut Tails<'_>,
         faults: &mut Faults,
     ) -> Result<(), StateError> {
         let value = self.argument.as_ref().map_or(Value::Boolean(true), |argument| argument.evaluate(row, faults));
         match self.parts {
             Parts::List { nulls, .. } if nulls.ignores(&value) => Ok(()),
             Parts::List { list, .. } if change == Change::Add => {
-                let (list, rule) = (&mut state.lists[list], &layout.lists[list]);
-                if self.is_extreme && value.may_be_time_in_text() && list.misplaces_time(&value, rule)? {
+                let rule = &layout.lists[list];
+                if self.is_extreme && value.may_be_time_in_text() && state.lists[list].misplaces_time(&value, rule)? {
                     warn_of_text_order(&self.label, &value, faults);
                 }
-                list.add(&value, offset, rule)
+                match rule.keeps_all() {
+                    true => state.whole_list(list, layout, tails).add(&value, 1),
+                    false => state.lists[list].add(&value, offset, rule),
+                }
             }
-            Parts::List { list, .. } => state.lists[list].subtract(&value, &layout.lists[list]),
+            Parts::List { list, .. } if layout.lists[list].order == Order::Arrival => {
+                state.lists[list].remove_last(&value)
+            }
+            Parts::List { list, .. } => {
+                // The values of a tail meet their neighbours only when they move to the head.
+                let moved = state.whole_list(list, layout, tails).subtract(&value)?;
+                if let Some(time) = state.lists[list].misplaced_time(moved, &layout.lists[list])? {
+                    warn_of_text_order(&self.label, &time, faults);
+                }
+                Ok(())
+            }
             _ if value.is_null() => Ok(()),
             Parts::Count(count) => change.count(&mut state.counts[count]),
             Parts::Sums { function, count, sum } => match value.borrowed().number().and_then(|it| Scaled::of(&it)) {
@@ -227,10 +247,13 @@ impl CallSite<'_> {
             Aggregate::CollectList => (Order::Arrival, COLLECTED, Output::Array(usize::MAX)),
             Aggregate::CollectSet => (sorted, COLLECTED, Output::Array(usize::MAX)),
             Aggregate::Histogram => (sorted, COLLECTED, Output::Counts),
-            _ => (sorted, Keep::All, Output::Length),
+            _ => (sorted, Keep::All { shown: 0 }, Output::Length),
         };
         // After a subtraction, any value may be among the first.
-        let keep = if self.layout.subtracts && matches!(keep, Keep::First(_)) { Keep::All } else { keep };
+        let keep = match keep {
+            Keep::First(shown) if self.layout.subtracts => Keep::All { shown },
+            keep => keep,
+        };
         let result = match output {
             Output::First => ty.clone(),
             Output::Length => Type::BigInt,
@@ -327,7 +350,7 @@ impl Output {
         let mut entries = (0..list.len()).map(|index| list.get(index, rule));
         match self {
             Self::First => Ok(entries.next().transpose()?.map_or(Value::Null, |(_, value)| value.into_owned())),
-            Self::Length => count_value(list.len() as u64),
+            Self::Length => count_value(list.len() as u64 + list.tail),
             Self::Array(length) | Self::Repeated(length) => {
                 let (mut values, mut bytes) = (Vec::new(), 0);
                 while values.len() < length

@@ -15,6 +15,10 @@ pub(super) enum StateError {
     NotAdded,
     TooManyValues,
     TooManyBytes,
+    /// The same, of values that a call with entries would not keep in the accumulator.
+    TooManyBytesWithoutEntries,
+    /// A call without entries has got an accumulator with a set.
+    NeedsEntries,
 }
 
 impl StateError {
@@ -31,6 +35,14 @@ impl StateError {
             Self::TooManyBytes => too_large(&format!(
                 "{subject} would keep more than {SQL_VALUE_BYTES_MAX} bytes: use smaller groups, windows or values"
             )),
+            Self::TooManyBytesWithoutEntries => too_large(&format!(
+                "{subject} would keep more than {SQL_VALUE_BYTES_MAX} bytes: replace a sliding window by a hopping one, or \
+                 use smaller groups; after an upgrade, the limit stays until all nodes are upgraded, and for older hopping \
+                 windows until a reset"
+            )),
+            Self::NeedsEntries => {
+                failed(format!("{subject} has values outside its accumulator, which this call lacks: reset the query"))
+            }
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The values that an aggregate keeps: the smallest one, the distinct ones, the last three, or all.
 //!
-//! A list stays in its stored form. A change decodes only the values that it compares, and writing it is one copy.
+//! A list stays in its stored form. A change decodes only the values that it compares, and writing it is one copy. Not here:
+//! the values of a large group that are outside its accumulator (`tail`).
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -30,7 +31,10 @@ pub(super) enum Order {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Keep {
-    All,
+    /// Only for sorted lists. The result shows at most so many of the first values.
+    All {
+        shown: usize,
+    },
     First(usize),
     Last(usize),
     /// One more value is an error.
@@ -39,10 +43,12 @@ pub(super) enum Keep {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct ValueList {
-    /// Each entry is a number, the value as JSON on one line, and a line feed.
+    /// Each item is a number, the value as JSON on one line, and a line feed.
     bytes: Vec<u8>,
-    /// Where each entry ends.
+    /// Where each item ends.
     ends: Vec<u32>,
+    /// The number of further values, which are outside the accumulator.
+    pub(super) tail: u64,
 }
 
 impl ValueList {
@@ -50,22 +56,33 @@ impl ValueList {
         self.ends.len()
     }
 
-    /// The number and the value of an entry.
+    /// The number and the value of an item.
     pub(super) fn get(&self, index: usize, rule: &ListRule) -> Result<(u64, Value<'_>), StateError> {
-        let (number, text) = self.entry(index)?;
-        let value = json::check(text).ok().and_then(|text| Value::from_json(text, &rule.ty).ok());
-        Ok((number, value.ok_or(StateError::Damaged)?))
+        let (number, text) = self.item(index)?;
+        Ok((number, rule.read(text)?))
     }
 
     pub(super) fn add(&mut self, value: &Value<'_>, offset: u64, rule: &ListRule) -> Result<(), StateError> {
-        let (index, number) = match rule.order {
-            Order::Arrival if self.len() == 0 => (0, offset),
-            Order::Arrival => (self.len(), offset.max(self.entry(self.len() - 1)?.0)),
-            Order::Sorted { is_counted, .. } => match self.search(value, rule)? {
-                Ok(index) if is_counted => return self.change_count(index, 1),
-                Ok(_) => return Ok(()),
-                Err(index) => (index, 1),
-            },
+        let (place, number) = match rule.order {
+            Order::Arrival if self.len() == 0 => (Err(0), offset),
+            Order::Arrival => (Err(self.len()), offset.max(self.item(self.len() - 1)?.0)),
+            Order::Sorted { .. } => (self.search(value, rule)?, 1),
+        };
+        self.add_at(place, value, number, rule)
+    }
+
+    /// `place` is as from [`search`](Self::search).
+    pub(super) fn add_at(
+        &mut self,
+        place: Result<usize, usize>,
+        value: &Value<'_>,
+        number: u64,
+        rule: &ListRule,
+    ) -> Result<(), StateError> {
+        let index = match place {
+            Ok(index) if rule.is_counted() => return self.change_count(index, number.cast_signed()),
+            Ok(_) => return Ok(()),
+            Err(index) => index,
         };
         if matches!(rule.keep, Keep::First(count) if index >= count) {
             return Ok(());
@@ -92,19 +109,27 @@ impl ValueList {
         Ok(false)
     }
 
-    /// The list must have all values, with their counts. Of equal values in the order of arrival, the last one goes.
-    pub(super) fn subtract(&mut self, value: &Value<'_>, rule: &ListRule) -> Result<(), StateError> {
-        if rule.order != Order::Arrival {
-            let index = self.search(value, rule)?.map_err(|_| StateError::NotAdded)?;
-            return self.change_count(index, -1);
+    /// A time in text among the last `count` values that is on the wrong side of the value before it.
+    pub(super) fn misplaced_time(&self, count: usize, rule: &ListRule) -> Result<Option<Value<'_>>, StateError> {
+        for index in (self.len() - count).max(1)..self.len() {
+            let value = self.get(index, rule)?.1;
+            if value.may_be_time_in_text() && self.get(index - 1, rule)?.1.is_misordered_as_text(&value) {
+                return Ok(Some(value));
+            }
         }
+        Ok(None)
+    }
+
+    /// For a list in the order of arrival. Of equal values, the last one goes.
+    pub(super) fn remove_last(&mut self, value: &Value<'_>) -> Result<(), StateError> {
         let text = value.to_json();
-        let index = (0..self.len()).rfind(|index| self.entry(*index).is_ok_and(|entry| entry.1 == text.as_bytes()));
+        let index = (0..self.len()).rfind(|index| self.item(*index).is_ok_and(|item| item.1 == text.as_bytes()));
         let index = index.ok_or(StateError::NotAdded)?;
         self.remove(index..index + 1);
         Ok(())
     }
 
+    /// The result has no tail.
     pub(super) fn merge(&mut self, later: &Self, rule: &ListRule) -> Result<(), StateError> {
         let earlier = std::mem::take(self);
         let (mut a, mut b) = (0, 0);
@@ -112,25 +137,39 @@ impl ValueList {
             let order = match rule.order {
                 _ if b == later.len() => Ordering::Less,
                 _ if a == earlier.len() => Ordering::Greater,
-                Order::Arrival => earlier.entry(a)?.0.cmp(&later.entry(b)?.0).then(Ordering::Less),
+                Order::Arrival => earlier.item(a)?.0.cmp(&later.item(b)?.0).then(Ordering::Less),
                 Order::Sorted { .. } => rule.compare(&earlier.get(a, rule)?.1, &later.get(b, rule)?.1),
             };
-            let (mut number, text) = if order.is_le() { earlier.entry(a)? } else { later.entry(b)? };
-            if order.is_eq() && matches!(rule.order, Order::Sorted { is_counted: true, .. }) {
-                number = number.checked_add(later.entry(b)?.0).ok_or(StateError::Damaged)?;
+            let (mut number, text) = if order.is_le() { earlier.item(a)? } else { later.item(b)? };
+            if order.is_eq() && rule.is_counted() {
+                number = number.checked_add(later.item(b)?.0).ok_or(StateError::Damaged)?;
             }
-            put(&mut self.bytes, number);
-            self.bytes.extend_from_slice(text);
-            self.bytes.push(b'\n');
-            self.ends.push(self.bytes.len() as u32);
+            self.push(number, text);
             (a, b) = (a + usize::from(order.is_le()), b + usize::from(order.is_ge()));
         }
         self.trim(rule)
     }
 
+    /// Appends a value that is JSON on one line.
+    pub(super) fn push(&mut self, number: u64, text: &[u8]) {
+        put(&mut self.bytes, number);
+        self.bytes.extend_from_slice(text);
+        self.bytes.push(b'\n');
+        self.ends.push(self.bytes.len() as u32);
+    }
+
+    /// Keeps the first items. Without any, it frees its memory.
+    pub(super) fn truncate(&mut self, length: usize) {
+        match length {
+            0 => *self = Self { tail: self.tail, ..Self::default() },
+            _ => self.remove(length..self.len()),
+        }
+    }
+
     pub(super) fn clear(&mut self) {
         self.bytes.clear();
         self.ends.clear();
+        self.tail = 0;
     }
 
     pub(super) fn stored_bytes(&self) -> usize {
@@ -145,32 +184,33 @@ impl ValueList {
         put_bytes(out, &self.bytes);
     }
 
-    /// Replaces the entries. Values are checked when they are used.
+    /// Replaces the items. Values are checked when they are used.
     pub(super) fn read(&mut self, reader: &mut Reader<'_>) -> Result<(), StateError> {
         self.clear();
         self.bytes.extend_from_slice(reader.bytes()?);
-        let mut entries = Reader(&self.bytes);
-        while !entries.0.is_empty() {
-            entries.number()?;
-            let length = memchr::memchr(b'\n', entries.0).ok_or(StateError::Damaged)?;
-            entries.0 = &entries.0[length + 1..];
-            self.ends.push((self.bytes.len() - entries.0.len()) as u32);
+        let mut items = Reader(&self.bytes);
+        while !items.0.is_empty() {
+            items.number()?;
+            let length = memchr::memchr(b'\n', items.0).ok_or(StateError::Damaged)?;
+            items.0 = &items.0[length + 1..];
+            self.ends.push((self.bytes.len() - items.0.len()) as u32);
         }
         Ok(())
     }
 
-    fn start(&self, index: usize) -> usize {
+    /// The bytes of the items before this one.
+    pub(super) fn start(&self, index: usize) -> usize {
         index.checked_sub(1).map_or(0, |previous| self.ends[previous] as usize)
     }
 
-    /// The number and the JSON of an entry.
-    fn entry(&self, index: usize) -> Result<(u64, &[u8]), StateError> {
+    /// The number and the JSON of an item.
+    pub(super) fn item(&self, index: usize) -> Result<(u64, &[u8]), StateError> {
         let mut reader = Reader(&self.bytes[self.start(index)..self.start(index + 1) - 1]);
         Ok((reader.number()?, reader.0))
     }
 
     /// The index of the value in a sorted list, or else the index at which it belongs.
-    fn search(&self, value: &Value<'_>, rule: &ListRule) -> Result<Result<usize, usize>, StateError> {
+    pub(super) fn search(&self, value: &Value<'_>, rule: &ListRule) -> Result<Result<usize, usize>, StateError> {
         let (mut low, mut high) = (0, self.len());
         while low < high {
             let middle = low.midpoint(high);
@@ -183,8 +223,9 @@ impl ValueList {
         Ok(Err(low))
     }
 
-    fn change_count(&mut self, index: usize, change: i64) -> Result<(), StateError> {
-        let (count, text) = self.entry(index)?;
+    /// An item whose count becomes 0 is removed.
+    pub(super) fn change_count(&mut self, index: usize, change: i64) -> Result<(), StateError> {
+        let (count, text) = self.item(index)?;
         let old = self.start(index)..self.start(index + 1) - 1 - text.len();
         match count.checked_add_signed(change).ok_or(StateError::Damaged)? {
             0 => self.remove(index..index + 1),
@@ -199,10 +240,10 @@ impl ValueList {
         Ok(())
     }
 
-    fn remove(&mut self, entries: Range<usize>) {
-        let length = self.bytes.drain(self.start(entries.start)..self.start(entries.end)).len();
-        self.ends.drain(entries.clone());
-        self.move_ends(entries.start, -(length as i32));
+    fn remove(&mut self, items: Range<usize>) {
+        let length = self.bytes.drain(self.start(items.start)..self.start(items.end)).len();
+        self.ends.drain(items.clone());
+        self.move_ends(items.start, -(length as i32));
     }
 
     fn move_ends(&mut self, first: usize, distance: i32) {
@@ -216,6 +257,8 @@ impl ValueList {
             Keep::First(count) if self.len() > count => self.remove(count..self.len()),
             Keep::Last(count) if self.len() > count => self.remove(0..self.len() - count),
             Keep::AtMost(count) if self.len() > count => return Err(StateError::TooManyValues),
+            // Its values can still move to a tail. The state checks the size after that.
+            Keep::All { .. } => return Ok(()),
             _ => (),
         }
         if self.bytes.len() > SQL_VALUE_BYTES_MAX { Err(StateError::TooManyBytes) } else { Ok(()) }
@@ -223,7 +266,24 @@ impl ValueList {
 }
 
 impl ListRule {
+    pub(super) fn keeps_all(&self) -> bool {
+        matches!(self.keep, Keep::All { .. })
+    }
+
+    pub(super) fn is_counted(&self) -> bool {
+        matches!(self.order, Order::Sorted { is_counted: true, .. })
+    }
+
+    pub(super) fn is_descending(&self) -> bool {
+        matches!(self.order, Order::Sorted { is_descending: true, .. })
+    }
+
+    /// The value of stored JSON.
+    pub(super) fn read<'a>(&self, text: &'a [u8]) -> Result<Value<'a>, StateError> {
+        json::check(text).ok().and_then(|text| Value::from_json(text, &self.ty).ok()).ok_or(StateError::Damaged)
+    }
+
     fn compare(&self, a: &Value<'_>, b: &Value<'_>) -> Ordering {
-        if matches!(self.order, Order::Sorted { is_descending: true, .. }) { b.sort_order(a) } else { a.sort_order(b) }
+        if self.is_descending() { b.sort_order(a) } else { a.sort_order(b) }
     }
 }

@@ -1,13 +1,21 @@
 //! The state of one group: the counts, sums and lists of all its aggregates, and their stored form.
 
+use std::num::NonZeroU64;
+
+use levada_extension::EntrySet;
+
 use super::encoding::{Reader, StateError, put, put_bytes};
 use super::list::{ListRule, ValueList};
 use super::sum::ExactSum;
+use super::tail::{GroupTails, Tails, WholeList, is_too_long};
 use crate::limits::SQL_VALUE_BYTES_MAX;
 
 /// The first byte of an accumulator has the version in its high bits, and flags in its low bits.
 const VERSION: u8 = 0x10;
 const HAS_STRING_KEY: u8 = 1;
+const HAS_SET: u8 = 2;
+/// No disk has room for more values. So sums of tails cannot overflow.
+const TAIL_MAX: u64 = 1 << 48;
 
 /// The parts that the aggregates of a query need.
 #[derive(Debug, Default)]
@@ -28,6 +36,7 @@ pub struct GroupState {
     pub(super) counts: Box<[u64]>,
     pub(super) sums: Box<[ExactSum]>,
     pub(super) lists: Box<[ValueList]>,
+    pub(super) tails: GroupTails,
 }
 
 impl GroupState {
@@ -36,7 +45,7 @@ impl GroupState {
     pub fn memory_bytes(&self) -> usize {
         let sums = self.sums.iter().map(|sum| size_of_val(sum) + sum.heap_bytes());
         let lists = self.lists.iter().map(|list| size_of_val(list) + list.heap_bytes());
-        size_of::<Self>() + size_of_val(&*self.counts) + sums.chain(lists).sum::<usize>()
+        size_of::<Self>() + size_of_val(&*self.counts) + self.tails.heap_bytes() + sums.chain(lists).sum::<usize>()
     }
 
     pub(super) fn new(layout: &Layout) -> Self {
@@ -45,6 +54,7 @@ impl GroupState {
             counts: vec![0; layout.counts].into(),
             sums: vec![ExactSum::default(); layout.sums].into(),
             lists: vec![ValueList::default(); layout.lists.len()].into(),
+            tails: GroupTails::default(),
         }
     }
 
@@ -53,8 +63,20 @@ impl GroupState {
         self.counts.fill(0);
         self.sums.fill(ExactSum::default());
         self.lists.iter_mut().for_each(ValueList::clear);
+        self.tails = GroupTails::default();
     }
 
+    /// A sorted list.
+    pub(super) fn whole_list<'a, 'e>(
+        &'a mut self,
+        index: usize,
+        layout: &'a Layout,
+        tails: &'a mut Tails<'e>,
+    ) -> WholeList<'a, 'e> {
+        WholeList { index, rule: &layout.lists[index], head: &mut self.lists[index], group: &mut self.tails, tails }
+    }
+
+    /// It ignores tails.
     pub(super) fn merge(&mut self, later: &Self, layout: &Layout) -> Result<(), StateError> {
         self.has_string_key |= later.has_string_key;
         for (count, later) in self.counts.iter_mut().zip(&later.counts) {
@@ -65,27 +87,42 @@ impl GroupState {
         lists.into_iter().try_for_each(|((list, later), rule)| list.merge(later, rule))
     }
 
-    /// Fails if the lists together are too large, so that many aggregates cannot multiply the limit of one.
+    /// Moves values to tails, where that is possible. Then it fails if the lists together are too large, so that many aggregates
+    /// cannot multiply the limit of one.
     #[inline]
-    pub(super) fn check_size(&self) -> Result<(), StateError> {
-        let bytes: usize = self.lists.iter().map(ValueList::stored_bytes).sum();
-        if bytes > SQL_VALUE_BYTES_MAX { Err(StateError::TooManyBytes) } else { Ok(()) }
+    pub(super) fn limit_size(&mut self, layout: &Layout, tails: &mut Tails<'_>) -> Result<(), StateError> {
+        let mut bytes = 0;
+        for (index, rule) in layout.lists.iter().enumerate() {
+            if !matches!(tails, Tails::None) && is_too_long(&self.lists[index], self.lists[index].len(), rule) {
+                self.whole_list(index, layout, tails).shorten_head()?;
+            }
+            bytes += self.lists[index].stored_bytes();
+        }
+        if bytes > SQL_VALUE_BYTES_MAX { Err(self.too_large(layout)) } else { Ok(()) }
     }
 
     /// `module` is the accumulator of the query's module.
-    pub(super) fn write(&self, module: Option<&[u8]>, out: &mut Vec<u8>) -> Result<(), StateError> {
+    pub(super) fn write(&self, layout: &Layout, module: Option<&[u8]>, out: &mut Vec<u8>) -> Result<(), StateError> {
         let start = out.len();
         out.push(VERSION | if self.has_string_key { HAS_STRING_KEY } else { 0 });
+        if let Some(set) = self.tails.set {
+            out[start] |= HAS_SET;
+            put(out, set.0.get());
+        }
         module.into_iter().for_each(|module| put_bytes(out, module));
         self.counts.iter().for_each(|count| put(out, *count));
         self.sums.iter().for_each(|sum| sum.write(out));
         self.lists.iter().for_each(|list| list.write(out));
-        if out.len() - start > SQL_VALUE_BYTES_MAX { Err(StateError::TooManyBytes) } else { Ok(()) }
+        if self.tails.set.is_some() {
+            self.lists.iter().for_each(|list| put(out, list.tail));
+        }
+        if out.len() - start > SQL_VALUE_BYTES_MAX { Err(self.too_large(layout)) } else { Ok(()) }
     }
 
     /// Replaces all parts, and keeps their memory.
     pub(super) fn read(&mut self, accumulator: &[u8], layout: &Layout) -> Result<(), StateError> {
-        let mut reader = after_head(accumulator)?;
+        let (set, mut reader) = read_start(accumulator)?;
+        self.tails.set = set;
         self.has_string_key = accumulator[0] & HAS_STRING_KEY != 0;
         if layout.has_module {
             reader.bytes()?;
@@ -97,18 +134,43 @@ impl GroupState {
             *sum = ExactSum::read(&mut reader)?;
         }
         self.lists.iter_mut().try_for_each(|list| list.read(&mut reader))?;
+        if set.is_some() {
+            for (list, rule) in self.lists.iter_mut().zip(&layout.lists) {
+                list.tail = reader.number()?;
+                if list.tail > if rule.keeps_all() { TAIL_MAX } else { 0 } {
+                    return Err(StateError::Damaged);
+                }
+            }
+        }
         if reader.0.is_empty() { Ok(()) } else { Err(StateError::Damaged) }
+    }
+
+    #[cold]
+    fn too_large(&self, layout: &Layout) -> StateError {
+        let largest = self.lists.iter().zip(&layout.lists).max_by_key(|(list, _)| list.stored_bytes());
+        match largest.is_some_and(|(list, rule)| is_too_long(list, list.len(), rule)) {
+            true => StateError::TooManyBytesWithoutEntries,
+            false => StateError::TooManyBytes,
+        }
     }
 }
 
 /// The module's accumulator in that of a query with a module.
 pub(super) fn module_part(accumulator: &[u8]) -> Result<&[u8], StateError> {
-    after_head(accumulator)?.bytes()
+    read_start(accumulator)?.1.bytes()
 }
 
-fn after_head(accumulator: &[u8]) -> Result<Reader<'_>, StateError> {
-    match accumulator {
-        [head, rest @ ..] if head & !HAS_STRING_KEY == VERSION && rest.len() < SQL_VALUE_BYTES_MAX => Ok(Reader(rest)),
-        _ => Err(StateError::Damaged),
+/// The set of an accumulator, and all that follows it.
+#[inline]
+pub(super) fn read_start(accumulator: &[u8]) -> Result<(Option<EntrySet>, Reader<'_>), StateError> {
+    let (first, rest) = accumulator.split_first().ok_or(StateError::Damaged)?;
+    if first & !(HAS_STRING_KEY | HAS_SET) != VERSION || rest.len() >= SQL_VALUE_BYTES_MAX {
+        return Err(StateError::Damaged);
     }
+    let mut reader = Reader(rest);
+    if first & HAS_SET == 0 {
+        return Ok((None, reader));
+    }
+    let number = NonZeroU64::new(reader.number()?).ok_or(StateError::Damaged)?;
+    Ok((Some(EntrySet(number)), reader))
 }

@@ -1,5 +1,8 @@
 //! Aggregates through the calls of [`Aggregator`]: tables of cases, and random rows against a naive model.
 
+mod entries;
+mod keys;
+
 use std::sync::Arc;
 
 use bytes::Bytes;

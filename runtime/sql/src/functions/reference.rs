@@ -23,8 +23,9 @@ const NOTES: [(&str, &str); 4] = [
         "Aggregates",
         "\
 Aggregates ignore NULL, unless their description says otherwise. Sums are exact, and a DOUBLE counts as its shortest decimal: the sum
-of 0.1 and 0.2 is 0.3 in any order. A JSON value that is no number counts as a failure, and is not in the sum. Over a table, `MIN`,
-`MAX`, `TOPK` and `TOPKDISTINCT` keep all values of a group. In the examples, `x` is 3, 1, NULL and 3.
+of 0.1 and 0.2 is 0.3 in any order. A JSON value that is no number counts as a failure, and is not in the sum. `COUNT_DISTINCT`
+keeps all different values of a group. Over a table, `MIN`, `MAX`, `TOPK` and `TOPKDISTINCT` keep them too. These values need
+[room](../sql.md#large-groups), but their number has no limit, except in sliding windows. In the examples, `x` is 3, 1, NULL and 3.
 ",
     ),
     ("Text", "Positions count from 1, in Unicode code points or in bytes.\n"),

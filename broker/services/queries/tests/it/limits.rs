@@ -41,6 +41,7 @@ fn a_query_ends_beyond_its_memory_and_one_with_a_limit_stays_within_it() {
         let too_large = [
             "SELECT * FROM s ORDER BY n",
             "SELECT n, COUNT(*) FROM s GROUP BY n",
+            "SELECT COUNT(DISTINCT LPAD(ROWKEY, 64, 'xxxxxxxx')) FROM s",
             "SELECT n, COUNT(*) FROM s GROUP BY n EMIT CHANGES",
             "SELECT COUNT(*) FROM s a JOIN s b ON a.n = b.n",
         ];
@@ -102,7 +103,7 @@ fn each_limit_of_a_text_or_a_value_ends_the_query() {
         (format!("SELECT {} FROM s", vec!["n + 1"; 1_001].join(", ")), "1000"),
         ("SELECT COLLECT_LIST(n) FROM s".to_owned(), "1000"),
         ("SELECT HISTOGRAM(ROWKEY) FROM s EMIT CHANGES".to_owned(), "1000"),
-        ("SELECT COUNT(DISTINCT LPAD(ROWKEY, 2000, 'xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx')) FROM s".to_owned(), ""),
+        ("SELECT TOPK(LPAD(ROWKEY, 2000, 'xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx'), 1000) FROM s".to_owned(), "1048576"),
         ("SELECT LPAD('', 2000000 + CAST(n AS INT), 'x') FROM s".to_owned(), "offset 0 of s"),
     ];
     on_one_node(async |node| {
