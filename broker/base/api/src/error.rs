@@ -97,6 +97,7 @@ codes! {
     PrincipalNotFound = "principal-not-found", 404, final, "The principal does not exist.";
     TokenNotFound = "token-not-found", 404, final, "The token does not exist, or was revoked.";
     WindowNotFound = "window-not-found", 404, final, "The state of the processor has no such key and window.";
+    BackupNotFound = "backup-not-found", 404, final, "The backup does not exist, or does not have the topic.";
     NoRecord = "no-record", 404, final, "The offset or the key has no record.";
     MethodNotAllowed = "method-not-allowed", 405, final, "The path does not support this method.";
     NotAcceptable = "not-acceptable", 406, final, "The response is not available in an accepted media type.";

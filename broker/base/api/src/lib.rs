@@ -94,8 +94,8 @@ pub use sql::{
     SqlChunk, SqlColumn, SqlColumns, SqlDone, SqlKind, SqlLine, SqlLineFields, SqlLineType, SqlRequest, SqlResult,
 };
 pub use store::{
-    Backup, BackupList, BadObject, BehindPartition, FailedUpload, IcebergTable, ObjectKind, Store, StoreCheck,
-    StoreState, StoreTotals, StoredBackup, Tier,
+    Backup, BackupList, BadObject, BehindPartition, FailedUpload, IcebergTable, ObjectKind, RestoreTopic,
+    RestoredOffsets, RestoredTopic, SavedOffset, Store, StoreCheck, StoreState, StoreTotals, StoredBackup, Tier,
 };
 pub use time::{read_time, timestamp_note};
 pub use topics::{

@@ -196,6 +196,68 @@ pub struct StoredBackup {
     pub bytes: u64,
 }
 
+/// A topic to restore from a backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"topic": "orders", "new_name": "orders-before"}))]
+pub struct RestoreTopic {
+    /// Its name in the backup.
+    pub topic: String,
+    /// The name of the new topic; `topic` if absent. No topic may have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub new_name: Option<String>,
+    /// The id of a backup, or the number in the middle of the id. If absent, the newest backup with records of the topic.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<String>,
+    /// If true, the new topic gets `retention.ms` -1, and so keeps the records that have expired since the backup.
+    #[serde(default)]
+    pub keep_expired: bool,
+    /// If true, the offsets of missing or damaged objects become gaps. Otherwise such an object fails the request.
+    #[serde(default)]
+    pub skip_damaged: bool,
+}
+
+/// A topic that was restored from a backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RestoredTopic {
+    /// The name of the new topic.
+    pub topic: String,
+    /// Its name in the backup.
+    pub source: String,
+    /// The id of the backup.
+    pub backup: String,
+    /// The time of the backup, in milliseconds since 1970. The topic has the records that were committed before.
+    pub time: i64,
+    /// The restored offsets, by partition.
+    pub partitions: Vec<RestoredOffsets>,
+    /// Where the groups were at the backup. No group has offsets in the new topic.
+    pub group_offsets: Vec<SavedOffset>,
+    /// What the topic lacks, and how it differs from the topic in the backup.
+    pub warnings: Vec<String>,
+}
+
+/// The restored offsets of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RestoredOffsets {
+    /// The partition.
+    pub partition: u32,
+    /// The first offset.
+    pub start_offset: u64,
+    /// The offset after the last one. The next new record gets it.
+    pub end_offset: u64,
+}
+
+/// A committed offset of a group in a backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SavedOffset {
+    /// The group.
+    pub group: String,
+    /// The partition.
+    pub partition: u32,
+    /// The next offset to read, within the restored offsets.
+    pub offset: u64,
+}
+
 /// The part of a partition that is in the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Tier {

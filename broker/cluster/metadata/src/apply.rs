@@ -129,6 +129,7 @@ impl Image {
             Command::ChangeTiers(entries) => Ok(self.change_tiers(entries)),
             Command::CommitTable { topic, version, commit } => Ok(self.commit_table(*topic, *version, commit)),
             Command::ChangeStore(change) => self.change_store(change),
+            Command::RestoreTopic(spec) => self.restore_topic(spec),
             Command::Rebalance(change) => Ok(self.change_rebalance(change)),
         }
     }
@@ -162,7 +163,7 @@ impl Image {
         Ok(Applied::Done)
     }
 
-    fn create(
+    pub(crate) fn create(
         &mut self,
         name: &TopicName,
         mut topic: TopicImage,

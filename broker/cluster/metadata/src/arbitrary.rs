@@ -122,6 +122,7 @@ impl Draw<'_> {
             4 => ChangeTrust(self.trust_change()),
             1 => ForgetAudit { before: self.below(image.audit.end() + 2) },
             10 => ChangeStore(self.store_change()),
+            4 => RestoreTopic(Box::new(self.restored_topic())),
             10 => ChangeTiers(self.list(1..3, Self::tier_entry)),
             3 => CommitTable { topic: topic.id, version: self.near(table_version), commit: self.table_commit() },
             3 => All(self.list(0..4, Self::command)),

@@ -16,7 +16,7 @@ use thiserror::Error;
 
 use crate::{
     Cycle, ModuleSetting, ModuleVersionImage, NodeRefusal, ProcessorSpec, RebalanceChange, Registration, ResetImage,
-    StateLayout, StoreChange, TableCommit, TierEntry,
+    RestoredTopicSpec, StateLayout, StoreChange, TableCommit, TierEntry,
 };
 
 /// A change of the metadata. The names of variants and fields are part of the serialized form.
@@ -251,6 +251,8 @@ pub enum Command {
     },
     /// Changes the identity, the owner or the backups of the object store.
     ChangeStore(StoreChange),
+    /// Creates a topic with the records of a backup, and spreads its replicas.
+    RestoreTopic(Box<RestoredTopicSpec>),
     /// Begins, continues or ends a rebalance.
     Rebalance(RebalanceChange),
     /// Applies a command that creates a topic or adds partitions, and spreads the replicas of that topic over the nodes. Without

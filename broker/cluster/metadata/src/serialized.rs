@@ -26,8 +26,10 @@ const STORE_FORMAT: u32 = 8;
 const UPKEEP_FORMAT: u32 = 9;
 /// It adds the health of the object store.
 const HEALTH_FORMAT: u32 = 10;
+/// It adds the restore of one topic.
+const RESTORE_TOPIC_FORMAT: u32 = 11;
 /// The newest format.
-const FORMAT: u32 = HEALTH_FORMAT;
+const FORMAT: u32 = RESTORE_TOPIC_FORMAT;
 
 /// Bytes that are no command or result that this version knows.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -90,6 +92,7 @@ impl Command {
             Self::AlterIsr(entries) if entries.iter().any(|entry| entry.change.epoch_start.is_some()) => {
                 EPOCH_START_FORMAT
             }
+            Self::RestoreTopic(_) | Self::ChangeStore(StoreChange::ReserveTopic { .. }) => RESTORE_TOPIC_FORMAT,
             Self::ChangeStore(StoreChange::ChangeHealth { .. }) => HEALTH_FORMAT,
             Self::ChangeTiers(_) | Self::CommitTable { .. } | Self::ChangeStore(_) => STORE_FORMAT,
             Self::Rebalance(_) | Self::Spread(_) | Self::SetListeners { .. } => UPKEEP_FORMAT,

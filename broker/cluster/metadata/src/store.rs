@@ -21,7 +21,8 @@ pub struct StoreImage {
     pub last_backup: Option<FinishedBackup>,
     /// Whether another cluster uses the store. Then this one publishes and deletes nothing.
     pub is_taken_over: bool,
-    /// Deleted topics that had rows, each with the [last number](Self::last_number) at its deletion.
+    /// Deleted topics that had rows, each with the [last number](Self::last_number) at its deletion. A topic that is being
+    /// restored counts as deleted until it exists, so a sweep keeps its objects.
     pub deletions: Vec<(TopicId, u64)>,
     /// What checks and sweeps have found. It is empty, and not stored, while a node does not know it.
     #[serde(default, skip_serializing_if = "StoreHealth::is_empty")]
@@ -89,6 +90,13 @@ pub enum StoreChange {
         /// The result.
         change: HealthChange,
     },
+    /// Keeps the objects of a topic that does not exist yet, for as long as the newest backup is kept.
+    ReserveTopic {
+        /// The store.
+        store: StoreId,
+        /// A new id.
+        topic: TopicId,
+    },
     /// Gives up all objects: the rows of all topics become empty.
     Forget {
         /// A new id, whose folder has its first object.
@@ -143,6 +151,9 @@ impl StoreImage {
                 self = Self { last_backup: self.last_backup, health: self.health, ..Self::new(store, generation) };
             }
             StoreChange::ChangeHealth { store, ref change } if store == self.id => self.health.apply(change),
+            StoreChange::ReserveTopic { store, topic } if store == self.id && !self.is_taken_over => {
+                self.deletions.push((topic, self.last_number()));
+            }
             StoreChange::Forget { id } if id != self.id => self = Self::new(id, 1),
             _ => return None,
         }

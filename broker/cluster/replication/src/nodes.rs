@@ -70,6 +70,9 @@ pub const COMMITTED_COUNTS_LEVEL: u32 = 9;
 /// From this feature level on, the change log of an SQL aggregate may have entries, and merges of sessions that are not complete.
 pub const ENTRIES_LEVEL: u32 = 10;
 
+/// From this feature level on, the metadata know the commands that restore one topic.
+pub const RESTORE_TOPIC_LEVEL: u32 = 10;
+
 /// All nodes that have ever joined. Removed ones stay, so that no id is given twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]

@@ -13,7 +13,8 @@ use crate::{Committed, CoordinatorRecord, Start};
 pub struct SavedGroup {
     /// Its name.
     pub name: GroupName,
-    pub(crate) offsets: Vec<(TopicPartition, Committed)>,
+    /// Its committed offsets.
+    pub offsets: Vec<(TopicPartition, Committed)>,
     pub(crate) starts: Vec<SavedStart>,
     pub(crate) session_timeout_ms: Option<u64>,
 }

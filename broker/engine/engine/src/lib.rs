@@ -103,7 +103,7 @@ pub use levada_module_registry::{
 pub use levada_topic_catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState, leader_deadline, refresh_marks};
 pub use node::broadcast::ANSWER_WAIT_MAX;
 pub use read::Sections;
-pub use restore::{NewDirectory, NewDirectoryError, NewLog};
+pub use restore::{NewDirectory, NewDirectoryError, NewLog, RestoredLogs};
 pub use services::handle::{CommandError, EngineHandle};
 pub use services::service::Service;
 pub use write::dead_letters::{DeadLetterError, Origin, RecordLocation};

@@ -1,8 +1,11 @@
-//! Writes a new data directory for a restore, without an engine. Not here: what goes into it (`levada_backup`).
+//! Writes a new data directory for a restore, without an engine. Not here: what goes into it (`levada_backup`), and the
+//! restore of one topic into a running cluster (`topic`).
+
+mod topic;
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +25,7 @@ use levada_partition::{DirectoryOptions, LogDirectory};
 use levada_replication::ClusterTiming;
 use thiserror::Error;
 
+pub use self::topic::RestoredLogs;
 use crate::coordinators::groups::GroupKind;
 use crate::coordinators::shards::{Entry, Kind, index_of};
 use crate::node::start;
@@ -35,7 +39,7 @@ pub struct NewDirectory {
     data_dir: PathBuf,
 }
 
-/// The log of a partition in a [`NewDirectory`]. All calls block.
+/// The log of a partition in a [`NewDirectory`] or in [`RestoredLogs`]. All calls block.
 pub struct NewLog {
     log: PartitionLog,
     leader_epoch: LeaderEpoch,
@@ -98,15 +102,9 @@ impl NewDirectory {
         partition: PartitionIndex,
         base: Offset,
     ) -> Result<NewLog, NewDirectoryError> {
-        let path = self.logs.partition_dir(topic.id, partition);
-        for folder in [&self.logs.topic_dir(topic.id), &path] {
-            start::create_dir(&**self.logs.storage(), folder).map_err(Arc::new)?;
-        }
-        let options = self.logs.log_options(&TopicConfig::new(&topic.config)?, false);
-        let (mut log, _) = self.logs.open_log(&path, LogIdentity { topic: topic.id, partition }, options, false)?;
-        log.begin_from(&LogSnapshot::empty(base))?;
-        let leader_epoch = topic.partitions[partition.0 as usize].leader_epoch;
-        Ok(NewLog { log, leader_epoch, now: self.logs.now(), aborted: Vec::new() })
+        let folder = self.logs.topic_dir(topic.id);
+        start::create_dir(&**self.logs.storage(), &folder).map_err(Arc::new)?;
+        NewLog::create(&self.logs, &folder, topic, partition, base)
     }
 
     /// Writes the logs from which the coordinators load these groups. For `end_of`, see [`SavedGroup::records`].
@@ -159,6 +157,23 @@ impl NewDirectory {
 }
 
 impl NewLog {
+    /// Creates the log in the `folder` of its topic.
+    fn create(
+        logs: &LogDirectory,
+        folder: &Path,
+        topic: &TopicImage,
+        partition: PartitionIndex,
+        base: Offset,
+    ) -> Result<Self, NewDirectoryError> {
+        let path = folder.join(partition.to_string());
+        start::create_dir(&**logs.storage(), &path).map_err(Arc::new)?;
+        let options = logs.log_options(&TopicConfig::new(&topic.config)?, false);
+        let (mut log, _) = logs.open_log(&path, LogIdentity { topic: topic.id, partition }, options, false)?;
+        log.begin_from(&LogSnapshot::empty(base))?;
+        let leader_epoch = topic.partitions[partition.0 as usize].leader_epoch;
+        Ok(Self { log, leader_epoch, now: logs.now(), aborted: Vec::new() })
+    }
+
     /// Appends batches as a leader has stored them. Retention counts their age from `appended_at`.
     pub fn append(&mut self, chunk: ReadChunk, appended_at: Timestamp) -> Result<(), NewDirectoryError> {
         for batch in chunk.batches {

@@ -27,7 +27,7 @@ mod truncate;
 mod types;
 
 pub(crate) use describe::{describe, describe_tier, inspect, try_catch_up};
-pub(crate) use directories::remove_old_aside;
+pub(crate) use directories::{remove as remove_directory, remove_old_aside, restoring_dir};
 pub(crate) use full_disk::Reserve;
 pub(crate) use reconcile::Reconciler;
 pub(crate) use retention::apply_retention;

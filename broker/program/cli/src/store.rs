@@ -1,7 +1,8 @@
-//! `levada store`: shows the object store, makes and lists backups, and changes its owner. Not here: a restore (`restore.rs`), and
-//! a check (`verify.rs`).
+//! `levada store`: shows the object store, makes and lists backups, and changes its owner. Not here: restores (`restore.rs`,
+//! `restore_topic.rs`), and a check (`verify.rs`).
 
 mod restore;
+mod restore_topic;
 mod verify;
 
 use std::process::ExitCode;
@@ -35,6 +36,8 @@ pub(crate) enum StoreCommand {
     Backups(StoreArgs),
     /// Build the first node of a new cluster from a backup. This needs no broker.
     Restore(restore::RestoreCommand),
+    /// Restore one topic from a backup into the running cluster, under its own or another name.
+    RestoreTopic(restore_topic::RestoreTopicCommand),
     /// Make this cluster the owner of its store again, after a restore or a copy of a data directory has taken it over.
     TakeOver,
     /// Give up a lost store, and continue with an empty one at the same URL.
@@ -101,6 +104,9 @@ pub(crate) async fn run(
         StoreCommand::Verify(command) => return verify::run(command, &connection.client().await?, printer).await,
         StoreCommand::Backups(store) => return list_backups(&store, connection, printer).await,
         StoreCommand::Restore(command) => return restore::run(command, printer).await,
+        StoreCommand::RestoreTopic(command) => {
+            return restore_topic::run(command, &connection.client().await?, printer).await;
+        }
     };
     printer.result(&store, store_text(&store))?;
     Ok(ExitCode::SUCCESS)

@@ -1,6 +1,6 @@
-//! Requests about the object store: describe it, check it, make and list backups, take it over, forget it.
+//! Requests about the object store: describe it, check it, make and list backups, restore a topic, take it over, forget it.
 
-use levada_api::{Backup, BackupList, Store, StoreCheck, StoredBackup};
+use levada_api::{Backup, BackupList, RestoreTopic, RestoredTopic, Store, StoreCheck, StoredBackup};
 use reqwest::Method;
 
 use crate::{Client, ClientError};
@@ -30,6 +30,11 @@ impl Client {
     pub async fn backups(&self) -> Result<Vec<StoredBackup>, ClientError> {
         let list: BackupList = self.send_for_json(self.request(Method::GET, &["v1", "store", "backups"])?).await?;
         Ok(list.backups)
+    }
+
+    /// Creates a topic from a backup. It waits until the broker has copied the records.
+    pub async fn restore_topic(&self, topic: &RestoreTopic) -> Result<RestoredTopic, ClientError> {
+        self.send_for_json(self.patient(Method::POST, &["v1", "store", "restore-topic"])?.json(topic)).await
     }
 
     /// Makes this cluster the owner of its store again. Another cluster that uses the store stops its uploads.

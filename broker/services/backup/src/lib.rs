@@ -20,6 +20,7 @@ mod sweep;
 
 // The service as a whole, and its calls.
 mod calls;
+mod restore_topic;
 mod schedule;
 mod service;
 
@@ -32,5 +33,6 @@ pub use repair::{Verified, VerifyOptions};
 pub use restore::{
     BehindPartition, RestoreOptions, RestoreProgress, RestoreReport, RestoreStep, list_backups, restore,
 };
+pub use restore_topic::{RestoreTopic, RestoreTopicError};
 pub use schedule::BackupOptions;
 pub use service::BackupService;

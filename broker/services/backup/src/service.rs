@@ -18,6 +18,8 @@ pub struct BackupService {
     pub(crate) health: Arc<Health>,
     /// Locked by the check on request that runs, which bounds their memory.
     pub(crate) verifying: tokio::sync::Mutex<()>,
+    /// Locked by the restore of a topic that runs, for the same reason.
+    pub(crate) restoring: tokio::sync::Mutex<()>,
     options: BackupOptions,
     /// The regular backups and sweeps. Empty before the start, and none after the stop.
     tasks: Mutex<Option<JoinSet<()>>>,
@@ -30,6 +32,7 @@ impl BackupService {
         Self {
             health: Arc::new(Health::new(engine.clone())),
             verifying: ().into(),
+            restoring: ().into(),
             engine,
             options,
             tasks: Mutex::new(Some(JoinSet::new())),

@@ -1,11 +1,11 @@
 //! Random changes of the object store, of tiers and of tables.
 
-use levada_model::{BackupId, Offset, PartitionIndex, StoreId};
+use levada_model::{BackupId, Incarnation, LeaderEpoch, Offset, PartitionIndex, StoreId, TierConfig, TopicId};
 
 use super::draw::{Draw, one_of};
 use crate::{
-    BadObject, FinishedBackup, HealthChange, ObjectKind, Stage, StoreChange, StoreImage, TableCommit, TablePosition,
-    TierChange, TierEntry, WholeCheck,
+    BadObject, FinishedBackup, HealthChange, ObjectKind, RestoredPartition, RestoredTopicSpec, Stage, StoreChange,
+    StoreImage, TableCommit, TablePosition, TierChange, TierEntry, TierRow, WholeCheck,
 };
 
 impl Draw<'_> {
@@ -26,8 +26,40 @@ impl Draw<'_> {
             1 => MarkTakenOver { store, generation },
             2 => TakeOver { store, generation: generation + 1 },
             4 => ChangeHealth { store, change: self.health_change() },
+            3 => ReserveTopic { store, topic: TopicId(self.id()) },
             1 => Forget { id: self.pick(&[new, current.id]) },
         })
+    }
+
+    pub(super) fn restored_topic(&mut self) -> RestoredTopicSpec {
+        let (image, unknown, node) = (self.image, TopicId(self.id()), self.node());
+        // The id of a deleted topic is never used again.
+        let reserved = image.store.iter().flat_map(|store| &store.deletions).map(|(id, _)| *id);
+        let reserved = reserved.filter(|id| !image.deletions.contains_key(id));
+        let mut stages = vec![Stage::Active; self.below(4)];
+        if !stages.is_empty() {
+            stages.extend(self.maybe(|draw| draw.pick(&[Stage::Retiring, Stage::Dropped])));
+        }
+        let incarnation = image.nodes.get(node).map_or(0, |node| node.incarnation.0);
+        let mut config = self.list(0..3, Self::setting);
+        config.push((TierConfig::ENABLE.to_owned(), true.into()));
+        RestoredTopicSpec {
+            name: self.topic_name(),
+            id: self.existing(reserved, unknown),
+            source: self.topic_name(),
+            backup: BackupId { generation: 1, number: 1, random: 0 },
+            config: config.into_iter().collect(),
+            partitions: stages.into_iter().map(|stage| self.restored_partition(stage)).collect(),
+            holder: self.maybe(|draw| (node, Incarnation(draw.near(incarnation)))),
+        }
+    }
+
+    fn restored_partition(&mut self, stage: Stage) -> RestoredPartition {
+        let mut tier = TierRow::default();
+        if stage != Stage::Dropped && self.one_in(2) {
+            tier = TierRow { start: Some(Offset(1)), end: Offset(3), manifest: Some(self.text().into()), ..tier };
+        }
+        RestoredPartition { stage, leader_epoch: LeaderEpoch(self.below(3)), start_at: Offset(self.below(2)), tier }
     }
 
     pub(super) fn tier_entry(&mut self) -> TierEntry {

@@ -144,6 +144,7 @@ impl Naive {
                 true
             }
             Command::ChangeStore(change) => self.store.apply(change),
+            Command::RestoreTopic(spec) => self.restore_topic(spec, before),
             Command::ChangeTiers(entries) => {
                 assert_eq!(applied, Some(Applied::Rows { changed: self.store.change_tiers(entries, before) }));
                 true

@@ -189,6 +189,24 @@ fn the_bytes_of_the_listeners_of_a_node_stay_as_they_are() {
 }
 
 #[test]
+fn the_bytes_of_the_restore_of_a_topic_stay_as_they_are() {
+    let id = "00000000-0000-0000-0000-000000000001";
+    let tier = r#"{"version":0,"start":2,"end":5,"last_epoch":1,"bytes":70,"manifest":"m","has_dead_entries":false}"#;
+    let partitions = format!(r#"[{{"stage":"active","leader_epoch":2,"start_at":0,"tier":{tier}}}]"#);
+    let origin = r#""source":"a","backup":"0000000001-0000000002-0000000000000003""#;
+    for command in [
+        format!(r#"{{"change_store":{{"reserve_topic":{{"store":"{id}","topic":"{id}"}}}}}}"#),
+        format!(
+            r#"{{"restore_topic":{{"name":"b","id":"{id}",{origin},"config":{{}},"partitions":{partitions},"holder":[2,3]}}}}"#
+        ),
+    ] {
+        let bytes = format!(r#"{{"format":11,"command":{command}}}"#);
+        let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
+        assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
+    }
+}
+
+#[test]
 fn the_bytes_of_results_stay_as_they_are() {
     let missing = ModuleRef { name: module(), version: None };
     let results = [
@@ -215,8 +233,8 @@ fn the_bytes_of_results_stay_as_they_are() {
 
 #[test]
 fn an_unknown_form_is_an_error() {
-    let newer = Command::from_bytes(br#"{"format":11,"anything":[]}"#);
-    assert_eq!(newer, Err(SerializedError::NewerFormat { format: 11 }));
+    let newer = Command::from_bytes(br#"{"format":12,"anything":[]}"#);
+    assert_eq!(newer, Err(SerializedError::NewerFormat { format: 12 }));
     for unknown in [
         r#"{"format":3,"command":{"rename_topic":{"name":"a"}}}"#,
         r#"{"format":3,"command":{"delete_topic":{"name":"a","force":true}}}"#,

@@ -40,6 +40,9 @@ fn actions(command: &Command, image: &Image) -> Vec<(&'static str, String)> {
             ("alter topic", format!("{name}: {}", changed.collect::<Vec<_>>().join(", ")))
         }
         Command::DeleteTopic { name } => ("delete topic", name.to_string()),
+        Command::RestoreTopic(spec) => {
+            ("restore topic", format!("{}: {} of backup {}", spec.name, spec.source, spec.backup))
+        }
         Command::PutModule { name, version, activate, .. } => {
             ("put module", format!("{name}: {}{}", version.digest, if *activate { ", active" } else { "" }))
         }

@@ -47,10 +47,15 @@ impl Context {
         } else {
             return Ok(config);
         };
+        self.check_shared_store(turned_on).map(|()| config)
+    }
+
+    /// Checks that all nodes reach the store, which `user` needs.
+    pub(crate) fn check_shared_store(&self, user: &str) -> Result<(), TopicError> {
         if self.has_shared_store() {
-            return Ok(config);
+            return Ok(());
         }
-        Err(TopicError::StoreRequired(format!("{turned_on} needs an object store that all nodes reach; {SHARE_STORE}")))
+        Err(TopicError::StoreRequired(format!("{user} needs an object store that all nodes reach; {SHARE_STORE}")))
     }
 
     /// Checks that a further node could read what is in the store.

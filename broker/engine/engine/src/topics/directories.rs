@@ -27,6 +27,11 @@ pub(crate) fn remove_old_aside(directory: &LogDirectory) -> Result<(), StorageEr
     Ok(())
 }
 
+/// The folder for the logs of topics that are being restored. Each start removes it.
+pub(crate) fn restoring_dir(directory: &LogDirectory) -> PathBuf {
+    directory.logs_dir().with_file_name("restoring")
+}
+
 /// Creates missing directories of a topic and these partitions, with one sync for all. Returns those that were missing.
 pub(super) fn create(
     directory: &LogDirectory,
@@ -50,7 +55,7 @@ pub(super) fn create(
 }
 
 /// Removes a directory and all in it, if it exists.
-pub(super) fn remove(directory: &LogDirectory, path: &Path) -> Result<(), StorageError> {
+pub(crate) fn remove(directory: &LogDirectory, path: &Path) -> Result<(), StorageError> {
     match directory.storage().remove_dir_all(path) {
         Ok(()) => sync_parent(directory, path),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),

@@ -102,6 +102,7 @@ impl Reconciler {
             tracing::info!(topic = %name, id = %id, "finishing the deletion of a topic");
             directories::remove(&self.directory, &self.directory.topic_dir(*id))?;
         }
+        directories::remove(&self.directory, &directories::restoring_dir(&self.directory))?;
         directories::clear_unknown(&self.directory, &image, self.metadata.node())?;
         let differences = image.topics.iter().map(|(name, topic)| self.difference(name, topic, &image));
         let differences = differences.collect::<Result<Vec<_>, _>>()?;

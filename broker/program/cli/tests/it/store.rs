@@ -75,6 +75,37 @@ fn records_leave_the_disk_and_come_back_with_a_restore_that_takes_the_store_over
 }
 
 #[test]
+fn one_topic_comes_back_into_the_running_broker_under_its_own_or_another_name() {
+    let dir = TempDir::new().expect("a temporary directory");
+    let server =
+        Server::on(&dir.path().join("data"), &[&format!("--store-url=file://{}/bucket", dir.path().display())]);
+    server.levada(&["topic", "create", "users", "--config", "cleanup.policy=compact"]).ok();
+    server.pipe(&["produce", "users", "--key", "ann"], "7\n").ok();
+    server.pipe(&["produce", "orders"], "1\n2\n").ok();
+    server.levada(&["consume", "orders", "--group", "billing"]).ok();
+    let backup = describe(&server, &["store", "backup"])["id"].as_str().expect("an id").to_owned();
+    let taken = server.levada(&["store", "restore-topic", "orders"]).failed(1);
+    assert!(taken.contains("topic-exists") && taken.contains("--as"), "{taken}");
+    server.levada(&["topic", "delete", "orders", "--yes"]).ok();
+    server.levada(&["store", "backup"]).ok();
+
+    let text = server.levada(&["store", "restore-topic", "orders"]).ok();
+    assert!(
+        text.contains(&format!("restored topic orders from backup {backup}")) && text.contains("billing"),
+        "{text}"
+    );
+    server.pipe(&["produce", "orders"], "3\n").ok();
+    assert_eq!(server.levada(&["consume", "orders"]).ok(), "1\n2\n3\n");
+
+    let number = backup.split('-').nth(1).expect("a number").trim_start_matches('0');
+    let copy = describe(&server, &["store", "restore-topic", "users", "--as", "old-users", "--backup", number]);
+    assert_eq!((&copy["topic"], &copy["backup"]), (&json!("old-users"), &json!(backup)));
+    assert_eq!(server.levada(&["consume", "old-users"]).ok(), "7\n");
+    let unknown = server.levada(&["store", "restore-topic", "order"]).failed(1);
+    assert!(unknown.contains("backup-not-found") && unknown.contains("orders, users"), "{unknown}");
+}
+
+#[test]
 fn a_bad_object_fails_each_command_that_names_it_until_it_is_repaired_or_skipped() {
     let dir = TempDir::new().expect("a temporary directory");
     let (bucket, restored) = (dir.path().join("bucket"), dir.path().join("restored"));

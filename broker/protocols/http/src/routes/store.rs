@@ -1,20 +1,22 @@
-//! The object store: its state, its check, its backups and its owner. Not here: a restore, which runs without a broker.
+//! The object store: its state, its check, its backups and its owner. Not here: the restore of a whole cluster, which runs
+//! without a broker.
 
 use std::time::Duration;
 
 use http::StatusCode;
 use levada_api::{
-    Backup, BackupList, BadObject, BehindPartition, ErrorCode, ObjectKind, Problem, Store, StoreCheck, StoreTotals,
-    StoredBackup,
+    Backup, BackupList, BadObject, BehindPartition, ErrorCode, ObjectKind, Problem, RestoreTopic, RestoredTopic, Store,
+    StoreCheck, StoreTotals, StoredBackup,
 };
 use levada_backup::{BackupSummary, StoreDescription, VerifyOptions};
 use levada_engine::Engine;
 use levada_model::limits::LIST_LIMIT_MAX;
-use levada_model::{Principal, TableConfig, TierConfig};
+use levada_model::{Principal, TableConfig, TierConfig, TopicName};
 
 use crate::backend::Backend;
 use crate::openapi::{ApiRouter, operation};
-use crate::request::{AcceptsJson, NoParams, Params};
+use crate::problems::topic_name;
+use crate::request::{AcceptsJson, JsonBody, NoParams, Params};
 use crate::response::{Json, ProblemResponse};
 use crate::state::{Caller, OpenBackend};
 
@@ -25,6 +27,7 @@ pub(super) fn routes() -> ApiRouter {
         .route(operation!(verify))
         .route(operation!(back_up))
         .route(operation!(list_backups))
+        .route(operation!(restore_topic))
         .route(operation!(take_over))
         .route(operation!(forget))
         .require_json()
@@ -114,6 +117,36 @@ async fn list_backups(
     Ok(Json(BackupList { backups: backup_service.list_backups(&who).await?.iter().map(stored_backup).collect() }))
 }
 
+/// Restore one topic from a backup
+///
+/// The new topic gets the settings of the topic in the backup, and its own copy of the records, with the same offsets and times.
+/// The response comes when the copy is complete. Only then does the topic exist, so an interrupted request can be repeated.
+#[utoipa::path(post, path = "/v1/store/restore-topic", operation_id = "restore_topic", tag = "Object store",
+    request_body = RestoreTopic,
+    responses(
+        (status = 201, description = "The topic is created", body = RestoredTopic),
+        (status = 404, description = "`backup-not-found`: the backup does not exist, or does not have the topic"),
+        (status = 409, description = "`topic-exists`, `store-unused`, `store-required`, `store-taken-over`; `store-conflict`: the \
+            topic had no tier, or the backup has expired meanwhile"),
+        (status = 422, description = "`invalid-field`, `reserved-topic-name`"),
+        (status = 503, description = "`store-unavailable`, `store-damaged`, `disk-low`, `upgrade-pending`, `no-quorum` or a similar code"),
+    ))]
+async fn restore_topic(
+    OpenBackend(Backend { backup_service, .. }): OpenBackend,
+    Caller(who): Caller,
+    _: NoParams,
+    JsonBody(body): JsonBody<RestoreTopic>,
+) -> Result<(StatusCode, Json<RestoredTopic>), ProblemResponse> {
+    let request = levada_backup::RestoreTopic {
+        source: name_at(&body.topic, "/topic")?,
+        name: name_at(body.new_name.as_ref().unwrap_or(&body.topic), "/new_name")?,
+        backup: body.backup,
+        skips_damaged: body.skip_damaged,
+        keeps_expired: body.keep_expired,
+    };
+    Ok((StatusCode::CREATED, Json(backup_service.restore_topic(&who, request).await?)))
+}
+
 /// Make this cluster the owner of the store again
 ///
 /// A restore or a copied data directory takes the store over. After this request, the other cluster stops its uploads instead.
@@ -196,6 +229,10 @@ async fn totals(engine: &Engine) -> StoreTotals {
             return totals;
         }
     }
+}
+
+fn name_at(text: &str, pointer: &str) -> Result<TopicName, Problem> {
+    TopicName::new(text).map_err(|error| topic_name(&error).at(pointer, error.to_string()))
 }
 
 fn stored_backup(backup: &BackupSummary) -> StoredBackup {

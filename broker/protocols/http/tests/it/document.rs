@@ -43,6 +43,7 @@ const VERBS: &[&str] = &[
     "reject",
     "remove",
     "reset",
+    "restore",
     "resume",
     "secure",
     "revoke",

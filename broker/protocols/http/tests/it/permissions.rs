@@ -91,6 +91,8 @@ async fn prepare(broker: &Secured, token: &str) -> Vec<(&'static str, String)> {
         .json(Method::POST, "/v1/topics", &json!({ "name": "tabled", "config": { "iceberg.enable": true } }))
         .await
         .expect(201);
+    let tiered = json!({ "name": "tiered", "config": { "remote.storage.enable": true } });
+    broker.json(Method::POST, "/v1/topics", &tiered).await.expect(201);
     // It waits for the first commit, which changes the list of topics.
     broker.get("/iceberg/v1/namespaces/topics/tables/tabled").await.expect(200);
     modules::store(broker, "in", &["a"]).await;

@@ -7,6 +7,7 @@ mod restores;
 mod secrets;
 mod seeds;
 mod sweeps;
+mod topics;
 
 use std::ops::Range;
 use std::time::Duration;

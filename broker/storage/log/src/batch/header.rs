@@ -398,6 +398,11 @@ pub(super) fn without_records(of: i16) -> i16 {
     of & !(COMPRESSION_BITS | DELETE_HORIZON_BIT)
 }
 
+/// The attribute bits `of` a batch that no longer belongs to a transaction.
+pub(super) fn without_transaction(of: i16) -> i16 {
+    of & !TRANSACTIONAL_BIT
+}
+
 /// The attribute bits of a batch to be built.
 pub(super) fn attributes(compression: Compression, transactional: bool, control: bool) -> i16 {
     let compression = match compression {

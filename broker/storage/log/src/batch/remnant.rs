@@ -4,6 +4,7 @@
 //! records stay.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use bytes::{BufMut, BytesMut};
 use levada_model::{LeaderEpoch, Offset, ProducerEpoch, Sequence, Timestamp, limits};
@@ -106,6 +107,34 @@ impl Batch {
         let skipped = u32::try_from(from.0.checked_sub(header.base_offset.0)?).ok()?;
         let delta = header.last_offset_delta.checked_sub(skipped)?;
         (header.record_count == 0 && skipped > 0).then(|| cover(from, delta, header.leader_epoch, header.is_lost()))
+    }
+
+    /// The same records, as if no producer and no transaction had written them. Of a marker, and of a batch that
+    /// `is_aborted`, only a cover is left.
+    #[must_use]
+    pub fn without_producer(&self, is_aborted: bool) -> Self {
+        let mut head = *self.header();
+        if head.producer_id.is_none() {
+            return self.clone();
+        }
+        if is_aborted || head.is_control() || head.record_count == 0 {
+            return cover(head.base_offset, head.last_offset_delta, head.leader_epoch, false);
+        }
+        head.attributes = header::without_transaction(head.attributes);
+        (head.producer_id, head.producer_epoch, head.base_sequence) = (None, ProducerEpoch(-1), Sequence(-1));
+        sealed(head, BytesMut::from(&self.bytes()[..]))
+    }
+
+    /// Batches that mark these offsets as lost.
+    #[must_use]
+    pub fn cover_lost(offsets: Range<Offset>, leader_epoch: LeaderEpoch) -> Vec<Self> {
+        let deltas_max = i32::MAX.unsigned_abs();
+        let bases = (offsets.start.0..offsets.end.0).step_by(deltas_max as usize + 1);
+        bases
+            .map(|base| {
+                cover(Offset(base), (offsets.end.0 - base - 1).min(deltas_max.into()) as u32, leader_epoch, true)
+            })
+            .collect()
     }
 }
 

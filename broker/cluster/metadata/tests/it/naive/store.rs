@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_metadata::{
-    HealthChange, Image, Stage, StoreChange, StoreHealth, StoreImage, TableCommit, TierChange, TierEntry, TopicImage,
+    HealthChange, Image, RestoredTopicSpec, Stage, StoreChange, StoreHealth, StoreImage, TableCommit, TierChange,
+    TierEntry, TopicImage,
 };
 use levada_model::{Offset, PartitionIndex, TopicId};
 
@@ -59,6 +60,9 @@ impl NaiveStore {
                 own.deletions.clear();
             }
             StoreChange::ChangeHealth { change, .. } => change_health(&mut own.health, change),
+            StoreChange::ReserveTopic { topic, .. } => {
+                own.deletions.push((*topic, own.backups.last().map_or(0, |last| last.number)));
+            }
             StoreChange::Forget { id } => {
                 *own = StoreImage::new(*id, 1);
                 self.tiers.clear();
@@ -66,6 +70,20 @@ impl NaiveStore {
             }
         }
         true
+    }
+
+    pub(super) fn has_reserved(&self, topic: TopicId) -> bool {
+        self.is_owner() && self.store.iter().flat_map(|own| &own.deletions).any(|(id, _)| *id == topic)
+    }
+
+    pub(super) fn add_restored(&mut self, spec: &RestoredTopicSpec) {
+        self.store.as_mut().expect("it has the reservation").deletions.retain(|(id, _)| *id != spec.id);
+        for (partition, row) in (0..).map(PartitionIndex).zip(&spec.partitions) {
+            if let Some(start) = row.tier.start {
+                let tier = NaiveTier { start, end: row.tier.end, manifest: row.tier.manifest.clone() };
+                self.tiers.insert((spec.id, partition), tier);
+            }
+        }
     }
 
     /// Returns the number of the entries that are taken.
@@ -174,6 +192,7 @@ fn allows(own: &StoreImage, change: &StoreChange) -> bool {
         StoreChange::MarkTakenOver { store, generation } => (store, generation) == current,
         StoreChange::TakeOver { store, generation } => store == own.id && generation > own.generation,
         StoreChange::ChangeHealth { store, .. } => store == own.id,
+        StoreChange::ReserveTopic { store, .. } => store == own.id && !own.is_taken_over,
         StoreChange::Forget { id } => id != own.id,
     }
 }

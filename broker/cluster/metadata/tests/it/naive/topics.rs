@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use levada_metadata::{Command, Image, Stage};
+use levada_metadata::{Command, Image, RestoredTopicSpec, Stage};
 use levada_model::limits;
 use serde_json::Value;
 
@@ -107,6 +107,33 @@ impl Naive {
             }
             other => unreachable!("{other:?} is not about topics"),
         }
+    }
+
+    /// Whether the command is taken.
+    pub(super) fn restore_topic(&mut self, spec: &RestoredTopicSpec, before: &Image) -> bool {
+        let has_logs = spec.holder.is_none_or(|(node, incarnation)| {
+            before.nodes.get(node).is_some_and(|node| node.is_live && node.incarnation == incarnation)
+        });
+        let create = Command::CreateTopic {
+            name: spec.name.clone(),
+            id: spec.id,
+            partitions: spec.partitions.iter().map(|row| u32::from(row.stage == Stage::Active)).sum(),
+            config: spec.config.clone(),
+            assignments: Vec::new(),
+        };
+        if !has_logs || !self.store.has_reserved(spec.id) || !self.change_topics(&create) {
+            return false;
+        }
+        let topic = self.topics.get_mut(spec.name.as_str()).expect("it was created");
+        for (index, row) in (0..).zip(&spec.partitions) {
+            topic.epochs.insert(index, row.leader_epoch.0);
+            topic.ends.insert(index, row.start_at.0);
+            if row.stage == Stage::Retiring {
+                topic.retiring.insert(index);
+            }
+        }
+        self.store.add_restored(spec);
+        true
     }
 
     pub(super) fn copy_epochs(&mut self, image: &Image) {

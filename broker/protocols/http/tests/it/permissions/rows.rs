@@ -188,6 +188,7 @@ pub(super) const ROWS: &[Row] = &[
     ("GET /v1/store/backups", MANAGES, Status(200)),
     ("POST /v1/store/backups", MANAGES, Status(201)),
     ("POST /v1/store/verify", MANAGES, Status(200)),
+    (r#"POST /v1/store/restore-topic {"topic": "tiered", "new_name": "back"}"#, &["alter cluster", "read topic tiered", "create topic back"], Status(201)),
     ("POST /v1/store/take-over", MANAGES, Status(200)),
     // The last row, because the table then begins again, and changes its topic's description.
     ("DELETE /v1/store?accept_loss=true", MANAGES, Status(200)),

@@ -1,4 +1,4 @@
-//! The object store: unused, with a tier and a table, damaged, and lost.
+//! The object store: unused, with a tier and a table, with a restored topic, damaged, and lost.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,6 +21,7 @@ pub(crate) async fn run(harness: &Harness) {
     with_a_tier(&own).await;
     while_it_is_damaged(&own, &bucket).await;
     with_a_table(&own).await;
+    with_a_restored_topic(&own).await;
     while_it_is_lost(&own, &bucket).await;
 }
 
@@ -117,6 +118,28 @@ async fn with_a_table(harness: &Harness) {
     assert!(Path::new(location.expect("a URL")).is_file());
     assert_eq!(harness.metric("levada_table_rows{topic=\"local\"}").await, 2);
     assert_eq!(describe(harness, "/v1/store").await["totals"]["tables"], 1);
+}
+
+async fn with_a_restored_topic(harness: &Harness) {
+    let backup = post(harness, "/v1/store/backups").await.expect(201).json();
+    let path = "/v1/store/restore-topic";
+    for (body, status, code) in [
+        (json!({ "topic": "a b" }), 400, "invalid-topic-name"),
+        (json!({ "topic": "unknown" }), 404, "backup-not-found"),
+        (json!({ "topic": "tiered", "new_name": "copy", "backup": "99" }), 404, "backup-not-found"),
+        (json!({ "topic": "tiered" }), 409, "topic-exists"),
+        (json!({ "topic": "local", "new_name": "copy" }), 409, "store-conflict"),
+        (json!({ "topic": "tiered", "new_name": "__audit" }), 422, "reserved-topic-name"),
+    ] {
+        assert_eq!(harness.json(Method::POST, path, &body).await.expect(status).code(), code, "{body}");
+    }
+    let restored = harness.json(Method::POST, path, &json!({ "topic": "tiered", "new_name": "copy" })).await;
+    let expected = json!({
+        "topic": "copy", "source": "tiered", "backup": backup["id"], "time": backup["time"],
+        "partitions": [{ "partition": 0, "start_offset": 0, "end_offset": 4 }], "group_offsets": [], "warnings": [],
+    });
+    assert_eq!(restored.expect(201).json(), expected);
+    assert_eq!(describe(harness, "/v1/topics/copy").await["partitions"][0]["tier"]["end_offset"], 4);
 }
 
 async fn while_it_is_lost(harness: &Harness, bucket: &Path) {

@@ -1,0 +1,93 @@
+//! Creates a topic that has the records of a backup. Not here: how the records are copied (`levada_backup`).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use levada_model::{BackupId, Incarnation, LeaderEpoch, NodeId, Offset, TopicId, TopicName};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::replicas::NewReplicas;
+use crate::{Applied, Image, PartitionImage, Refusal, Stage, TierRow, TopicImage};
+
+/// A new topic whose records are already in the store, or on the disk of one node.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RestoredTopicSpec {
+    /// Its name; no topic may have it.
+    pub name: TopicName,
+    /// Its identity, which [`StoreChange::ReserveTopic`](crate::StoreChange::ReserveTopic) has reserved.
+    pub id: TopicId,
+    /// The topic in the backup, for the audit topic.
+    pub source: TopicName,
+    /// The backup, for the audit topic.
+    pub backup: BackupId,
+    /// The settings that differ from the defaults; checked by the proposer.
+    pub config: BTreeMap<String, Value>,
+    /// By number; the active ones come first.
+    pub partitions: Vec<RestoredPartition>,
+    /// The node that has the logs of a compacted topic. The incarnation must be live, because a start moves unknown logs aside.
+    pub holder: Option<(NodeId, Incarnation)>,
+}
+
+/// A partition of a [`RestoredTopicSpec`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RestoredPartition {
+    /// As in the backup.
+    pub stage: Stage,
+    /// Higher than the epochs of its records.
+    pub leader_epoch: LeaderEpoch,
+    /// Where a new log begins.
+    pub start_at: Offset,
+    /// Its objects, whose names have the version 0. The version of this row is ignored.
+    pub tier: TierRow,
+}
+
+impl Image {
+    pub(crate) fn restore_topic(&mut self, spec: &RestoredTopicSpec) -> Result<Applied, Refusal> {
+        // While the reservation is there, no sweep has deleted an object of the topic.
+        let is_reserved = self.store.iter().flat_map(|store| &store.deletions).any(|(id, _)| *id == spec.id);
+        let has_logs = spec.holder.is_none_or(|(node, it)| self.nodes.live_incarnation(node) == Some(it));
+        if !is_reserved || !has_logs || !self.owns_store() {
+            return Err(Refusal::StoreChanged);
+        }
+        let empty = TopicImage { id: spec.id, version: 1, config: spec.config.clone(), partitions: Vec::new() };
+        let count = u32::try_from(spec.partitions.len()).unwrap_or(u32::MAX);
+        self.create(&spec.name, empty, count, NewReplicas { assignments: &[], is_spread: true })?;
+
+        let mut topic = TopicImage::clone(&self.topics[&spec.name]);
+        for (row, restored) in topic.partitions.iter_mut().zip(&spec.partitions) {
+            let row = Arc::make_mut(row);
+            row.stage = restored.stage;
+            row.leader_epoch = restored.leader_epoch;
+            row.start_at = restored.start_at;
+            if let Some((node, _)) = spec.holder.filter(|_| restored.stage != Stage::Dropped) {
+                begin_at(row, node);
+            }
+        }
+        self.topics.insert(spec.name.clone(), Arc::new(topic));
+        if let Some(stored) = self.stored.get_mut(&spec.id) {
+            for (row, restored) in Arc::make_mut(stored).tiers.iter_mut().zip(&spec.partitions) {
+                *row = Arc::new(TierRow { version: row.version, ..restored.tier.clone() });
+            }
+        }
+        if let Some(store) = &mut self.store {
+            Arc::make_mut(store).deletions.retain(|(id, _)| *id != spec.id);
+        }
+        Ok(Applied::Done)
+    }
+}
+
+/// Only the node with the log leads and is in sync. If it is no replica, a reassignment moves the partition away from it.
+fn begin_at(row: &mut PartitionImage, holder: NodeId) {
+    if !row.replicas.contains(&holder) {
+        // One replica counts as new, so the row has the minimum of in-sync replicas that it keeps afterwards.
+        row.adding = row.replicas.last().copied().into_iter().collect();
+        row.removing = vec![holder];
+        row.replicas.push(holder);
+    }
+    row.leader = Some(holder);
+    row.isr = vec![holder];
+    row.eligible.clear();
+}

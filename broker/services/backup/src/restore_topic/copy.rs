@@ -1,0 +1,212 @@
+//! Copies the records of a topic in a backup: into new objects, or for a compacted topic into new logs on this node.
+//!
+//! An object names its topic, so the store cannot copy it by itself. Not here: which backup (`source`).
+
+use std::ops::Range;
+
+use futures_util::future::join_all;
+use levada_engine::RestoredLogs;
+use levada_log::{Batch, ReadChunk};
+use levada_metadata::{RestoredPartition, TierRow};
+use levada_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, limits};
+use levada_object_store::{Entry, ObjectBuilder, ObjectFacts, STORE_BACKOFF, Store, StoreError, Tier};
+use levada_threads::{boxed, run_blocking};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::sleep;
+
+use super::RestoreTopicError;
+use super::source::Source;
+use crate::format::CALLS_MAX;
+use crate::reach::manifest_facts;
+
+/// How often a call of the store is tried. One failure must not end the work of hours.
+const TRIES: u32 = 4;
+
+/// The copy of one topic.
+pub(super) struct TopicCopy<'a> {
+    store: &'a Store,
+    source: &'a Source,
+    id: TopicId,
+    /// Only for a compacted topic.
+    logs: Option<&'a RestoredLogs>,
+    skips_damaged: bool,
+    now: Timestamp,
+    /// A permit for each byte of the objects that are being copied.
+    memory: Semaphore,
+}
+
+/// What a partition has got.
+pub(super) struct CopiedPartition {
+    pub(super) index: PartitionIndex,
+    pub(super) row: RestoredPartition,
+    pub(super) offsets: Range<Offset>,
+    /// The offsets of skipped objects.
+    pub(super) lost: Vec<Range<Offset>>,
+    /// The time by which retention judges its first object.
+    pub(super) oldest: Option<Timestamp>,
+}
+
+impl<'a> TopicCopy<'a> {
+    /// `id` is that of the new topic.
+    pub(super) fn new(
+        store: &'a Store,
+        source: &'a Source,
+        id: TopicId,
+        logs: Option<&'a RestoredLogs>,
+        skips_damaged: bool,
+        now: Timestamp,
+    ) -> Self {
+        Self { store, source, id, logs, skips_damaged, now, memory: Semaphore::new(limits::TIER_UPLOAD_MEMORY_BYTES) }
+    }
+
+    /// By number, also the dropped partitions.
+    #[boxed]
+    pub(super) async fn all_partitions(&self) -> Result<Vec<CopiedPartition>, RestoreTopicError> {
+        let indexes: Vec<_> = (0..).map(PartitionIndex).take(self.source.topic.partitions.len()).collect();
+        let mut all = Vec::new();
+        for some in indexes.chunks(CALLS_MAX) {
+            // All end before an error is returned, so that none writes to a log after its removal.
+            for copied in join_all(some.iter().map(|index| self.partition(*index))).await {
+                all.push(copied?);
+            }
+        }
+        Ok(all)
+    }
+
+    async fn partition(&self, index: PartitionIndex) -> Result<CopiedPartition, RestoreTopicError> {
+        let (old, offsets) = (&self.source.topic.partitions[index.0 as usize], self.source.offsets(index));
+        let leader_epoch = LeaderEpoch(old.leader_epoch.0 + 1);
+        let row = RestoredPartition { stage: old.stage, leader_epoch, start_at: offsets.end, tier: TierRow::default() };
+        let mut copied = CopiedPartition { index, row, offsets: offsets.clone(), lost: Vec::new(), oldest: None };
+        if offsets.is_empty() {
+            return Ok(copied);
+        }
+        let from = self.store.tier(self.source.topic.id, index);
+        let mut objects = self.list_objects(&from, index).await?;
+        objects.retain(|object| object.end > offsets.start);
+        let Some(first) = objects.first() else {
+            copied.offsets.start = offsets.end;
+            copied.lost.push(offsets);
+            return Ok(copied);
+        };
+        copied.oldest = Some(first.newest(self.now));
+        copied.row.start_at = old.start_at;
+        match self.logs {
+            Some(logs) => self.write_log(logs, &from, &objects, &mut copied).await?,
+            None => self.write_objects(&from, &objects, &mut copied).await?,
+        }
+        Ok(copied)
+    }
+
+    /// None are left if a bad manifest is skipped, and their footers do not show which they are.
+    async fn list_objects(&self, from: &Tier, index: PartitionIndex) -> Result<Vec<Entry>, RestoreTopicError> {
+        let facts = self.source.row(index).and_then(|row| manifest_facts(row, self.now)).expect("it has offsets");
+        match self.unless_skipped(retry(|| from.objects(&facts.name)).await)? {
+            Some(objects) => Ok(objects),
+            None => Ok(retry(|| from.find_listed(&facts)).await?.unwrap_or_default()),
+        }
+    }
+
+    /// The records stay cold. The log begins empty after them, and so knows none of their producers.
+    async fn write_objects(
+        &self,
+        from: &Tier,
+        objects: &[Entry],
+        copied: &mut CopiedPartition,
+    ) -> Result<(), RestoreTopicError> {
+        let (to, start, mut added) = (self.store.tier(self.id, copied.index), copied.offsets.start, Vec::new());
+        for object in objects {
+            let _memory = self.reserve_memory(object).await;
+            let chunk = self.read(from, object, copied).await?;
+            added.push(retry(|| put_object(&to, object, &chunk)).await?);
+        }
+        let all =
+            retry(|| to.put_manifest(0, None, start, added.clone())).await?.expect("an object ends above the start");
+        // The epoch of a gap is a guess.
+        let ends_lost = copied.lost.last().is_some_and(|lost| lost.end == all.end);
+        let last_epoch = if ends_lost { None } else { self.source.row(copied.index).and_then(|row| row.last_epoch) };
+        let (end, bytes, manifest) = (all.end, all.bytes, Some(all.manifest.into()));
+        copied.row.tier = TierRow { start: Some(start), end, last_epoch, bytes, manifest, ..TierRow::default() };
+        Ok(())
+    }
+
+    /// The log gets no producer and no transaction. These producers may still run, and their first batches for the new topic must
+    /// not look like repeats.
+    async fn write_log(
+        &self,
+        logs: &RestoredLogs,
+        from: &Tier,
+        objects: &[Entry],
+        copied: &mut CopiedPartition,
+    ) -> Result<(), RestoreTopicError> {
+        let mut log = logs.create_log(copied.index, objects[0].base).await?;
+        for object in objects {
+            let _memory = self.reserve_memory(object).await;
+            let (mut chunk, appended_at) = (self.read(from, object, copied).await?, object.last_append);
+            let appended = run_blocking(move || {
+                let aborted = std::mem::take(&mut chunk.aborted);
+                for batch in &mut chunk.batches {
+                    *batch = batch.without_producer(aborted.iter().any(|aborted| aborted.holds(batch.header())));
+                }
+                log.append(chunk, appended_at).map(|()| log)
+            });
+            log = appended.await?;
+        }
+        let start = copied.offsets.start;
+        Ok(run_blocking(move || log.close(start)).await?)
+    }
+
+    /// The batches of an object. Those of a skipped object mark its offsets as lost.
+    async fn read(
+        &self,
+        from: &Tier,
+        object: &Entry,
+        copied: &mut CopiedPartition,
+    ) -> Result<ReadChunk, RestoreTopicError> {
+        if let Some(chunk) = self.unless_skipped(retry(|| from.download(object)).await)? {
+            return Ok(chunk);
+        }
+        copied.lost.push(object.base.max(copied.offsets.start)..object.end);
+        let batches = Batch::cover_lost(object.base..object.end, object.last_epoch);
+        Ok(ReadChunk { batches, gaps: Vec::new(), next_offset: object.end, aborted: Vec::new() })
+    }
+
+    async fn reserve_memory(&self, object: &Entry) -> SemaphorePermit<'_> {
+        let bytes = object.bytes.min(limits::TIER_UPLOAD_MEMORY_BYTES as u64);
+        self.memory.acquire_many(bytes as u32).await.expect("it is never closed")
+    }
+
+    fn unless_skipped<T>(&self, read: Result<T, StoreError>) -> Result<Option<T>, RestoreTopicError> {
+        match read {
+            Err(error) if error.is_damage() && self.skips_damaged => Ok(None),
+            Err(error) if error.is_damage() => {
+                Err(RestoreTopicError::Incomplete { backup: self.source.backup.id, bad: vec![error.to_string()] })
+            }
+            read => Ok(Some(read?)),
+        }
+    }
+}
+
+/// Writes the batches of an object as a new object, with the same times.
+async fn put_object(to: &Tier, old: &Entry, chunk: &ReadChunk) -> Result<Entry, StoreError> {
+    let batches = chunk.batches.clone();
+    let built = run_blocking(move || {
+        let mut object = ObjectBuilder::default();
+        batches.iter().for_each(|batch| object.push(batch));
+        object
+    });
+    let facts =
+        ObjectFacts { aborted: chunk.aborted.clone(), first_append: old.first_append, last_append: old.last_append };
+    to.put_object(0, built.await, facts).await
+}
+
+async fn retry<T, F: Future<Output = Result<T, StoreError>>>(call: impl Fn() -> F) -> Result<T, StoreError> {
+    for failures in 1..TRIES {
+        match call().await {
+            Err(error) if !error.is_damage() => {}
+            result => return result,
+        }
+        sleep(STORE_BACKOFF.wait_after(failures)).await;
+    }
+    call().await
+}

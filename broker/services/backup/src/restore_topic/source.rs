@@ -1,0 +1,131 @@
+//! Finds the backup from which a topic is restored. Not here: its records (`copy`).
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+
+use levada_metadata::{TierRow, TopicImage};
+use levada_model::{BackupId, Offset, PartitionIndex};
+use levada_object_store::names::BackupKind;
+use levada_object_store::{Store, StoreError};
+
+use super::{RestoreTopic, RestoreTopicError};
+use crate::format::Backup;
+use crate::owner::{Ownership, check_floors};
+
+/// A topic with a tier in a backup.
+pub(super) struct Source {
+    pub(super) backup: Backup,
+    pub(super) topic: Arc<TopicImage>,
+    /// Why the user may have meant another backup.
+    pub(super) warnings: Vec<String>,
+}
+
+impl Source {
+    /// The requested backup, or the newest one in which the topic has a tier.
+    pub(super) async fn find(
+        store: &Store,
+        ownership: &Ownership,
+        request: &RestoreTopic,
+    ) -> Result<Self, RestoreTopicError> {
+        let name = &request.source;
+        let (mut warnings, mut others, mut without_tier) = (Vec::new(), BTreeSet::new(), false);
+        for id in select_backups(ownership, request.backup.as_deref())? {
+            let backup = match Backup::get(store, id).await {
+                Err(error) if error.is_damage() && request.backup.is_none() => {
+                    warnings.push(format!("the newer backup {id} cannot be read"));
+                    continue;
+                }
+                backup => backup?,
+            };
+            let Some(topic) = backup.image.topics.get(name).cloned() else {
+                others.extend(backup.image.topics.keys().filter(|name| !name.is_internal()).cloned());
+                continue;
+            };
+            if backup.image.stored.get(&topic.id).is_some_and(|stored| stored.has_tier) {
+                let mut source = Self { backup, topic, warnings };
+                if request.backup.is_none() {
+                    source.warn_of_namesake(store, ownership, request).await?;
+                }
+                return Ok(source);
+            }
+            without_tier = true;
+        }
+        let (topic, backup) = (name.clone(), request.backup.clone());
+        if without_tier {
+            return Err(RestoreTopicError::NoTier { topic, backup });
+        }
+        Err(RestoreTopicError::NoTopic { topic, backup, others })
+    }
+
+    /// The row of a partition that has objects.
+    pub(super) fn row(&self, partition: PartitionIndex) -> Option<&TierRow> {
+        self.backup.image.tier(self.topic.id, partition).map(Arc::as_ref).filter(|row| row.manifest.is_some())
+    }
+
+    /// The offsets that the backup has of a partition. If all records are lost, the empty range lies after them.
+    pub(super) fn offsets(&self, partition: PartitionIndex) -> Range<Offset> {
+        let had = self.marks(partition);
+        // The row of a compacted topic does not follow its log start.
+        match self.row(partition).filter(|row| row.end > had.start) {
+            Some(row) => had.start.max(row.start.unwrap_or_default())..row.end,
+            None => had.end..had.end,
+        }
+    }
+
+    /// The log start and the high watermark of a partition at the time of the backup.
+    pub(super) fn marks(&self, partition: PartitionIndex) -> Range<Offset> {
+        let start_at = self.topic.partitions[partition.0 as usize].start_at;
+        let stored = self.backup.image.tier(self.topic.id, partition).and_then(|row| row.start);
+        let mark = self.backup.positions.mark(self.topic.id, partition);
+        let start = mark.map(|mark| mark.log_start).max(stored).unwrap_or_default().max(start_at);
+        start..mark.map_or(start, |mark| mark.high_watermark.max(start))
+    }
+
+    /// The bytes that a restore writes to the disk.
+    pub(super) fn local_bytes(&self) -> u64 {
+        if !self.topic.is_compacted() {
+            return 0;
+        }
+        self.topic.rows().filter_map(|(partition, _)| self.row(partition)).map(|row| row.bytes).sum()
+    }
+
+    /// Producers often create a deleted topic again, and the newest backup then has their new topic. The last backup before each
+    /// deletion shows whether that has happened.
+    async fn warn_of_namesake(
+        &mut self,
+        store: &Store,
+        ownership: &Ownership,
+        request: &RestoreTopic,
+    ) -> Result<(), StoreError> {
+        let own = &ownership.own;
+        let last_before_deletions =
+            own.backups.iter().filter(|id| own.deletions.iter().any(|(_, number)| *number == id.number));
+        for &id in last_before_deletions.rev().filter(|id| **id < self.backup.id) {
+            let image = match Backup::get(store, id).await {
+                Err(error) if error.is_damage() => continue,
+                backup => backup?.image,
+            };
+            if image.topics.get(&request.source).is_some_and(|topic| topic.id != self.topic.id) {
+                self.warnings.push(format!(
+                    "{} was deleted and created again, and this is the later topic; the backup {id} has the earlier topic",
+                    request.source
+                ));
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The backups to search, newest first. Several generations can have a number: it means the newest such backup.
+fn select_backups(ownership: &Ownership, requested: Option<&str>) -> Result<Vec<BackupId>, RestoreTopicError> {
+    let objects = &ownership.objects;
+    let backups = objects.iter().rev().filter(|object| object.kind == BackupKind::Backup).map(|object| object.id);
+    let kept: Vec<_> = backups.take_while(|id| check_floors(objects, *id).is_ok()).collect();
+    let Some(text) = requested else { return Ok(kept) };
+    match kept.iter().find(|id| text.parse() == Ok(**id) || text.parse() == Ok(id.number)) {
+        Some(id) => Ok(vec![*id]),
+        None => Err(RestoreTopicError::NoBackup { kept }),
+    }
+}
