@@ -1,6 +1,9 @@
 //! Calls an aggregator for any number of groups, in calls whose size a module accepts.
 
-use levada_extension::{Aggregator, Group, Groups, ModuleCallError, Moment};
+use std::ops::ControlFlow::{Break, Continue};
+
+use bytes::Bytes;
+use levada_extension::{Aggregator, Entries, EntryAggregator, EntrySet, Group, Groups, ModuleCallError, Moment};
 use levada_model::limits::WINDOW_PLAN_BYTES_MAX;
 
 use crate::types::ProcessError;
@@ -46,7 +49,7 @@ impl Caller {
         items: &[I],
         failures_max: usize,
         fill: impl Fn(&I, &mut Group),
-        function: impl Fn(&mut Groups) -> Result<Vec<T>, ModuleCallError>,
+        mut function: impl FnMut(&mut Groups) -> Result<Vec<T>, ModuleCallError>,
     ) -> Result<Answers<T>, ModuleCallError> {
         let mut answers = Answers { items: Vec::with_capacity(items.len()), failures: Vec::new() };
         let (mut done, mut size) = (0, BatchSize::default());
@@ -89,6 +92,46 @@ impl Caller {
             }
         }
         self.groups.groups.len()
+    }
+}
+
+/// An aggregator with the entries that its calls change.
+pub(crate) struct EntryCalls<'a> {
+    pub(crate) aggregator: &'a dyn EntryAggregator,
+    pub(crate) entries: &'a mut dyn Entries,
+}
+
+impl EntryCalls<'_> {
+    /// Adds up to `count` entries of another set to a merged accumulator, from a key on. Returns the new accumulator, and the key of
+    /// the next entry if there is one.
+    pub(crate) fn add_page(
+        &mut self,
+        accumulator: &[u8],
+        source: EntrySet,
+        from: &[u8],
+        count: usize,
+    ) -> Result<(Bytes, Option<Bytes>), ModuleCallError> {
+        let (mut page, mut bytes, mut next_key) = (Vec::new(), 0, None);
+        self.entries.scan(source, from, &mut |key, value| {
+            if page.len() == count || bytes >= WINDOW_PLAN_BYTES_MAX {
+                next_key = Some(Bytes::copy_from_slice(key));
+                return Break(());
+            }
+            bytes += key.len() + value.len();
+            page.push((key.to_vec(), value.to_vec()));
+            Continue(())
+        });
+        Ok((self.aggregator.add_entries(accumulator, &page, self.entries)?, next_key))
+    }
+
+    /// Completes a merged accumulator with the entries of one that it was merged from.
+    pub(crate) fn add_all(&mut self, mut merged: Bytes, from: &[u8]) -> Result<Bytes, ModuleCallError> {
+        let source = self.aggregator.set_of(from).filter(|set| Some(*set) != self.aggregator.set_of(&merged));
+        let mut next_key = Some(Bytes::new());
+        while let Some((source, key)) = source.zip(next_key) {
+            (merged, next_key) = self.add_page(&merged, source, &key, usize::MAX)?;
+        }
+        Ok(merged)
     }
 }
 

@@ -1,22 +1,26 @@
-//! The change log, which is the only durable copy of the state: its blocks, and the *sweep* that keeps it short.
+//! The change log, which is the only durable copy of the state: its commits and blocks.
 //!
-//! A sweep writes each part again, some with each commit. Then the log before the sweep is not needed any more.
 //! `broker/docs/formats/processor-state.md` describes the bytes. Not here: the topic and its transactions.
 
+mod sweep;
+
+use std::mem;
 use std::ops::Range;
-use std::{iter, mem};
 
 use bytes::{Buf, BufMut, Bytes};
 use levada_model::limits::{STATE_BLOCK_BYTES_MAX, STATE_LOG_SLACK_BYTES};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+use crate::file::FileError;
+use crate::inline::GroupKey;
 use crate::options::OperatorOptions;
-use crate::scratch::ScratchError;
 use crate::state::Progress;
 use crate::store::{
-    Bounds, Change, Copies, Part, Slot, Store, changes_in, flag, put_change, put_sized, take_change, take_sized,
+    Change, SetChange, Store, changes_in, flag, is_set_change, put_change, put_set_change, put_sized, take_change,
+    take_set_change, take_sized,
 };
+use sweep::Sweep;
 
 const FORMAT: u8 = 1;
 /// The store of a block: the kind of operator that wrote it.
@@ -29,6 +33,8 @@ const FIRST_BLOCK: u8 = 1;
 const LAST_BLOCK: u8 = 2;
 /// The size of a change without its key and its accumulator.
 const CHANGE_BYTES: usize = 53;
+/// The same for an entry, whose key counts with its set.
+const ENTRY_CHANGE_BYTES: usize = 8;
 
 /// What a commit writes to the change log.
 #[derive(Clone, Debug)]
@@ -77,30 +83,26 @@ pub enum RestoreError {
     Malformed,
     /// The log is sound, and another restore may succeed.
     #[error(transparent)]
-    Scratch(#[from] ScratchError),
+    File(#[from] FileError),
 }
 
 /// What an operator knows about its log. Only a successful commit changes it, so an abort repeats its share of a sweep.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ChangeLog {
     pub(crate) slack_bytes: usize,
-    store: u16,
-    /// The first block that was restored.
-    restored_from: Option<u64>,
-    needed_from: u64,
-    next_block: u64,
-    bytes: usize,
+    pub(crate) extent: LogExtent,
     sweep: Option<Sweep>,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Sweep {
-    first_block: u64,
-    bytes_before: usize,
-    /// Parts that a later run has changed are in the log since the sweep began.
-    last_old_run: u64,
-    /// The first part that it has not visited.
-    next: (Slot, Bounds),
+/// The blocks that the state comes from. A checkpoint stores this.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct LogExtent {
+    pub(crate) store: u16,
+    /// The first block that was restored or written.
+    first_block: Option<u64>,
+    needed_from: u64,
+    next_block: u64,
+    bytes: usize,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -108,12 +110,6 @@ struct CommitHead {
     /// The first block that a restore needs.
     needed_from: u64,
     progress: Progress,
-}
-
-#[derive(Default)]
-struct ChangeWriter {
-    bytes: Vec<u8>,
-    last_slot: Option<Slot>,
 }
 
 impl CommitReader {
@@ -158,94 +154,82 @@ impl ChangeLog {
             OperatorOptions::Table { .. } => TABLE_STORE,
             _ => WINDOW_STORE,
         };
-        Self {
-            slack_bytes: STATE_LOG_SLACK_BYTES,
-            store,
-            restored_from: None,
-            needed_from: 0,
-            next_block: 0,
-            bytes: 0,
-            sweep: None,
-        }
+        let extent = LogExtent { store, first_block: None, needed_from: 0, next_block: 0, bytes: 0 };
+        Self { slack_bytes: STATE_LOG_SLACK_BYTES, extent, sweep: None }
     }
 
     pub(crate) fn needs_sweep(&self, store: &Store) -> bool {
-        let live_bytes = store.part_count() * CHANGE_BYTES + store.content_bytes();
-        self.sweep.is_some() || self.bytes > 2 * live_bytes + self.slack_bytes
+        let live_bytes =
+            store.part_count() * CHANGE_BYTES + store.entry_count() * ENTRY_CHANGE_BYTES + store.content_bytes();
+        self.sweep.is_some() || self.extent.bytes > 2 * live_bytes + self.slack_bytes
     }
 
     /// Encodes the next commit.
-    pub(crate) fn write(mut self, store: &Store, progress: &Progress, note: &[u8]) -> Result<Changes, ScratchError> {
-        let mut writer = ChangeWriter::default();
-        for (slot, bounds) in store.changed().filter(|(_, bounds)| bounds.end >= progress.gone_before) {
-            let group = store.group(slot);
-            writer.put(slot, group.key.as_bytes(), bounds, group.get(bounds));
-        }
+    pub(crate) fn write(mut self, store: &Store, progress: &Progress, note: &[u8]) -> Result<Changes, FileError> {
+        let mut changes = encode_changes(store, progress.gone_before);
         let begins_sweep = self.sweep.is_none() && self.needs_sweep(store);
         if begins_sweep {
-            let last_old_run = store.committed_run();
-            self.sweep = Some(Sweep {
-                first_block: self.next_block,
-                bytes_before: self.bytes,
-                last_old_run,
-                next: (0, Bounds::MIN),
-            });
+            self.sweep = Some(Sweep::new(self.extent.next_block, self.extent.bytes, store));
         }
-        // A sweep writes at least as much as the changes, so that it ends however fast they come.
-        let until_bytes = writer.bytes.len() + writer.bytes.len().max(self.slack_bytes / 8);
-        let ends_sweep =
-            self.sweep.as_mut().map_or(Ok(false), |sweep| sweep.rewrite(store, &mut writer, until_bytes))?;
+        // A sweep writes twice as much as the changes, so that it ends even if all of them add keys ahead of it.
+        let until_bytes = changes.len() + (2 * changes.len()).max(self.slack_bytes / 8);
+        let ends_sweep = self.sweep.as_mut().is_some_and(|sweep| sweep.rewrite(store, &mut changes, until_bytes));
+        store.check_file()?;
         if let Some(sweep) = self.sweep.take_if(|_| ends_sweep) {
-            self.needed_from = sweep.first_block;
-            self.bytes -= sweep.bytes_before;
+            self.extent.needed_from = sweep.first_block;
+            self.extent.bytes -= sweep.bytes_before;
         }
-        let head = CommitHead { needed_from: self.needed_from, progress: progress.clone() };
+        let head = CommitHead { needed_from: self.extent.needed_from, progress: progress.clone() };
         let mut front = Vec::new();
         put_sized(&mut front, note);
         put_sized(&mut front, &serde_json::to_vec(&head).expect("the head has a JSON form"));
-        let blocks = self.cut_into_blocks(Buf::chain(&front[..], &writer.bytes[..]));
+        let blocks = self.extent.cut_into_blocks(Buf::chain(&front[..], &changes[..]));
         Ok(Changes { blocks, begins_sweep, ends_sweep, log_after: self })
     }
 
     /// Applies a commit to the store, and returns its progress.
     pub(crate) fn read(&mut self, commit: &StoredCommit, store: &mut Store) -> Result<Progress, RestoreError> {
-        if commit.store != self.store {
+        if commit.store != self.extent.store {
             return Err(RestoreError::Malformed);
         }
-        if self.restored_from.is_some() && commit.numbers.start != self.next_block {
-            return Err(RestoreError::Missing(self.next_block));
+        if self.extent.first_block.is_some() && commit.numbers.start != self.extent.next_block {
+            return Err(RestoreError::Missing(self.extent.next_block));
         }
         let mut rest = &commit.rest[..];
         let head: CommitHead = serde_json::from_slice(take_sized(&mut rest)?).map_err(|_| RestoreError::Malformed)?;
-        let (mut current, mut with_removals) = (None, Vec::new());
-        while !rest.is_empty() {
-            let Change { key, bounds, part } = take_change(&mut rest)?;
-            if let Some(key) = key {
-                current = Some(store.find_or_create(str::from_utf8(key).map_err(|_| RestoreError::Malformed)?));
-            }
-            let slot = current.ok_or(RestoreError::Malformed)?;
-            if store.is_evicted(slot) {
-                let next = changes_in(rest).filter_map(|change| store.find(str::from_utf8(change.key?).ok()?));
-                store.load(store.read_evicted(iter::once(slot).chain(next))?);
-            }
-            with_removals.extend(part.is_none().then_some(slot));
-            store.set(slot, bounds, part);
-        }
-        with_removals.into_iter().for_each(|slot| store.remove_if_empty(slot));
+        apply_changes(rest, store)?;
         store.commit(head.progress.gone_before);
-        self.restored_from.get_or_insert(commit.numbers.start);
-        (self.needed_from, self.next_block) = (head.needed_from, commit.numbers.end);
-        self.bytes += commit.size;
+        self.extent.add(commit, head.needed_from);
+        // Another task has written this commit.
+        self.sweep = None;
         Ok(head.progress)
     }
 
     /// Checks that no block is missing at the start or the end of the log.
     pub(crate) fn check_ends(&self, reader: &CommitReader) -> Result<(), RestoreError> {
-        let at_start = (self.restored_from > Some(self.needed_from)).then_some(self.needed_from);
+        let LogExtent { first_block, needed_from, .. } = self.extent;
+        let at_start = (first_block > Some(needed_from)).then_some(needed_from);
         at_start.or(reader.unfinished).map_or(Ok(()), |number| Err(RestoreError::Missing(number)))
+    }
+}
+
+impl LogExtent {
+    /// Notes a commit that was restored.
+    fn add(&mut self, commit: &StoredCommit, needed_from: u64) {
+        let counted_from = self.needed_from.max(*self.first_block.get_or_insert(commit.numbers.start));
+        self.next_block = commit.numbers.end;
+        self.needed_from = needed_from;
+        self.bytes += commit.size;
+        // A sweep has ended. Otherwise a standby would count all that it has ever read. Blocks are taken to have equal sizes.
+        if (counted_from + 1..self.next_block).contains(&needed_from) {
+            let block_bytes = self.bytes as u64 / (self.next_block - counted_from);
+            self.bytes =
+                usize::try_from(block_bytes * (self.next_block - needed_from)).expect("it is less than before");
+        }
     }
 
     fn cut_into_blocks(&mut self, mut body: impl Buf) -> Vec<Bytes> {
+        self.first_block.get_or_insert(self.next_block);
         self.bytes += body.remaining();
         let mut blocks = Vec::new();
         while body.has_remaining() {
@@ -263,34 +247,46 @@ impl ChangeLog {
     }
 }
 
-impl Sweep {
-    /// Writes the old parts of the next groups, and returns whether these were the last ones. It checks each part: one
-    /// changed part says nothing about the other parts of its group.
-    fn rewrite(&mut self, store: &Store, writer: &mut ChangeWriter, until_bytes: usize) -> Result<bool, ScratchError> {
-        let mut copies = Copies::default();
-        for (slot, group) in store.groups_from(self.next.0) {
-            self.next = self.next.max((slot, Bounds::MIN));
-            if writer.bytes.len() > until_bytes {
-                return Ok(false);
-            }
-            let parts = copies.read_parts(store, slot)?.range(self.next.1..Bounds::MAX);
-            for part in parts.filter(|part| part.run <= self.last_old_run) {
-                // A group of a join can have millions of parts. An evicted one is not divided, so that it is read only once.
-                if writer.bytes.len() > until_bytes && !store.is_evicted(slot) {
-                    self.next.1 = part.bounds;
-                    return Ok(false);
-                }
-                writer.put(slot, group.key.as_bytes(), part.bounds, Some(part));
-            }
+/// The changes since the last commit.
+fn encode_changes(store: &Store, gone_before: i64) -> Vec<u8> {
+    let (mut changes, mut last_slot) = (Vec::new(), None);
+    for (slot, bounds) in store.changed() {
+        let group = store.group(slot);
+        let part = group.get(bounds);
+        // A part that expires drops its set. So a restore must know which part has a set, also among those that expire now.
+        if bounds.end >= gone_before
+            || part.is_some_and(|part| part.entries.is_some())
+            || store.had_entries(slot, bounds)
+        {
+            let has_key = last_slot.replace(slot) != Some(slot);
+            put_change(&mut changes, has_key.then(|| group.key.as_bytes()), bounds, part);
         }
-        Ok(true)
     }
+    for (set, key, value) in store.changed_entries() {
+        put_set_change(&mut changes, set, SetChange::Entry(key, value));
+    }
+    for set in store.dropped_sets() {
+        put_set_change(&mut changes, *set, SetChange::Dropped);
+    }
+    changes
 }
 
-impl ChangeWriter {
-    /// Writes the new value of a part, or its removal.
-    fn put(&mut self, slot: Slot, key: &[u8], bounds: Bounds, part: Option<&Part>) {
-        let has_key = self.last_slot.replace(slot) != Some(slot);
-        put_change(&mut self.bytes, has_key.then_some(key), bounds, part);
+fn apply_changes(mut rest: &[u8], store: &mut Store) -> Result<(), RestoreError> {
+    let mut current = None;
+    while !rest.is_empty() {
+        if is_set_change(rest) {
+            match take_set_change(&mut rest).ok_or(RestoreError::Malformed)? {
+                (set, SetChange::Entry(key, value)) => store.restore_entry(set, key, value),
+                (set, SetChange::Dropped) => store.restore_drop(set),
+            }
+            continue;
+        }
+        let Change { key, bounds, part } = take_change(&mut rest)?;
+        if let Some(key) = key {
+            let next = changes_in(rest).filter_map(|change| str::from_utf8(change.key?).ok().map(GroupKey::from));
+            current = Some(store.open(str::from_utf8(key).map_err(|_| RestoreError::Malformed)?, next));
+        }
+        store.restore_part(current.ok_or(RestoreError::Malformed)?, bounds, part);
     }
+    Ok(())
 }

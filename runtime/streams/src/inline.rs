@@ -1,6 +1,7 @@
 //! Keys and accumulators. Most are short, and are stored in place: a record then needs no allocation for them, and reads fewer
 //! lines of the CPU's cache.
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -39,6 +40,20 @@ impl Deref for GroupKey {
 
     fn deref(&self) -> &str {
         str::from_utf8(&self.0).expect("it was made from text")
+    }
+}
+
+/// The order of the bytes, as in the state file.
+impl Ord for GroupKey {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.as_bytes().cmp(other.as_bytes())
+    }
+}
+
+impl PartialOrd for GroupKey {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 

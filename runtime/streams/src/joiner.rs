@@ -9,15 +9,14 @@ mod streams;
 mod tables;
 
 use std::hint::black_box;
-use std::iter;
 use std::ops::Range;
 
 use levada_model::Timestamp;
 use levada_model::limits::{MODULE_CALL_RECORDS_MAX, WINDOW_PLAN_BYTES_MAX};
 
+use crate::inline::GroupKey;
 use crate::options::{JoinKind, JoinOptions, JoinShape, OperatorOptions};
 use crate::pairs::Pair;
-use crate::scratch::ScratchError;
 use crate::state::{FanOut, Phase, Progress};
 use crate::store::{Bounds, KEYS_AHEAD, Origin, Part, Slot, Store};
 use crate::types::{KeyedRecord, Outcome, Role};
@@ -37,11 +36,14 @@ pub(crate) struct Joiner<'a> {
     rows_max: usize,
     /// The parts and groups of the backlog that it has visited.
     visited: usize,
-    loaded_bytes: usize,
+    /// The groups of the outer records that close before these bounds are in memory.
+    loaded_before: Bounds,
     /// Whether the next record has the offset of the one before it. The run must not end between them.
     is_inside_offset: bool,
     /// A buffer for the key of a group.
     name: String,
+    /// The same for a group that is loaded ahead.
+    next_name: String,
     /// A buffer for an accumulator.
     bytes: Vec<u8>,
 }
@@ -79,22 +81,23 @@ impl<'a> Joiner<'a> {
             outcome: Outcome::default(),
             rows_max,
             visited: 0,
-            loaded_bytes: 0,
+            loaded_before: Bounds::MIN,
             is_inside_offset: false,
             name: String::new(),
+            next_name: String::new(),
             bytes: Vec::new(),
         }
     }
 
     /// Processes the backlog and the first records. The backlog of each record comes before the next record.
-    pub(crate) fn run(mut self, now: Timestamp) -> Result<Outcome, ScratchError> {
+    pub(crate) fn run(mut self, now: Timestamp) -> Outcome {
         let (windows, records) = (self.options.windows(), self.records);
         let has_two_groups = matches!(self.shape(), Some(JoinShape::Streams { .. } | JoinShape::ForeignKey));
         let records_ahead = if has_two_groups { KEYS_AHEAD / 2 } else { KEYS_AHEAD };
         while self.is_inside_offset || self.has_room() {
             levada_model::give_way();
             if self.progress.has_backlog() {
-                self.continue_backlog()?;
+                self.continue_backlog();
                 continue;
             }
             let Some(record) = records.get(self.outcome.used) else { break };
@@ -104,7 +107,7 @@ impl<'a> Joiner<'a> {
             if self.options.skip_cause(record).is_some() {
                 self.outcome.skipped += 1;
             } else {
-                self.add_record(record)?;
+                self.add_record(record);
                 if record.role != Role::Copy {
                     self.progress.note_record(record, now, &windows, self.store);
                 }
@@ -112,12 +115,12 @@ impl<'a> Joiner<'a> {
             self.outcome.used += 1;
             self.is_inside_offset = records.get(self.outcome.used).is_some_and(|next| next.offset == record.offset);
         }
-        Ok(self.outcome)
+        self.outcome
     }
 
     fn has_room(&self) -> bool {
         self.has_room_for_pair()
-            && self.loaded_bytes < WINDOW_PLAN_BYTES_MAX
+            && self.store.loaded_bytes() < WINDOW_PLAN_BYTES_MAX
             && self.outcome.used < MODULE_CALL_RECORDS_MAX
     }
 
@@ -128,7 +131,7 @@ impl<'a> Joiner<'a> {
             || (pairs.len().max(self.visited) < self.rows_max && pairs.content_bytes() < WINDOW_PLAN_BYTES_MAX)
     }
 
-    fn add_record(&mut self, record: &KeyedRecord<'_>) -> Result<(), ScratchError> {
+    fn add_record(&mut self, record: &KeyedRecord<'_>) {
         let probe = Probe { row: record.value, time: record.time.0, record: Some(self.outcome.used) };
         let is_right = matches!(record.role, Role::Right | Role::RightWithoutKey | Role::Copy);
         let side = if is_right { Side::Right } else { Side::Left };
@@ -140,7 +143,6 @@ impl<'a> Joiner<'a> {
                 if side.is_outer(self.kind) && probe.row.is_some() {
                     self.outcome.pairs.push(probe.pair(record.group, side, None));
                 }
-                Ok(())
             }
             (JoinShape::ForeignKey, _, Side::Right) => self.add_referenced(record.group, probe),
             (JoinShape::StreamTable { .. }, _, Side::Left) => self.look_up(record.group, probe),
@@ -168,7 +170,7 @@ impl<'a> Joiner<'a> {
 
 /// The backlog.
 impl Joiner<'_> {
-    fn continue_backlog(&mut self) -> Result<(), ScratchError> {
+    fn continue_backlog(&mut self) {
         if let Some(fan_out) = self.progress.fan_out.take() {
             return self.continue_fan_out(&fan_out);
         }
@@ -176,32 +178,28 @@ impl Joiner<'_> {
         if !matches!(self.progress.phase, Phase::Listing(_)) {
             return self.close_next_record();
         }
-        let Some(slot) = self.progress.next_listed(self.store) else { return Ok(()) };
-        self.loaded_bytes += self.store.load_from(slot)?;
+        let Some(slot) = self.progress.next_listed(self.store) else { return };
         match self.shape() {
-            Some(JoinShape::ForeignKey) => self.list_referrers(slot)?,
+            Some(JoinShape::ForeignKey) => self.list_referrers(slot),
             _ => self.list_tables(slot),
         }
-        Ok(())
     }
 
     /// Gives a pair for each part in a range of a group. Those that do not fit into this run become the backlog.
-    fn fan_out(&mut self, slot: Slot, partners: Range<Bounds>, probe: Probe<'_>) -> Result<(), ScratchError> {
+    fn fan_out(&mut self, slot: Slot, partners: Range<Bounds>, probe: Probe<'_>) {
         if self.give_pairs(slot, partners, probe) {
-            let backlog = self.open("", BACKLOG_GROUP)?;
+            let backlog = self.open("", BACKLOG_GROUP);
             self.store.insert(backlog, probe.part(Bounds::ENDLESS));
         }
-        Ok(())
     }
 
-    fn continue_fan_out(&mut self, fan_out: &FanOut) -> Result<(), ScratchError> {
-        let (backlog, slot) = (self.open("", BACKLOG_GROUP)?, self.open("", &fan_out.group)?);
+    fn continue_fan_out(&mut self, fan_out: &FanOut) {
+        let (backlog, slot) = (self.open("", BACKLOG_GROUP), self.open("", &fan_out.group));
         let row = self.store.group(backlog).get(Bounds::ENDLESS).and_then(|part| part.accumulator.clone());
         let probe = Probe { row: row.as_deref(), time: fan_out.time, record: None };
         if !self.give_pairs(slot, fan_out.from..fan_out.before, probe) {
             self.store.remove(backlog, Bounds::ENDLESS);
         }
-        Ok(())
     }
 
     /// Returns whether partners are left, and notes them in the progress.
@@ -222,27 +220,19 @@ impl Joiner<'_> {
 
 /// Groups. Their key is a tag and a key of the records.
 impl<'a> Joiner<'a> {
-    /// A group in memory, if it exists.
-    fn find(&mut self, tag: &str, key: &str) -> Result<Option<Slot>, ScratchError> {
-        self.store.find(tagged(&mut self.name, tag, key)).map(|slot| self.load(slot)).transpose()
-    }
-
-    /// A group in memory. A missing one is created.
-    fn open(&mut self, tag: &str, key: &str) -> Result<Slot, ScratchError> {
-        let slot = self.store.find_or_create(tagged(&mut self.name, tag, key));
-        self.load(slot)
-    }
-
-    /// Loads an evicted group, together with those of the next records.
-    fn load(&mut self, slot: Slot) -> Result<Slot, ScratchError> {
-        if !self.store.is_evicted(slot) {
-            return Ok(slot);
+    /// A group in memory. None only if it has no parts.
+    fn find(&mut self, tag: &str, key: &str) -> Option<Slot> {
+        if self.store.has_file() {
+            Some(self.open(tag, key))
+        } else {
+            self.store.find(tagged(&mut self.name, tag, key))
         }
-        let names = self.next_groups().take(2 * MODULE_CALL_RECORDS_MAX);
-        let next = names.filter_map(|(tag, key)| self.store.find(tagged(&mut self.name, tag, key)));
-        let copies = self.store.read_evicted(iter::once(slot).chain(next))?;
-        self.loaded_bytes += self.store.load(copies);
-        Ok(slot)
+    }
+
+    /// A group in memory. A missing one is created. If the file must be read, the groups of the next records are loaded too.
+    fn open(&mut self, tag: &str, key: &str) -> Slot {
+        let next = self.next_groups().map(|(tag, key)| GroupKey::from(tagged(&mut self.next_name, tag, key)));
+        self.store.open(tagged(&mut self.name, tag, key), next)
     }
 
     /// Brings the groups of the next records and their newest rows into the CPU's cache, all at the same time.

@@ -4,7 +4,8 @@
 //! - *Stream time* is the highest time of the records so far. It closes windows.
 //! - A *part* is one stored accumulator: that of a window, of a session, or of a *pane* that several windows share.
 //!   In a join or a table, it is one stored row.
-//! - A *group* is one key with its parts. The parts of an *evicted* group are in a [`Scratch`] instead of memory.
+//! - A *group* is one key with its parts. An *evicted* group is only in the [`StateFile`], and not in memory.
+//! - *Entries* are values that the aggregator keeps beside a part's accumulator, ordered by their keys.
 //! - A *plan* has the aggregator calls that a batch needs. The window code never reads an accumulator.
 //!
 //! Not here: SQL, I/O, clocks and threads. The engine reads the records, and writes rows and changes in a transaction.
@@ -21,7 +22,6 @@ mod pairs;
 mod plan;
 mod planner;
 mod query;
-mod scratch;
 mod state;
 mod store;
 mod text;
@@ -32,11 +32,10 @@ pub use change_log::{Changes, CommitReader, RestoreError, StoredCommit};
 pub use delayed_ends::{DELAY_STEP, DelayedEnds};
 pub use file::{FileError, FileWriter, StateFile};
 pub use inline::GroupKey;
-pub use operator::Operator;
+pub use operator::{MigrationCursor, Operator};
 pub use options::{JoinKind, JoinOptions, JoinShape, OperatorOptions};
 pub use pairs::{Pair, Pairs};
 pub use query::{Recomputation, Search, StateEntry, StateQuery};
-pub use scratch::{Scratch, ScratchError};
 pub use text::{group_key, sink_records};
 pub use types::{
     Calls, Emit, KeyedRecord, LateRecord, Outcome, ProcessError, RecordPlace, Role, Row, SkipCause, TIME_MS_MAX,

@@ -1,21 +1,24 @@
 //! The operator of one task: batches, idle time, commits and restore. Not here: queries (`query`).
 
+mod checkpoints;
 mod migration;
 
-use levada_extension::ModuleCallError;
+use levada_extension::{Aggregator, EntryAggregator, ModuleCallError};
 use levada_model::Timestamp;
 use levada_model::limits::WINDOW_PLAN_ROWS_MAX;
 
-use crate::calls::BatchSize;
+use crate::calls::{BatchSize, EntryCalls};
 use crate::change_log::{ChangeLog, Changes, CommitReader, RestoreError, StoredCommit};
+use crate::file::FileError;
 use crate::joiner::Joiner;
 use crate::options::OperatorOptions;
 use crate::plan::{Plan, PlanRows};
 use crate::planner::{DeferredFolds, Planner, SinkChanges};
-use crate::scratch::{Scratch, ScratchError};
 use crate::state::{Phase, Progress};
-use crate::store::{Bounds, Slot, Store};
+use crate::store::{KeyQueue, Store};
 use crate::types::{Calls, Emit, KeyedRecord, Outcome, ProcessError, TIME_MS_MAX, WindowOptions, Windows};
+
+pub use migration::MigrationCursor;
 
 /// A time after the end of each part that ends. A record of a join ends at most one length after its time.
 const AFTER_ALL_ENDS: i64 = 2 * TIME_MS_MAX + 1;
@@ -25,6 +28,8 @@ const AFTER_ALL_ENDS: i64 = 2 * TIME_MS_MAX + 1;
 /// A task calls [`process`](Self::process) for its records, and writes the rows. To commit, it writes the
 /// [`changes`](Self::changes) in the same transaction. When it knows the outcome, it calls [`commit`](Self::commit) or
 /// [`rollback`](Self::rollback). If it cannot find out the outcome, it must [`restore`](Self::restore) a new operator.
+///
+/// With a [file](Self::set_file), the calls that process, commit, restore, migrate or search may read it, and block.
 pub struct Operator {
     pub(crate) kind: OperatorOptions,
     /// The windows of that kind. A bounded operator has final rows.
@@ -34,7 +39,8 @@ pub struct Operator {
     pub(crate) committed: Progress,
     progress: Progress,
     before_run: Progress,
-    closing: Vec<(Bounds, Slot)>,
+    closing: Option<KeyQueue>,
+    allows_entries: bool,
     steps: BatchSize,
     plan_rows_max: usize,
     log: ChangeLog,
@@ -79,7 +85,8 @@ impl Operator {
             committed: progress.clone(),
             before_run: progress.clone(),
             progress,
-            closing: Vec::new(),
+            closing: None,
+            allows_entries: phase == Phase::Collecting,
             steps: BatchSize::default(),
             plan_rows_max: WINDOW_PLAN_ROWS_MAX,
             log: ChangeLog::empty(&kind),
@@ -104,6 +111,12 @@ impl Operator {
         self.plan_rows_max = rows.max(1);
     }
 
+    /// Lets the aggregator keep [entries](levada_extension::Entries). All that may read the change log must know them. A bounded
+    /// operator always allows them.
+    pub fn allow_entries(&mut self) {
+        self.allows_entries = true;
+    }
+
     /// Whether the state needs an aggregator that can merge.
     #[must_use]
     pub fn needs_merge(&self) -> bool {
@@ -117,16 +130,17 @@ impl Operator {
     /// windows is that of one offset, or of one final row.
     ///
     /// # Errors
-    /// If the first record fails, or if the aggregator or the scratch file cannot be used now.
+    /// If the first record fails, or if the aggregator or the state file cannot be used now.
     pub fn process(&mut self, calls: Calls<'_>, records: &[KeyedRecord<'_>]) -> Result<Outcome, ProcessError> {
         if !self.kind.is_aggregate() {
             self.begin_run();
             let joiner = Joiner::new(self.kind, &mut self.store, &mut self.progress, records, self.plan_rows_max);
-            let result = joiner.run(calls.moment.time).inspect_err(|_| self.undo());
-            return result.map_err(|error| ProcessError::Unavailable(error.into()));
+            let outcome = joiner.run(calls.moment.time);
+            return self.check_file().map(|()| outcome);
         }
         loop {
             let (steps, result) = self.run_plan(calls, records);
+            self.check_file()?;
             let error = match result {
                 Ok(outcome) => {
                     self.steps.succeed(steps);
@@ -146,7 +160,7 @@ impl Operator {
     pub fn undo(&mut self) {
         self.store.undo_run();
         self.progress.clone_from(&self.before_run);
-        self.closing = Vec::new();
+        self.closing = None;
     }
 
     /// Whether rows still wait for the next call. One record can close millions of windows, or have millions of partners.
@@ -220,9 +234,24 @@ impl Operator {
         self.before_run.clone_from(&self.progress);
     }
 
+    fn check_file(&self) -> Result<(), ProcessError> {
+        self.store.check_file().map_err(|error| ProcessError::Unavailable(error.into()))
+    }
+
+    /// The aggregator, if its calls get entries. Panes and sliding windows have none: their accumulators are copied.
+    fn entry_aggregator<'a>(&mut self, aggregator: &'a dyn Aggregator) -> Option<&'a dyn EntryAggregator> {
+        let aggregator = aggregator.as_entry_aggregator()?;
+        let is_empty = self.progress.state_version.is_none();
+        self.progress.has_panes &= !is_empty;
+        let is_copied = self.progress.has_panes || matches!(self.options.windows, Windows::Sliding { .. });
+        let has_had_sets = self.progress.sequence > 0;
+        (!is_copied && (self.allows_entries || has_had_sets)).then_some(aggregator)
+    }
+
     /// Makes and executes one plan, and returns the number of its steps too.
     fn run_plan(&mut self, calls: Calls<'_>, records: &[KeyedRecord<'_>]) -> (usize, Result<Outcome, ModuleCallError>) {
         self.begin_run();
+        let entry_aggregator = self.entry_aggregator(calls.aggregator);
         self.progress.state_version.get_or_insert(calls.aggregator.state_version());
         let defers = matches!(self.options, WindowOptions { windows: Windows::Sliding { .. }, emit: Emit::Final, .. })
             && calls.aggregator.as_range_fold().is_some();
@@ -238,6 +267,7 @@ impl Operator {
             store: &mut self.store,
             progress: &mut self.progress,
             closing: &mut self.closing,
+            entry_aggregator,
             plan: Plan::with_capacity(records.len().min(self.steps.max).min(self.plan_rows_max)),
             rows_max: self.plan_rows_max,
             deferred: defers.then(DeferredFolds::default),
@@ -252,8 +282,14 @@ impl Operator {
                 self.store.planned().for_each(|handle| plan.keep(handle));
             }
             let failures_max = if steps > 1 { 0 } else { usize::MAX };
-            let PlanRows { mut rows, errors } = plan.execute(calls, &records[..outcome.used], failures_max)?;
+            let entries = &mut self.store.entries(&mut self.progress.sequence);
+            let with_entries = entry_aggregator.map(|aggregator| EntryCalls { aggregator, entries });
+            let PlanRows { mut rows, errors } =
+                plan.execute(calls, with_entries, &records[..outcome.used], failures_max)?;
             self.store.apply(&plan);
+            if let Some(aggregator) = entry_aggregator {
+                self.store.apply_sets(aggregator);
+            }
             sink.iter_mut().for_each(|sink| errors.keys().rev().for_each(|index| sink.remove_row(*index)));
             let mut failed: Vec<_> =
                 errors.into_iter().rev().map(|(index, error)| (rows.remove(index), error)).collect();
@@ -282,20 +318,21 @@ impl Operator {
             || now.fan_out != then.fan_out
             || (now != then && then.next_end(now.open_from, &self.options, &self.store).is_some())
             || self.store.ending_from(0).next().is_some_and(|(bounds, _)| bounds.end < now.gone_before)
+            || (now.gone_before > then.gone_before && self.store.has_saved_end_before(now.gone_before))
             || self.log.needs_sweep(&self.store)
     }
 
     /// Encodes the next commit. `note` has what the task needs after a restore, such as its positions.
     ///
     /// # Errors
-    /// If a sweep cannot read evicted groups.
-    pub fn changes(&self, note: &[u8]) -> Result<Changes, ScratchError> {
-        self.log.write(&self.store, &self.progress, note)
+    /// If the state file has failed.
+    pub fn changes(&self, note: &[u8]) -> Result<Changes, FileError> {
+        self.log.clone().write(&self.store, &self.progress, note)
     }
 
     /// Notes that the transaction with these changes has committed. The operator must be unchanged since it returned them.
     pub fn commit(&mut self, changes: &Changes) {
-        self.log = changes.log_after;
+        self.log = changes.log_after.clone();
         self.commit_in_memory();
     }
 
@@ -303,23 +340,25 @@ impl Operator {
     pub fn commit_in_memory(&mut self) {
         self.store.commit(self.progress.gone_before);
         self.continue_from(self.progress.clone());
+        self.find_saved_end();
     }
 
     /// Returns to the last commit.
     pub fn rollback(&mut self) {
         self.store.rollback();
-        self.closing = Vec::new();
+        self.closing = None;
         self.continue_from(self.committed.clone());
     }
 
     /// Applies the next commit of the change log to a new operator.
     ///
     /// # Errors
-    /// If the log is damaged, or the scratch file fails. The operator is then unusable.
+    /// If the log is damaged, or the state file fails. The operator is then unusable.
     pub fn restore(&mut self, commit: &StoredCommit) -> Result<(), RestoreError> {
         let progress = self.log.read(commit, &mut self.store)?;
         self.continue_from(progress);
-        Ok(())
+        self.find_saved_end();
+        Ok(self.store.check_file()?)
     }
 
     /// Ends a restore.
@@ -354,42 +393,7 @@ impl Operator {
         self.store.part_count()
     }
 
-    /// Makes the next commit remove the closed windows, unless open windows need parts of that age.
-    pub fn forget_closed(&mut self) {
-        if !self.progress.has_panes && !matches!(self.options.windows, Windows::Sliding { .. }) {
-            self.progress.gone_before = self.progress.emitted_before;
-        }
-    }
-
     fn continue_from(&mut self, committed: Progress) {
         (self.progress, self.before_run, self.committed) = (committed.clone(), committed.clone(), committed);
-    }
-}
-
-/// State that is larger than memory.
-impl Operator {
-    /// Sets the place for evicted groups, before the first eviction. Without one, all groups stay in memory.
-    pub fn set_scratch(&mut self, scratch: Box<dyn Scratch>) {
-        self.store.set_scratch(scratch);
-    }
-
-    /// Evicts groups without uncommitted changes until this much memory is free, or none is left. Their keys stay in memory.
-    ///
-    /// # Errors
-    /// If a write fails. Its groups stay in memory.
-    pub fn evict(&mut self, bytes: usize) -> Result<(), ScratchError> {
-        self.store.evict(bytes)
-    }
-
-    /// An estimate of the memory that the evicted groups would need.
-    #[must_use]
-    pub fn evicted_bytes(&self) -> usize {
-        self.store.evicted_bytes()
-    }
-
-    /// The first failure of the scratch file. A call that fails changes no state, but only a restore gets damaged groups back.
-    #[must_use]
-    pub fn scratch_failure(&self) -> Option<&ScratchError> {
-        self.store.scratch_failure()
     }
 }

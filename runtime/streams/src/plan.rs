@@ -5,6 +5,7 @@
 //! records. Not here: what a window is (`planner`).
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 use std::ops::Range;
 use std::{iter, mem};
 
@@ -13,13 +14,13 @@ use levada_extension::{CallBatch, CallSection, Group, GroupWindow, ModuleCallErr
 use levada_model::limits::WINDOW_PLAN_BYTES_MAX;
 use levada_model::{Timestamp, TopicName};
 
-use crate::calls::{CALL_GROUPS_MAX, Caller};
+use crate::calls::{CALL_GROUPS_MAX, Caller, EntryCalls};
 use crate::inline::{GroupKey, InlineBytes};
 use crate::types::{Calls, KeyedRecord, RecordPlace, Row};
 
 /// An accumulator of a plan. It has a value after the execution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Handle(u32);
+pub(crate) struct Handle(NonZeroU32);
 
 #[derive(Default)]
 pub(crate) struct Plan {
@@ -86,6 +87,8 @@ struct Merge {
     key: GroupKey,
     from: Vec<Handle>,
     into: Handle,
+    /// Whether later plans add the entries.
+    in_steps: bool,
 }
 
 /// One call of a [`RangeFold`](levada_extension::RangeFold).
@@ -97,6 +100,12 @@ struct RangeFolds {
     records: Vec<u32>,
     /// The accumulators of each record.
     ranges: Vec<Range<usize>>,
+}
+
+impl Handle {
+    fn index(self) -> usize {
+        self.0.get() as usize - 1
+    }
 }
 
 impl Plan {
@@ -171,12 +180,12 @@ impl Plan {
     }
 
     /// One accumulator for any number of them, in order of time. If the merge fails, the plan fails.
-    pub(crate) fn merge_sessions(&mut self, key: &GroupKey, from: Vec<Handle>) -> Option<Handle> {
+    pub(crate) fn merge_sessions(&mut self, key: &GroupKey, from: Vec<Handle>, in_steps: bool) -> Option<Handle> {
         if from.len() < 2 {
             return from.first().copied();
         }
         let (level, into) = self.push_merge(&from);
-        self.level(level).merges.push(Merge { key: key.clone(), from, into });
+        self.level(level).merges.push(Merge { key: key.clone(), from, into, in_steps });
         Some(into)
     }
 
@@ -188,7 +197,7 @@ impl Plan {
         let (_, into) = self.push_merge(&from);
         // Thousands of windows may share the panes of this plan, which `load` has not counted.
         self.bytes += size_of_val(&from[..]);
-        self.pane_merges.push(Merge { key: key.clone(), from, into });
+        self.pane_merges.push(Merge { key: key.clone(), from, into, in_steps: false });
         Some(into)
     }
 
@@ -222,6 +231,7 @@ impl Plan {
     pub(crate) fn execute(
         &mut self,
         calls: Calls<'_>,
+        mut entries: Option<EntryCalls<'_>>,
         records: &[KeyedRecord<'_>],
         failures_max: usize,
     ) -> Result<PlanRows, ModuleCallError> {
@@ -233,13 +243,13 @@ impl Plan {
         }
         let mut caller = Caller::new(calls.moment);
         for level in mem::take(&mut self.levels) {
-            self.execute_folds(&mut caller, calls, &level.chains, records)?;
-            self.execute_merges(&mut caller, calls, &level.merges, 0)?;
-            self.execute_subtractions(&mut caller, calls, &level.subtractions, records)?;
+            self.execute_folds(&mut caller, calls, entries.as_mut(), &level.chains, records)?;
+            self.execute_merges(&mut caller, calls, entries.as_mut(), &level.merges, 0)?;
+            self.execute_subtractions(&mut caller, calls, entries.as_mut(), &level.subtractions, records)?;
         }
         self.execute_range_folds(calls, records)?;
         let pane_merges = mem::take(&mut self.pane_merges);
-        self.execute_merges(&mut caller, calls, &pane_merges, failures_max)?;
+        self.execute_merges(&mut caller, calls, None, &pane_merges, failures_max)?;
         self.compute_rows(&mut caller, calls, failures_max)
     }
 
@@ -247,6 +257,7 @@ impl Plan {
         &mut self,
         caller: &mut Caller,
         calls: Calls<'_>,
+        mut entries: Option<&mut EntryCalls<'_>>,
         chains: &[Chain],
         records: &[KeyedRecord<'_>],
     ) -> Result<(), ModuleCallError> {
@@ -261,13 +272,16 @@ impl Plan {
                 |chain, group| self.fill_group(chain, group),
                 |groups| {
                     let batch = select_records(calls, &mut groups.groups, records);
-                    calls.aggregator.fold(groups, &batch, each_record)
+                    match &mut entries {
+                        Some(with) => with.aggregator.fold_with(groups, &batch, each_record, with.entries),
+                        None => calls.aggregator.fold(groups, &batch, each_record),
+                    }
                 },
             )?;
             let mut values = answers.items.into_iter();
             for chain in all {
                 let mut next = Some(chain.first);
-                while let Some(node) = next.map(|handle| &mut self.nodes[handle.0 as usize]) {
+                while let Some(node) = next.map(|handle| &mut self.nodes[handle.index()]) {
                     next = node.next;
                     if each_record || next.is_none() {
                         node.value = values.next().unwrap_or_default();
@@ -282,6 +296,7 @@ impl Plan {
         &mut self,
         caller: &mut Caller,
         calls: Calls<'_>,
+        mut entries: Option<&mut EntryCalls<'_>>,
         chains: &[Chain],
         records: &[KeyedRecord<'_>],
     ) -> Result<(), ModuleCallError> {
@@ -291,7 +306,10 @@ impl Plan {
             |chain, group| self.fill_group(chain, group),
             |groups| {
                 let batch = select_records(calls, &mut groups.groups, records);
-                calls.aggregator.subtract(groups, &batch)
+                match &mut entries {
+                    Some(with) => with.aggregator.subtract_with(groups, &batch, with.entries),
+                    None => calls.aggregator.subtract(groups, &batch),
+                }
             },
         )?;
         chains.iter().zip(answers.items).for_each(|(chain, value)| self.node_mut(chain.first).value = value);
@@ -323,6 +341,7 @@ impl Plan {
         &mut self,
         caller: &mut Caller,
         calls: Calls<'_>,
+        mut entries: Option<&mut EntryCalls<'_>>,
         merges: &[Merge],
         failures_max: usize,
     ) -> Result<(), ModuleCallError> {
@@ -333,9 +352,20 @@ impl Plan {
                 group.key.push_str(&merge.key);
                 group.accumulators.extend(merge.from.iter().map(|from| self.node(*from).value.clone()));
             },
-            |groups| calls.aggregator.merge(groups),
+            |groups| match &mut entries {
+                Some(with) => with.aggregator.merge_with(groups, with.entries),
+                None => calls.aggregator.merge(groups),
+            },
         )?;
-        merges.iter().zip(answers.items).for_each(|(merge, value)| self.node_mut(merge.into).value = value);
+        for (merge, mut value) in merges.iter().zip(answers.items) {
+            if let Some(with) = &mut entries
+                && !merge.in_steps
+            {
+                value =
+                    merge.from.iter().try_fold(value, |value, from| with.add_all(value, &self.node(*from).value))?;
+            }
+            self.node_mut(merge.into).value = value;
+        }
         self.failed_merges.extend(answers.failures.into_iter().map(|(index, error)| (merges[index].into, error)));
         Ok(())
     }
@@ -383,7 +413,7 @@ impl Plan {
 
     fn push(&mut self, node: Node) -> Handle {
         self.nodes.push(node);
-        Handle(index_u32(self.nodes.len() - 1))
+        Handle(index_u32(self.nodes.len()).try_into().expect("there is a node"))
     }
 
     fn level(&mut self, level: u32) -> &mut Level {
@@ -395,11 +425,11 @@ impl Plan {
     }
 
     fn node(&self, handle: Handle) -> &Node {
-        &self.nodes[handle.0 as usize]
+        &self.nodes[handle.index()]
     }
 
     fn node_mut(&mut self, handle: Handle) -> &mut Node {
-        &mut self.nodes[handle.0 as usize]
+        &mut self.nodes[handle.index()]
     }
 }
 

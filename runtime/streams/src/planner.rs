@@ -1,19 +1,19 @@
 //! What a record does to each kind of window, and the final rows of closed windows. The rules are those of Kafka Streams.
 //!
-//! The planner changes the store and writes a plan. It uses only keys and times, and calls no aggregator.
+//! The planner changes the store and writes a plan. It uses only keys and times. Only a long merge of `sessions` calls the aggregator.
 
+mod sessions;
 mod sink;
 mod sliding;
 
-use levada_extension::{GroupWindow, ModuleCallError};
+use levada_extension::{EntryAggregator, GroupWindow, ModuleCallError};
 use levada_model::Timestamp;
-use levada_model::limits::MODULE_CALL_RECORDS_MAX;
+use levada_model::limits::{MODULE_CALL_RECORDS_MAX, WINDOW_PLAN_BYTES_MAX};
 
 use crate::options::OperatorOptions;
 use crate::plan::Plan;
-use crate::scratch::ScratchError;
 use crate::state::{Hops, Progress};
-use crate::store::{Bounds, KEYS_AHEAD, Origin, Part, Slot, Store};
+use crate::store::{Bounds, KEYS_AHEAD, KeyQueue, Origin, Part, Selection, Slot, Store};
 use crate::types::{Emit, KeyedRecord, LateRecord, Outcome, Role, WindowOptions, Windows};
 
 pub(crate) use sink::SinkChanges;
@@ -26,8 +26,10 @@ pub(crate) struct Planner<'a> {
     pub(crate) now: Timestamp,
     pub(crate) store: &'a mut Store,
     pub(crate) progress: &'a mut Progress,
-    /// The remaining windows with the end `emitted_before`, the next one last. It is computed again when it is empty.
-    pub(crate) closing: &'a mut Vec<(Bounds, Slot)>,
+    /// The groups whose window with the end `emitted_before` has not given its final row. It is computed again when it is missing.
+    pub(crate) closing: &'a mut Option<KeyQueue>,
+    /// Only if the parts may have entries.
+    pub(crate) entry_aggregator: Option<&'a dyn EntryAggregator>,
     pub(crate) plan: Plan,
     /// The rows or accumulators at which the plan ends.
     pub(crate) rows_max: usize,
@@ -47,6 +49,8 @@ struct Input {
     slot: Slot,
     time: i64,
     origin: Origin,
+    /// The bytes of entries that it may add to each of its windows.
+    entry_bytes: usize,
 }
 
 impl Planner<'_> {
@@ -57,14 +61,19 @@ impl Planner<'_> {
         let mut slots = [None; KEYS_AHEAD];
         while self.steps < steps_max && !self.is_full() {
             levada_model::give_way();
-            if self.progress.has_backlog() && self.close_next_window()? {
+            if let Some(merge) = self.progress.merge.take() {
+                self.steps += 1;
+                self.continue_merge(merge)?;
+                continue;
+            }
+            if self.progress.has_backlog() && self.close_next_window() {
                 self.steps += 1;
                 continue;
             }
             let Some(of_offset) = offsets.next().filter(|_| self.outcome.used < MODULE_CALL_RECORDS_MAX) else { break };
             self.steps += 1;
             for record in of_offset {
-                while self.progress.has_backlog() && self.close_next_window()? {}
+                while self.progress.has_backlog() && self.close_next_window() {}
                 let index = self.outcome.used;
                 if index.is_multiple_of(KEYS_AHEAD) {
                     slots = self.store.find_ahead(records[index..].iter().map(|record| record.group));
@@ -79,6 +88,8 @@ impl Planner<'_> {
 
     fn is_full(&self) -> bool {
         self.plan.is_full(self.rows_max.saturating_sub(self.deferred.as_ref().map_or(0, DeferredFolds::size)))
+            || self.store.loaded_bytes() >= WINDOW_PLAN_BYTES_MAX
+            || (self.progress.merge.is_some() && self.steps > 0)
     }
 
     /// `slot` is that of its group, if that is known.
@@ -95,12 +106,10 @@ impl Planner<'_> {
         let (index, time) = (self.outcome.used, record.time.0);
         let origin =
             Origin { newest: time, first: record.offset, last: record.offset, input_version: self.input_version };
-        let slot = slot.unwrap_or_else(|| self.store.find_or_create(record.group));
-        let input = Input { index, slot, time, origin };
-        if self.store.is_evicted(input.slot) {
-            let slots = batch[index..].iter().filter_map(|record| self.store.find(record.group));
-            self.plan.bytes += self.store.load(self.store.read_evicted(slots)?);
-        }
+        let next = &batch[index + 1..];
+        let slot = slot.unwrap_or_else(|| self.store.open(record.group, next.iter().map(|record| record.group.into())));
+        let entry_bytes = self.entry_aggregator.map_or(0, |_| record_bytes(record));
+        let input = Input { index, slot, time, origin, entry_bytes };
         let windows = match self.options.windows {
             Windows::None => {
                 self.add_to_running(input, record.role);
@@ -110,7 +119,9 @@ impl Planner<'_> {
                 self.add_to_hops(input, Hops { size: size_ms, advance: advance_ms, offset: self.options.offset_ms })
             }
             Windows::Sliding { difference_ms } => self.add_to_sliding(input, difference_ms)?,
-            Windows::Session { gap_ms } => self.add_to_session(input, gap_ms),
+            Windows::Session { gap_ms } => {
+                self.add_to_session(input, gap_ms, next.first().is_none_or(|next| next.offset != record.offset))
+            }
         };
         self.plan.bytes += record_bytes(record) + size_of_val(&windows[..]);
         if !windows.is_empty() {
@@ -170,40 +181,12 @@ impl Planner<'_> {
         late
     }
 
-    fn add_to_session(&mut self, input: Input, gap: i64) -> Vec<GroupWindow> {
-        let Input { slot, time, .. } = input;
-        let group = self.store.group(slot);
-        let open = group.ending_in((time - gap).max(self.progress.open_from)..i64::MAX);
-        let joined: Vec<&Part> = open.take_while(|session| session.bounds.start <= time + gap).collect();
-        let bounds = Bounds {
-            start: joined.first().map_or(time, |first| first.bounds.start.min(time)),
-            end: joined.last().map_or(time, |last| last.bounds.end.max(time)),
-        };
-        if bounds.end < self.progress.open_from {
-            return Vec::from_iter(bounds.window());
-        }
-        if joined.iter().any(|session| session.bounds != bounds) {
-            let handles = joined.iter().filter_map(|session| session.handle(&mut self.plan)).collect();
-            let planned = self.plan.merge_sessions(&group.key, handles);
-            let origin = joined.iter().fold(Origin::NONE, |origin, session| origin.union(session.origin));
-            for old in joined.iter().filter(|_| self.options.emit == Emit::Changes) {
-                self.plan.add_row(&group.key, old.bounds.window(), old.bounds.end, None);
-                self.sink.iter_mut().for_each(|sink| sink.add_row(slot, old));
-            }
-            for old in joined.iter().map(|session| session.bounds).collect::<Vec<_>>() {
-                self.store.remove(slot, old);
-            }
-            self.store.insert(slot, Part { origin, planned, ..Part::empty(bounds) });
-        }
-        self.fold(input, bounds);
-        Vec::new()
-    }
-
     fn fold(&mut self, input: Input, bounds: Bounds) -> &mut Part {
         let (key, part) = self.store.edit(input.slot, bounds);
         let from = part.handle(&mut self.plan);
         part.planned = Some(self.plan.fold(key, from, input.index));
         part.origin = part.origin.union(input.origin);
+        self.plan.bytes += input.entry_bytes;
         if part.is_window && self.options.emit == Emit::Changes {
             part.add_row(&mut self.plan, key);
             self.sink.iter_mut().for_each(|sink| sink.add_row(input.slot, part));
@@ -220,22 +203,28 @@ impl Planner<'_> {
     }
 
     /// Plans the final row of the next window of the backlog, in the order of end and key. False if there is none.
-    fn close_next_window(&mut self) -> Result<bool, ScratchError> {
+    fn close_next_window(&mut self) -> bool {
         if let Some(slot) = self.progress.next_listed(self.store) {
-            self.plan.bytes += self.store.load_from(slot)?;
             self.add_row(slot, Bounds::ENDLESS);
-            return Ok(true);
+            return true;
         }
-        if self.closing.is_empty() {
-            self.find_closing();
+        if self.closing.is_none() {
+            *self.closing = self.find_closing();
         }
-        let Some((bounds, slot)) = self.closing.pop() else { return Ok(false) };
-        if self.store.is_evicted(slot) {
-            let next = self.closing.iter().rev().map(|(_, slot)| *slot);
-            self.plan.bytes += self.store.load(self.store.read_evicted(std::iter::once(slot).chain(next))?);
+        let Some(closing) = self.closing else { return false };
+        let (end, next) = (self.progress.emitted_before, closing.pop(self.store));
+        match closing.after() {
+            Some(key) if !closing.is_empty() => (**key).clone_into(self.progress.emitted_key.get_or_insert_default()),
+            _ => {
+                *self.closing = None;
+                self.progress.finish_before(end + 1, &self.options);
+            }
         }
-        if self.progress.has_panes {
+        // The file may name an end whose windows are gone.
+        let Some((mut bounds, slot)) = next else { return true };
+        if let Some(hops) = self.progress.panes(&self.options) {
             // The window is stored for queries, because its panes may get more records for later windows.
+            bounds = hops.first_ending_from(end);
             let group = self.store.group(slot);
             let panes = group.ending_in(bounds.start + 1..bounds.end + 1).filter(|part| !part.is_window);
             let window = Part::merge(&mut self.plan, &group.key, bounds, panes);
@@ -245,34 +234,23 @@ impl Planner<'_> {
             Some(deferred) => deferred.close(slot, bounds),
             None => self.add_row(slot, bounds),
         }
-        match self.closing.is_empty() {
-            true => self.progress.finish_before(bounds.end + 1, &self.options),
-            false => (*self.store.group(slot).key).clone_into(self.progress.emitted_key.get_or_insert_default()),
-        }
-        Ok(true)
+        true
     }
 
-    fn find_closing(&mut self) {
-        let (store, progress) = (&*self.store, &mut *self.progress);
+    /// Moves `emitted_before` to the next end, and returns the groups with such a window. None at the end of the backlog.
+    fn find_closing(&mut self) -> Option<KeyQueue> {
+        let (store, progress) = (&mut *self.store, &mut *self.progress);
+        store.find_saved_end(progress.first_needed_end(&self.options));
         let Some(end) = progress.next_end(progress.open_from, &self.options, store) else {
-            return progress.finish_before(progress.open_from, &self.options);
+            progress.finish_before(progress.open_from, &self.options);
+            return None;
         };
         progress.emitted_before = end;
-        *self.closing = match progress.panes(&self.options) {
-            None => store.ending_from(end).take_while(|(bounds, _)| bounds.end == end).collect(),
-            Some(hops) => {
-                let window = hops.first_ending_from(end);
-                let parts = store.ending_from(window.start + 1).take_while(|(bounds, _)| bounds.end <= end);
-                let mut slots: Vec<_> =
-                    parts.filter(|(bounds, _)| hops.is_pane(*bounds)).map(|(_, slot)| slot).collect();
-                slots.sort_unstable();
-                slots.dedup();
-                slots.into_iter().map(|slot| (window, slot)).collect()
-            }
+        let selection = match progress.panes(&self.options) {
+            None => Selection::Ending { ends: end..end + 1, shorter_than: i64::MAX },
+            Some(hops) => Selection::Ending { ends: end - hops.size + 1..end + 1, shorter_than: hops.size },
         };
-        let emitted_key = progress.emitted_key.as_deref().map(str::as_bytes);
-        self.closing.retain(|(_, slot)| Some(store.group(*slot).key.as_bytes()) > emitted_key);
-        self.closing.sort_by_cached_key(|(_, slot)| std::cmp::Reverse(store.group(*slot).key.as_bytes()));
+        Some(KeyQueue::new(store, selection, progress.emitted_key.as_deref()))
     }
 }
 

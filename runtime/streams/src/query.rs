@@ -1,12 +1,13 @@
 //! Queries of the committed state, and the computation of one window from its records.
 
 use std::cmp::Reverse;
+use std::ops::ControlFlow::{Break, Continue};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_extension::{GroupWindow, ModuleCallError};
-use levada_model::limits::WINDOW_PLAN_ROWS_MAX;
+use levada_model::limits::{WINDOW_PLAN_BYTES_MAX, WINDOW_PLAN_ROWS_MAX};
 use levada_model::{Offset, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +15,7 @@ use crate::inline::GroupKey;
 use crate::operator::Operator;
 use crate::options::OperatorOptions;
 use crate::plan::{Plan, PlanRows};
-use crate::store::{Bounds, Copies, Part, Slot};
+use crate::store::{Bounds, Group, Part, ScanPlace, Slot};
 use crate::types::{Calls, KeyedRecord, ProcessError, TIME_MS_MAX, WindowOptions, Windows};
 
 /// The groups and windows of one step of a search: a few milliseconds.
@@ -71,9 +72,20 @@ pub struct StateEntry {
 #[derive(Debug)]
 pub struct Search {
     query: StateQuery,
-    next_slot: Slot,
+    place: ScanPlace,
     /// The first entries so far, in order.
     entries: Vec<StateEntry>,
+}
+
+/// What one step of a search has found.
+#[derive(Default)]
+struct Found {
+    /// The key and the committed parts of each group with such windows.
+    groups: Vec<(GroupKey, Vec<Part>)>,
+    /// The windows that can be in the result, each with the index of its group.
+    windows: Vec<(usize, Bounds)>,
+    /// The size of the accumulators that were read from the file.
+    read_bytes: usize,
 }
 
 /// Computes one window again from records, with the same folds and merges as its operator.
@@ -103,6 +115,12 @@ impl StateQuery {
             && self.after.as_ref().is_none_or(|(after, _)| key >= after.as_str())
     }
 
+    /// No earlier key matches.
+    fn first_key(&self) -> &str {
+        let after = self.after.as_ref().map(|(key, _)| key);
+        [self.prefix.as_ref(), self.key_from.as_ref(), after].into_iter().flatten().max().map_or("", String::as_str)
+    }
+
     fn matches_window(&self, key: &str, bounds: Bounds, open_from: i64) -> bool {
         let starts = self.from.map_or(0, |from| from.0)..=self.to.map_or(i64::MAX, |to| to.0);
         (bounds == Bounds::ENDLESS || starts.contains(&bounds.start))
@@ -115,43 +133,38 @@ impl Search {
     /// Begins a search.
     #[must_use]
     pub fn new(query: StateQuery) -> Self {
-        Self { query, next_slot: 0, entries: Vec::new() }
+        Self { query, place: ScanPlace::START, entries: Vec::new() }
     }
 
     /// Reads the next groups, and returns whether the search is complete. A join or a table has no entries.
     ///
     /// # Errors
-    /// If the aggregator cannot be called now, or fails for many windows, or if the scratch file fails.
+    /// If the aggregator cannot be called now, or fails for many windows, or if the state file fails.
     pub fn step(&mut self, operator: &Operator, calls: Calls<'_>) -> Result<bool, ModuleCallError> {
         if !operator.kind.is_aggregate() {
             return Ok(true);
         }
-        let (store, mut windows) = (&operator.store, Vec::new());
-        let (mut slots, mut next_slot): (Vec<_>, _) = match &self.query.key {
-            Some(key) => (Vec::from_iter(store.find(key)), None),
-            None => {
-                let mut all = store.groups_from(self.next_slot).map(|(slot, _)| slot);
-                (all.by_ref().take(STEP_ITEMS_MAX).collect(), all.next())
+        let mut found = Found::default();
+        let place = match &self.query.key {
+            Some(key) => {
+                if self.needs_key(key) {
+                    operator.store.visit(key, |group, slot| self.select(operator, group, slot, &mut found));
+                }
+                ScanPlace::End
             }
+            None => self.scan(operator, &mut found),
         };
-        slots.retain(|slot| self.needs_key(&store.group(*slot).key));
-        let copies = store.read_evicted(slots.iter().copied())?;
-        for (visited, slot) in slots.into_iter().enumerate() {
-            let Some(parts) = copies.committed_parts(store, slot).filter(|_| visited + windows.len() < STEP_ITEMS_MAX)
-            else {
-                next_slot = Some(slot);
-                break;
-            };
-            self.select(operator, slot, &parts, &mut windows);
-        }
+        operator.store.check_file()?;
         if !self.query.largest_first {
-            windows
-                .sort_unstable_by_key(|(slot, bounds)| (operator.store.group(*slot).key.as_bytes(), bounds.window()));
-            windows.truncate(self.query.limit);
+            found.windows.sort_unstable_by_key(|(group, bounds)| (&found.groups[*group].0, bounds.window()));
+            found.windows.truncate(self.query.limit);
         }
-        self.evaluate(operator, calls, &copies, &windows)?;
-        self.next_slot = next_slot.unwrap_or(Slot::MAX);
-        Ok(next_slot.is_none())
+        self.evaluate(operator, calls, &found)?;
+        self.place = match place {
+            ScanPlace::File(key) if !self.needs_key(&key) => ScanPlace::End,
+            place => place,
+        };
+        Ok(matches!(self.place, ScanPlace::End))
     }
 
     /// The entries, in order.
@@ -166,9 +179,35 @@ impl Search {
         self.query.matches_key(key) && (!is_full || self.entries.last().is_some_and(|last| *last.key >= *key))
     }
 
-    /// Adds the windows of a group that can be in the result.
-    fn select(&self, operator: &Operator, slot: Slot, parts: &[&Part], selected: &mut Vec<(Slot, Bounds)>) {
-        let (query, key, progress) = (&self.query, &operator.store.group(slot).key, &operator.committed);
+    /// Selects windows of the next groups, and returns where the next step begins.
+    fn scan(&self, operator: &Operator, found: &mut Found) -> ScanPlace {
+        // In the order of keys, the groups after an unneeded one are not needed either.
+        let is_ordered = matches!(self.place, ScanPlace::File(_));
+        let windows_max = if is_ordered && !self.query.largest_first { self.query.limit.max(1) } else { usize::MAX };
+        let mut visited = 0;
+        operator.store.scan(&self.place, self.query.first_key(), |group, slot| {
+            let is_needed = self.needs_key(&group.key);
+            let is_full = visited + found.windows.len() >= STEP_ITEMS_MAX
+                || found.windows.len() >= windows_max
+                || found.read_bytes >= WINDOW_PLAN_BYTES_MAX;
+            if is_full || (is_ordered && !is_needed) {
+                return Break(());
+            }
+            visited += 1;
+            if is_needed {
+                self.select(operator, group, slot, found);
+            }
+            Continue(())
+        })
+    }
+
+    /// Adds the windows of a group that can be in the result. Only a group in memory has a slot.
+    fn select(&self, operator: &Operator, group: &Group, slot: Option<Slot>, found: &mut Found) {
+        let parts = slot.map_or_else(|| group.parts.iter().collect(), |slot| operator.store.committed_parts(slot));
+        if slot.is_none() {
+            found.read_bytes += parts.iter().map(|part| part.size()).sum::<usize>();
+        }
+        let progress = &operator.committed;
         let mut windows: Vec<_> = parts.iter().filter(|part| part.has_row()).map(|part| part.bounds).collect();
         if let Some(hops) = progress.panes(&operator.options) {
             for pane in parts.iter().filter(|part| !part.is_window) {
@@ -176,30 +215,23 @@ impl Search {
                 windows.extend(hops.windows(end_from.max(pane.bounds.end), pane.bounds.start));
             }
         }
-        windows.retain(|bounds| query.matches_window(key, *bounds, progress.open_from));
-        selected.extend(windows.into_iter().map(|bounds| (slot, bounds)));
+        windows.retain(|bounds| self.query.matches_window(&group.key, *bounds, progress.open_from));
+        if !windows.is_empty() {
+            found.windows.extend(windows.into_iter().map(|bounds| (found.groups.len(), bounds)));
+            found.groups.push((group.key.clone(), parts.into_iter().cloned().collect()));
+        }
     }
 
-    fn evaluate(
-        &mut self,
-        operator: &Operator,
-        calls: Calls<'_>,
-        copies: &Copies,
-        windows: &[(Slot, Bounds)],
-    ) -> Result<(), ModuleCallError> {
+    fn evaluate(&mut self, operator: &Operator, calls: Calls<'_>, found: &Found) -> Result<(), ModuleCallError> {
         let (mut plan, mut planned) = (Plan::default(), Vec::new());
-        for of_group in windows.chunk_by(|one, next| one.0 == next.0) {
-            let key = &operator.store.group(of_group[0].0).key;
-            let parts = copies.committed_parts(&operator.store, of_group[0].0).expect("its windows were selected");
+        for of_group in found.windows.chunk_by(|one, next| one.0 == next.0) {
+            let (key, parts) = &found.groups[of_group[0].0];
             for (_, bounds) in of_group {
                 let window = match parts.binary_search_by_key(bounds, |part| part.bounds) {
                     Ok(index) => parts[index].clone(),
-                    Err(_) => Part::merge(
-                        &mut plan,
-                        key,
-                        *bounds,
-                        parts.iter().copied().filter(|pane| bounds.contains(pane.bounds)),
-                    ),
+                    Err(_) => {
+                        Part::merge(&mut plan, key, *bounds, parts.iter().filter(|pane| bounds.contains(pane.bounds)))
+                    }
                 };
                 window.add_row(&mut plan, key);
                 planned.push(window);
@@ -219,7 +251,7 @@ impl Search {
         mut plan: Plan,
         windows: Vec<Part>,
     ) -> Result<(), ModuleCallError> {
-        let PlanRows { rows, errors } = plan.execute(calls, &[], FAILED_WINDOWS_MAX)?;
+        let PlanRows { rows, errors } = plan.execute(calls, None, &[], FAILED_WINDOWS_MAX)?;
         for (index, (row, Part { bounds, origin, .. })) in rows.into_iter().zip(windows).enumerate() {
             self.entries.push(StateEntry {
                 key: Arc::from(&*row.key),
@@ -269,14 +301,16 @@ impl Recomputation {
         });
         let own: Vec<_> = own.copied().collect();
         let (mut rest, mut offsets) = (&own[..], Vec::new());
-        while let Some(first) = rest.first() {
+        while !rest.is_empty() || self.operator.has_backlog() {
             let done = match self.operator.process(calls, rest) {
                 Ok(outcome) => {
                     offsets.extend(rest[..outcome.used].iter().map(|record| record.offset));
                     outcome.used
                 }
-                Err(ProcessError::Record(_)) => rest.partition_point(|record| record.offset == first.offset),
-                Err(ProcessError::Unavailable(error)) => return Err(error),
+                Err(ProcessError::Record(_)) if !self.operator.has_backlog() => {
+                    rest.partition_point(|record| record.offset == rest[0].offset)
+                }
+                Err(ProcessError::Record(error) | ProcessError::Unavailable(error)) => return Err(error),
             };
             rest = &rest[done..];
         }
@@ -291,8 +325,13 @@ impl Recomputation {
     pub fn value(&self, calls: Calls<'_>) -> Result<Option<Bytes>, ModuleCallError> {
         let mut plan = Plan::default();
         let parts = self.operator.store.groups_from(0).flat_map(|(_, group)| group.parts.iter());
-        Part::merge(&mut plan, &self.key, self.bounds, parts).add_row(&mut plan, &self.key);
-        Ok(plan.execute(calls, &[], 0)?.rows.pop().and_then(|row| row.value))
+        let mut parts = Vec::from_iter(parts);
+        // Hopping windows with entries have no panes.
+        if let Some(whole) = parts.iter().find(|part| part.is_window && part.bounds == self.bounds) {
+            parts = vec![whole];
+        }
+        Part::merge(&mut plan, &self.key, self.bounds, parts.into_iter()).add_row(&mut plan, &self.key);
+        Ok(plan.execute(calls, None, &[], 0)?.rows.pop().and_then(|row| row.value))
     }
 }
 

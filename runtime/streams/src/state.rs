@@ -1,6 +1,7 @@
 //! The state of an operator besides its parts: stream time, which windows are closed, and the backlog.
 //! Also the arithmetic of hopping windows.
 
+use bytes::Bytes;
 use levada_model::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +28,7 @@ pub(crate) struct Progress {
     pub(crate) has_panes: bool,
     /// The aggregator's version of the accumulators.
     pub(crate) state_version: Option<u32>,
-    /// In a join: the last sequence number of a part.
+    /// In a join: the last sequence number of a part. In an aggregate: the number of the last set of entries.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) sequence: i64,
     /// In a join: the parts with the end `emitted_before` and a lower sequence number are closed.
@@ -35,6 +36,8 @@ pub(crate) struct Progress {
     pub(crate) emitted_sequence: i64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) fan_out: Option<FanOut>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) merge: Option<SessionMerge>,
     /// A bounded operator has no change log.
     #[serde(skip)]
     pub(crate) phase: Phase,
@@ -49,6 +52,19 @@ pub(crate) struct FanOut {
     pub(crate) before: Bounds,
     /// The time of the row.
     pub(crate) time: i64,
+}
+
+/// A merge of sessions whose entries are not all added yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SessionMerge {
+    /// The key of their group.
+    pub(crate) group: String,
+    pub(crate) sessions: Vec<Bounds>,
+    /// Those of the merged session.
+    pub(crate) bounds: Bounds,
+    /// The key of the next entry.
+    #[serde(with = "levada_model::base64_bytes")]
+    pub(crate) next_key: Bytes,
 }
 
 /// Only a bounded operator has other phases than the first one.
@@ -150,22 +166,30 @@ impl Progress {
         }
     }
 
-    /// The first end before `limit` of a window that has not given its final row.
+    /// The first end before `limit` of a window that has not given its final row. It does not read the file, so it may be too early.
     pub(crate) fn next_end(&self, limit: i64, options: &WindowOptions, store: &Store) -> Option<i64> {
         let end = match self.panes(options) {
             _ if self.emitted_before >= limit => return None,
-            None => store.ending_from(self.emitted_before).next()?.0.end,
+            None => first_end(store, self.emitted_before, |_| true)?,
             Some(hops) => {
                 let first = Some(hops.first_ending_from(self.emitted_before)).filter(|first| first.end < limit)?;
-                let (pane, _) = store.ending_from(first.start + 1).find(|(bounds, _)| hops.is_pane(*bounds))?;
-                hops.first_ending_from(pane.end.max(first.end)).end
+                let pane_end = first_end(store, first.start + 1, |bounds| hops.is_pane(bounds))?;
+                hops.first_ending_from(pane_end.max(first.end)).end
             }
         };
         (end < limit).then_some(end)
     }
 
+    /// A part that ends before this time is in no window that has not given its final row.
+    pub(crate) fn first_needed_end(&self, options: &WindowOptions) -> i64 {
+        self.panes(options).map_or(self.emitted_before, |hops| hops.first_ending_from(self.emitted_before).start + 1)
+    }
+
     pub(crate) fn has_backlog(&self) -> bool {
-        self.emitted_before < self.open_from || self.fan_out.is_some() || matches!(self.phase, Phase::Listing(_))
+        self.emitted_before < self.open_from
+            || self.fan_out.is_some()
+            || self.merge.is_some()
+            || matches!(self.phase, Phase::Listing(_))
     }
 
     /// Takes the next group that must give its current rows. After the last one, the operator runs.
@@ -209,6 +233,13 @@ impl Hops {
     pub(crate) fn is_pane(self, bounds: Bounds) -> bool {
         bounds.end - bounds.start < self.size
     }
+}
+
+/// No part that passes a test ends between `from` and this time.
+#[inline]
+fn first_end(store: &Store, from: i64, passes: impl Fn(Bounds) -> bool) -> Option<i64> {
+    let in_memory = store.ending_from(from).find(|(bounds, _)| passes(*bounds)).map(|(bounds, _)| bounds.end);
+    in_memory.into_iter().chain(store.saved_end_from(from)).min()
 }
 
 fn is_zero(number: &i64) -> bool {

@@ -1,34 +1,43 @@
-//! The parts of all groups, with an index by end time.
+//! The parts of all groups, with an index by end time. This file has those in memory, which may be a `cache` of a file.
 //!
 //! The store keeps two kinds of old values: those before the current *run* (one plan), to undo a plan that fails, and those
 //! of the last commit, for aborts and queries. Not here: what the parts mean (`planner`, `joiner`).
 
+mod cache;
+mod checkpoint;
 mod encoding;
 mod end_index;
-mod eviction;
+mod entries;
 mod parts;
+mod saved;
+mod scans;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::hint::black_box;
 use std::mem;
 use std::ops::Range;
 
 use hashbrown::HashTable;
-use levada_extension::GroupWindow;
+use levada_extension::{EntryAggregator, EntrySet, GroupWindow};
 use levada_model::{Offset, Timestamp};
 use serde::{Deserialize, Serialize};
 use slab::Slab;
 
 use crate::inline::{GroupKey, InlineBytes};
 use crate::plan::{Handle, Plan};
+use cache::{Cache, Standing};
 use end_index::EndIndex;
-use eviction::EvictedGroups;
+use entries::EntryLayers;
 use parts::Place;
+use saved::Saved;
 
-pub(crate) use encoding::{Change, changes_in, flag, put_change, put_sized, take_change, take_sized};
-pub(crate) use eviction::Copies;
+pub(crate) use encoding::{
+    Change, SetChange, changes_in, flag, is_set_change, put_change, put_set_change, put_sized, take_change,
+    take_set_change, take_sized,
+};
 pub(crate) use parts::Parts;
+pub(crate) use scans::{KeyQueue, ScanPlace, Selection};
 
 /// The memory of a group without its key: in the slab and the hash table, and the allocator's share.
 const GROUP_BYTES: usize = 120;
@@ -62,14 +71,17 @@ pub(crate) struct Part {
     pub(crate) origin: Origin,
     /// None without records.
     pub(crate) accumulator: Option<InlineBytes>,
+    /// The set that its accumulator has. The set is dropped with the last part that has it.
+    pub(crate) entries: Option<EntrySet>,
     /// The accumulator that the current plan gives it.
     pub(crate) planned: Option<Handle>,
     /// The last run that changed it.
     pub(crate) run: u64,
 }
 
-/// The records that an accumulator contains.
+/// The records that an accumulator contains. Without padding, a part has 96 bytes, which is a size of the allocator.
 #[derive(Clone, Copy, Debug)]
+#[repr(Rust, packed(4))]
 pub(crate) struct Origin {
     /// Their latest time.
     pub(crate) newest: i64,
@@ -81,7 +93,7 @@ pub(crate) struct Origin {
 
 pub(crate) struct Group {
     pub(crate) key: GroupKey,
-    /// In order. Empty while the group is evicted.
+    /// In order.
     pub(crate) parts: Parts,
 }
 
@@ -92,8 +104,10 @@ pub(crate) struct Store {
     slots: HashTable<(u64, Slot)>,
     hasher: RandomState,
     by_end: EndIndex,
-    evicted: EvictedGroups,
-    /// The groups that were created since the last commit.
+    entries: EntryLayers,
+    saved: Saved,
+    cache: Cache,
+    /// The groups that the next commit removes if they have no parts, besides the changed ones.
     new_groups: Vec<Slot>,
     before_run: Vec<(Slot, Bounds, Option<Part>)>,
     before_commit: BTreeMap<(Slot, Bounds), Option<Part>>,
@@ -168,6 +182,7 @@ impl Part {
             row_count: 0,
             origin: Origin::NONE,
             accumulator: None,
+            entries: None,
             planned: None,
             run: 0,
         }
@@ -225,6 +240,7 @@ impl Group {
 
 /// Reading.
 impl Store {
+    /// A group in memory.
     pub(crate) fn find(&self, key: &str) -> Option<Slot> {
         self.find_hashed(key, self.hash(key.as_bytes()))
     }
@@ -252,12 +268,12 @@ impl Store {
         &self.groups[slot]
     }
 
-    /// The groups in the order of their slots.
+    /// The groups in memory, in the order of their slots.
     pub(crate) fn groups_from(&self, first: Slot) -> impl Iterator<Item = (Slot, &Group)> {
         (first..self.groups.capacity()).filter_map(|slot| Some((slot, self.groups.get(slot)?)))
     }
 
-    /// The parts of all groups that end at or after a time, in order. Endless parts are left out.
+    /// The parts in memory that end at or after a time, in order. Endless parts are left out.
     pub(crate) fn ending_from(&self, end: i64) -> impl Iterator<Item = (Bounds, Slot)> {
         self.parts_from(Bounds::first_with_end(end))
     }
@@ -268,7 +284,7 @@ impl Store {
     }
 
     /// The parts of a group in memory at the last commit, in order.
-    fn committed_parts(&self, slot: Slot) -> Vec<&Part> {
+    pub(crate) fn committed_parts(&self, slot: Slot) -> Vec<&Part> {
         let unchanged = self.groups[slot].parts.iter().filter(|part| part.run <= self.committed_run);
         let mut parts: Vec<_> = unchanged.chain(self.old_parts(slot).flatten()).collect();
         parts.sort_by_key(|part| part.bounds);
@@ -282,28 +298,44 @@ impl Store {
         self.before_commit.keys().copied()
     }
 
+    /// Whether a changed part had a set at the last commit.
+    pub(crate) fn had_entries(&self, slot: Slot, bounds: Bounds) -> bool {
+        self.before_commit[&(slot, bounds)].as_ref().is_some_and(|part| part.entries.is_some())
+    }
+
     pub(crate) fn committed_run(&self) -> u64 {
         self.committed_run
     }
 
+    /// Like the following numbers, it counts what has expired in the file until a checkpoint removes it.
     pub(crate) fn part_count(&self) -> usize {
-        self.part_count + self.evicted.part_count
+        self.part_count + self.cache.evicted.parts
     }
 
+    /// An entry may count once in each layer.
+    pub(crate) fn entry_count(&self) -> usize {
+        self.entries.uncommitted.values.len() + self.entries.committed.values.len() + self.cache.saved_entries.parts
+    }
+
+    /// The bytes of all keys, accumulators and entries.
     pub(crate) fn content_bytes(&self) -> usize {
-        self.content_bytes + self.evicted.accumulator_bytes
+        let new_entries = self.entries.uncommitted.content_bytes + self.entries.committed.content_bytes;
+        self.content_bytes + self.cache.evicted.bytes + new_entries + self.cache.saved_entries.bytes
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
         let parts = self.part_count * PART_BYTES + self.before_commit.len() * OLD_PART_BYTES;
-        self.groups.len() * GROUP_BYTES + parts + self.by_end.memory_bytes() + self.content_bytes + self.old_bytes
+        let entries = self.entries.uncommitted.memory_bytes() + self.entries.committed.memory_bytes();
+        let groups = self.groups.len() * GROUP_BYTES + self.by_end.memory_bytes();
+        groups + parts + entries + self.content_bytes + self.old_bytes
     }
 
-    /// The size of the old and the new values of all changed parts.
+    /// The size of the old and the new values of all changed parts, and of the changed entries.
     pub(crate) fn uncommitted_bytes(&self) -> usize {
         self.before_commit.len() * OLD_PART_BYTES
             + self.old_bytes
             + self.content_bytes.saturating_sub(self.unchanged_bytes)
+            + self.entries.uncommitted.memory_bytes()
     }
 
     fn old_parts(&self, slot: Slot) -> impl Iterator<Item = &Option<Part>> {
@@ -323,10 +355,9 @@ impl Store {
     }
 }
 
-/// Changing. The caller must load an evicted group first.
+/// Changing.
 impl Store {
-    /// A slot is valid until the next commit or rollback, and as long as its group has parts.
-    pub(crate) fn find_or_create(&mut self, key: &str) -> Slot {
+    fn find_or_create(&mut self, key: &str) -> Slot {
         let hash = self.hash(key.as_bytes());
         self.find_hashed(key, hash).unwrap_or_else(|| {
             let slot = self.groups.insert(Group { key: key.into(), parts: Parts::new() });
@@ -340,6 +371,8 @@ impl Store {
     pub(crate) fn begin_run(&mut self) {
         self.run += 1;
         self.before_run.clear();
+        self.entries.begin_run();
+        self.cache.loaded_bytes = 0;
     }
 
     /// A part for a change in this run, and its key. A missing part is created empty. The caller must not change its bounds
@@ -394,7 +427,24 @@ impl Store {
         }
     }
 
+    /// After [`apply`](Self::apply): notes the sets of this run's parts, and drops the sets that no part has any more.
+    pub(crate) fn apply_sets(&mut self, aggregator: &dyn EntryAggregator) {
+        let before = self.before_run.iter().filter_map(|(.., part)| part.as_ref()?.entries);
+        let mut unused: BTreeSet<_> = before.chain(self.entries.created().iter().copied()).collect();
+        for (slot, bounds, _) in &self.before_run {
+            let parts = &mut self.groups[*slot].parts;
+            let Ok(place) = parts.find(*bounds) else { continue };
+            let part = &mut parts[place];
+            part.entries = part.accumulator.as_deref().and_then(|accumulator| aggregator.set_of(accumulator));
+            if let Some(set) = &part.entries {
+                unused.remove(set);
+            }
+        }
+        self.entries.drop_sets(unused);
+    }
+
     pub(crate) fn undo_run(&mut self) {
+        self.entries.undo_run();
         while let Some((slot, bounds, before)) = self.before_run.pop() {
             self.change(slot, bounds, before);
         }
@@ -402,31 +452,41 @@ impl Store {
 
     /// Forgets the old values, and removes the parts that end before a time.
     pub(crate) fn commit(&mut self, gone_before: i64) {
-        self.evicted.gone_before = self.evicted.gone_before.max(gone_before);
+        self.entries.commit(&self.saved);
+        self.cache.gone_before = self.cache.gone_before.max(gone_before);
         while let Some((bounds, slot)) = self.by_end.first().filter(|(bounds, _)| bounds.end < gone_before) {
-            if self.is_evicted(slot) {
-                self.expire_evicted(slot, bounds);
-            } else {
-                self.set(slot, bounds, None);
-            }
+            let part = self.set(slot, bounds, None).expect("the index has only parts that exist");
+            self.expire(slot, &part);
             self.remove_if_empty(slot);
         }
-        let removals = mem::take(&mut self.before_commit).into_keys().map(|(slot, _)| slot);
-        removals.chain(mem::take(&mut self.new_groups)).for_each(|slot| self.remove_if_empty(slot));
+        for (slot, _) in mem::take(&mut self.before_commit).into_keys() {
+            self.cache.note_change(slot);
+            self.remove_if_empty(slot);
+        }
+        mem::take(&mut self.new_groups).into_iter().for_each(|slot| self.remove_if_empty(slot));
         self.before_run = Vec::new();
         (self.committed_run, self.old_bytes, self.unchanged_bytes) = (self.run, 0, self.content_bytes);
     }
 
     pub(crate) fn rollback(&mut self) {
+        self.entries.rollback();
         for ((slot, bounds), before) in mem::take(&mut self.before_commit) {
             self.set(slot, bounds, before);
         }
         self.commit(i64::MIN);
     }
 
+    /// Sets or removes a part of a commit that is restored.
+    pub(crate) fn restore_part(&mut self, slot: Slot, bounds: Bounds, part: Option<Part>) {
+        if part.is_none() {
+            self.new_groups.push(slot);
+        }
+        self.cache.note_change(slot);
+        self.set(slot, bounds, part);
+    }
+
     /// Sets or removes a part without keeping its old value, and returns that.
-    pub(crate) fn set(&mut self, slot: Slot, bounds: Bounds, part: Option<Part>) -> Option<Part> {
-        debug_assert!(!self.is_evicted(slot));
+    fn set(&mut self, slot: Slot, bounds: Bounds, part: Option<Part>) -> Option<Part> {
         self.content_bytes += part.as_ref().map_or(0, Part::size);
         let group = &mut self.groups[slot];
         let before = match (group.parts.find(bounds), part) {
@@ -448,8 +508,17 @@ impl Store {
         before
     }
 
-    pub(crate) fn remove_if_empty(&mut self, slot: Slot) {
-        if self.groups.get(slot).is_some_and(|group| group.parts.is_empty()) && !self.is_evicted(slot) {
+    /// Notes that a committed part has expired.
+    fn expire(&mut self, slot: Slot, part: &Part) {
+        self.cache.note_change(slot);
+        part.entries.into_iter().for_each(|set| self.entries.forget(set));
+    }
+
+    /// A group that the file has must stay until a checkpoint removes it there.
+    fn remove_if_empty(&mut self, slot: Slot) {
+        if self.groups.get(slot).is_some_and(|group| group.parts.is_empty())
+            && self.cache.standing(slot) == Standing::New
+        {
             let key = self.groups.remove(slot).key;
             let entry = self.slots.find_entry(self.hash(key.as_bytes()), |(_, other)| *other == slot);
             entry.expect("each group is in the table").remove();

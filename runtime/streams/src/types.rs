@@ -212,7 +212,7 @@ pub struct LateRecord {
 /// Why a batch has no outcome. The state is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ProcessError {
-    /// The aggregator or the scratch file cannot be used now. No record is the cause.
+    /// The aggregator or the state file cannot be used now. No record is the cause.
     #[error(transparent)]
     Unavailable(ModuleCallError),
     /// The first record of the batch fails, or another one with its offset.

@@ -9,9 +9,8 @@ use std::ops::Range;
 
 use levada_model::limits::GROUP_KEY_BYTES_MAX;
 
-use super::{Joiner, Probe, Side, tagged, tombstone};
+use super::{Joiner, Probe, Side, tombstone};
 use crate::pairs::Pair;
-use crate::scratch::ScratchError;
 use crate::store::{Bounds, Part, Slot, put_sized, take_sized};
 
 const ROW: Bounds = Bounds::ENDLESS;
@@ -19,21 +18,16 @@ const REFERRERS: Range<Bounds> = Bounds::endless(1)..Bounds::MAX;
 
 impl Joiner<'_> {
     /// Adds a record of the left table.
-    pub(super) fn add_referrer(
-        &mut self,
-        key: &str,
-        foreign_key: Option<&str>,
-        probe: Probe<'_>,
-    ) -> Result<(), ScratchError> {
-        let slot = self.open(Side::Left.tag(), key)?;
+    pub(super) fn add_referrer(&mut self, key: &str, foreign_key: Option<&str>, probe: Probe<'_>) {
+        let slot = self.open(Side::Left.tag(), key);
         let old_bounds = self.store.group(slot).parts.last().map(|part| part.bounds);
         if old_bounds.is_none() && probe.row.is_none() {
-            return Ok(());
+            return;
         }
         // The right table cannot have a longer key.
         let foreign_key = foreign_key.filter(|key| probe.row.is_some() && key.len() <= GROUP_KEY_BYTES_MAX);
-        let right = foreign_key.map(|key| self.open(Side::Right.tag(), key)).transpose()?;
-        let old_right = self.follow_link(slot)?;
+        let right = foreign_key.map(|key| self.open(Side::Right.tag(), key));
+        let old_right = self.follow_link(slot);
         if self.gives_changes() {
             let [old_partner, partner] = [old_right, right].map(|slot| self.store.group(slot?).get(ROW));
             let is_outer = Side::Left.is_outer(self.kind);
@@ -49,7 +43,7 @@ impl Joiner<'_> {
         }
         let (Some(right), Some(row)) = (right, probe.row) else {
             self.set_row(slot, ROW, probe);
-            return Ok(());
+            return;
         };
         let bounds = kept.unwrap_or_else(|| Bounds::endless(self.progress.next_sequence()));
         if kept.is_none() {
@@ -59,17 +53,18 @@ impl Joiner<'_> {
         put_sized(&mut self.bytes, key.as_bytes());
         self.bytes.extend_from_slice(row);
         self.store.insert(right, Probe { row: Some(&self.bytes), ..probe }.part(bounds));
-        Ok(())
     }
 
     /// Adds a record of the right table.
-    pub(super) fn add_referenced(&mut self, key: &str, probe: Probe<'_>) -> Result<(), ScratchError> {
-        let slot = self.open(Side::Right.tag(), key)?;
+    pub(super) fn add_referenced(&mut self, key: &str, probe: Probe<'_>) {
+        let slot = self.open(Side::Right.tag(), key);
         if probe.row.is_none() && self.store.group(slot).get(ROW).is_none() {
-            return Ok(());
+            return;
         }
         self.set_row(slot, ROW, probe);
-        if self.gives_changes() { self.fan_out(slot, REFERRERS, probe) } else { Ok(()) }
+        if self.gives_changes() {
+            self.fan_out(slot, REFERRERS, probe);
+        }
     }
 
     /// Returns the first referrer that does not fit into this run.
@@ -92,27 +87,25 @@ impl Joiner<'_> {
     }
 
     /// Gives the current rows of the left rows that a group has.
-    pub(super) fn list_referrers(&mut self, slot: Slot) -> Result<(), ScratchError> {
+    pub(super) fn list_referrers(&mut self, slot: Slot) {
         let group = self.store.group(slot);
         let ((side, key), row) = (Side::of_group(&group.key), group.get(ROW).cloned());
         match (side, row, Side::Left.is_outer(self.kind)) {
             (Side::Left, Some(row), true) => self.outcome.pairs.push(Probe::stored(&row).pair(key, side, None)),
-            (Side::Right, Some(row), _) => self.fan_out(slot, REFERRERS, Probe::stored(&row))?,
-            (Side::Right, None, true) => self.fan_out(slot, REFERRERS, Probe { row: None, time: 0, record: None })?,
+            (Side::Right, Some(row), _) => self.fan_out(slot, REFERRERS, Probe::stored(&row)),
+            (Side::Right, None, true) => self.fan_out(slot, REFERRERS, Probe { row: None, time: 0, record: None }),
             _ => (),
         }
-        Ok(())
     }
 
     /// The right group that has the row of a left group, in memory.
-    fn follow_link(&mut self, slot: Slot) -> Result<Option<Slot>, ScratchError> {
-        let link = self.store.group(slot).parts.last().filter(|part| part.bounds != ROW);
-        let Some(key) = link.and_then(|link| str::from_utf8(link.accumulator.as_ref()?).ok()) else { return Ok(None) };
-        let right = self.store.find(tagged(&mut self.name, Side::Right.tag(), key));
+    fn follow_link(&mut self, slot: Slot) -> Option<Slot> {
+        let link = self.store.group(slot).parts.last().filter(|part| part.bounds != ROW)?;
+        let key = str::from_utf8(link.accumulator.as_ref()?).ok()?;
+        self.name.clear();
+        self.name.extend([Side::Right.tag(), key]);
         // It is read alone, because the next records do not name their old foreign keys.
-        let copies = self.store.read_evicted(right.into_iter())?;
-        self.loaded_bytes += self.store.load(copies);
-        Ok(right)
+        Some(self.store.open(&self.name, iter::empty()))
     }
 }
 

@@ -7,14 +7,13 @@ use levada_model::Timestamp;
 
 use super::{Joiner, Probe, Side};
 use crate::pairs::Pair;
-use crate::scratch::ScratchError;
 use crate::store::{Bounds, Part};
 
 impl Joiner<'_> {
     /// Joins a record of the stream. If the row of its time is gone, it gets the current row.
-    pub(super) fn look_up(&mut self, key: &str, probe: Probe<'_>) -> Result<(), ScratchError> {
+    pub(super) fn look_up(&mut self, key: &str, probe: Probe<'_>) {
         let time = probe.time.max(0);
-        let version = self.find("", key)?.and_then(|slot| {
+        let version = self.find("", key).and_then(|slot| {
             let parts = &self.store.group(slot).parts;
             let current = parts.last().filter(|part| part.bounds.is_endless());
             if current.is_some_and(|current| current.bounds.start <= time) {
@@ -27,17 +26,16 @@ impl Joiner<'_> {
         if pair.right.is_some() || Side::Left.is_outer(self.kind) {
             self.outcome.pairs.push(pair);
         }
-        Ok(())
     }
 
     /// Adds a record of the table. A copy counts only if the state has nothing for its key.
-    pub(super) fn add_version(&mut self, key: &str, probe: Probe<'_>, is_copy: bool) -> Result<(), ScratchError> {
-        let slot = self.open("", key)?;
+    pub(super) fn add_version(&mut self, key: &str, probe: Probe<'_>, is_copy: bool) {
+        let slot = self.open("", key);
         // A part that has expired is in the store until the next commit.
         let last = self.store.group(slot).parts.last().filter(|last| last.bounds.end >= self.progress.open_from);
         let (start, time) = match last.cloned() {
             None => (0, if is_copy { 0 } else { probe.time }),
-            Some(_) if is_copy => return Ok(()),
+            Some(_) if is_copy => return,
             // The record that was copied needs no second part.
             Some(copy) if is_copy_of(&copy, probe) => (0, probe.time),
             Some(current) if current.bounds.is_endless() => {
@@ -58,7 +56,6 @@ impl Joiner<'_> {
         if probe.row.is_some() {
             self.store.insert(slot, Probe { time, ..probe }.part(Bounds::endless(start)));
         }
-        Ok(())
     }
 }
 

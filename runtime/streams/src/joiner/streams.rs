@@ -5,23 +5,15 @@ use std::ops::Range;
 
 use levada_extension::GroupWindow;
 use levada_model::Timestamp;
-use levada_model::limits::MODULE_CALL_RECORDS_MAX;
 
 use super::{Joiner, Probe, Side};
 use crate::options::JoinKind;
-use crate::scratch::ScratchError;
 use crate::store::{Bounds, Part, Slot};
 use crate::types::LateRecord;
 
 impl Joiner<'_> {
     /// The partners of the record are at most `before` earlier and `after` later.
-    pub(super) fn add_to_streams(
-        &mut self,
-        key: &str,
-        side: Side,
-        probe: Probe<'_>,
-        (before, after): (i64, i64),
-    ) -> Result<(), ScratchError> {
+    pub(super) fn add_to_streams(&mut self, key: &str, side: Side, probe: Probe<'_>, (before, after): (i64, i64)) {
         let (time, open_from) = (probe.time, self.progress.open_from);
         if time < open_from {
             self.outcome.late.push(LateRecord {
@@ -32,17 +24,19 @@ impl Joiner<'_> {
         }
         // The part of a partner ends `before` after its own time.
         let partners = Bounds::ending_in(time.max(open_from)..time + after + before + 1);
-        let other = self.find(side.other().tag(), key)?;
+        let other = self.find(side.other().tag(), key);
         let other = other.filter(|slot| self.store.group(*slot).parts.range(partners.clone()).next().is_some());
         let is_unmatched = other.is_none() && side.is_outer(self.kind);
         if time + after >= open_from {
-            let slot = self.open(side.tag(), key)?;
+            let slot = self.open(side.tag(), key);
             let bounds = Bounds { start: self.progress.next_sequence(), end: time + after };
             self.store.insert(slot, Part { is_window: is_unmatched, ..probe.part(bounds) });
         } else if is_unmatched {
             self.outcome.pairs.push(probe.pair(key, side, None));
         }
-        other.map_or(Ok(()), |slot| self.fan_out(slot, partners, probe))
+        if let Some(slot) = other {
+            self.fan_out(slot, partners, probe);
+        }
     }
 
     /// Returns the first partner that does not fit into this run.
@@ -67,34 +61,33 @@ impl Joiner<'_> {
     }
 
     /// Closes the next record of the backlog, in the order of end and arrival. An outer one without a partner gives its pair.
-    pub(super) fn close_next_record(&mut self) -> Result<(), ScratchError> {
-        let next = self.closing().next().filter(|_| self.kind != JoinKind::Inner);
-        let Some((bounds, slot)) = next else {
+    pub(super) fn close_next_record(&mut self) {
+        let Some((bounds, slot)) = self.next_closing() else {
             self.progress.finish_before(self.progress.open_from, &self.options.windows());
-            return Ok(());
+            return self.store.find_saved_end(self.progress.open_from);
         };
-        if self.is_outer_group(slot) {
-            if self.store.is_evicted(slot) {
-                let slots = self.closing().take(MODULE_CALL_RECORDS_MAX).map(|(_, slot)| slot);
-                let copies = self.store.read_evicted(slots.filter(|slot| self.is_outer_group(*slot)))?;
-                self.loaded_bytes += self.store.load(copies);
-            }
-            let group = self.store.group(slot);
-            if let Some(part) = group.get(bounds).filter(|part| part.is_window) {
-                let (side, key) = Side::of_group(&group.key);
-                self.outcome.pairs.push(Probe::stored(part).pair(key, side, None));
-            }
+        let group = self.store.group(slot);
+        let (side, key) = Side::of_group(&group.key);
+        if side.is_outer(self.kind)
+            && let Some(part) = group.get(bounds).filter(|part| part.is_window)
+        {
+            self.outcome.pairs.push(Probe::stored(part).pair(key, side, None));
         }
         (self.progress.emitted_before, self.progress.emitted_sequence) = (bounds.end, bounds.start + 1);
-        Ok(())
     }
 
-    fn closing(&self) -> impl Iterator<Item = (Bounds, Slot)> {
+    /// The next record that closes. It leaves out evicted records of a side that is not outer.
+    fn next_closing(&mut self) -> Option<(Bounds, Slot)> {
+        let kind = Some(self.kind).filter(|kind| *kind != JoinKind::Inner)?;
         let from = Bounds { start: self.progress.emitted_sequence, end: self.progress.emitted_before };
-        self.store.parts_from(from).take_while(|(bounds, _)| bounds.end < self.progress.open_from)
-    }
-
-    fn is_outer_group(&self, slot: Slot) -> bool {
-        Side::of_group(&self.store.group(slot).key).0.is_outer(self.kind)
+        let open = Bounds::first_with_end(self.progress.open_from);
+        loop {
+            let next = self.store.parts_from(from).next().filter(|(bounds, _)| *bounds < open);
+            if self.loaded_before >= open || next.is_some_and(|(bounds, _)| bounds < self.loaded_before) {
+                return next;
+            }
+            let unread = from.max(self.loaded_before)..open;
+            self.loaded_before = self.store.load_ending_in(unread, |name| Side::of_group(name).0.is_outer(kind));
+        }
     }
 }

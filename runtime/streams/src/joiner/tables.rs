@@ -3,15 +3,14 @@
 use super::{Joiner, Probe, Side, tombstone};
 use crate::options::{JoinKind, OperatorOptions};
 use crate::pairs::Pair;
-use crate::scratch::ScratchError;
 use crate::store::{Bounds, Slot};
 
 impl Joiner<'_> {
-    pub(super) fn add_to_table(&mut self, key: &str, probe: Probe<'_>) -> Result<(), ScratchError> {
-        let (slot, bounds) = (self.open("", key)?, bounds_of(Side::Right));
+    pub(super) fn add_to_table(&mut self, key: &str, probe: Probe<'_>) {
+        let (slot, bounds) = (self.open("", key), bounds_of(Side::Right));
         let old = self.store.group(slot).get(bounds);
         if old.is_none() && probe.row.is_none() {
-            return Ok(());
+            return;
         }
         let gives_old_rows = self.options == OperatorOptions::Table { gives_old_rows: true };
         if self.gives_changes() {
@@ -23,15 +22,14 @@ impl Joiner<'_> {
         } else if old.is_none() {
             self.store.insert(slot, Probe { row: None, ..probe }.part(bounds));
         }
-        Ok(())
     }
 
-    pub(super) fn add_to_tables(&mut self, key: &str, side: Side, probe: Probe<'_>) -> Result<(), ScratchError> {
-        let slot = self.open("", key)?;
+    pub(super) fn add_to_tables(&mut self, key: &str, side: Side, probe: Probe<'_>) {
+        let slot = self.open("", key);
         let group = self.store.group(slot);
         let (had_own, other) = (group.get(bounds_of(side)).is_some(), group.get(bounds_of(side.other())));
         if !had_own && probe.row.is_none() {
-            return Ok(());
+            return;
         }
         if self.gives_changes() {
             let pair = probe.pair(key, side, other);
@@ -42,7 +40,6 @@ impl Joiner<'_> {
             }
         }
         self.set_row(slot, bounds_of(side), probe);
-        Ok(())
     }
 
     /// Gives the current row of a group, if it has one.

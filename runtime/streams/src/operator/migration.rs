@@ -1,17 +1,35 @@
 //! Converts the accumulators of an operator for a new version of its aggregator.
 
+use std::ops::ControlFlow::{Break, Continue};
+
 use bytes::Bytes;
 use levada_extension::{Aggregator, ModuleCallError};
 use levada_model::limits::WINDOW_PLAN_BYTES_MAX;
 
 use super::Operator;
 use crate::calls::Caller;
-use crate::scratch::ScratchError;
-use crate::store::{Copies, Part, Slot};
+use crate::inline::GroupKey;
+use crate::store::{Group, KeyQueue, Part, ScanPlace, Selection};
 use crate::types::Calls;
 
 /// Accumulators that a migration converts together.
 const MIGRATION_PARTS: usize = 1_000;
+
+/// How far a migration is.
+#[derive(Default)]
+pub struct MigrationCursor {
+    /// The last key that is converted.
+    after: Option<GroupKey>,
+    /// The following groups. It is computed again when it is missing.
+    queue: Option<KeyQueue>,
+}
+
+/// Copies of the parts that are converted together, each with the key of its group.
+#[derive(Default)]
+struct Portion {
+    parts: Vec<(GroupKey, Part)>,
+    bytes: usize,
+}
 
 impl Operator {
     /// The version of the accumulators; none before the first batch, and in a join or a table.
@@ -28,10 +46,19 @@ impl Operator {
     pub fn test_migration(&self, new: Calls<'_>, old: &dyn Aggregator) -> Result<(), ModuleCallError> {
         let version = new.aggregator.state_version();
         let Some(from_version) = self.state_version().filter(|from| *from != version) else { return Ok(()) };
-        let (mut next_slot, mut copies) = (0, Copies::default());
-        while let Some(mut parts) = self.parts_from(&mut next_slot, &mut copies)? {
-            self.convert(new, from_version, &mut parts)?;
-            match self.convert(Calls { aggregator: old, ..new }, version, &mut parts) {
+        let mut place = ScanPlace::START;
+        while !matches!(place, ScanPlace::End) {
+            let mut portion = Portion::default();
+            place = self.store.scan(&place, "", |group, _| {
+                if portion.is_full() {
+                    return Break(());
+                }
+                portion.add(group);
+                Continue(())
+            });
+            self.store.check_file()?;
+            portion.convert(new, from_version)?;
+            match portion.convert(Calls { aggregator: old, ..new }, version) {
                 Ok(()) | Err(ModuleCallError::Unsupported) => (),
                 Err(error) => return Err(error),
             }
@@ -39,76 +66,81 @@ impl Operator {
         Ok(())
     }
 
-    /// Converts accumulators for a new aggregator, until the uncommitted changes reach `bytes_max`. The first call has the cursor 0.
-    /// It returns the cursor for the next call; none if all are converted. Until the next commit, queries need the old aggregator.
+    /// Converts accumulators for a new aggregator, until the uncommitted changes reach `bytes_max`. Returns whether all are converted.
+    /// Until the next commit, queries need the old aggregator.
     ///
-    /// Between two calls, the task may only commit and evict. These commits must be in one transaction with the last one. Until it
-    /// has succeeded, the state has both versions: it answers no queries, and an abort needs a restore.
+    /// Between two calls, the task may only commit, write checkpoints and evict. These commits must be in one transaction with the
+    /// last one. Until it has succeeded, the state has both versions: it answers no queries, and an abort needs a restore.
     ///
     /// # Errors
     /// The first call that fails. The state is then as before this call.
     pub fn migrate(
         &mut self,
         new: Calls<'_>,
-        mut cursor: usize,
+        cursor: &mut MigrationCursor,
         bytes_max: usize,
-    ) -> Result<Option<usize>, ModuleCallError> {
-        let version = new.aggregator.state_version();
-        let Some(from_version) = self.state_version().filter(|from| *from != version) else { return Ok(None) };
-        self.begin_run();
-        while self.migrate_next(new, from_version, &mut cursor).inspect_err(|_| self.undo())? {
-            if self.uncommitted_bytes() >= bytes_max {
-                return Ok(Some(cursor));
-            }
-        }
-        self.progress.state_version = Some(version);
-        Ok(None)
-    }
-
-    /// Converts the next groups. False if there are none.
-    fn migrate_next(
-        &mut self,
-        new: Calls<'_>,
-        from_version: u32,
-        next_slot: &mut Slot,
     ) -> Result<bool, ModuleCallError> {
-        let Some(mut parts) = self.parts_from(next_slot, &mut Copies::default())? else { return Ok(false) };
-        self.convert(new, from_version, &mut parts)?;
-        for (slot, part) in parts {
-            if self.store.is_evicted(slot) {
-                self.store.load(self.store.read_evicted(slot..*next_slot)?);
+        let version = new.aggregator.state_version();
+        let Some(from_version) = self.state_version().filter(|from| *from != version) else { return Ok(true) };
+        self.begin_run();
+        let queue = cursor.queue.take();
+        let mut queue =
+            queue.unwrap_or_else(|| KeyQueue::new(&mut self.store, Selection::All, cursor.after.as_deref()));
+        loop {
+            self.migrate_next(new, from_version, &mut queue).inspect_err(|_| self.undo())?;
+            if queue.is_empty() {
+                self.progress.state_version = Some(version);
+                return Ok(true);
             }
-            self.store.insert(slot, part);
-        }
-        Ok(true)
-    }
-
-    /// Copies of the parts with accumulators of the next groups; none after the last one.
-    fn parts_from(&self, next_slot: &mut Slot, copies: &mut Copies) -> Result<Option<Vec<(Slot, Part)>>, ScratchError> {
-        let (mut parts, mut bytes) = (Vec::new(), 0);
-        for (slot, _) in self.store.groups_from(*next_slot) {
-            let of_group = copies.read_parts(&self.store, slot)?;
-            parts.extend(of_group.iter().filter(|part| part.accumulator.is_some()).map(|part| (slot, part.clone())));
-            *next_slot = slot + 1;
-            bytes += of_group.iter().map(Part::size).sum::<usize>();
-            if parts.len() >= MIGRATION_PARTS || bytes >= WINDOW_PLAN_BYTES_MAX {
-                break;
+            if self.uncommitted_bytes() >= bytes_max {
+                *cursor = MigrationCursor { after: queue.after().cloned(), queue: Some(queue) };
+                return Ok(false);
             }
         }
-        Ok((!parts.is_empty()).then_some(parts))
     }
 
-    fn convert(&self, calls: Calls<'_>, from_version: u32, parts: &mut [(Slot, Part)]) -> Result<(), ModuleCallError> {
+    /// Converts the next groups.
+    fn migrate_next(&mut self, new: Calls<'_>, from_version: u32, queue: &mut KeyQueue) -> Result<(), ModuleCallError> {
+        let mut portion = Portion::default();
+        while !portion.is_full()
+            && let Some((_, slot)) = queue.pop(&mut self.store)
+        {
+            portion.add(self.store.group(slot));
+        }
+        self.store.check_file()?;
+        portion.convert(new, from_version)?;
+        for (key, part) in portion.parts {
+            self.store.insert(self.store.find(&key).expect("the queue has loaded it"), part);
+        }
+        Ok(())
+    }
+}
+
+impl Portion {
+    fn is_full(&self) -> bool {
+        self.parts.len() >= MIGRATION_PARTS || self.bytes >= WINDOW_PLAN_BYTES_MAX
+    }
+
+    fn add(&mut self, group: &Group) {
+        for part in group.parts.iter().filter(|part| part.accumulator.is_some()) {
+            self.parts.push((group.key.clone(), part.clone()));
+            self.bytes += part.size();
+        }
+    }
+
+    fn convert(&mut self, calls: Calls<'_>, from_version: u32) -> Result<(), ModuleCallError> {
         let answers = Caller::new(calls.moment).call(
-            parts,
+            &self.parts,
             0,
-            |(slot, part), group| {
-                group.key.push_str(&self.store.group(*slot).key);
+            |(key, part), group| {
+                group.key.push_str(key);
                 group.accumulators.extend(part.accumulator.as_deref().map(Bytes::copy_from_slice));
             },
             |groups| calls.aggregator.migrate(from_version, groups),
         )?;
-        parts.iter_mut().zip(answers.items).for_each(|((_, part), bytes)| part.accumulator = Some(bytes[..].into()));
+        for ((_, part), bytes) in self.parts.iter_mut().zip(answers.items) {
+            part.accumulator = Some(bytes[..].into());
+        }
         Ok(())
     }
 }

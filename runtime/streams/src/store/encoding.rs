@@ -1,6 +1,7 @@
-//! The bytes of a part, which are the same in the change log and in the scratch file.
+//! The bytes of a part, which are the same in the change log and in the state file, and those of an entry in the change log.
 
 use bytes::{Buf, BufMut, TryGetError};
+use levada_extension::EntrySet;
 use levada_model::Offset;
 
 use super::{Bounds, Origin, Part};
@@ -12,6 +13,11 @@ const IS_WINDOW: u8 = 4;
 const HAS_ACCUMULATOR: u8 = 8;
 const IS_IN_SINK: u8 = 16;
 const HAS_ROW_COUNT: u8 = 32;
+const HAS_ENTRIES: u8 = 64;
+/// A change of a set has one of these bytes in place of the flags.
+const ENTRY_PUT: u8 = 128;
+const ENTRY_DELETED: u8 = 129;
+const SET_DROPPED: u8 = 130;
 
 /// The new value of a part, or its removal.
 pub(crate) struct Change<'a> {
@@ -21,6 +27,15 @@ pub(crate) struct Change<'a> {
     pub(crate) part: Option<Part>,
 }
 
+/// A change of a set of entries.
+#[derive(Clone, Copy)]
+pub(crate) enum SetChange<'a> {
+    /// The key of an entry with its new value; none if the entry is deleted.
+    Entry(&'a [u8], Option<&'a [u8]>),
+    /// All its entries are deleted.
+    Dropped,
+}
+
 pub(crate) fn put_change(bytes: &mut Vec<u8>, key: Option<&[u8]>, bounds: Bounds, part: Option<&Part>) {
     let part_flags = part.map_or(0, |part| {
         HAS_PART
@@ -28,6 +43,7 @@ pub(crate) fn put_change(bytes: &mut Vec<u8>, key: Option<&[u8]>, bounds: Bounds
             | flag(HAS_ACCUMULATOR, part.accumulator.is_some())
             | flag(IS_IN_SINK, part.is_in_sink)
             | flag(HAS_ROW_COUNT, part.row_count > 0)
+            | flag(HAS_ENTRIES, part.entries.is_some())
     });
     bytes.put_u8(flag(HAS_KEY, key.is_some()) | part_flags);
     if let Some(key) = key {
@@ -44,6 +60,9 @@ pub(crate) fn put_change(bytes: &mut Vec<u8>, key: Option<&[u8]>, bounds: Bounds
     }
     if let Some(part) = part.filter(|part| part.row_count > 0) {
         bytes.put_u32_le(part.row_count);
+    }
+    if let Some(set) = part.and_then(|part| part.entries) {
+        bytes.put_u64_le(set.0.get());
     }
 }
 
@@ -69,12 +88,43 @@ pub(crate) fn take_change<'a>(rest: &mut &'a [u8]) -> Result<Change<'a>, TryGetE
     if let Some(part) = part.as_mut().filter(|_| flags & HAS_ROW_COUNT != 0) {
         part.row_count = rest.try_get_u32_le()?;
     }
+    if let Some(part) = part.as_mut().filter(|_| flags & HAS_ENTRIES != 0) {
+        part.entries = rest.try_get_u64_le()?.try_into().ok().map(EntrySet);
+    }
     Ok(Change { key, bounds, part })
 }
 
-/// The changes up to the end, or up to the first malformed one.
+pub(crate) fn put_set_change(bytes: &mut Vec<u8>, set: EntrySet, change: SetChange<'_>) {
+    let (kind, key, value) = match change {
+        SetChange::Entry(key, value) => (if value.is_some() { ENTRY_PUT } else { ENTRY_DELETED }, Some(key), value),
+        SetChange::Dropped => (SET_DROPPED, None, None),
+    };
+    bytes.put_u8(kind);
+    bytes.put_u64_le(set.0.get());
+    [key, value].into_iter().flatten().for_each(|content| put_sized(bytes, content));
+}
+
+/// Whether the next change is that of a set.
+pub(crate) fn is_set_change(rest: &[u8]) -> bool {
+    rest.first().is_some_and(|first| *first >= ENTRY_PUT)
+}
+
+/// None if it is malformed.
+pub(crate) fn take_set_change<'a>(rest: &mut &'a [u8]) -> Option<(EntrySet, SetChange<'a>)> {
+    let kind = rest.try_get_u8().ok()?;
+    let set = EntrySet(rest.try_get_u64_le().ok()?.try_into().ok()?);
+    let change = match kind {
+        ENTRY_PUT => SetChange::Entry(take_sized(rest).ok()?, Some(take_sized(rest).ok()?)),
+        ENTRY_DELETED => SetChange::Entry(take_sized(rest).ok()?, None),
+        SET_DROPPED => SetChange::Dropped,
+        _ => return None,
+    };
+    Some((set, change))
+}
+
+/// The next changes of parts, up to the first other or malformed one.
 pub(crate) fn changes_in(mut bytes: &[u8]) -> impl Iterator<Item = Change<'_>> {
-    std::iter::from_fn(move || take_change(&mut bytes).ok())
+    std::iter::from_fn(move || if is_set_change(bytes) { None } else { take_change(&mut bytes).ok() })
 }
 
 pub(crate) fn flag(flag: u8, is_set: bool) -> u8 {

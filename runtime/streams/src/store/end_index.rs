@@ -1,4 +1,4 @@
-//! The index of all parts by their end. It stays in memory for evicted groups too, so it must be small.
+//! The index of the parts in memory by their end.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

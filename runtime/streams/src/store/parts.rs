@@ -30,10 +30,6 @@ impl Parts {
         self.last.is_empty()
     }
 
-    pub(crate) fn len(&self) -> usize {
-        self.earlier().iter().map(VecDeque::len).sum::<usize>() + self.last.len()
-    }
-
     pub(crate) fn last(&self) -> Option<&Part> {
         self.last.back()
     }
@@ -108,11 +104,9 @@ impl Parts {
         Self { last: VecDeque::with_capacity(1), earlier: None }
     }
 
-    /// Takes about `count` parts that are in order.
-    pub(super) fn from_sorted(parts: impl Iterator<Item = Part>, count: usize) -> Self {
-        let mut all = Self { last: VecDeque::with_capacity(count.min(CHUNK_PARTS_MAX)), earlier: None };
-        parts.for_each(|part| all.insert(Place { chunk: all.earlier().len(), index: all.last.len() }, part));
-        all
+    /// Takes parts that are in order, and that are only read.
+    pub(super) fn from_sorted(parts: Vec<Part>) -> Self {
+        Self { last: parts.into(), earlier: None }
     }
 
     #[inline]
@@ -189,7 +183,7 @@ mod tests {
                     }
                     _ => panic!("{bounds:?} is in only one of them"),
                 }
-                assert_eq!((parts.len(), parts.last().map(|part| &part.bounds)), (list.len(), list.last()));
+                assert_eq!((parts.iter().count(), parts.last().map(|part| &part.bounds)), (list.len(), list.last()));
                 if step % 200 == 0 {
                     let range = bounds..Bounds { start: 0, end: step };
                     let expected: Vec<_> = list.iter().filter(|bounds| range.contains(bounds)).collect();

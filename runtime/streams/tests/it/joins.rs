@@ -203,14 +203,15 @@ fn a_sweep_divides_a_large_group_over_its_commits() {
 }
 
 #[test]
-fn the_evicted_groups_of_a_batch_are_loaded_with_one_read() {
+fn the_evicted_groups_of_a_batch_are_loaded_in_the_order_of_their_keys() {
     let mut task = Task::with(join(streams(5, 5, 0), Inner), true);
     let text: String = (0..100).map(|n| format!("L:{n}=a@1 ")).collect();
     task.lines(&Concat(1), &with_roles(&text));
     task.commit(b"");
     task.evict(usize::MAX);
     assert_eq!(task.lines(&Concat(1), &with_roles(&text.replace('L', "R"))).len(), 100);
-    assert_eq!(task.scratch.lock().reads, [100]);
+    let gets = &task.file.lock().gets;
+    assert!(gets.len() == 200 && gets[1..].is_sorted());
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Tests of the operators: worked examples, random runs against a naive model, and single rules.
 
-mod eviction;
+mod entries;
 mod examples;
 mod join_model;
 mod joins;
@@ -11,4 +11,5 @@ mod random_runs;
 mod rules;
 mod sliding;
 mod sql_aggregates;
+mod state_file;
 mod support;

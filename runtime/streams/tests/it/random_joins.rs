@@ -29,8 +29,12 @@ proptest! {
         let done = run_script(&mut task, &Concat(1), &records, &script, &evictions, rows_max);
         assert_eq!((done.rows, done.late), expected(options, &records));
         task.commit(b"");
+        // A checkpoint removes the expired parts from the file.
+        task.evict(usize::MAX);
         let parts = task.operator.part_count();
+        task.lose_file();
         task.restart().expect("a valid log");
+        task.evict(usize::MAX);
         assert_eq!(task.operator.part_count(), parts);
     }
 

@@ -23,14 +23,16 @@ pub(crate) enum Then {
     LoseAnswer,
 }
 
-/// What happens with the scratch file around a batch.
+/// What happens with the state file around a batch.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Eviction {
     bytes_before: usize,
-    /// Whether the file fails in a first attempt.
-    fails: bool,
+    /// The calls after which the file fails in a first attempt.
+    fails_after: Option<usize>,
     /// Also after each commit of a restore.
     bytes_after: usize,
+    /// Whether a restart finds no file.
+    loses_file: bool,
 }
 
 /// What a task has done.
@@ -60,7 +62,7 @@ proptest! {
     }
 
     #[test]
-    fn evictions_and_a_failing_scratch_file_change_no_row_and_no_state(
+    fn evictions_and_a_failing_file_change_no_row_and_no_state(
         options in options(), merges: bool, events in events(), script in script(), evictions in evictions(),
     ) {
         check_run(options, merges, &events, &script, &evictions);
@@ -116,8 +118,14 @@ pub(crate) fn script() -> impl Strategy<Value = Vec<(usize, Then)>> {
 
 pub(crate) fn evictions() -> impl Strategy<Value = Vec<Eviction>> {
     let bytes = select(&[0, 1, 400, usize::MAX, usize::MAX][..]);
-    let all = (bytes.clone(), any::<bool>(), bytes);
-    vec(all.prop_map(|(bytes_before, fails, bytes_after)| Eviction { bytes_before, fails, bytes_after }), 80)
+    let all = (bytes.clone(), proptest::option::weighted(0.1, 0..6_usize), bytes, any::<bool>());
+    let all = all.prop_map(|(bytes_before, fails_after, bytes_after, loses_file)| Eviction {
+        bytes_before,
+        fails_after,
+        bytes_after,
+        loses_file,
+    });
+    vec(all, 80)
 }
 
 fn check_run(
@@ -150,8 +158,10 @@ pub(crate) fn run_script(
         let (eviction, batch) =
             (evictions.get(index).copied().unwrap_or_default(), &records[..records.len().min(done.position + size)]);
         task.evict(eviction.bytes_before);
-        if eviction.fails {
-            attempt_without_scratch(task, aggregator, &batch[done.position..]);
+        if eviction.fails_after.is_some_and(|calls| file_fails(task, aggregator, &batch[done.position..], calls)) {
+            assert_eq!(task.restart().expect("a valid log").len(), committed.position);
+            done = committed.clone();
+            continue;
         }
         process(task, aggregator, batch, &mut done);
         task.evict(eviction.bytes_after);
@@ -173,6 +183,9 @@ pub(crate) fn run_script(
             committed = done;
         }
         if matches!(then, Then::Kill | Then::LoseAnswer) {
+            if eviction.loses_file {
+                task.lose_file();
+            }
             assert_eq!(task.restart().expect("a valid log").len(), committed.position);
         }
         if matches!(then, Then::Commit | Then::LoseAnswer) {
@@ -186,15 +199,16 @@ pub(crate) fn run_script(
     done
 }
 
-/// Calls that may fail, and must leave the state as it is.
-fn attempt_without_scratch(task: &mut Task, aggregator: &dyn Aggregator, records: &[KeyedRecord<'_>]) {
-    task.scratch.lock().fails = true;
-    drop(task.operator.evict(usize::MAX));
-    drop(task.operator.changes(b""));
-    if task.operator.process(calls(aggregator), records).is_ok() {
-        task.operator.undo();
-    }
-    task.scratch.lock().fails = false;
+/// Makes calls that leave the state as it is, unless the file fails. Returns whether it did.
+fn file_fails(task: &mut Task, aggregator: &dyn Aggregator, records: &[KeyedRecord<'_>], calls_left: usize) -> bool {
+    task.file.lock().calls_left = Some(calls_left);
+    let result = task.operator.process(calls(aggregator), records);
+    assert_eq!(matches!(result, Err(ProcessError::Unavailable(_))), task.operator.file_failure().is_some());
+    assert_eq!(task.operator.changes(b"").is_err(), task.operator.file_failure().is_some());
+    assert_eq!(task.try_evict(usize::MAX, task.log.len()).is_err(), task.operator.file_failure().is_some());
+    task.operator.undo();
+    task.file.lock().calls_left = None;
+    task.operator.file_failure().is_some()
 }
 
 fn process(task: &mut Task, aggregator: &dyn Aggregator, records: &[KeyedRecord<'_>], done: &mut Done) {
@@ -216,6 +230,7 @@ fn check_end(task: &mut Task, done: &Done, model: &Model, evicts: bool) {
     task.restore_evicts_bytes = if evicts { usize::MAX } else { 0 };
     task.evict(task.restore_evicts_bytes);
     let before = (task.operator.memory_bytes(), task.operator.part_count(), task.search(&Concat(1), all()));
+    task.lose_file();
     task.restart().expect("a valid log");
     assert_eq!((task.operator.memory_bytes(), task.operator.part_count(), task.search(&Concat(1), all())), before);
     assert_eq!(task.state(StateQuery { open: Some(true), ..all() }), model.state(true));

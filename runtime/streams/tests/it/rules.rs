@@ -4,7 +4,7 @@ use bytes::Bytes;
 use levada_extension::{Aggregator, NativeAggregator};
 use levada_model::limits::{STATE_BLOCK_BYTES_MAX, WINDOW_PLAN_ROWS_MAX, WINDOWS_PER_RECORD_MAX};
 use levada_model::{Offset, Timestamp};
-use levada_streams::{Emit, ProcessError, RestoreError, TIME_MS_MAX, WindowOptions, Windows};
+use levada_streams::{Emit, MigrationCursor, ProcessError, RestoreError, TIME_MS_MAX, WindowOptions, Windows};
 
 use crate::support::{Concat, Event, HOPPING, NOW, TUMBLING, Task, all, calls, events, keyed, show};
 
@@ -172,10 +172,10 @@ fn a_migration_changes_all_accumulators_or_none() {
     let mut task = Task::new(TUMBLING, Emit::Changes);
     task.process(&Concat(1), &keyed(&many_keys(2_500)));
     assert_eq!(task.operator.test_migration(calls(&Concat(2)), &Concat(1)), Ok(()));
-    assert_eq!(task.operator.migrate(calls(&Concat(2)), 0, usize::MAX), Ok(None));
+    assert_eq!(task.operator.migrate(calls(&Concat(2)), &mut MigrationCursor::default(), usize::MAX), Ok(true));
     task.rows("z@1=migrate");
     assert!(task.operator.test_migration(calls(&Concat(3)), &Concat(2)).is_err());
-    assert!(task.operator.migrate(calls(&Concat(3)), 0, usize::MAX).is_err());
+    assert!(task.operator.migrate(calls(&Concat(3)), &mut MigrationCursor::default(), usize::MAX).is_err());
     task.commit(b"");
     task.restart().expect("a valid log");
     assert_eq!(task.operator.state_version(), Some(2));
@@ -183,18 +183,15 @@ fn a_migration_changes_all_accumulators_or_none() {
 }
 
 #[test]
-fn a_closed_window_is_kept_for_one_more_length_or_until_memory_is_short() {
+fn a_closed_window_is_kept_for_one_more_length() {
     let mut task = Task::new(TUMBLING, Emit::Changes);
     for (input, parts) in [("a@1 b@19", 2), ("c@20", 2)] {
         task.rows(input);
         task.commit(b"");
         assert_eq!(task.operator.part_count(), parts);
     }
-    task.operator.forget_closed();
-    assert!(task.operator.has_changes());
-    task.commit(b"");
-    assert_eq!(task.state(all()), ["c 20..30 x@20"]);
     task.operator.advance_idle(Timestamp(NOW + 20));
+    assert!(task.operator.has_changes());
     task.commit(b"");
     assert_eq!(task.operator.memory_bytes(), 0);
 }

@@ -165,7 +165,7 @@ proptest! {
 }
 
 /// The old and new rows for random changes of five keys, in three groups. The fourth group is a deletion.
-fn table_changes() -> impl Strategy<Value = String> {
+pub(crate) fn table_changes() -> impl Strategy<Value = String> {
     vec((0..5_usize, 0..4), 0..40).prop_map(|changes| {
         let (mut rows, mut text) = ([None; 5], String::new());
         for (index, (key, group)) in changes.into_iter().enumerate() {

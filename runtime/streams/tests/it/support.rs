@@ -1,20 +1,24 @@
 //! Shared by the tests: an aggregator that shows its records, and a task with its change log.
 
 use std::collections::BTreeMap;
+use std::ops::Bound::{Included, Unbounded};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use levada_extension::{Aggregator, CallBatch, Group, Groups, ModuleCallError, Moment};
+use levada_extension::{Aggregator, CallBatch, Group, Groups, ModuleCallError, Moment, VisitEntry};
 use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
 use levada_streams::{
-    Calls, Changes, CommitReader, Emit, KeyedRecord, Operator, OperatorOptions, Outcome, RestoreError, Role, Row,
-    Scratch, ScratchError, Search, StateEntry, StateQuery, WindowOptions, Windows,
+    Calls, Changes, CommitReader, Emit, FileError, FileWriter, KeyedRecord, Operator, OperatorOptions, Outcome,
+    RestoreError, Role, Row, Search, StateEntry, StateFile, StateQuery, WindowOptions, Windows,
 };
 
 pub(crate) const TUMBLING: Windows = Windows::Hopping { size_ms: 10, advance_ms: 10 };
 pub(crate) const HOPPING: Windows = Windows::Hopping { size_ms: 10, advance_ms: 5 };
 /// The wall-clock time of all calls.
 pub(crate) const NOW: i64 = 1_000;
+
+/// With this variable, each task evicts all groups at each commit.
+pub(crate) const EVICTS_VARIABLE: &str = "LEVADA_TEST_EVICTS";
 
 static TOPIC: LazyLock<TopicName> = LazyLock::new(|| TopicName::new("t").expect("a name"));
 
@@ -28,46 +32,76 @@ pub(crate) type Event = (String, i64, Option<String>);
 pub(crate) struct Task {
     pub(crate) operator: Operator,
     pub(crate) log: Vec<Bytes>,
-    pub(crate) scratch: TestScratch,
+    pub(crate) file: TestFile,
+    pub(crate) allows_entries: bool,
     /// What a restore evicts after each commit.
     pub(crate) restore_evicts_bytes: usize,
     options: OperatorOptions,
     merges: bool,
+    /// The number of blocks that sweeps have deleted.
+    log_start: usize,
     sweep_from: usize,
+    /// That of the last commit.
+    note: Bytes,
 }
 
-/// A scratch file that a test can read and change.
+/// A state file that a test can read and break.
 #[derive(Clone, Default)]
-pub(crate) struct TestScratch(Arc<Mutex<ScratchContent>>);
+pub(crate) struct TestFile(Arc<Mutex<FileContent>>);
 
 #[derive(Default)]
-pub(crate) struct ScratchContent {
-    pub(crate) values: BTreeMap<u64, Vec<u8>>,
-    /// The number of values in each read.
-    pub(crate) reads: Vec<usize>,
-    pub(crate) fails: bool,
+pub(crate) struct FileContent {
+    pub(crate) values: Arc<Values>,
+    /// The keys that were asked for.
+    pub(crate) gets: Vec<Vec<u8>>,
+    /// The calls that succeed before all others fail.
+    pub(crate) calls_left: Option<usize>,
 }
 
-impl TestScratch {
-    pub(crate) fn lock(&self) -> MutexGuard<'_, ScratchContent> {
+type Values = BTreeMap<Vec<u8>, Vec<u8>>;
+
+struct NewValues(Values);
+
+impl TestFile {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, FileContent> {
         self.0.lock().expect("no panic")
     }
 
-    fn working(&self) -> Result<MutexGuard<'_, ScratchContent>, ScratchError> {
-        Some(self.lock()).filter(|content| !content.fails).ok_or_else(|| ScratchError("planted".to_owned()))
+    fn values(&self) -> Result<Arc<Values>, FileError> {
+        let mut content = self.lock();
+        if let Some(left) = &mut content.calls_left {
+            *left = left.checked_sub(1).ok_or(FileError::Failed("planted".to_owned()))?;
+        }
+        Ok(content.values.clone())
     }
 }
 
-impl Scratch for TestScratch {
-    fn write(&mut self, values: &[(u64, Vec<u8>)]) -> Result<(), ScratchError> {
-        self.working()?.values.extend(values.iter().cloned());
+impl StateFile for TestFile {
+    fn get(&self, key: &[u8], found: &mut dyn FnMut(&[u8])) -> Result<(), FileError> {
+        self.lock().gets.push(key.to_vec());
+        self.values()?.get(key).into_iter().for_each(|value| found(value));
         Ok(())
     }
 
-    fn read(&self, numbers: &[u64]) -> Result<Vec<Vec<u8>>, ScratchError> {
-        let mut content = self.working()?;
-        content.reads.push(numbers.len());
-        Ok(numbers.iter().map(|number| content.values[number].clone()).collect())
+    fn scan(&self, from: &[u8], visit: VisitEntry<'_>) -> Result<(), FileError> {
+        _ = self.values()?.range::<[u8], _>((Included(from), Unbounded)).try_for_each(|(key, value)| visit(key, value));
+        Ok(())
+    }
+
+    fn write(&self, fill: &mut dyn FnMut(&mut dyn FileWriter) -> Result<(), FileError>) -> Result<(), FileError> {
+        let mut new = NewValues(Values::clone(&*self.values()?));
+        fill(&mut new)?;
+        self.lock().values = Arc::new(new.0);
+        Ok(())
+    }
+}
+
+impl FileWriter for NewValues {
+    fn set(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<Option<Vec<u8>>, FileError> {
+        Ok(match value {
+            Some(value) => self.0.insert(key.to_vec(), value.to_vec()),
+            None => self.0.remove(key),
+        })
     }
 }
 
@@ -115,13 +149,41 @@ impl Task {
 
     pub(crate) fn with(options: impl Into<OperatorOptions>, merges: bool) -> Self {
         let options = options.into();
-        let (mut operator, scratch) = (Operator::new(options, merges), TestScratch::default());
-        operator.set_scratch(Box::new(scratch.clone()));
-        Self { operator, log: Vec::new(), scratch, restore_evicts_bytes: 0, options, merges, sweep_from: 0 }
+        Self {
+            operator: Operator::new(options, merges),
+            log: Vec::new(),
+            file: TestFile::default(),
+            allows_entries: false,
+            restore_evicts_bytes: 0,
+            options,
+            merges,
+            log_start: 0,
+            sweep_from: 0,
+            note: Bytes::new(),
+        }
     }
 
+    /// Frees this much memory, with a checkpoint if that is needed.
     pub(crate) fn evict(&mut self, bytes: usize) {
-        self.operator.evict(bytes).expect("an eviction");
+        self.try_evict(bytes, self.log.len()).expect("a checkpoint");
+    }
+
+    /// The operator has the first blocks of the log. The place of a checkpoint is the next block, and the note.
+    pub(crate) fn try_evict(&mut self, bytes: usize, blocks: usize) -> Result<(), FileError> {
+        let missing = bytes.saturating_sub(self.operator.evict(bytes));
+        if missing > 0 {
+            if !self.operator.has_file() {
+                self.operator.set_file(Arc::new(self.file.clone()));
+            }
+            self.operator.checkpoint(&[&(self.log_start + blocks).to_le_bytes()[..], &self.note].concat())?;
+            self.operator.evict(missing);
+        }
+        Ok(())
+    }
+
+    /// The next restart finds no file.
+    pub(crate) fn lose_file(&mut self) {
+        self.file = TestFile::default();
     }
 
     /// Processes all records and the backlog.
@@ -163,21 +225,41 @@ impl Task {
         self.operator.commit(&changes);
         if changes.ends_sweep {
             self.log.drain(..self.sweep_from);
+            self.log_start += self.sweep_from;
+        }
+        self.note = Bytes::copy_from_slice(note);
+        if std::env::var_os(EVICTS_VARIABLE).is_some() {
+            self.evict(usize::MAX);
         }
     }
 
-    /// Restores a new operator, and returns the last note.
+    /// Restores a new operator, from the file if its checkpoint is still in the log. Returns the last note.
     pub(crate) fn restart(&mut self) -> Result<Bytes, RestoreError> {
-        Self { operator: self.operator, scratch: self.scratch, .. } = Self::with(self.options, self.merges);
-        let (mut reader, mut note) = (CommitReader::default(), Bytes::new());
-        for block in &self.log {
-            if let Some(commit) = reader.push(block.clone())? {
+        let first = self.start_from_file().unwrap_or_else(|| {
+            self.lose_file();
+            (self.operator, self.note) = (Operator::new(self.options, self.merges), Bytes::new());
+            0
+        });
+        if self.allows_entries {
+            self.operator.allow_entries();
+        }
+        let mut reader = CommitReader::default();
+        for index in first..self.log.len() {
+            if let Some(commit) = reader.push(self.log[index].clone())? {
                 self.operator.restore(&commit)?;
-                self.operator.evict(self.restore_evicts_bytes)?;
-                note = commit.note;
+                self.note = commit.note;
+                self.try_evict(self.restore_evicts_bytes, index + 1)?;
             }
         }
-        self.operator.finish_restore(reader).map(|()| note)
+        self.operator.finish_restore(reader).map(|()| self.note.clone())
+    }
+
+    /// Returns the index of the first block after the checkpoint.
+    fn start_from_file(&mut self) -> Option<usize> {
+        self.operator = Operator::new(self.options, self.merges);
+        self.note = self.operator.start_from(Arc::new(self.file.clone())).ok()?;
+        let next = self.note.split_to(size_of::<usize>())[..].try_into().map(usize::from_le_bytes);
+        next.expect("a place").checked_sub(self.log_start)
     }
 
     pub(crate) fn search(&self, aggregator: &dyn Aggregator, query: StateQuery) -> Vec<StateEntry> {

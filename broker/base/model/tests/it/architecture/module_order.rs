@@ -220,7 +220,7 @@ const ORDERS: &[Order] = &[
             "text",
             "calls",
             "plan",
-            "scratch",
+            "file",
             "store",
             "state",
             "planner",
