@@ -184,7 +184,7 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_COMPACTION_MEMORY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     compaction_memory_bytes: Option<usize>,
-    /// Most memory for the state of all processors, in bytes. Near it, windows move to disk; keys stay. [default: a quarter of the
+    /// Most memory for the state of all processors, in bytes. Near it, the state moves to disk. [default: a quarter of the
     /// machine's memory]
     #[arg(long, env = "LEVADA_STREAMS_MEMORY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -234,6 +234,12 @@ fn describe(processor: &Processor, printer: &mut Printer) -> anyhow::Result<()> 
     text.extend((entries > 0).then(|| format!("\nits state has {entries} entries in {bytes} bytes")));
     let evicted: u64 = processor.tasks.iter().map(|task| task.evicted_bytes).sum();
     text.extend((evicted > 0).then(|| format!(" of memory; {evicted} more were moved to disk")));
+    let file_bytes: u64 = processor.tasks.iter().map(|task| task.file_bytes).sum();
+    text.extend((file_bytes > 0).then(|| format!("\nits state files have {file_bytes} bytes")));
+    let restored: u64 = processor.tasks.iter().map(|task| task.restored_bytes).sum();
+    text.extend(
+        (restored > 0).then(|| format!("\nits tasks read {restored} bytes of the change log at their last start")),
+    );
     let not_numbers: u64 = processor.tasks.iter().map(|task| task.not_numbers).sum();
     text.extend((not_numbers > 0).then(|| format!("\n{not_numbers} records had no number for the aggregate")));
     let failed: u64 = processor.tasks.iter().map(|task| task.failed_expressions).sum();
@@ -267,5 +273,9 @@ fn tasks(tasks: &[ProcessorTask]) -> String {
         let reason = one_line(waiting.reason.as_bytes());
         Some(format!("\n{} partition {}{at} waits: {reason}{attempts}", task.topic, task.partition))
     });
-    table(headings, rows) + &waiting.collect::<String>()
+    let standbys = tasks.iter().filter(|task| !task.standbys.is_empty()).map(|task| {
+        let each = task.standbys.iter().map(|it| format!("node {} ({} bytes behind)", it.node, it.lag_bytes));
+        format!("\n{} partition {} has standbys: {}", task.topic, task.partition, Vec::from_iter(each).join(", "))
+    });
+    table(headings, rows) + &standbys.chain(waiting).collect::<String>()
 }

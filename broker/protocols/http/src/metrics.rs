@@ -309,6 +309,7 @@ fn backend_registry(
         ("processors_failed", "Processors that stopped because of an error", streams.processors_failed),
         ("processor_state_bytes", "Memory of the state of processors", streams.processor_state_bytes),
         ("processor_state_bytes_max", "Limit of processor_state_bytes", streams.processor_state_bytes_max),
+        ("processor_state_file_bytes", "Size of the state files of processors", streams.processor_state_file_bytes),
         ("sql_queries", "Running queries", sql.running),
         ("sql_key_indexes", "Topics whose keys are indexed for look-ups and queries", sql.key_indexes),
         ("sql_memory_bytes", "Memory of queries and key indexes", sql.memory_bytes),

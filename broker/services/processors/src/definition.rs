@@ -32,6 +32,15 @@ pub(crate) struct TaskLocation {
     epoch: LeaderEpoch,
 }
 
+/// Why a node has the windows of a task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// It leads the task's input partition.
+    Task,
+    /// It is another in-sync replica of that partition, so the task can move there.
+    Standby,
+}
+
 /// Everything in the metadata that the tasks of a processor depend on.
 #[derive(Clone)]
 pub(crate) struct Definition {
@@ -42,6 +51,8 @@ pub(crate) struct Definition {
     /// The version of its aggregator's module.
     pub(crate) aggregator: Option<ModuleDigest>,
     pub(crate) locations: Arc<BTreeMap<TaskId, TaskLocation>>,
+    /// For each window task, the partition whose leader runs it.
+    inputs: Arc<[Arc<PartitionImage>]>,
 }
 
 impl TaskId {
@@ -69,12 +80,12 @@ impl Definition {
             let module = metadata.modules.get(&named.name)?;
             Some(module.version(named.version.unwrap_or(module.active))?.digest)
         });
-        let locations = match &state {
+        let (locations, inputs) = match &state {
             Some(state) => locate_window_tasks(metadata, name, state),
-            None => locate_forward_tasks(metadata, &image),
+            None => (locate_forward_tasks(metadata, &image), Arc::default()),
         };
         let reset = metadata.resets.get(name).cloned();
-        Some(Self { name: name.clone(), image, state, reset, aggregator, locations: Arc::new(locations) })
+        Some(Self { name: name.clone(), image, state, reset, aggregator, locations: Arc::new(locations), inputs })
     }
 
     /// As [`find`](Self::find), with the error for an operator.
@@ -130,6 +141,25 @@ impl Definition {
         moved.map(|(task, _)| *task).collect()
     }
 
+    /// Why a node has the windows of a task, if it has them.
+    pub(crate) fn role_at(&self, node: NodeId, task: PartitionIndex) -> Option<Role> {
+        let row = self.inputs.get(task.0 as usize)?;
+        if row.leader == Some(node) { Some(Role::Task) } else { row.isr.contains(&node).then_some(Role::Standby) }
+    }
+
+    /// The partitions of the change log whose tasks can run on a node, now or when its replica is in sync again.
+    pub(crate) fn logs_at(&self, node: NodeId) -> impl Iterator<Item = PartitionKey> {
+        let tasks = (0..).zip(self.inputs.iter()).filter(move |(_, row)| row.replicas.contains(&node));
+        tasks.filter_map(|(index, _)| Some((self.change_log()?, PartitionIndex(index))))
+    }
+
+    /// Whether all tasks have the same locations, and a node has the same duties for them.
+    pub(crate) fn is_placed_like(&self, other: &Self, node: NodeId) -> bool {
+        self.locations == other.locations
+            && self.logs_at(node).eq(other.logs_at(node))
+            && self.logs_at(node).all(|(_, task)| self.role_at(node, task) == other.role_at(node, task))
+    }
+
     /// The task that reads a partition.
     pub(crate) fn reader_of(&self, (topic, index): PartitionKey) -> TaskId {
         match self.state.as_ref().map(|state| &state.layout) {
@@ -175,14 +205,20 @@ fn locate_forward_tasks(metadata: &Image, processor: &ProcessorImage) -> BTreeMa
 }
 
 /// The regroup task follows the first partition of the first source. A task whose partition is deleted follows its change log.
-fn locate_window_tasks(metadata: &Image, name: &ProcessorName, state: &StateImage) -> BTreeMap<TaskId, TaskLocation> {
+/// Also returns the partition that each window task follows.
+fn locate_window_tasks(
+    metadata: &Image,
+    name: &ProcessorName,
+    state: &StateImage,
+) -> (BTreeMap<TaskId, TaskLocation>, Arc<[Arc<PartitionImage>]>) {
     let (layout, source) = (&state.layout, metadata.topics.get(&state.spec.sources[0].topic));
     let log = &metadata.topics[&StateLayout::change_log_name(name)];
     let input = metadata.topics.get(&StateLayout::groups_name(name)).or(source);
     let windows = (0..layout.task_count).map(|index| (TaskId::Window(PartitionIndex(index)), input, index as usize));
-    let locations = windows.chain(layout.groups.map(|_| (TaskId::Regroup, source, 0))).map(|(task, topic, index)| {
+    let rows = windows.chain(layout.groups.map(|_| (TaskId::Regroup, source, 0))).map(|(task, topic, index)| {
         let row = topic.and_then(|topic| topic.partitions.get(index)).filter(|row| row.stage != Stage::Dropped);
-        (task, TaskLocation::at_leader(row.unwrap_or(&log.partitions[index])))
+        (task, row.unwrap_or(&log.partitions[index]))
     });
-    locations.collect()
+    let inputs = rows.clone().take(layout.task_count as usize).map(|(_, row)| row.clone()).collect();
+    (rows.map(|(task, row)| (task, TaskLocation::at_leader(row))).collect(), inputs)
 }

@@ -1,13 +1,14 @@
 //! Runs this node's tasks of a processor. They are started again when the document or the version of its aggregator changes or a
 //! task leaves, and stopped when the processor is paused, its owner lacks a permission, or one of them fails.
-//! Not here: how they start (`start`).
+//! Not here: how they start (`start`), and the standbys (`roles`).
 //!
 //! A runner keeps no engine alive while it waits.
 
 mod follow;
+mod roles;
 mod start;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -15,7 +16,7 @@ use std::time::Duration;
 use levada_engine::{ANSWER_WAIT_MAX, EngineHandle};
 use levada_extension::LogLevel;
 use levada_metadata::{ProcessorImage, find_cycle};
-use levada_model::ProcessorName;
+use levada_model::{PartitionIndex, ProcessorName};
 use levada_partition::{PartitionKey, WaitingReader};
 use levada_threads::WatchedValue;
 use tokio::task::{JoinError, JoinSet};
@@ -26,15 +27,17 @@ use crate::document::permissions::{describe_cycle, source_topics, why_denied};
 use crate::registry::control::Control;
 use crate::registry::processors::Processors;
 use crate::registry::runner_notices::{Notice, NotifyRunner};
-use crate::state::progress::Report;
 use crate::state::window_stores::Stores;
 use crate::steps::findings::Findings;
 use crate::task_error::{Failure, Halt, TaskEnd};
 use crate::tasks::task::reached;
 use crate::types::ProcessorState;
+use roles::Keeper;
 
 /// The wait before tasks are started again after an error.
 const RETRY_WAIT: Duration = Duration::from_millis(100);
+/// The same if a restore waits for the disk.
+const DISK_RETRY_WAIT: Duration = Duration::from_secs(1);
 
 /// Runs the tasks of a processor.
 pub(crate) struct Runner {
@@ -56,6 +59,10 @@ pub(crate) struct Runner {
     /// The tasks that came to this node, and may have an open transaction from before.
     unfenced: BTreeSet<TaskId>,
     stores: Option<Arc<Stores>>,
+    /// For each of these stores that has a role on this node.
+    keepers: BTreeMap<PartitionIndex, Keeper>,
+    /// Whether a task has panicked since the stores were created. Its windows may be half changed.
+    has_panicked: bool,
     /// Whether a window task has found a group of another task.
     must_regroup: bool,
     /// For changes of its topics.
@@ -77,6 +84,8 @@ impl Runner {
             is_failure_new: false,
             unfenced: BTreeSet::new(),
             stores: None,
+            keepers: BTreeMap::new(),
+            has_panicked: false,
             must_regroup: false,
             waiters: Vec::new(),
         }
@@ -92,6 +101,9 @@ impl Runner {
             () = control.closing.notified() => {}
         }
         self.tasks.shutdown().await;
+        while let Some(&index) = self.keepers.keys().next() {
+            self.stop_keeper(index).await;
+        }
         self.stores = None;
     }
 
@@ -100,18 +112,29 @@ impl Runner {
             let change = self.control.changes.load(Ordering::Acquire);
             let Some(processors) = self.processors.upgrade() else { return };
             let Some(definition) = Definition::find(&processors.engine.image(), &self.name) else {
+                let removal = processors.remove_unused_files();
                 drop(processors);
                 self.stop_tasks().await;
+                self.drop_stores().await;
+                removal.await;
                 match self.processors.upgrade() {
                     Some(processors) if !processors.remove(&self.name) => continue,
                     _ => return,
                 }
             };
+            let node = processors.engine.node();
+            let has_other_logs = self.current.as_ref().is_some_and(|it| !it.logs_at(node).eq(definition.logs_at(node)));
             self.release_moved(&processors.engine, &definition).await;
             self.follow(&processors, &definition).await;
+            self.follow_roles(&processors, &definition).await;
+            if has_other_logs {
+                processors.remove_unused_files().await;
+            }
             self.follow_permissions(&processors.engine, &definition.image).await;
             self.take_failure(&definition);
             let mut waiting = None;
+            // Running tasks report their own waits.
+            self.take_disk_waits();
             match self.start(&processors, &definition).await {
                 Ok(()) => {}
                 // The metadata have changed.
@@ -120,7 +143,9 @@ impl Runner {
                 Err(_) if definition.is_outdated(&processors.engine) => continue,
                 Err(Halt::Failed(failure)) => self.fail(failure),
                 Err(Halt::Restart(reason) | Halt::Backoff(reason)) => {
-                    tracing::warn!(processor = %self.name, %reason, "the tasks of a processor start later");
+                    if self.control.waiting().as_ref() != Some(&reason) {
+                        tracing::warn!(processor = %self.name, %reason, "the tasks of a processor start later");
+                    }
                     waiting = Some(reason);
                 }
             }
@@ -129,8 +154,12 @@ impl Runner {
             if self.failure.is_some() {
                 self.stop_tasks().await;
             }
-            let retry_at = waiting.as_ref().map(|_| Instant::now() + RETRY_WAIT);
-            self.control.publish(change, self.state(definition.image.paused), waiting);
+            // The disk can stay full for long, and an operator may want to pause or reset the processor meanwhile.
+            let waits_for_disk = self.take_disk_waits();
+            let wait = if waits_for_disk { DISK_RETRY_WAIT } else { RETRY_WAIT };
+            let retry_at = waiting.as_ref().map(|_| Instant::now() + wait);
+            let followed = (waiting.is_none() || waits_for_disk).then_some(change);
+            self.control.publish(followed, self.state(definition.image.paused), waiting);
             self.wait(retry_at).await;
         }
     }
@@ -149,9 +178,7 @@ impl Runner {
         self.control.progress.lock().retain(|partition, _| !moved.contains(&current.reader_of(*partition)));
         for task in moved {
             if let (TaskId::Window(index), Some(stores)) = (task, &self.stores) {
-                let store = &stores.all[index.0 as usize];
-                store.drop_windows().await;
-                *store.progress.lock() = Report::default();
+                stores.all[index.0 as usize].leave_task().await;
             }
         }
     }
@@ -190,8 +217,8 @@ impl Runner {
         }
         self.failure = self.find_running_cycle(processors, &next.image);
         if self.stores.as_ref().map(|stores| &stores.shared.layout) != next.state.as_ref().map(|state| &state.layout) {
-            (self.stores, self.must_regroup) = (None, false);
-            self.control.stores.modify(Option::take);
+            self.drop_stores().await;
+            self.must_regroup = false;
             self.control.progress.lock().clear();
             self.control.unchecked.modify(BTreeSet::clear);
         }
@@ -253,8 +280,7 @@ impl Runner {
                 }
             }
             Err(error) => {
-                // Its windows may be half changed.
-                self.stores = None;
+                self.has_panicked = true;
                 self.control.stores.modify(Option::take);
                 self.fail(Failure { reason: format!("a task panicked: {error}"), at: None });
             }

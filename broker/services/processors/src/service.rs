@@ -29,11 +29,20 @@ pub struct ProcessorService {
     pub(crate) reports: NodeReports,
 }
 
+/// A shorter change log is read so quickly that its task needs no standbys.
+const STANDBY_LOG_BYTES: u64 = 16 << 20;
+
 impl ProcessorService {
     /// `memory_bytes` is the most memory for the state of all processors.
     #[must_use]
     pub fn new(engine: EngineHandle, memory_bytes: u64) -> Self {
-        let processors = Arc::new(Processors::new(engine.clone(), memory_bytes));
+        Self::with_standbys_from(engine, memory_bytes, STANDBY_LOG_BYTES)
+    }
+
+    /// The same with standbys for each change log above `log_bytes`. Tests use it to get standbys with little data.
+    #[must_use]
+    pub fn with_standbys_from(engine: EngineHandle, memory_bytes: u64, log_bytes: u64) -> Self {
+        let processors = Arc::new(Processors::new(engine.clone(), memory_bytes, log_bytes));
         let reports = NodeReports::new(engine.clone(), processors.clone());
         Self { engine, processors, dry_runs: DryRunSlots::new(), reports }
     }
@@ -79,6 +88,7 @@ impl ProcessorService {
             processor_commits: *counters.commits.lock(),
             processor_state_bytes,
             processor_state_bytes_max,
+            processor_state_file_bytes: self.processors.files.disk_bytes(),
         }
     }
 }

@@ -1,10 +1,12 @@
-//! What a task keeps between its turns: its positions, its progress, and its windows in memory and in scratch files.
+//! What a task keeps between its turns: its positions, its progress, and its windows in memory and in its state file.
 //!
 //! Not here: the change log, which is the durable copy of the windows (`tasks::window`).
 
+pub(crate) mod checkpoints;
 pub(crate) mod commit_note;
+pub(crate) mod files;
 pub(crate) mod memory;
+pub(crate) mod place;
 pub(crate) mod positions;
 pub(crate) mod progress;
-pub(crate) mod scratch_file;
 pub(crate) mod window_stores;

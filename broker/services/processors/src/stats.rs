@@ -26,6 +26,8 @@ pub struct ProcessorStats {
     pub processor_state_bytes: u64,
     /// Its limit.
     pub processor_state_bytes_max: u64,
+    /// The size of the open state files of tasks and standbys.
+    pub processor_state_file_bytes: u64,
 }
 
 /// Counters of all processors since the start.

@@ -3,7 +3,7 @@
 use levada_engine::{DeadLetterError, FetchError, GroupError, ProduceError, StoreError, TopicError, TransactionError};
 use levada_model::ClusterError;
 use levada_partition::PartitionError;
-use levada_streams::ScratchError;
+use levada_streams::FileError;
 use serde::{Deserialize, Serialize};
 
 use crate::types::FailedRecord;
@@ -48,6 +48,15 @@ impl Halt {
     /// An error that a retry does not solve.
     pub(crate) fn failed(reason: impl ToString) -> Self {
         Self::Failed(Failure { reason: reason.to_string(), at: None })
+    }
+
+    /// An error of a state file, with its remedy.
+    pub(crate) fn describe_file_error(error: &FileError) -> String {
+        let remedy = match error {
+            FileError::Full => "free some space on the disk of the data directory, or raise --streams-memory-bytes",
+            FileError::Failed(_) => "if this message stays, check the disk of the data directory",
+        };
+        format!("{error}; {remedy}")
     }
 
     /// Adds the record that caused it.
@@ -133,9 +142,9 @@ impl From<DeadLetterError> for Halt {
     }
 }
 
-impl From<ScratchError> for Halt {
-    fn from(error: ScratchError) -> Self {
-        Self::Restart(format!("{error}; check the disk of the data directory, or raise --streams-memory-bytes"))
+impl From<FileError> for Halt {
+    fn from(error: FileError) -> Self {
+        Self::Restart(Self::describe_file_error(&error))
     }
 }
 

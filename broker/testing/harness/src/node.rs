@@ -1,6 +1,7 @@
 //! A single engine on any disk, with a clock that the test moves. Not here: clusters.
 
 use std::any::Any;
+use std::cell::Cell;
 use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -74,6 +75,10 @@ pub trait OpenNode: Clone + Deref<Target = Engine> + Send + Sync + 'static {
     fn open(options: EngineOptions) -> Result<Self, OpenError>;
 }
 
+thread_local! {
+    static STATE_LIMITS: Cell<Option<(u64, u64)>> = const { Cell::new(None) };
+}
+
 /// An engine with the processors above it.
 #[derive(Clone)]
 pub struct Node {
@@ -86,16 +91,33 @@ impl Node {
         OpenNode::open(options)
     }
 
+    /// Sets the limits of [`open_with_limits`](Self::open_with_limits) for the nodes that this thread opens from now on, such as those
+    /// of a simulated cluster.
+    pub fn set_state_limits(bytes: u64, standby_log_bytes: u64) {
+        STATE_LIMITS.set(Some((bytes, standby_log_bytes)));
+    }
+
     /// With this much memory for the state of processors.
     pub fn open_with_memory(options: EngineOptions, bytes: u64) -> Result<Self, OpenError> {
         let (engine, processors) = Engine::open_with(options, |engine| ProcessorService::new(engine, bytes))?;
+        Ok(Self { processors, engine })
+    }
+
+    /// The same with standbys for each change log above `standby_log_bytes`.
+    pub fn open_with_limits(options: EngineOptions, bytes: u64, standby_log_bytes: u64) -> Result<Self, OpenError> {
+        let (engine, processors) = Engine::open_with(options, |engine| {
+            ProcessorService::with_standbys_from(engine, bytes, standby_log_bytes)
+        })?;
         Ok(Self { processors, engine })
     }
 }
 
 impl OpenNode for Node {
     fn open(options: EngineOptions) -> Result<Self, OpenError> {
-        Self::open_with_memory(options, 1 << 30)
+        match STATE_LIMITS.get() {
+            Some((bytes, standby_log_bytes)) => Self::open_with_limits(options, bytes, standby_log_bytes),
+            None => Self::open_with_memory(options, 1 << 30),
+        }
     }
 }
 

@@ -21,6 +21,14 @@
     ['errors', 'Failed'],
     ['lost', 'Lost'],
   ] as const;
+
+  // A column appears only when a task has something to show in it.
+  const SIZES = [
+    ['file_bytes', 'State file'],
+    ['restored_bytes', 'Read at start'],
+  ] as const;
+  const sizes = $derived(SIZES.filter(([field]) => processor.tasks.some((task) => task[field] > 0)));
+  const hasStandbys = $derived(processor.tasks.some((task) => task.standbys.length > 0));
 </script>
 
 {#if session.seesCluster}<div>
@@ -44,7 +52,10 @@
           class="num"
         >
           State
-        </th><th>Stream time</th>
+        </th>
+        {#each sizes as [field, label] (field)}<th class="num">{label}</th>{/each}
+        {#if hasStandbys}<th>Standbys</th>{/if}
+        <th>Stream time</th>
       </tr>
     </thead>
     <tbody>
@@ -58,6 +69,14 @@
               {formatCount(task[field])}
             </td>{/each}
           <td class="num mid">{formatBytes(task.state_bytes)}</td>
+          {#each sizes as [field] (field)}<td class="num mid">{formatBytes(task[field])}</td>{/each}
+          {#if hasStandbys}
+            <td class="mid">
+              {#each task.standbys as { node, lag_bytes: lag } (node)}
+                <p>node {node}, {lag === 0 ? 'caught up' : `${formatBytes(lag)} behind`}</p>
+              {:else}none{/each}
+            </td>
+          {/if}
           <td class="mid">
             {#if task.stream_time === null}none{:else}<Time ms={task.stream_time} />{/if}
           </td>

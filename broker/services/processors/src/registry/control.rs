@@ -77,12 +77,9 @@ impl Control {
         self.unchecked.wait_for(|tasks| tasks.is_empty().then_some(())).await;
     }
 
-    /// Publishes the state. The tasks have followed a change when all have started.
-    pub(crate) fn publish(&self, change: u64, state: ProcessorState, waiting: Option<String>) {
-        self.status.modify(|status| {
-            let followed = if waiting.is_none() { change } else { status.followed };
-            *status = Status { followed, state, waiting };
-        });
+    /// Publishes the state, and the change that the tasks have followed, if they have.
+    pub(crate) fn publish(&self, followed: Option<u64>, state: ProcessorState, waiting: Option<String>) {
+        self.status.modify(|status| *status = Status { followed: followed.unwrap_or(status.followed), state, waiting });
     }
 
     /// Notifies the runner that the metadata have changed. With `retries`, a failed processor starts again. Returns the

@@ -13,6 +13,7 @@ use tokio::task::JoinHandle;
 use super::control::Control;
 use super::recent_findings::RecentFindings;
 use crate::definition::Definition;
+use crate::state::files::StateFiles;
 use crate::state::memory::StateMemory;
 use crate::stats::Counters;
 use crate::steps::slices::Slices;
@@ -33,12 +34,18 @@ pub(crate) struct Processors {
     pub(crate) commits: Semaphore,
     /// For the change logs that are read at the same time: one for each core.
     pub(crate) restores: Semaphore,
+    /// The same for standbys. They have their own, so that no task waits for them.
+    pub(crate) standby_reads: Semaphore,
+    /// The size of a change log above which it gets standbys.
+    pub(crate) standby_log_bytes: u64,
     pub(crate) memory: Arc<StateMemory>,
+    pub(crate) files: Arc<StateFiles>,
     pub(crate) recent_findings: RecentFindings,
 }
 
 #[derive(Default)]
 pub(crate) struct Registry {
+    pub(crate) has_started: bool,
     pub(crate) closing: bool,
     /// The permissions of which the runners were last notified.
     pub(crate) access: Arc<AccessImage>,
@@ -62,15 +69,19 @@ impl Running {
 }
 
 impl Processors {
-    pub(crate) fn new(engine: EngineHandle, memory_bytes: u64) -> Self {
+    pub(crate) fn new(engine: EngineHandle, memory_bytes: u64, standby_log_bytes: u64) -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
+            files: Arc::new(StateFiles::new(&engine)),
             engine,
             counters: Counters::default(),
             slices: Slices::new(),
             registry: Mutex::default(),
             permits: Places::new(limits::PROCESSOR_BATCHES_AT_ONCE_MAX, "batches of processors"),
             commits: Semaphore::new(limits::PROCESSOR_COMMITS_AT_ONCE_MAX),
-            restores: Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from)),
+            restores: Semaphore::new(cores),
+            standby_reads: Semaphore::new(cores.div_ceil(2)),
+            standby_log_bytes,
             memory: Arc::new(StateMemory::new(memory_bytes)),
             recent_findings: RecentFindings::default(),
         }
@@ -135,6 +146,7 @@ impl Processors {
     fn close(&self) -> Vec<JoinHandle<()>> {
         let mut registry = self.registry.lock();
         registry.closing = true;
+        self.files.close();
         let runners = registry.running.values_mut().filter_map(|running| {
             running.control.close();
             running.runner.take()

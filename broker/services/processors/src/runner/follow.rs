@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use levada_threads::spawn_task;
 use tokio::runtime::Handle;
 
 use super::Runner;
@@ -17,6 +18,9 @@ impl Processors {
         let Some(runtime) = Handle::try_current().ok().filter(|_| !registry.closing) else { return true };
         // Read while the registry is locked, so that no later image was followed before.
         let image = self.engine.image();
+        if !std::mem::replace(&mut registry.has_started, true) {
+            spawn_task(&runtime, self.remove_unused_files());
+        }
         let has_same_access =
             Arc::ptr_eq(&std::mem::replace(&mut registry.access, image.access.clone()), &image.access);
         registry.running.retain(|name, running| {
@@ -32,7 +36,7 @@ impl Processors {
                 Some(running)
                     if has_same_access
                         && running.definition.is_same(&definition)
-                        && running.definition.locations == definition.locations => {}
+                        && running.definition.is_placed_like(&definition, self.engine.node()) => {}
                 Some(running) => {
                     running.definition = definition;
                     running.control.notify(false);

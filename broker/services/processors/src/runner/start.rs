@@ -19,7 +19,7 @@ use crate::definition::{Definition, TaskId};
 use crate::document::permissions::module_user;
 use crate::registry::processors::Processors;
 use crate::state::memory::MemoryShare;
-use crate::state::window_stores::Stores;
+use crate::state::window_stores::{NodeParts, Stores};
 use crate::steps::pipeline::{InvalidDocument, Pipeline};
 use crate::task_error::{Halt, TaskEnd};
 use crate::tasks::forward::ForwardTask;
@@ -164,10 +164,16 @@ impl Runner {
             self.unfenced.remove(&TaskId::Regroup);
         }
         let log = internal_topic(processors, state.layout.change_log).await?;
+        if self.has_panicked {
+            self.drop_stores().await;
+        }
         let stores = self.stores.get_or_insert_with(|| {
-            let memory = MemoryShare::new(processors.memory.clone(), definition.image.owner.clone());
-            Arc::new(Stores::new(&self.name, state, log, memory))
+            let memory = Arc::new(MemoryShare::new(processors.memory.clone(), definition.image.owner.clone()));
+            let node = NodeParts { memory, files: processors.files.clone(), woken: self.control.woken.clone() };
+            Arc::new(Stores::new(&self.name, state, log, aggregation.operator, node))
         });
+        let stores = stores.clone();
+        self.follow_roles(processors, definition).await;
         let mut restores = JoinSet::new();
         for store in &stores.all {
             let task = TaskId::Window(store.index);
@@ -181,9 +187,8 @@ impl Runner {
             }
         }
         restores.join_all().await.into_iter().collect::<Result<(), _>>()?;
-        stores.evict().await;
         self.control.stores.modify(|offered| offered.replace(stores.clone()));
-        Ok(stores.clone())
+        Ok(stores)
     }
 
     /// Changes to regrouped records. One command stops the window tasks of all nodes. Then the node of the first task fences them,
@@ -209,11 +214,14 @@ impl Runner {
         let mut positions = Vec::new();
         for store in &stores.all {
             CommitSession::open(processors, definition, TaskId::Window(store.index)).await?;
-            store.restore(processors, aggregation).await?;
-            positions.push(store.lock().await.expect("it was restored").note.input());
+            // A standby must not read beside the restore.
+            self.stop_keeper(store.index).await;
+            let restored = store.restore(processors, aggregation).await;
+            positions.extend(store.lock().await.map(|state| state.note.input()));
             if !runs_here(processors, definition, TaskId::Window(store.index)) {
                 store.drop_windows().await;
             }
+            restored?;
         }
         let layout = StateLayout { groups: Some(TopicId(random_id())), positions, ..stores.shared.layout };
         let command = Command::RegroupProcessor { name: self.name.clone(), layout };

@@ -1,62 +1,93 @@
-//! The limit for the memory of all windows of a node.
+//! The limit for the memory of all windows of a node, and who must give up memory near it. Not here: how (`checkpoints`).
 //!
-//! Near the limit, the processors that use more than their equal share evict groups to scratch files. Keys stay in memory. If they
-//! exceed the limit, these processors stop reading, and the others continue. Turns and uncommitted changes cannot be evicted, so
-//! each has a small part of the limit. Each owner has an equal share, which its processors divide.
+//! Each owner has an equal share, which its processors divide, and their tasks divide that again. Near the limit, a task frees what
+//! it uses above its share. Standbys have no share: they use what the tasks leave. Turns and uncommitted changes cannot be freed, so
+//! each has a small part of the limit.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use levada_model::Principal;
 use levada_model::limits::{self, PROCESSOR_BATCHES_EACH_MAX};
 use levada_streams::Windows;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
-/// A stopped task cannot free memory, because only new records close windows.
-const REMEDY: &str = "raise --streams-memory-bytes, or reset a processor";
-/// Eviction begins above the first part of the limit, and ends at the second. The distance makes evictions few and large.
-const EVICT_ABOVE_PERCENT: u64 = 70;
-const EVICT_TO_PERCENT: u64 = 60;
+use crate::definition::Role;
+
+/// Windows that have no work of their own react to [`StateMemory::growth`] at most this often.
+pub(crate) const GROWTH_PAUSE: Duration = Duration::from_millis(100);
+/// Memory is short above the first part of the limit, and is then freed down to the second.
+const SHORT_PERCENT: u64 = 70;
+const TARGET_PERCENT: u64 = 60;
+/// The part of the limit by which the standbys together size their checkpoints and caches.
+const STANDBYS_PERCENT: u64 = 30;
+/// Above this part of the limit, even a checkpoint is due that mostly writes unchanged parts again.
+const URGENT_PERCENT: u64 = 120;
+/// Below that, the change log must have grown by this part of the memory that a checkpoint frees.
+const CHANGED_DIVISOR: u64 = 16;
+/// The change log after a checkpoint stays below this part of the limit.
+const UNSAVED_LOG_DIVISOR: u64 = 4;
 /// The turns of one processor together use about this part of the limit, and so do the uncommitted changes of one task.
 const WORK_DIVISOR: u64 = 8;
-/// The part for uncommitted changes while memory is low.
-const LOW_UNCOMMITTED_DIVISOR: u64 = 64;
 /// The memory of one changed window during a turn: its plan, its row, and its old values.
 const TURN_WINDOW_BYTES: u64 = 700;
 /// With fewer windows, a turn would spend most of its time on other things.
 const TURN_WINDOWS_MIN: usize = 1_000;
+/// The cache of a state file needs only the upper pages of its tree. The operating system caches the others.
+const FILE_CACHE_BYTES_MAX: u64 = 16 << 20;
+/// A group of this size endangers no node, however low the limit is.
+const HARMLESS_GROUP_BYTES: u64 = 1 << 20;
 
 /// The memory of the windows of all processors.
 pub(crate) struct StateMemory {
     pub(crate) limit_bytes: u64,
-    used_bytes: AtomicU64,
+    tasks: Total,
+    standbys: Total,
     /// The number of processors of each owner.
     processors: Mutex<HashMap<Principal, u64>>,
+    grown: Notify,
 }
 
 /// The part of one processor.
 pub(crate) struct MemoryShare {
     all: Arc<StateMemory>,
     owner: Principal,
-    used_bytes: AtomicU64,
+    tasks: Total,
     /// One permit for each turn of the usual size.
     turns: Semaphore,
 }
 
+/// The part of one task or standby.
+pub(crate) struct MemoryUse {
+    share: Arc<MemoryShare>,
+    /// None without windows.
+    counted: Mutex<Option<(Role, u64)>>,
+}
+
+/// The memory of some tasks or standbys, and their number.
+#[derive(Default)]
+struct Total {
+    bytes: AtomicU64,
+    count: AtomicU64,
+}
+
 impl StateMemory {
     pub(crate) fn new(limit_bytes: u64) -> Self {
-        Self { limit_bytes, used_bytes: AtomicU64::new(0), processors: Mutex::default() }
+        let (tasks, standbys) = Default::default();
+        Self { limit_bytes, tasks, standbys, processors: Mutex::default(), grown: Notify::new() }
     }
 
     pub(crate) fn used_bytes(&self) -> u64 {
-        self.used_bytes.load(Relaxed)
+        self.tasks.bytes() + self.standbys.bytes()
     }
 
-    /// Whether more than 80 % are used.
-    pub(crate) fn is_low(&self) -> bool {
-        self.used_bytes() > self.limit_bytes / 5 * 4
+    /// Completes when any windows grow after this call, while memory is short.
+    pub(crate) fn growth(&self) -> Notified<'_> {
+        self.grown.notified()
     }
 
     /// The number of changed windows at which a turn ends.
@@ -64,19 +95,12 @@ impl StateMemory {
         self.windows_per_permit().clamp(TURN_WINDOWS_MIN, limits::WINDOW_PLAN_ROWS_MAX)
     }
 
-    /// The size of its changes at which a task commits at once. Only committed groups can be evicted.
-    pub(crate) fn uncommitted_bytes_max(&self) -> u64 {
-        let divisor = if self.is_low() { LOW_UNCOMMITTED_DIVISOR } else { WORK_DIVISOR };
-        (self.limit_bytes / divisor).min(limits::PROCESSOR_UNCOMMITTED_BYTES_MAX)
+    fn is_short(&self) -> bool {
+        self.used_bytes() > self.percent(SHORT_PERCENT)
     }
 
-    /// How much is used, and what to do.
-    pub(crate) fn describe(&self) -> String {
-        format!(
-            "the state of all processors uses {} of {} bytes of memory, and its keys cannot move to disk: {REMEDY}",
-            self.used_bytes(),
-            self.limit_bytes
-        )
+    fn percent(&self, percent: u64) -> u64 {
+        (self.limit_bytes / 100).saturating_mul(percent)
     }
 
     fn windows_per_permit(&self) -> usize {
@@ -88,7 +112,7 @@ impl StateMemory {
 impl MemoryShare {
     pub(crate) fn new(all: Arc<StateMemory>, owner: Principal) -> Self {
         *all.processors.lock().entry(owner.clone()).or_default() += 1;
-        Self { all, owner, used_bytes: AtomicU64::new(0), turns: Semaphore::new(PROCESSOR_BATCHES_EACH_MAX) }
+        Self { all, owner, tasks: Total::default(), turns: Semaphore::new(PROCESSOR_BATCHES_EACH_MAX) }
     }
 
     /// Waits for the memory of a turn. A turn cannot be smaller than the windows of one record. If they need more than their
@@ -104,41 +128,165 @@ impl MemoryShare {
         self.turns.acquire_many(permits).await.expect("it is never closed")
     }
 
-    /// Notes that a task uses `new` bytes instead of `old`.
-    pub(crate) fn replace(&self, old: u64, new: u64) {
-        for used in [&self.used_bytes, &self.all.used_bytes] {
-            used.fetch_add(new.wrapping_sub(old), Relaxed);
-        }
-    }
-
-    /// Whether the processor must stop reading.
-    pub(crate) fn is_exceeded(&self) -> bool {
-        self.all.used_bytes() > self.all.limit_bytes
-            && self.used_bytes.load(Relaxed) > self.part_of(self.all.limit_bytes)
-    }
-
-    /// How much memory the processor should free by eviction.
-    pub(super) fn excess_bytes(&self) -> u64 {
-        let (used, percent) = (self.all.used_bytes(), self.all.limit_bytes / 100);
-        if used <= percent * EVICT_ABOVE_PERCENT {
-            return 0;
-        }
-        let target = percent * EVICT_TO_PERCENT;
-        (used - target).min(self.used_bytes.load(Relaxed).saturating_sub(self.part_of(target)))
-    }
-
-    fn part_of(&self, bytes: u64) -> u64 {
+    /// What the processor may keep while memory is short.
+    fn bytes(&self) -> u64 {
         let processors = self.all.processors.lock();
-        bytes / processors.len() as u64 / processors[&self.owner]
+        self.all.percent(TARGET_PERCENT) / processors.len() as u64 / processors[&self.owner]
     }
 }
 
 impl Drop for MemoryShare {
     fn drop(&mut self) {
-        self.replace(self.used_bytes.load(Relaxed), 0);
         self.all.processors.lock().retain(|owner, count| {
             *count -= u64::from(*owner == self.owner);
             *count > 0
         });
+    }
+}
+
+impl MemoryUse {
+    pub(crate) fn new(share: Arc<MemoryShare>) -> Self {
+        Self { share, counted: Mutex::default() }
+    }
+
+    /// Notes the role and the size of the windows; none after they were dropped.
+    pub(crate) fn count(&self, new: Option<(Role, u64)>) {
+        let (mut counted, all) = (self.counted.lock(), &self.share.all);
+        let old = std::mem::replace(&mut *counted, new);
+        for (total, role) in [(&self.share.tasks, Role::Task), (&all.tasks, Role::Task), (&all.standbys, Role::Standby)]
+        {
+            let [old, new] = [old, new].map(|it| it.filter(|(of, _)| *of == role).map(|(_, bytes)| bytes));
+            total.replace(old, new);
+        }
+        if new.map(|(_, bytes)| bytes) > old.map(|(_, bytes)| bytes) && all.is_short() {
+            all.grown.notify_waiters();
+        }
+    }
+
+    /// How much memory it should free. Tasks do not count the standbys, because these give up their memory first.
+    pub(super) fn excess_bytes(&self) -> u64 {
+        let (share, all) = (&self.share, &self.share.all);
+        let Some((role, own)) = *self.counted.lock() else { return 0 };
+        let used = if role == Role::Task { all.tasks.bytes() } else { all.used_bytes() };
+        if used <= all.percent(SHORT_PERCENT) {
+            return 0;
+        }
+        let of_node = used - all.percent(TARGET_PERCENT);
+        match role {
+            Role::Standby => of_node.min(own),
+            Role::Task => {
+                let of_processor = share.tasks.bytes().saturating_sub(share.bytes());
+                of_node.min(of_processor).min(own.saturating_sub(self.share_bytes()))
+            }
+        }
+    }
+
+    /// Whether memory is worth a checkpoint that frees `unsaved_bytes`, after `log_bytes` of changes. A checkpoint writes about a
+    /// page for each key, so it must be large. It also writes whole groups: one huge group must not cause one after each commit.
+    pub(super) fn needs_checkpoint(&self, unsaved_bytes: u64, log_bytes: u64) -> bool {
+        let all = &self.share.all;
+        self.excess_bytes() > 0
+            && unsaved_bytes > self.share_bytes() / 2
+            && (log_bytes >= unsaved_bytes / CHANGED_DIVISOR || all.used_bytes() > all.percent(URGENT_PERCENT))
+    }
+
+    /// The size of the change log after a checkpoint at which the next one is due.
+    pub(super) fn unsaved_log_bytes_max(&self) -> u64 {
+        self.share.all.limit_bytes / UNSAVED_LOG_DIVISOR
+    }
+
+    /// The size of its changes at which a task commits at once. Only committed values can leave memory.
+    pub(crate) fn uncommitted_bytes_max(&self) -> u64 {
+        let all = &self.share.all;
+        let usual = (all.limit_bytes / WORK_DIVISOR).min(limits::PROCESSOR_UNCOMMITTED_BYTES_MAX);
+        if all.tasks.bytes() > all.percent(TARGET_PERCENT) { usual.min(self.share_bytes() / 4) } else { usual }
+    }
+
+    /// Most memory for the parts of one key, which are always in memory together.
+    pub(super) fn group_bytes_max(&self) -> u64 {
+        self.share.all.limit_bytes.max(HARMLESS_GROUP_BYTES)
+    }
+
+    /// The size of the cache for its state file.
+    pub(super) fn file_cache_bytes(&self) -> usize {
+        usize::try_from((self.share_bytes() / 16).min(FILE_CACHE_BYTES_MAX)).expect("it is small")
+    }
+
+    fn share_bytes(&self) -> u64 {
+        let (counted, all) = (*self.counted.lock(), &self.share.all);
+        match counted {
+            Some((Role::Standby, _)) => all.percent(STANDBYS_PERCENT) / all.standbys.count().max(1),
+            _ => self.share.bytes() / self.share.tasks.count().max(1),
+        }
+    }
+}
+
+impl Drop for MemoryUse {
+    fn drop(&mut self) {
+        self.count(None);
+    }
+}
+
+impl Total {
+    fn bytes(&self) -> u64 {
+        self.bytes.load(Relaxed)
+    }
+
+    fn count(&self) -> u64 {
+        self.count.load(Relaxed)
+    }
+
+    /// Notes that a member has `new` bytes instead of `old`. None: it is no member.
+    fn replace(&self, old: Option<u64>, new: Option<u64>) {
+        self.bytes.fetch_add(new.unwrap_or(0).wrapping_sub(old.unwrap_or(0)), Relaxed);
+        self.count.fetch_add(u64::from(new.is_some()).wrapping_sub(u64::from(old.is_some())), Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// For each number, a processor with so many tasks. The limit is 1,000 bytes.
+    fn tasks_of(processors: &[usize]) -> Vec<MemoryUse> {
+        let all = Arc::new(StateMemory::new(1_000));
+        let shares = processors.iter().flat_map(|tasks| {
+            std::iter::repeat_n(Arc::new(MemoryShare::new(all.clone(), Principal::anonymous())), *tasks)
+        });
+        shares.map(MemoryUse::new).collect()
+    }
+
+    fn excess(tasks: &[MemoryUse], used: &[(Role, u64)]) -> Vec<u64> {
+        tasks.iter().zip(used).for_each(|(task, used)| task.count(Some(*used)));
+        tasks.iter().map(MemoryUse::excess_bytes).collect()
+    }
+
+    #[test]
+    fn only_a_task_above_its_share_in_a_processor_above_its_share_frees_memory() {
+        let tasks = tasks_of(&[2, 2]);
+        assert_eq!(excess(&tasks, &[400, 50, 200, 50].map(|bytes| (Role::Task, bytes))), [0; 4]);
+        assert_eq!(excess(&tasks, &[500, 50, 200, 50].map(|bytes| (Role::Task, bytes))), [200, 0, 0, 0]);
+    }
+
+    #[test]
+    fn a_standby_frees_memory_before_a_task_does() {
+        let tasks = tasks_of(&[2]);
+        assert_eq!(excess(&tasks, &[(Role::Task, 650), (Role::Standby, 200)]), [0, 200]);
+        assert_eq!(excess(&tasks, &[(Role::Task, 750), (Role::Standby, 200)]), [150, 200]);
+    }
+
+    #[test]
+    fn a_checkpoint_for_memory_frees_much_and_is_not_repeated_for_small_changes_of_a_huge_group() {
+        let tasks = tasks_of(&[1]);
+        for (used, unsaved, log, is_due) in [
+            (700, 700, 200, false),
+            (800, 800, 200, true),
+            (800, 200, 200, false),
+            (900, 900, 10, false),
+            (1_300, 1_300, 10, true),
+        ] {
+            tasks[0].count(Some((Role::Task, used)));
+            assert_eq!(tasks[0].needs_checkpoint(unsaved, log), is_due, "{used} {unsaved} {log}");
+        }
     }
 }

@@ -1,36 +1,46 @@
 //! The state of a processor's window tasks. It outlives the tasks: a pause, a failure or a new document stops only the
-//! reading, and queries continue. Not here: its durable copy (`change_log`).
+//! reading, and queries continue. Not here: its durable copy (`tasks::window`), and when it moves to its file (`checkpoints`).
 
+use std::fmt::Display;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use levada_engine::{EngineHandle, Topic};
+use levada_engine::{EngineHandle, PartitionHandle, Topic};
 use levada_extension::{ModuleWork, Moment};
 use levada_metadata::{StateImage, StateLayout};
-use levada_model::{Offset, PartitionIndex, ProcessorName, TopicId, TopicName};
-use levada_streams::{Calls, Operator, ScratchError};
+use levada_model::{Backoff, Offset, PartitionIndex, ProcessorName, TopicId, TopicName};
+use levada_partition::PartitionKey;
+use levada_streams::{Calls, FileError, Operator, OperatorOptions};
 use levada_threads::run_blocking;
-use tokio::sync::{Mutex, OwnedMappedMutexGuard, OwnedMutexGuard};
-use tokio::time::timeout;
+use tokio::sync::{Mutex, Notify, OwnedMappedMutexGuard, OwnedMutexGuard};
+use tokio::time::{Instant, timeout};
 
 use super::commit_note::Note;
-use super::memory::MemoryShare;
+use super::files::{StateFiles, TaskFile};
+use super::memory::{MemoryShare, MemoryUse};
+use super::place::Place;
 use super::positions::Position;
 use super::progress::{Progress, Report};
 use crate::aggregation::Aggregation;
 use crate::aggregation::aggregator::LoadedAggregator;
+use crate::definition::Role;
 use crate::error::ProcessorError;
+use crate::task_error::Halt;
 
-/// How long a query waits for a task that is in a turn or a commit.
+/// How long a query waits for a task that is in a turn, a commit or a checkpoint.
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(20);
+/// The waits after failures of a file. Each new attempt reads the change log again.
+const FILE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(10));
+/// After this time without a failure, these waits begin again.
+const FILE_RECOVERY_TIME: Duration = Duration::from_secs(60);
 /// Why a query has no answer now.
 pub(crate) const RESTORING: &str = "the state of the processor is being restored";
 
 /// The state of all window tasks of a processor, for one layout.
 pub(crate) struct Stores {
     pub(crate) shared: Arc<SharedState>,
-    /// By task. Only those of this node have windows.
+    /// By task. Only the tasks and standbys of this node have windows.
     pub(crate) all: Vec<Arc<Store>>,
 }
 
@@ -42,7 +52,17 @@ pub(crate) struct SharedState {
     pub(crate) input: TopicName,
     pub(crate) input_id: TopicId,
     pub(crate) change_log: Arc<Topic>,
-    pub(crate) memory: MemoryShare,
+    /// Of any document of this layout. They differ only in what the stored state does not depend on.
+    pub(crate) options: OperatorOptions,
+    pub(crate) node: NodeParts,
+}
+
+/// What the stores of a processor use of their node.
+pub(crate) struct NodeParts {
+    pub(crate) memory: Arc<MemoryShare>,
+    pub(crate) files: Arc<StateFiles>,
+    /// Wakes the runner, which restores the state of a processor without running tasks.
+    pub(crate) woken: Arc<Notify>,
 }
 
 /// The state of one window task.
@@ -50,26 +70,56 @@ pub(crate) struct Store {
     /// Its partition of the input and of the change log.
     pub(crate) index: PartitionIndex,
     pub(crate) progress: Arc<Progress>,
-    /// None before the restore, and after a commit whose outcome is not known.
-    pub(crate) state: Arc<Mutex<Option<WindowState>>>,
-    memory_bytes: AtomicU64,
-    /// The last field, so that the windows are dropped before their share of the memory.
+    /// None before the restore. Its file is opened, written and removed only with this lock.
+    state: Arc<Mutex<Option<WindowState>>>,
+    /// While it is a standby: the offset of the change log that it reads next.
+    pub(crate) standby_at: parking_lot::Mutex<Option<Offset>>,
+    has_waited_for_disk: AtomicBool,
+    last_failure: parking_lot::Mutex<Option<FileFailure>>,
+    /// After the windows, so that they are dropped first.
+    pub(crate) memory: MemoryUse,
     pub(crate) shared: Arc<SharedState>,
 }
 
 /// The windows of a task.
 pub(crate) struct WindowState {
     pub(crate) operator: Operator,
+    /// Whether it has all commits of the change log. Only then do the task and queries use it.
+    pub(crate) is_current: bool,
     /// Whether it has rows that only the advance of stream time gives.
     pub(crate) waits_for_time: bool,
-    /// Of the last commit.
+    /// That of the last commit, for the present input.
     pub(crate) note: Note,
+    /// Of its last commit; none before the first one.
+    pub(crate) place: Option<Place>,
+    pub(crate) saved: Option<SavedState>,
+    /// The size of the commits that no file has.
+    pub(crate) unsaved_log_bytes: u64,
+    /// What it has read of the change log for the next start of its task.
+    pub(crate) restored_bytes: u64,
     /// The end of the change log when the running sweep began.
     pub(crate) sweep_start: Option<Offset>,
     /// The same for a sweep that has ended, until the log before it is deleted.
     pub(crate) swept: Option<Offset>,
     /// Whether the operator has steps of a migration whose transaction is not committed. Only a restore reverts them.
     pub(crate) is_migrating: bool,
+    /// Why the processor must stop, if the last checkpoint has found a key that exceeds the memory.
+    pub(crate) oversized_key: Option<String>,
+}
+
+/// The file of a task, and its last checkpoint.
+pub(crate) struct SavedState {
+    pub(super) file: Arc<TaskFile>,
+    /// The offset of its place. None before the first checkpoint, and after one inside a migration.
+    pub(super) offset: Option<Offset>,
+    pub(super) written_at: Instant,
+}
+
+struct FileFailure {
+    error: FileError,
+    /// The number of failures in a row.
+    count: u32,
+    at: Instant,
 }
 
 /// The windows of a task, locked.
@@ -77,19 +127,28 @@ pub(crate) type StateGuard = OwnedMappedMutexGuard<Option<WindowState>, WindowSt
 
 impl Stores {
     /// Stores that are not restored yet.
-    pub(crate) fn new(name: &ProcessorName, state: &StateImage, change_log: Arc<Topic>, memory: MemoryShare) -> Self {
+    pub(crate) fn new(
+        name: &ProcessorName,
+        state: &StateImage,
+        change_log: Arc<Topic>,
+        options: OperatorOptions,
+        node: NodeParts,
+    ) -> Self {
         let layout = state.layout.clone();
         let input =
             layout.groups.map_or_else(|| state.spec.sources[0].topic.clone(), |_| StateLayout::groups_name(name));
         let input_id = layout.input();
         let generation = state.generation;
-        let shared = Arc::new(SharedState { generation, layout, input, input_id, change_log, memory });
+        let shared = Arc::new(SharedState { generation, layout, input, input_id, change_log, options, node });
         let all = (0..state.layout.task_count).map(|index| Store {
             shared: shared.clone(),
             index: PartitionIndex(index),
             progress: Arc::default(),
             state: Arc::default(),
-            memory_bytes: AtomicU64::new(0),
+            standby_at: parking_lot::Mutex::default(),
+            has_waited_for_disk: AtomicBool::new(false),
+            last_failure: parking_lot::Mutex::default(),
+            memory: MemoryUse::new(shared.node.memory.clone()),
         });
         Self { all: all.map(Arc::new).collect(), shared }
     }
@@ -98,23 +157,9 @@ impl Stores {
     pub(crate) fn is_of(&self, change_log: Option<TopicId>) -> bool {
         change_log == Some(self.shared.layout.change_log)
     }
-
-    /// Evicts groups if the processor uses too much memory. The largest task is first, even an idle one. The caller has no lock.
-    pub(crate) async fn evict(&self) {
-        if self.shared.memory.excess_bytes() == 0 {
-            return;
-        }
-        let mut stores = self.all.clone();
-        stores.sort_by_cached_key(|store| store.memory_bytes.load(Ordering::Relaxed));
-        while let Some(store) = stores.pop().filter(|_| self.shared.memory.excess_bytes() > 0) {
-            if let Some(mut state) = store.lock().await.filter(|state| state.operator.scratch_failure().is_none()) {
-                // The task of this store finds a failure in its next turn.
-                drop(run_blocking(move || store.evict(&mut state)).await);
-            }
-        }
-    }
 }
 
+/// The use of the windows.
 impl Store {
     /// Runs a job between two turns of the task, with the aggregator that made the committed values.
     ///
@@ -133,12 +178,24 @@ impl Store {
             return Err(ProcessorError::busy("the state of the processor is being migrated"));
         }
         let aggregator = aggregation.load(engine, state.note.aggregator()).await.map_err(ProcessorError::busy)?;
-        let result = self.run(state, &aggregator, engine.moment(None), |state, calls| job(state, calls));
+        let shared = self.shared.clone();
+        let result = self.run(state, &aggregator, engine.moment(None), move |state, calls| {
+            let result = job(state, calls);
+            if state.operator.file_failure().is_some() {
+                shared.node.woken.notify_one();
+            }
+            result
+        });
         result.await.map_err(ProcessorError::busy)
     }
 
     /// The windows; none if they must be restored.
     pub(crate) async fn lock(&self) -> Option<StateGuard> {
+        self.lock_any().await.filter(|state| state.is_current)
+    }
+
+    /// The windows, also if they lack commits.
+    pub(crate) async fn lock_any(&self) -> Option<StateGuard> {
         OwnedMutexGuard::try_map(self.state.clone().lock_owned().await, Option::as_mut).ok()
     }
 
@@ -157,41 +214,139 @@ impl Store {
         result.await
     }
 
-    /// Counts the memory of the windows against the limit, and returns it.
-    pub(crate) fn count_memory(&self, state: &WindowState) -> u64 {
-        let bytes = state.operator.memory_bytes() as u64;
-        self.shared.memory.replace(self.memory_bytes.swap(bytes, Ordering::Relaxed), bytes);
-        bytes
+    /// Runs a job that blocks, and that may create or drop the windows. It keeps the lock also if its caller is stopped.
+    pub(crate) async fn change<R: Send + 'static>(
+        self: &Arc<Self>,
+        job: impl FnOnce(&Self, &mut Option<WindowState>) -> R + Send + 'static,
+    ) -> R {
+        let (this, mut windows) = (self.clone(), self.state.clone().lock_owned().await);
+        run_blocking(move || job(&this, &mut windows)).await
     }
 
     /// Whether it has windows that need no restore.
     pub(crate) async fn is_usable(&self) -> bool {
-        self.lock().await.is_some_and(|state| !state.is_migrating && state.operator.scratch_failure().is_none())
+        self.lock().await.is_some_and(|state| state.can_continue())
     }
 
-    /// Drops the windows. No task may use them.
-    pub(crate) async fn drop_windows(&self) {
-        let windows = self.state.lock().await.take();
-        if windows.is_some() {
-            run_blocking(move || drop(windows)).await;
+    /// Its partition of the change log.
+    pub(crate) fn log(&self) -> Arc<PartitionHandle> {
+        self.shared.change_log.state().partition(self.index).expect("it has one for each task").clone()
+    }
+
+    pub(super) fn log_key(&self) -> PartitionKey {
+        (self.shared.layout.change_log, self.index)
+    }
+}
+
+/// The beginning and the end of the windows.
+impl Store {
+    /// The windows at the checkpoint of the file; empty ones without a sound file. Blocks.
+    pub(crate) fn load(&self, first_note: &Note) -> Result<WindowState, Halt> {
+        if let Some(last) = &*self.last_failure.lock()
+            && last.at.elapsed() < FILE_BACKOFF.wait_after(last.count)
+        {
+            return Err(self.wait_for_disk(&last.error));
         }
-        self.release_memory();
+        let mut state = WindowState::empty(self.shared.options, first_note.clone());
+        self.count_memory(&state);
+        let Err(error) = self.start_from_file(&mut state) else { return Ok(state) };
+        drop(state);
+        self.note_failure(&error);
+        match error {
+            FileError::Full => Err(self.wait_for_disk(&error)),
+            FileError::Failed(_) => Ok(WindowState::empty(self.shared.options, first_note.clone())),
+        }
     }
 
-    /// Notes that the windows were dropped.
-    pub(crate) fn release_memory(&self) {
-        self.shared.memory.replace(self.memory_bytes.swap(0, Ordering::Relaxed), 0);
+    /// Notes that another node may commit from now on. The windows stay, so that a restore or a standby can continue them.
+    pub(crate) async fn leave_task(&self) {
+        if let Some(mut state) = self.lock_any().await {
+            state.is_current = false;
+        }
+        *self.progress.lock() = Report::default();
     }
 
-    /// Evicts groups of this task if the processor uses too much memory. Blocks.
-    pub(crate) fn evict(&self, state: &mut WindowState) -> Result<(), ScratchError> {
-        self.count_memory(state);
-        let result = match self.shared.memory.excess_bytes() {
-            0 => return Ok(()),
-            bytes => state.operator.evict(usize::try_from(bytes).unwrap_or(usize::MAX)),
+    /// Drops the windows, and keeps their file unless it has failed. No task may use them.
+    pub(crate) async fn drop_windows(self: &Arc<Self>) {
+        if self.lock_any().await.is_some() {
+            self.change(Self::clear).await;
+        }
+    }
+
+    /// Drops the windows and their file. No task may use them.
+    pub(crate) async fn drop_with_file(self: &Arc<Self>) {
+        let dropped = self.change(|this, windows| {
+            this.clear(windows);
+            this.remove_file();
+        });
+        dropped.await;
+    }
+
+    /// As [`drop_windows`](Self::drop_windows), with the lock. Blocks.
+    pub(crate) fn clear(&self, windows: &mut Option<WindowState>) {
+        let failure = windows.take().and_then(|state| state.operator.file_failure().cloned());
+        self.memory.count(None);
+        if let Some(error) = failure {
+            self.note_failure(&error);
+        }
+    }
+
+    /// Removes the file of windows that were dropped because they cannot be trusted. Blocks.
+    pub(crate) fn discard_file(&self, reason: impl Display) {
+        let (topic, partition) = (self.shared.change_log.name(), self.index);
+        tracing::warn!(%topic, %partition, %reason, "a copy of a task's state is dropped, and the change log is read again");
+        self.remove_file();
+    }
+
+    /// The windows must be dropped, and still locked. Blocks.
+    pub(crate) fn remove_file(&self) {
+        self.shared.node.files.remove(self.log_key());
+    }
+
+    /// Why the work on the windows waits after an error of their file.
+    pub(crate) fn wait_for_disk(&self, error: &FileError) -> Halt {
+        self.has_waited_for_disk.store(true, Ordering::Relaxed);
+        Halt::Backoff(Halt::describe_file_error(error))
+    }
+
+    /// Whether its file or the disk has stopped any work since the last call.
+    pub(crate) fn take_disk_wait(&self) -> bool {
+        self.has_waited_for_disk.swap(false, Ordering::Relaxed)
+    }
+
+    fn start_from_file(&self, state: &mut WindowState) -> Result<(), FileError> {
+        let Some(file) = self.shared.node.files.open(self.log_key(), self.memory.file_cache_bytes())? else {
+            return Ok(());
         };
-        self.report_size(state, &mut self.progress.lock());
-        result
+        let file = Arc::new(file);
+        let place = serde_json::from_slice::<Place>(&state.operator.start_from(file.clone())?);
+        let place = place.map_err(|_| FileError::Failed("a migration was interrupted".to_owned()))?;
+        state.saved = Some(SavedState { file, offset: Some(place.offset), written_at: Instant::now() });
+        state.place = Some(place);
+        Ok(())
+    }
+
+    /// A full disk leaves the file sound. Blocks.
+    fn note_failure(&self, error: &FileError) {
+        if *error != FileError::Full {
+            self.discard_file(error);
+        }
+        let mut last = self.last_failure.lock();
+        let recent = last.take().filter(|last| last.at.elapsed() < FILE_RECOVERY_TIME);
+        let count = recent.map_or(1, |last| last.count.saturating_add(1));
+        *last = Some(FileFailure { error: error.clone(), count, at: Instant::now() });
+    }
+}
+
+/// Reports.
+impl Store {
+    /// Counts the memory of the windows against the limit, and returns it.
+    pub(crate) fn count_memory(&self, state: &WindowState) -> u64 {
+        let of_file = state.saved.as_ref().map_or(0, |saved| saved.file.memory_bytes());
+        let bytes = (state.operator.memory_bytes() + of_file) as u64;
+        let role = if self.standby_at.lock().is_some() { Role::Standby } else { Role::Task };
+        self.memory.count(Some((role, bytes)));
+        bytes
     }
 
     /// Reports windows that have no uncommitted changes.
@@ -204,16 +359,48 @@ impl Store {
         self.report_size(state, report);
     }
 
-    fn report_size(&self, state: &WindowState, report: &mut Report) {
+    pub(super) fn report_size(&self, state: &WindowState, report: &mut Report) {
         report.evicted_bytes = state.operator.evicted_bytes() as u64;
+        report.file_bytes = state.saved.as_ref().map_or(0, |saved| saved.file.disk_bytes());
         report.state_bytes = self.count_memory(state);
+    }
+
+    /// If it is a standby: the bytes of the change log that it has not read, estimated from the mean size of an offset.
+    pub(crate) fn standby_lag_bytes(&self) -> Option<u64> {
+        let (next, log) = ((*self.standby_at.lock())?, self.log());
+        let unread = log.last_stable_offset().0.saturating_sub(next.max(log.log_start()).0);
+        let offsets = log.high_watermark().0.saturating_sub(log.log_start().0);
+        Some(unread * log.size_bytes().div_ceil(offsets.max(1)))
     }
 }
 
 impl WindowState {
-    /// Fails if the scratch file has failed. The task must then start again, with a restore.
-    pub(crate) fn check_scratch(&self) -> Result<(), ScratchError> {
-        self.operator.scratch_failure().cloned().map_or(Ok(()), Err)
+    /// Whether its aggregator can merge is not known yet: the first commit that it gets says how windows are stored.
+    pub(crate) fn empty(options: OperatorOptions, note: Note) -> Self {
+        Self {
+            operator: Operator::new(options, true),
+            is_current: false,
+            waits_for_time: false,
+            note,
+            place: None,
+            saved: None,
+            unsaved_log_bytes: 0,
+            restored_bytes: 0,
+            sweep_start: None,
+            swept: None,
+            is_migrating: false,
+            oversized_key: None,
+        }
+    }
+
+    /// Whether a rollback returns it to its place.
+    pub(crate) fn can_continue(&self) -> bool {
+        !self.is_migrating && self.operator.file_failure().is_none()
+    }
+
+    /// Takes the offset before which the change log can be deleted. A file must first have a checkpoint after that offset.
+    pub(crate) fn take_swept(&mut self) -> Option<Offset> {
+        self.swept.take_if(|before| self.saved.as_ref().is_none_or(|saved| saved.offset >= Some(*before)))
     }
 
     /// The committed position, if there are no uncommitted changes.

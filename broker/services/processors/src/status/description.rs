@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use levada_api::{ProcessorTask, TaskWaiting};
+use levada_api::{ProcessorTask, TaskStandby, TaskWaiting};
 use levada_engine::{ANSWER_WAIT_MAX, PartitionHandle, Topic, refresh_marks};
 use levada_extension::TopicPartition;
 use levada_metadata::ProcessorSpec;
@@ -50,8 +50,10 @@ pub(crate) struct ReadTasks {
 pub(crate) struct RunnerReport {
     state: ProcessorState,
     waiting: Option<String>,
-    low_memory: Option<String>,
     reports: Vec<(PartitionKey, Report)>,
+    /// For each of its standbys, the input of the task and the lag in bytes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    standbys: Vec<(PartitionKey, u64)>,
 }
 
 impl PeerCall for ReadTasks {
@@ -63,7 +65,6 @@ impl PeerCall for ReadTasks {
 pub(crate) struct ClusterReport {
     pub(crate) state: ProcessorState,
     waiting: Option<String>,
-    low_memory: Option<String>,
     pub(crate) reports: BTreeMap<PartitionKey, Report>,
 }
 
@@ -101,12 +102,12 @@ impl Processors {
             .ok()
             .filter(|now| now.is_same(definition))
             .unwrap_or_else(|| definition.clone());
-        let ClusterReport { mut state, waiting, low_memory, reports } = self.gather(definition).await;
+        let ClusterReport { mut state, waiting, reports } = self.gather(definition).await;
         let (reported, warning) = match self.committed_reports(definition, reports).await {
             Err(error @ (ProcessorError::Busy { .. } | ProcessorError::Cluster(_))) => {
                 (Vec::new(), (!matches!(state, ProcessorState::Failed { .. })).then(|| error.to_string()))
             }
-            reported => (reported?, low_memory),
+            reported => (reported?, None),
         };
         let (image, spec) = (self.engine.image(), &definition.image.spec);
         let warning = waiting.or(warning).or_else(|| unclean_warning(&image, definition));
@@ -155,19 +156,26 @@ impl Processors {
         let mut answers = self.engine.ask_others(&call, ANSWER_WAIT_MAX).await;
         answers.push((self.engine.node(), Ok(self.serve_tasks(&call))));
         let state = if definition.image.paused { ProcessorState::Paused } else { ProcessorState::Running };
-        let mut all = ClusterReport { state, waiting: None, low_memory: None, reports: BTreeMap::new() };
+        let mut all = ClusterReport { state, waiting: None, reports: BTreeMap::new() };
+        let mut all_standbys = BTreeSet::new();
         for (node, answer) in answers {
-            let Ok(Some(RunnerReport { state, waiting, low_memory, reports })) = answer else {
+            let Ok(Some(RunnerReport { state, waiting, reports, standbys })) = answer else {
                 all.waiting = all.waiting.or(answer.err().map(|error| error.to_string()));
                 continue;
             };
             if state != ProcessorState::Paused && !matches!(all.state, ProcessorState::Failed { .. }) {
                 all.state = state;
             }
-            (all.waiting, all.low_memory) = (all.waiting.or(waiting), all.low_memory.or(low_memory));
+            all.waiting = all.waiting.or(waiting);
+            all_standbys.extend(standbys.into_iter().map(|(input, lag_bytes)| (input, node, lag_bytes)));
             let own =
                 reports.into_iter().filter(|(key, _)| definition.node_of(definition.reader_of(*key)) == Some(node));
             all.reports.extend(own);
+        }
+        for (input, node, lag_bytes) in all_standbys {
+            if let Some(report) = all.reports.get_mut(&input) {
+                report.standbys.push(TaskStandby { node: node.0, lag_bytes });
+            }
         }
         all
     }
@@ -178,7 +186,7 @@ impl Processors {
         let (state, waiting) = (control.state(), control.waiting());
         let stores = control.stores.read(Clone::clone).filter(|stores| stores.is_of(*change_log));
         let mut all = control.progress.lock().clone();
-        match stores {
+        match &stores {
             Some(stores) => {
                 all.extend(stores.all.iter().map(|it| ((it.shared.input_id, it.index), it.progress.clone())))
             }
@@ -189,8 +197,9 @@ impl Processors {
             let report = progress.lock().clone();
             (partition, Report { waiting: report.waiting.or(waiting.clone().map(ProcessorWaiting::because)), ..report })
         });
-        let low_memory = (change_log.is_some() && self.memory.is_low()).then(|| self.memory.describe());
-        Some(RunnerReport { state, reports: reports.collect(), waiting, low_memory })
+        let standbys = stores.iter().flat_map(|stores| &stores.all);
+        let standbys = standbys.filter_map(|it| Some(((it.shared.input_id, it.index), it.standby_lag_bytes()?)));
+        Some(RunnerReport { state, reports: reports.collect(), waiting, standbys: standbys.collect() })
     }
 
     /// All partitions that a processor reads, each with its committed position and with an end that was read after that.

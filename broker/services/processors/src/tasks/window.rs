@@ -1,9 +1,12 @@
 //! The task that gives one partition to an operator, which has windows, a join or a table: that of the source, or of the regrouped
-//! records. Not here: what the operator does (`levada_streams`), its commits (`change_log`), and its rows (`output`).
+//! records. Not here: what the operator does (`levada_streams`), its commits (`change_log`), its start (`restore`), and its
+//! rows (`output`).
 
 mod change_log;
 pub(crate) mod output;
+mod restore;
 mod result_output;
+pub(crate) mod standby;
 
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::ops::Range;
@@ -13,7 +16,8 @@ use std::time::Duration;
 use levada_extension::{CallBatch, LogLevel, ModuleDigest, Moment};
 use levada_metadata::Then;
 use levada_model::{Offset, Timestamp, limits};
-use levada_streams::{Calls, ProcessError};
+use levada_replication::ENTRIES_LEVEL;
+use levada_streams::{Calls, MigrationCursor, ProcessError};
 use levada_threads::run_blocking;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
@@ -29,6 +33,7 @@ use crate::aggregation::{Aggregation, idle_wait};
 use crate::definition::TaskId;
 use crate::registry::processors::Processors;
 use crate::registry::runner_notices::{Notice, NotifyRunner};
+use crate::state::checkpoints::{Load, Rest};
 use crate::state::commit_note::UsedModule;
 use crate::state::window_stores::{StateGuard, Store, WindowState};
 use crate::steps::outcome::{BatchOutcome, Output, Rejection};
@@ -39,8 +44,8 @@ use crate::types::ProcessorWaiting;
 use output::{FailedWindows, WindowOutput, describe_window, source_location};
 use result_output::ResultOutput;
 
-/// The longest time until an idle task notices that its scratch file has failed in a query.
-const SCRATCH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest time until an idle task notices that its state file has failed in a query, or has garbage.
+const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a task waits for the first batches of the others. A task that cannot start must not stop them all.
 const FIRST_BATCHES_WAIT_MAX: Duration = Duration::from_secs(20);
 /// Most bytes that the steps after the operator make in one turn, unless they are of one row.
@@ -103,19 +108,26 @@ impl Work for WindowTask {
         if let Some(first_batches) = self.first_batches.take() {
             return self.take_first_turn(task, processors, &first_batches).await;
         }
-        if self.store.shared.memory.is_exceeded() {
-            evict(task).await;
+        if self.store.tidy(&processors.engine, Load::Busy).await? == Rest::Commit {
+            task.note_change();
+            return Ok(Turn::Commit);
         }
-        let state = self.state().await;
-        state.check_scratch()?;
+        let mut state = self.state().await;
+        if let Some(reason) = state.oversized_key.take() {
+            return Err(Halt::failed(reason));
+        }
+        if processors.engine.image().nodes.feature_level() >= ENTRIES_LEVEL {
+            state.operator.allow_entries();
+        }
         let has_backlog = state.operator.has_backlog();
-        drop(state);
+        self.store.delete_swept(processors, state).await;
         let turn = if has_backlog || task.sources[0].has_news() {
             self.process(task, processors, has_backlog).await?
         } else {
             if self.aggregation.spec.idle_ms.is_some() {
                 task.refresh_sources().await?;
             }
+            self.store.tidy(&processors.engine, Load::Idle).await?;
             self.follow_clock(&task.sources[0], processors).await
         };
         let state = self.state().await;
@@ -124,33 +136,25 @@ impl Work for WindowTask {
         if state.operator.has_changes() {
             task.note_change();
         }
-        let is_much = state.operator.uncommitted_bytes() as u64 > processors.memory.uncommitted_bytes_max()
-            || self.store.shared.memory.is_exceeded();
+        let is_much = state.operator.uncommitted_bytes() as u64 > self.store.memory.uncommitted_bytes_max();
+        // Without any state, it cannot get a file while it waits.
+        let may_have_file = state.operator.part_count() > 0 || state.operator.has_file();
         Ok(match turn {
             Turn::Done if is_much => Turn::Commit,
-            // Another task may evict groups of this one meanwhile.
-            Turn::Nothing(None) if state.operator.part_count() > 0 => Turn::Nothing(Some(SCRATCH_CHECK_INTERVAL)),
+            Turn::Nothing(None) if may_have_file => Turn::Nothing(Some(FILE_CHECK_INTERVAL)),
             turn => turn,
         })
     }
 
     async fn commit(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         self.store.commit(task, processors, &self.modules).await?;
-        evict(task).await;
-        if processors.memory.is_low() {
-            let mut state = self.state().await;
-            state.operator.forget_closed();
-            if state.operator.has_changes() {
-                task.note_change();
-            }
-        }
         self.delete_read_records(&task.sources[0], processors).await;
         Ok(())
     }
 
     async fn close(&mut self, _: &mut Task) {
         (self.batch, self.quiet_at, self.failed_windows) = (None, None, FailedWindows::default());
-        if let Some(mut state) = self.store.lock().await {
+        if let Some(mut state) = self.store.lock_any().await {
             let store = self.store.clone();
             run_blocking(move || {
                 state.operator.rollback();
@@ -195,25 +199,26 @@ impl WindowTask {
         }
         let moment = processors.engine.moment(None);
         let step_bytes = (processors.memory.limit_bytes / 16).min(limits::WINDOW_PLAN_BYTES_MAX as u64);
-        let (mut cursor, step_bytes) = (0, usize::try_from(step_bytes).expect("it is small"));
+        let (mut cursor, step_bytes) = (MigrationCursor::default(), usize::try_from(step_bytes).expect("it is small"));
         loop {
-            let migrated = self
-                .run(processors, moment, move |state, calls| state.operator.migrate(calls, cursor, step_bytes))
-                .await?;
-            let next = migrated.map_err(|error| match ProcessError::from(error) {
+            let step = self.run(processors, moment, move |state, calls| {
+                (state.operator.migrate(calls, &mut cursor, step_bytes), cursor)
+            });
+            let migrated;
+            (migrated, cursor) = step.await?;
+            let is_complete = migrated.map_err(|error| match ProcessError::from(error) {
                 ProcessError::Unavailable(error) => Halt::Backoff(error.to_string()),
                 ProcessError::Record(error) => Halt::failed(format!(
                     "module {module} cannot migrate the state: {error}; use its earlier version, or reset the processor"
                 )),
             })?;
-            let Some(next) = next else { break };
+            if is_complete {
+                break;
+            }
             self.store.write_migration_step(task, processors).await?;
-            evict(task).await;
-            self.state().await.check_scratch()?;
-            cursor = next;
+            self.store.tidy(&processors.engine, Load::Busy).await?;
         }
         self.store.commit(task, processors, &self.modules).await?;
-        evict(task).await;
         task.plan.log(LogLevel::Info, &format!("task {} continues with {digest} of module {module}", self.store.index));
         Ok(())
     }
@@ -258,12 +263,7 @@ impl WindowTask {
     async fn process(&mut self, task: &mut Task, processors: &Processors, has_backlog: bool) -> Result<Turn, Halt> {
         let Some(_permits) = task.permits(processors).await else { return Ok(Turn::Done) };
         let shared = self.store.shared.clone();
-        let _memory = shared.memory.reserve_turn(self.aggregation.options.windows).await;
-        // After the waits, because the turns of other tasks have used memory meanwhile.
-        if !has_backlog && shared.memory.is_exceeded() {
-            self.batch = None;
-            return Err(Halt::Backoff(processors.memory.describe()));
-        }
+        let _memory = shared.node.memory.reserve_turn(self.aggregation.options.windows).await;
         if has_backlog {
             let moment = processors.engine.moment(Some(&task.sources[0].position.next.0.to_be_bytes()));
             let folded = self.fold(task, processors, moment, Arc::default(), 0..0).await?;
@@ -475,13 +475,5 @@ impl WindowTask {
 
     async fn load(&self, processors: &Processors) -> Result<LoadedAggregator, Halt> {
         self.aggregation.load(&processors.engine, self.digest).await.map_err(Halt::Backoff)
-    }
-}
-
-/// Evicts groups of the task's processor, if it uses too much memory.
-async fn evict(task: &Task) {
-    let stores = task.plan.control.stores.read(Clone::clone);
-    if let Some(stores) = stores {
-        stores.evict().await;
     }
 }

@@ -13,6 +13,7 @@ mod load;
 mod operation;
 mod regrouping;
 mod resets;
+mod standbys;
 mod time;
 mod unclean;
 mod warnings;
@@ -254,6 +255,10 @@ fn in_partition(partition: u32, records: impl IntoIterator<Item = ProduceRecord>
 fn key_of_partition(partition: u32, count: u32) -> String {
     let mut keys = (0..).map(|n| format!("k{n}"));
     keys.find(|key| (levada_extension::murmur2(key.as_bytes()) & 0x7fff_ffff) % count == partition).expect("one")
+}
+
+fn state_files(disk: &SimStorage) -> Vec<String> {
+    disk.paths().into_iter().filter(|path| path.contains("data/state/") && path.ends_with(".redb")).collect()
 }
 
 fn header<'a>(record: &'a Record, name: &str) -> &'a str {

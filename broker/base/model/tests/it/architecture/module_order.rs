@@ -162,7 +162,7 @@ const ORDERS: &[Order] = &[
     Order {
         folder: "broker/services/processors/src/state",
         parent: &["state"],
-        modules: &["positions", "progress", "commit_note", "memory", "scratch_file", "window_stores"],
+        modules: &["positions", "progress", "commit_note", "place", "memory", "files", "window_stores", "checkpoints"],
     },
     Order {
         folder: "broker/services/processors/src/registry",

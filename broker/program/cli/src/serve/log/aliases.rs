@@ -24,7 +24,7 @@ const ALIASES: &[(&str, &str)] = &[
     ("levada_engine::transactions", "levada_engine::coordinators::transactions"),
     ("levada_input", "levada_input_formats"),
     ("levada_processors::processors", "levada_processors"),
-    ("levada_processors::processors::scratch", "levada_processors::state::scratch_file"),
+    ("levada_processors::processors::scratch", "levada_processors::state::files"),
     ("levada_processors::processors::session", "levada_processors::tasks::task::commit_session"),
     ("levada_processors::processors::state_log", "levada_processors::tasks::task::stage_rows"),
     ("levada_processors::processors::task", "levada_processors::tasks::task"),

@@ -93,17 +93,17 @@ async fn a_dry_run_shows_the_rows_that_differ_and_another_size_needs_a_reset() {
 }
 
 #[tokio::test]
-async fn above_the_memory_limit_a_processor_waits_and_names_the_option() {
+async fn above_the_memory_limit_a_processor_continues_and_its_description_has_the_file() {
     let broker = Broker::new(&["--streams-memory-bytes=10000"]);
     broker.topic("in", 1, json!({})).await;
     broker.aggregate("p", 1, json!({})).await;
     broker.store("in", &many_keys(1000)).await;
-    broker.processor_that("p", |it| it.warning.is_some()).await;
-    broker.store("in", &many_keys(1)).await;
-    let is_stopped = broker.processor_that("p", |it| {
-        it.tasks[0].waiting.as_ref().is_some_and(|waiting| waiting.reason.contains("--streams-memory-bytes"))
+    let moved = broker.processor_that("p", |it| {
+        it.tasks.iter().any(|task| task.state_entries == 1000 && task.state_bytes < 10_000 && task.file_bytes > 0)
     });
-    assert!(is_stopped.await.tasks[0].lag > 0);
+    assert_eq!(moved.await.warning, None);
+    let description = broker.server.levada(&["processor", "describe", "p"]).ok();
+    assert!(description.contains("its state files have"), "{description}");
 }
 
 #[tokio::test]

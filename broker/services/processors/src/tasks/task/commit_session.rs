@@ -13,7 +13,7 @@ use levada_engine::{
 use levada_extension::{ModuleCallError, TopicPartition};
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_metadata::Guarantee;
-use levada_model::{GroupName, Principal, ProcessorName, Record, Sequence, Timestamp, limits};
+use levada_model::{GroupName, Offset, Principal, ProcessorName, Record, Sequence, Timestamp, limits};
 use levada_partition::NewAppend;
 use levada_threads::{CpuWork, run_cpu_work};
 
@@ -52,11 +52,14 @@ pub(crate) struct CommitSession {
     has_outputs: bool,
     pending: Vec<PendingWrite>,
     pending_bytes: usize,
+    /// The offset of the last record that it has stored in an internal topic.
+    pub(crate) last_internal: Option<Offset>,
 }
 
 enum PendingWrite {
     Outputs(Accepted),
-    Internal(AcceptedAppend),
+    /// With the number of its records.
+    Internal(AcceptedAppend, u64),
 }
 
 impl Processors {
@@ -170,7 +173,7 @@ impl CommitSession {
             let (batches, check) = (vec![batch.await], SequenceCheck::Assigned);
             let append =
                 partition.push(NewAppend { keyless, waits_for_next: true, ..NewAppend::new(batches, check) })?;
-            self.add_pending(PendingWrite::Internal(append), bytes, partition.waiting_appends()).await?;
+            self.add_pending(PendingWrite::Internal(append, count as u64), bytes, partition.waiting_appends()).await?;
         }
         Ok(())
     }
@@ -231,7 +234,9 @@ impl CommitSession {
         self.pending_bytes = 0;
         for pending in std::mem::take(&mut self.pending) {
             match pending {
-                PendingWrite::Internal(append) => _ = append.result().await?,
+                PendingWrite::Internal(append, count) => {
+                    self.last_internal = Some(append.result().await?.base_offset.advance(count - 1));
+                }
                 PendingWrite::Outputs(accepted) => {
                     if let Some(error) = accepted.produced().await.records.into_iter().find_map(Result::err) {
                         return Err((&*error).into());

@@ -1,4 +1,4 @@
-//! Records and windows that fail, and the limit of memory. The module traps on a value with `trap`, and on the result of key `bad`.
+//! Records and windows that fail. The module traps on a value with `trap`, and on the result of key `bad`.
 
 use std::sync::atomic::Ordering;
 
@@ -100,36 +100,4 @@ async fn a_busy_host_is_no_error_of_a_record() {
     broker.host.0.busy.store(false, Ordering::SeqCst);
     broker.process("a@2").await;
     assert_eq!(broker.rows().await, ["a[0,10)=1", "a[0,10)=2"]);
-}
-
-#[tokio::test]
-async fn above_the_memory_limit_the_large_processor_waits_and_a_small_one_continues() {
-    let mut broker = Broker::new(1).await;
-    broker = broker.start_on(broker.disk.restart(), 100_000);
-    put(&broker, aggregating(final_count())).await;
-    // One turn takes all of these keys, and they exceed the limit.
-    produce(&broker, "in", (0..1_000).map(|n| event(&format!("k{n}"), 1)).collect()).await;
-    broker.catch_up().await;
-    produce(&broker, "in", records("a@10")).await;
-    long_wait().until("the task waits", async || info(&broker).await.tasks[0].waiting.is_some()).await;
-    let waiting = info(&broker).await;
-    for message in [&waiting.warning.expect("a warning"), &waiting.tasks[0].waiting.as_ref().expect("it waits").reason]
-    {
-        assert!(message.contains("--streams-memory-bytes"), "{message}");
-    }
-    put_as(
-        &broker,
-        "small",
-        ProcessorSpec { sources: vec![from("late", StartPosition::Earliest)], ..aggregating(count()) },
-    )
-    .await;
-    produce(&broker, "late", records("s@1")).await;
-    caught_up_as(&broker, "small").await;
-    assert_eq!(broker.rows().await, ["s[0,10)=1"]);
-    let raised = broker.start_on(broker.disk.restart(), u64::MAX);
-    raised.catch_up().await;
-    assert_eq!(raised.rows().await.len(), 1_001);
-    pause(&broker, true).await;
-    broker.reset(StartPosition::Latest, false).await.expect("reset");
-    assert_eq!(info(&broker).await.warning, None, "the memory is free");
 }

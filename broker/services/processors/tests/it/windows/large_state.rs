@@ -1,11 +1,14 @@
-//! A state that is several times the memory limit, and a scratch file that fails.
+//! A state that is several times the memory limit, and a disk that fails under its file. Not here: which file a start may use
+//! (`starts`).
+
+mod starts;
 
 use std::io::{self, IoSlice};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use levada_harness::Node;
-use levada_log::{File, Storage};
+use levada_log::{DiskSpace, File, Storage};
+use parking_lot::Mutex;
 
 use super::*;
 
@@ -22,9 +25,7 @@ async fn a_state_of_five_times_the_limit_is_updated_queried_restored_and_closed(
     add_to_all_windows(&broker).await;
     check_state(&broker, 2).await;
 
-    let old_files = scratch_files(&broker);
     broker = broker.start_on(broker.disk.restart(), LIMIT_BYTES);
-    assert!(!scratch_files(&broker).iter().any(|file| old_files.contains(file)), "a start removes them");
     check_state(&broker, 2).await;
     let explained = broker.processors.explain_window(&me(), &called(P), "k007".to_owned(), Some(Timestamp(0))).await;
     let explained = explained.expect("an explanation");
@@ -33,7 +34,62 @@ async fn a_state_of_five_times_the_limit_is_updated_queried_restored_and_closed(
     produce(&broker, "in", (0..KEYS).map(|key| event(&format!("k{key:03}"), 1_000)).collect()).await;
     check_final_rows(&broker, 2).await;
     broker.processors.delete_processor(&me(), &called(P), false).await.expect("deleted");
-    long_wait().until("the files are removed", async || scratch_files(&broker).is_empty()).await;
+    long_wait().until("the files are removed", async || state_files(&broker.disk).is_empty()).await;
+    assert_eq!(broker.processors.stats().processor_state_file_bytes, 0);
+}
+
+#[tokio::test]
+async fn keys_beyond_the_limit_need_few_checkpoints_and_a_small_processor_beside_them_needs_no_file() {
+    const LIMIT_BYTES: u64 = 1_000_000;
+    let broker = Broker::new(1).await;
+    let broker = broker.start_on(broker.disk.restart(), LIMIT_BYTES);
+    let small = ProcessorSpec { sources: vec![from("late", StartPosition::Earliest)], ..aggregating(final_count()) };
+    put_as(&broker, "small", small).await;
+    put(&broker, ProcessorSpec { commit_interval_ms: 1, ..aggregating(final_count()) }).await;
+    let mut contents = Vec::new();
+    for commit in 0..50 {
+        produce(&broker, "in", (0..200).map(|key| event(&format!("k{key}-{commit}"), 1)).collect()).await;
+        produce(&broker, "late", records("s@1")).await;
+        broker.catch_up().await;
+        assert!(broker.processors.stats().processor_state_bytes < LIMIT_BYTES);
+        contents.extend(state_files(&broker.disk).iter().map(|path| broker.disk.contents(path)));
+        contents.dedup();
+    }
+    // A file can also be seen in the middle of a checkpoint.
+    assert!((2..=15).contains(&contents.len()), "{}", contents.len());
+    assert_eq!(state_files(&broker.disk).len(), 1);
+    broker.process("z@10").await;
+    assert_eq!((broker.rows().await.len(), info(&broker).await.warning), (10_000, None));
+}
+
+#[tokio::test]
+async fn a_paused_processor_gives_its_memory_to_one_that_grows() {
+    const LIMIT_BYTES: u64 = 1_000_000;
+    let broker = Broker::new(1).await;
+    let broker = broker.start_on(broker.disk.restart(), LIMIT_BYTES);
+    let keys = |count| Vec::from_iter((0..count).map(|key| event(&format!("k{key}"), 1)));
+    produce(&broker, "in", keys(2_000)).await;
+    put(&broker, aggregating(final_count())).await;
+    broker.catch_up().await;
+    pause(&broker, true).await;
+    let other = ProcessorSpec { sources: vec![from("late", StartPosition::Earliest)], ..aggregating(final_count()) };
+    put_as(&broker, "other", other).await;
+    produce(&broker, "late", keys(1_000)).await;
+    long_wait().until("groups are evicted", async || broker.total(|task| task.evicted_bytes).await > 0).await;
+    assert_eq!(broker.query(StateQuery { limit: 2_001, ..StateQuery::default() }).await.0.len(), 2_000);
+}
+
+#[tokio::test]
+async fn one_key_above_the_limit_stops_its_processor_until_the_limit_is_raised() {
+    let broker = Broker::new(1).await;
+    let broker = broker.start_on(broker.disk.restart(), 1 << 20);
+    produce(&broker, "in", (0..12_000).map(|window| event("hot", window * 10)).collect()).await;
+    put(&broker, aggregating(windowed(TUMBLING, 1_000_000, EmitSpec::Final))).await;
+    let (reason, _) = failed(&broker).await;
+    assert!(reason.contains(r#"single key "hot""#) && reason.contains("--streams-memory-bytes"), "{reason}");
+    let raised = broker.start_on(broker.disk.restart(), u64::MAX);
+    raised.catch_up().await;
+    assert_eq!(raised.total(|task| task.state_entries).await, 12_000);
 }
 
 /// Each commit is one block of the change log or more, and all changes of a commit were in memory at once.
@@ -53,29 +109,45 @@ async fn records_with_many_windows_are_committed_in_parts_that_fit_into_the_limi
 }
 
 #[tokio::test]
-async fn a_failing_scratch_disk_makes_the_task_wait_and_loses_nothing() {
-    let broker = with_large_state(1, None).await;
-    let is_full = Arc::new(AtomicBool::new(false));
-    let broker = restart_with_scratch_disk(&broker, &is_full);
-    check_state(&broker, 1).await;
-    is_full.store(true, Ordering::SeqCst);
-    add_to_all_windows(&broker).await;
-    until_scratch_fails(&broker).await;
-    produce(&broker, "in", records(LAST_RECORD)).await;
-    is_full.store(false, Ordering::SeqCst);
-    check_final_rows(&broker, 2).await;
+async fn a_disk_that_is_low_full_or_failing_makes_the_task_wait_and_loses_nothing() {
+    let first = with_large_state(1, None).await;
+    for (fault, words) in [(Fault::Low, "no room"), (Fault::Full, "no room"), (Fault::Broken, "check the disk")] {
+        let (broker, set_fault) = restart_on_faulty_disk(&first, None);
+        check_state(&broker, 1).await;
+        *set_fault.lock() = Some(fault);
+        add_to_all_windows(&broker).await;
+        until_task_waits(&broker, words).await;
+        if fault == Fault::Low {
+            assert!(!broker.state().await.is_empty(), "the state still answers");
+        }
+        produce(&broker, "in", records(LAST_RECORD)).await;
+        *set_fault.lock() = None;
+        check_final_rows(&broker, 2).await;
+        let has_kept_file = broker.total(|task| task.restored_bytes).await < log_bytes(&first).await;
+        assert_eq!(has_kept_file, fault != Fault::Broken, "{fault:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_processor_whose_restore_waits_for_the_disk_can_be_paused_and_reset() {
+    let first = with_large_state(1, None).await;
+    first.disk.remove(&state_files(&first.disk)[0]);
+    let (broker, _) = restart_on_faulty_disk(&first, Some(Fault::Low));
+    let warning = pause(&broker, true).await.warning.expect("a warning");
+    assert!(warning.contains("no room for the state file"), "{warning}");
+    broker.reset(StartPosition::Latest, false).await.expect("reset");
+    assert_eq!(info(&broker).await.warning, None);
 }
 
 /// A migration of this module adds 100 to each count, and the way back subtracts it.
 #[tokio::test]
 async fn a_large_state_is_migrated_once_after_an_interruption_and_can_be_rolled_back() {
-    let is_full = Arc::new(AtomicBool::new(false));
-    let mut broker = restart_with_scratch_disk(&with_large_state(1, Some("m")).await, &is_full);
+    let (mut broker, set_fault) = restart_on_faulty_disk(&with_large_state(1, Some("m")).await, None);
     check_state(&broker, 1).await;
-    is_full.store(true, Ordering::SeqCst);
+    *set_fault.lock() = Some(Fault::Full);
     modules::put(&broker, "m", module(&["aggregator"], json!({"state_version": 2}))).await;
-    until_scratch_fails(&broker).await;
-    is_full.store(false, Ordering::SeqCst);
+    until_task_waits(&broker, "state file").await;
+    *set_fault.lock() = None;
     add_to_all_windows(&broker).await;
     check_state(&broker, 102).await;
 
@@ -86,16 +158,25 @@ async fn a_large_state_is_migrated_once_after_an_interruption_and_can_be_rolled_
     check_final_rows(&broker, 2).await;
 }
 
-/// A disk on which writes to scratch files can fail, or one of these files.
-struct Filling<T> {
-    inner: T,
-    is_full: Arc<AtomicBool>,
+/// What a disk does with state files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fault {
+    /// It reports that it has no space.
+    Low,
+    /// It reports space, but a write finds none.
+    Full,
+    Broken,
 }
 
-impl Storage for Filling<SimStorage> {
+/// A disk that can have a fault, or a state file on it.
+struct Faulty<T> {
+    inner: T,
+    fault: Arc<Mutex<Option<Fault>>>,
+}
+
+impl Storage for Faulty<SimStorage> {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        let (inner, is_full) = (self.inner.open(path)?, self.is_full.clone());
-        Ok(if path.starts_with("data/scratch") { Arc::new(Filling { inner, is_full }) } else { inner })
+        Ok(self.wrap(path, self.inner.open(path)?))
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
@@ -103,7 +184,7 @@ impl Storage for Filling<SimStorage> {
     }
 
     fn open_existing(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        self.inner.open_existing(path)
+        Ok(self.wrap(path, self.inner.open_existing(path)?))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
@@ -114,8 +195,9 @@ impl Storage for Filling<SimStorage> {
         self.inner.modified(path)
     }
 
-    fn space(&self, dir: &Path) -> io::Result<levada_log::DiskSpace> {
-        self.inner.space(dir)
+    fn space(&self, dir: &Path) -> io::Result<DiskSpace> {
+        let space = self.inner.space(dir)?;
+        Ok(if *self.fault.lock() == Some(Fault::Low) { DiskSpace { free_bytes: 0, ..space } } else { space })
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -135,12 +217,19 @@ impl Storage for Filling<SimStorage> {
     }
 }
 
-impl File for Filling<Arc<dyn File>> {
+impl Faulty<SimStorage> {
+    fn wrap(&self, path: &Path, inner: Arc<dyn File>) -> Arc<dyn File> {
+        if path.starts_with("data/state") { Arc::new(Faulty { inner, fault: self.fault.clone() }) } else { inner }
+    }
+}
+
+impl File for Faulty<Arc<dyn File>> {
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<()> {
-        if self.is_full.load(Ordering::SeqCst) {
-            return Err(io::ErrorKind::StorageFull.into());
+        match *self.fault.lock() {
+            Some(Fault::Full) => Err(io::ErrorKind::StorageFull.into()),
+            Some(Fault::Broken) => Err(io::Error::other("planted")),
+            Some(Fault::Low) | None => self.inner.write_at(parts, position),
         }
-        self.inner.write_at(parts, position)
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
@@ -156,16 +245,17 @@ impl File for Filling<Arc<dyn File>> {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        panic!("a scratch file was synced")
+        self.inner.sync_data()
     }
 }
 
-fn restart_with_scratch_disk(broker: &Broker, is_full: &Arc<AtomicBool>) -> Broker {
-    let disk = broker.disk.restart();
-    let bench = broker.bench.with(Filling { inner: disk.clone(), is_full: is_full.clone() });
+/// Also returns the fault of the disk, which the test can change.
+fn restart_on_faulty_disk(broker: &Broker, fault: Option<Fault>) -> (Broker, Arc<Mutex<Option<Fault>>>) {
+    let (disk, fault) = (broker.disk.restart(), Arc::new(Mutex::new(fault)));
+    let bench = broker.bench.with(Faulty { inner: disk.clone(), fault: fault.clone() });
     let options = EngineOptions { modules: Some(Arc::new(broker.host.clone())), ..bench.options() };
-    let engine = Node::open_with_memory(options, LIMIT_BYTES);
-    Broker { engine: engine.expect("the engine opens"), bench, disk, host: broker.host.clone() }
+    let engine = Node::open_with_memory(options, LIMIT_BYTES).expect("the engine opens");
+    (Broker { engine, bench, disk, host: broker.host.clone() }, fault)
 }
 
 /// Each window has one record, and is open.
@@ -204,22 +294,18 @@ async fn check_state(broker: &Broker, count: usize) {
                 && info(broker).await.warning.is_none()
         })
         .await;
-    assert!(!scratch_files(broker).is_empty());
+    assert!(broker.total(|task| task.file_bytes).await > 0);
+    assert!(broker.processors.stats().processor_state_file_bytes > 0);
     assert_eq!(
         broker.query(StateQuery { limit: KEYS * WINDOWS, ..StateQuery::default() }).await,
         (windows(count), false)
     );
 }
 
-async fn until_scratch_fails(broker: &Broker) {
+async fn until_task_waits(broker: &Broker, words: &str) {
     long_wait()
         .until("the task waits", async || {
-            info(broker)
-                .await
-                .tasks
-                .iter()
-                .filter_map(|task| task.waiting.as_ref())
-                .any(|it| it.reason.contains("scratch file"))
+            info(broker).await.tasks.iter().filter_map(|task| task.waiting.as_ref()).any(|it| it.reason.contains(words))
         })
         .await;
 }
@@ -232,6 +318,7 @@ async fn check_final_rows(broker: &Broker, count: usize) {
     assert_eq!(rows, expected);
 }
 
-fn scratch_files(broker: &Broker) -> Vec<String> {
-    broker.disk.paths().into_iter().filter(|path| path.contains("data/scratch/")).collect()
+/// The size of the blocks in the change log of the first task.
+async fn log_bytes(broker: &Broker) -> u64 {
+    broker.read(STATE).await.iter().filter_map(|(_, block)| block.value.as_ref()).map(|block| block.len() as u64).sum()
 }
