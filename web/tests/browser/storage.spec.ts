@@ -57,3 +57,23 @@ test('a topic gets a tier, a table and a backup, and a lost store shows with its
   await page.getByRole('link', { name: 'See why' }).click();
   await expect(page.getByRole('alert').first()).toContainText(folder);
 });
+
+test('a topic is restored under another name, because its own name is taken', async ({ page, broker }) => {
+  await broker.createTopic('orders', 1, { 'remote.storage.enable': true });
+  await broker.produce('orders', [{ value_text: 'first order' }]);
+  const { id } = await broker.request<{ id: string }>('POST', '/v1/store/backups');
+
+  await page.goto('/ui/storage');
+  await page.getByRole('button', { name: 'Restore a topic' }).click();
+  const dialog = page.getByRole('dialog');
+  await dialog.getByLabel('Topic', { exact: true }).fill('orders');
+  await dialog.getByRole('button', { name: 'Restore topic' }).click();
+  await expect(dialog).toContainText('restore the topic under another name');
+  await expectAccessible(page);
+
+  await dialog.getByLabel('New name').fill('orders-before');
+  await dialog.getByRole('button', { name: 'Restore topic' }).click();
+  await expect(dialog).toContainText(id);
+  await dialog.getByRole('link', { name: 'Open the topic' }).click();
+  await expect(page.getByRole('main')).toContainText('first order');
+});

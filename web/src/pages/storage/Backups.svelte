@@ -1,4 +1,4 @@
-<!-- @component The backups in the store, what they lack, and the command that restores one. -->
+<!-- @component The backups in the store, what they lack, and how to restore a topic or the cluster. -->
 <script lang="ts">
   import { api, unwrap } from '../../api/client';
   import type { Store } from '../../api/store';
@@ -10,11 +10,13 @@
   import Time from '../../components/Time.svelte';
   import { formatBytes, formatSome, quoteForShell } from '../../format';
   import { Resource } from '../../state/resource.svelte';
+  import RestoreTopicDialog from './RestoreTopicDialog.svelte';
 
   let { store }: { store: Store } = $props();
 
   const PAGE_SIZE = 5;
   let page = $state(0);
+  let restoring = $state(false);
 
   // A list reads from the store, so only a new backup loads it again.
   const newest = $derived(store.last_backup?.id);
@@ -72,6 +74,9 @@
                 : 'they have'} no tier.
             </p>
           {/if}
+          <div class="actions">
+            <button class="btn" onclick={() => (restoring = true)}>Restore a topic</button>
+          </div>
           <CodeSheet title="Check what a restore would lose" text={dryRun} />
           {#if store.url.startsWith('s3:')}
             <p class="dim">It needs the keys of the bucket, and the broker's endpoint and region.</p>
@@ -81,6 +86,10 @@
     {/snippet}
   </Loaded>
 </section>
+
+{#if restoring}
+  <RestoreTopicDialog backups={resource.value?.backups ?? []} onclose={() => (restoring = false)} />
+{/if}
 
 <style>
   .id {
