@@ -20,7 +20,7 @@ use levada_replication::ENTRIES_LEVEL;
 use levada_streams::{Calls, MigrationCursor, ProcessError};
 use levada_threads::run_blocking;
 use tokio::sync::OnceCell;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::mixed_sources::MixingWatch;
 use super::task::batches::FailedPart;
@@ -48,6 +48,8 @@ use result_output::ResultOutput;
 const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a task waits for the first batches of the others. A task that cannot start must not stop them all.
 const FIRST_BATCHES_WAIT_MAX: Duration = Duration::from_secs(20);
+/// A migration is one transaction.
+const MIGRATION_TIME_MAX: Duration = Duration::from_millis(limits::PROCESSOR_TRANSACTION_TIMEOUT_MS);
 /// Most bytes that the steps after the operator make in one turn, unless they are of one row.
 const RESULTS_BYTES_MAX: usize = 32 << 20;
 
@@ -101,7 +103,16 @@ impl Work for WindowTask {
         self.modules.clone_from(&state.note.modules);
         drop(state);
         self.delete_read_records(&task.sources[0], processors).await;
-        self.take_over(task, processors).await
+        let began = Instant::now();
+        self.take_over(task, processors).await.map_err(|halt| match halt {
+            // A retry would not be quicker.
+            Halt::Restart(_) if began.elapsed() >= MIGRATION_TIME_MAX => Halt::failed(format!(
+                "the migration of the state took longer than the {} s that its transaction may last: use the earlier version of the \
+                 module, or reset the processor",
+                MIGRATION_TIME_MAX.as_secs()
+            )),
+            halt => halt,
+        })
     }
 
     async fn take_turn(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt> {
