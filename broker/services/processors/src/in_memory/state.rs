@@ -313,6 +313,8 @@ impl State {
             false => Operator::new(self.aggregation.operator, self.merges),
         });
         operator.set_plan_rows_max(rows_max);
+        // It has no change log that an older node could read.
+        operator.allow_entries();
         let outcome = match operator.process(calls, &records) {
             Ok(outcome) => outcome,
             Err(ProcessError::Unavailable(error)) => return Err(ProcessorError::busy(error).into()),

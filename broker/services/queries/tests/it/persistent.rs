@@ -4,6 +4,7 @@ mod aggregates;
 mod bad_data;
 mod examples;
 mod joins;
+mod large_groups;
 mod mixed;
 mod modules;
 mod omissions;

@@ -100,3 +100,23 @@ fn an_aggregate_of_a_module_subtracts_survives_a_kill_and_migrates() {
         assert!(node.put_module(&me(), &ModuleName::new("counter").unwrap(), broken, true).await.is_err());
     });
 }
+
+#[test]
+fn a_large_group_beside_a_module_keeps_its_values_when_the_module_migrates() {
+    simulate(1, async {
+        let (cluster, _) = start().await;
+        let node = cluster.node(1);
+        let query = "SELECT k, tally(v) AS n, COUNT(DISTINCT v) AS different FROM s GROUP BY k";
+        node.sql(&format!("CREATE TABLE out AS {query}")).await;
+        let values: Vec<_> = (0..60).map(|number| format!("{number}{}", "v".repeat(20_000))).collect();
+        let values: Vec<_> = values.iter().map(String::as_str).collect();
+        write(&node, "s", &values[..40]).await;
+        results(&node, "out").await;
+
+        // Its migration adds 100.
+        upload(&node, "counter", "aggregator", json!({ "state_version": 2 })).await;
+        write(&node, "s", &values[30..]).await;
+        assert_eq!(current(&results(&node, "out").await)["k"], json!({ "k": "k", "n": 170, "different": 60 }));
+        assert_eq!(node.rows(query).await, [json!({ "k": "k", "n": 70, "different": 60 })]);
+    });
+}
