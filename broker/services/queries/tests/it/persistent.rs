@@ -9,6 +9,7 @@ mod mixed;
 mod modules;
 mod omissions;
 mod random_joins;
+mod state_files;
 mod times;
 
 use std::collections::BTreeMap;

@@ -1,6 +1,5 @@
 //! Shared by the tests: a node with queries, and short forms of its calls. The rest is in `levada_harness`.
 
-use std::cell::Cell;
 use std::collections::VecDeque;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -18,10 +17,6 @@ use levada_processors::ProcessorService;
 use levada_queries::{QueryError, QueryService, SqlLines};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
-
-thread_local! {
-    static STREAMS_MEMORY_BYTES: Cell<u64> = const { Cell::new(1 << 30) };
-}
 
 /// A cluster of one node is a single broker that can be killed and started again.
 pub(crate) type Cluster = ClusterOf<Node>;
@@ -48,7 +43,7 @@ pub(crate) fn sql_request(sql: &str) -> SqlRequest {
 
 /// Sets the memory for the state of processors, in the nodes that this test opens from now on.
 pub(crate) fn set_streams_memory(bytes: u64) {
-    STREAMS_MEMORY_BYTES.set(bytes);
+    levada_harness::Node::set_state_limits(bytes, u64::MAX);
 }
 
 /// Runs a test on a single node that has a host for modules, in simulated time.
@@ -93,8 +88,7 @@ pub(crate) fn record_at(key: &str, value: &str, time: i64) -> ProduceRecord {
 
 impl OpenNode for Node {
     fn open(options: EngineOptions) -> Result<Self, OpenError> {
-        let levada_harness::Node { processors, engine } =
-            levada_harness::Node::open_with_memory(options, STREAMS_MEMORY_BYTES.get())?;
+        let levada_harness::Node { processors, engine } = levada_harness::Node::open(options)?;
         Ok(Self { queries: QueryService::new(processors.clone(), 1 << 30), processors, engine })
     }
 }
