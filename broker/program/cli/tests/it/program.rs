@@ -229,6 +229,14 @@ impl Server {
         run(&mut self.command(args), input.as_ref())
     }
 
+    /// The rows of `SELECT query` as CSV. The writers of its sources must catch up, and it must have no other warning.
+    #[track_caller]
+    pub(crate) fn select(&self, query: &str) -> Vec<String> {
+        let printed = self.pipe(&["sql", "--output=csv", "--wait-ms=60000"], format!("SELECT {query}"));
+        assert!(!printed.err.contains("warning"), "{query}: {}", printed.err);
+        printed.ok().lines().skip(1).map(str::to_owned).collect()
+    }
+
     /// Stores records in one request.
     pub(crate) fn store(&self, topic: &str, records: &[NewRecord]) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");

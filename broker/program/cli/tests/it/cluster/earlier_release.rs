@@ -2,6 +2,7 @@
 //!
 //! The README in `broker/engine/engine/tests/fixtures` says what they contain, and why the date and free ports do not matter.
 
+mod large_groups;
 mod logins_sql_and_store;
 
 use std::collections::HashMap;
@@ -49,7 +50,7 @@ impl Exchange {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_of_an_earlier_release_opens_with_all_its_data_and_continues() {
-    let mut nodes = unpack("184a6fcc");
+    let mut nodes = unpack("cluster-184a6fcc");
     nodes.start_together(&[1, 2, 3]);
     nodes.wait_until_in_sync();
     repeat_exchanges(&nodes, "184a6fcc").await;
@@ -60,9 +61,9 @@ async fn a_cluster_of_an_earlier_release_opens_with_all_its_data_and_continues()
 }
 
 /// Nodes that have the directories of a release, and do not run yet.
-fn unpack(release: &str) -> Nodes {
+fn unpack(fixture: &str) -> Nodes {
     let nodes = Nodes::new();
-    let archive = File::open(format!("{FIXTURES}/cluster-{release}.tar.zst")).expect("the fixture");
+    let archive = File::open(format!("{FIXTURES}/{fixture}.tar.zst")).expect("the fixture");
     let archive = zstd::Decoder::new(archive).expect("a decoder");
     tar::Archive::new(archive).unpack(nodes.path("")).expect("the archive is whole");
     nodes

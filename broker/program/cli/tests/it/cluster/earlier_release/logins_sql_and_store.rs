@@ -17,6 +17,7 @@ use crate::program::{PATIENCE, Printed, ReservedPort, Server, levada, run};
 use crate::tables::table_rows;
 
 const RELEASE: &str = "4c4060a5";
+const FIXTURE: &str = "cluster-4c4060a5";
 
 /// Runs commands at a node, with the token in a file.
 struct User<'a> {
@@ -38,7 +39,7 @@ impl User<'_> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_cluster_opens_with_all_its_data_and_continues() {
-    let (mut nodes, kafka) = (unpack(RELEASE), ReservedPort::new());
+    let (mut nodes, kafka) = (unpack(FIXTURE), ReservedPort::new());
     let flags = format!("--auth=on {}", store_flag(&nodes));
     nodes.flags = [(1, format!("{flags} --kafka-listen={}", kafka.address())), (2, flags.clone()), (3, flags)].into();
     nodes.start_together(&[1, 2, 3]);
@@ -55,7 +56,7 @@ async fn the_cluster_opens_with_all_its_data_and_continues() {
 
 #[test]
 fn the_backup_restores_with_its_records_grants_and_table() {
-    let nodes = unpack(RELEASE);
+    let nodes = unpack(FIXTURE);
     let (store, restored) = (store_flag(&nodes), nodes.path("restored"));
     levada(&["store", "restore", &store, "--accept-loss", "--data-dir", restored.to_str().expect("text")]).ok();
     let server = Server::on(&restored, &[&store]);
