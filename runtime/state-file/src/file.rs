@@ -10,6 +10,7 @@ use levada_streams::{FileError, FileWriter, StateFile};
 use parking_lot::Mutex;
 use redb::{CompactionError, Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 
+use crate::filter::KeyFilter;
 use crate::pages::{Backend, Pages};
 
 const VALUES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("values");
@@ -32,6 +33,8 @@ pub struct PagedFile {
     is_temporary: bool,
     cache_bytes: usize,
     pages: Arc<Pages>,
+    /// Only for a file that has begun empty: to make it for another one, a start would have to read all keys.
+    filter: Option<KeyFilter>,
     /// What the last write has left, or the first failure.
     table: Mutex<Result<Arc<ReadTable>, FileError>>,
     /// Locked during a write, and before `table`.
@@ -61,6 +64,7 @@ impl PagedFile {
         file.write(&mut |_| Ok(()))?;
         file.storage.sync_dir(path.parent().unwrap_or(Path::new("."))).map_err(file_error)?;
         file.is_temporary = false;
+        file.filter = Some(KeyFilter::new(cache_bytes / 2));
         Ok(file)
     }
 
@@ -96,10 +100,11 @@ impl PagedFile {
         self.pages.disk_bytes()
     }
 
-    /// The cache, and the checksums, which are a thousandth of the file's length. Does not block.
+    /// The cache, a filter of half its size if the file was [created](Self::create), and the checksums, which are a thousandth of
+    /// the file's length. Does not block.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
-        self.cache_bytes + self.pages.memory_bytes()
+        self.cache_bytes + self.filter.as_ref().map_or(0, KeyFilter::memory_bytes) + self.pages.memory_bytes()
     }
 
     /// Removes the file, and makes later calls fail. Blocks. The disk has the space again when this is dropped.
@@ -118,13 +123,13 @@ impl PagedFile {
         let pages = Arc::new(pages);
         let backend = Backend(Arc::clone(&pages));
         let database =
-            Database::builder().set_cache_size(cache_bytes).create_with_backend(backend).map_err(file_error)?;
+            Database::builder().set_cache_size(cache_bytes).create_with_backend(backend).map_err(redb_error)?;
         if is_temporary {
-            create_table(&database).map_err(file_error)?;
+            create_table(&database).map_err(redb_error)?;
         }
-        let table = Mutex::new(Ok(read_table(&database).map_err(file_error)?));
+        let table = Mutex::new(Ok(read_table(&database).map_err(redb_error)?));
         let writing = Mutex::new(Writing { database, content_bytes_max: u64::MAX });
-        Ok(Self { storage, path: path.to_owned(), is_temporary, cache_bytes, pages, table, writing })
+        Ok(Self { storage, path: path.to_owned(), is_temporary, cache_bytes, pages, filter: None, table, writing })
     }
 
     fn table(&self) -> Result<Arc<ReadTable>, FileError> {
@@ -134,7 +139,7 @@ impl PagedFile {
     /// Returns the first failure, because redb reports later ones without their cause.
     fn fail(&self, error: impl Into<redb::Error>) -> FileError {
         let mut table = self.table.lock();
-        let first = table.as_ref().err().cloned().unwrap_or_else(|| file_error(error));
+        let first = table.as_ref().err().cloned().unwrap_or_else(|| redb_error(error));
         *table = Err(first.clone());
         first
     }
@@ -154,20 +159,23 @@ impl PagedFile {
         table.as_ref().map_err(FileError::clone)?;
         // While a table is open, redb does not free the pages that this write has replaced.
         *table = Err(FileError::Failed("a write was interrupted".to_owned()));
-        if let Err(error) = commit_with_size(transaction, content_bytes).map_err(file_error) {
+        if let Err(error) = commit_with_size(transaction, content_bytes).map_err(redb_error) {
             *table = Err(error.clone());
             return Err(error);
         }
         // The write is stored, so a failure from here on is that of the next call.
         let compacted = writing.compact_if_wasteful(self.disk_bytes(), content_bytes);
-        *table = compacted.and_then(|()| read_table(&writing.database)).map_err(file_error);
+        *table = compacted.and_then(|()| read_table(&writing.database)).map_err(redb_error);
         Ok(())
     }
 }
 
 impl StateFile for PagedFile {
     fn get(&self, key: &[u8], found: &mut dyn FnMut(&[u8])) -> Result<(), FileError> {
-        if let Some(value) = self.table()?.get(key).map_err(|error| self.fail(error))? {
+        let table = self.table()?;
+        if self.filter.as_ref().is_none_or(|filter| filter.may_have(key))
+            && let Some(value) = table.get(key).map_err(|error| self.fail(error))?
+        {
             found(value.value());
         }
         Ok(())
@@ -232,10 +240,21 @@ impl FileWriter for Writer<'_> {
             None => self.table.remove(key),
         };
         let replaced = replaced.map_err(|error| self.file.fail(error))?.map(|old| old.value().to_vec());
+        if let (Some(filter), None, Some(_)) = (&self.file.filter, &replaced, value) {
+            filter.add(key);
+        }
         self.content_bytes += entry_bytes(key, value);
         self.content_bytes -= entry_bytes(key, replaced.as_deref());
         Ok(replaced)
     }
+}
+
+/// What a failed call of the storage means for a state file.
+///
+/// A sync that finds no space counts as a full disk too. The checksums show later if it has lost a page.
+#[must_use]
+pub fn file_error(error: io::Error) -> FileError {
+    if is_out_of_space(&error) { FileError::Full } else { FileError::Failed(error.to_string()) }
 }
 
 fn begin_write(database: &Database) -> Result<WriteTransaction, redb::Error> {
@@ -265,11 +284,9 @@ fn entry_bytes(key: &[u8], value: Option<&[u8]>) -> u64 {
     value.map_or(0, |value| (key.len() + value.len() + 8) as u64)
 }
 
-/// A sync that finds no space counts as a full disk too. The checksums show later if it has lost a page.
-fn file_error(error: impl Into<redb::Error>) -> FileError {
+fn redb_error(error: impl Into<redb::Error>) -> FileError {
     match error.into() {
-        redb::Error::Io(error) if is_out_of_space(&error) => FileError::Full,
-        redb::Error::Io(error) => FileError::Failed(error.to_string()),
+        redb::Error::Io(error) => file_error(error),
         error => FileError::Failed(error.to_string()),
     }
 }

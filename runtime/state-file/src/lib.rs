@@ -3,6 +3,7 @@
 //! Not here: what the file contains, and when it is written (`levada_streams`, the processors, SQL's key index).
 
 mod file;
+mod filter;
 mod pages;
 
-pub use file::PagedFile;
+pub use file::{PagedFile, file_error};

@@ -68,6 +68,16 @@ fn a_new_file_replaces_the_old_one_and_a_deleted_file_is_missing() {
 }
 
 #[test]
+fn a_new_file_knows_without_a_read_that_it_lacks_a_key() {
+    let disk = disk();
+    let file = create(&disk).unwrap();
+    write(&file, &(0..1000).map(|number| (key(2 * number), Some(vec![1; 500]))).collect()).unwrap();
+    disk.fail_reads(true);
+    assert!((0..100).all(|number| get(&file, &key(20 * number + 1)) == Ok(None)));
+    assert!((0..100).any(|number| get(&file, &key(20 * number)).is_err()));
+}
+
+#[test]
 fn a_temporary_file_is_never_synced_and_ends_with_its_handle() {
     let disk = disk();
     let file = PagedFile::temporary(Arc::new(disk.clone()), Path::new(PATH), CACHE_BYTES).unwrap();
