@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use levada_engine::{ClusterError, FetchError, ModuleError, ProduceError, StoreError, TopicError};
-use levada_model::Denied;
+use levada_model::{Denied, TopicName};
 use levada_processors::{ProcessorError, RunError};
 use levada_sql::{Position, Span, SqlError};
+use levada_streams::FileError;
 use thiserror::Error;
 
 /// Why a request failed, and where in its text.
@@ -37,6 +38,20 @@ pub enum QueryCause {
     /// The node cannot do it now. A retry may succeed.
     #[error("{0}")]
     Busy(String),
+    /// The key index of this topic needs a file, and the disk has no space for it.
+    #[error(
+        "the key index of {0} does not fit in memory, and the disk of this node is full or almost full \
+        (--disk-min-free-bytes); retry later or at another node, and let an operator free space or raise --sql-memory-bytes"
+    )]
+    DiskLow(TopicName),
+    /// The file of a key index is damaged, or its disk fails.
+    #[error("the file of the key index of {topic} failed: {reason}; try again, which builds the index again")]
+    IndexFailed {
+        /// The topic of the index.
+        topic: TopicName,
+        /// What is wrong with the file.
+        reason: String,
+    },
     /// Not allowed.
     #[error(transparent)]
     Denied(#[from] Denied),
@@ -78,6 +93,14 @@ impl QueryCause {
     /// A limit that no place in the text has caused.
     pub(crate) fn too_large(detail: impl Into<String>) -> Self {
         SqlError::too_large(Span::default(), detail).into()
+    }
+
+    /// A failure of the file of a topic's key index.
+    pub(crate) fn of_index(topic: &TopicName, error: FileError) -> Self {
+        match error {
+            FileError::Full => Self::DiskLow(topic.clone()),
+            FileError::Failed(reason) => Self::IndexFailed { topic: topic.clone(), reason },
+        }
     }
 }
 

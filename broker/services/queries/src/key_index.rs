@@ -1,29 +1,45 @@
 //! The key indexes of a node: for each key of a topic, where its last record is. An index is built from all partitions at its first
-//! use, so any partitioner works, and it is never stored. Each use first reads up to the leaders' ends.
+//! use, so any partitioner works, and it ends with the process. Each use first reads up to the leaders' ends. An index that exceeds
+//! its memory moves its entries to a temporary file.
 //!
 //! Not here: reading the records that an index names (`table_scan`, `lookup`).
 
 mod entries;
+mod file;
+mod index;
+mod versions;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
-use levada_engine::{FetchError, PartitionHandle, Topic, refresh_marks};
-use levada_model::Offset;
-use levada_processors::{ProcessorService, ReadSize, StoredRecords};
-use levada_threads::{boxed, run_to_completion};
+use levada_engine::{Topic, refresh_marks};
+use levada_processors::{ProcessorService, ReadSize};
+use levada_state_file::PagedFile;
+use levada_streams::FileError;
+use levada_threads::{boxed, run_blocking, run_to_completion, spawn_task};
 use parking_lot::Mutex;
-use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
+use tokio::runtime::Handle;
+use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, oneshot};
+use tokio::time::timeout;
 
 use crate::error::QueryCause;
-use crate::memory::{Memory, Share};
-use crate::reader::Reader;
-use entries::Entries;
+use crate::memory::Memory;
 pub(crate) use entries::{KeyHash, KeyHasher, Place};
+use file::{FileScan, IndexFile};
+pub(crate) use index::IndexedPartition;
+use index::KeyIndex;
 
 /// One read of a build.
 const READ_SIZE: ReadSize = ReadSize { records: 10_000, bytes: 1 << 20 };
 /// So many records or keys are too little work for a slice.
 const IN_PLACE_MAX: usize = 256;
+/// The cache of a file is this part of an index's memory, and at most so large.
+const CACHE_PART: usize = 16;
+const CACHE_BYTES_MAX: usize = 16 << 20;
+/// The most places that a scan takes from a file at a time.
+const PAGE_PLACES_MAX: usize = 8_192;
+/// How long the file of a deleted topic may stay.
+const DELETION_CHECK: Duration = Duration::from_secs(10);
 
 /// All indexes, within the memory of SQL.
 pub(crate) struct KeyIndexes {
@@ -35,29 +51,22 @@ pub(crate) struct KeyIndexes {
 }
 
 type SharedIndex = Arc<AsyncMutex<KeyIndex>>;
-
-/// The index of one topic.
-struct KeyIndex {
-    entries: Entries,
-    partitions: Vec<IndexedPartition>,
-    share: Share,
-}
-
-#[derive(Clone)]
-pub(crate) struct IndexedPartition {
-    /// It is after the last record that the index has.
-    pub(crate) reader: Reader,
-    /// Records without a key.
-    pub(crate) keyless: u64,
-    /// Offsets that are damaged.
-    pub(crate) lost: u64,
-}
+type LockedIndex = OwnedMutexGuard<KeyIndex>;
 
 /// What an index had at one moment.
 pub(crate) struct Snapshot {
     /// The last records of the keys that are not deleted, in the order of partitions and offsets.
     pub(crate) places: Vec<Place>,
+    /// Instead of `places`, for all keys of an index with a file.
+    pub(crate) pages: Option<PlacePages>,
     pub(crate) partitions: Vec<IndexedPartition>,
+}
+
+/// The places of a snapshot that are still in the file.
+pub(crate) struct PlacePages {
+    scan: FileScan,
+    /// The index counts the memory of the file, so it stays in use.
+    _index: SharedIndex,
 }
 
 impl KeyIndexes {
@@ -74,18 +83,25 @@ impl KeyIndexes {
     pub(crate) async fn find(
         self: &Arc<Self>,
         topic: &Arc<Topic>,
-        keys: Option<Vec<KeyHash>>,
+        keys: Option<&[KeyHash]>,
     ) -> Result<Snapshot, QueryCause> {
         refresh_marks(topic.state_full().partitions()).await?;
-        let mut index = self.index_of(topic).lock_owned().await;
-        index.follow_partitions(topic)?;
-        if index.partitions.iter().any(|it| it.reader.next < it.reader.partition.last_stable_offset()) {
-            index = run_to_completion(self.clone().catch_up(topic.clone(), index)).await?;
+        match self.try_find(topic, keys).await {
+            // The failure has emptied the index, so this builds it again.
+            Err(QueryCause::IndexFailed { .. }) => self.try_find(topic, keys).await,
+            found => found,
         }
-        if keys.as_ref().map_or(index.entries.len(), Vec::len) <= IN_PLACE_MAX {
-            return Ok(index.snapshot(keys));
-        }
-        Ok(self.processors.slices().run(move || index.snapshot(keys)).await)
+    }
+
+    /// The next places of a snapshot, perhaps none of them. After an error it may be called again.
+    pub(crate) async fn next_page(&self, topic: &Topic, pages: &mut PlacePages) -> Result<Vec<Place>, QueryCause> {
+        let count = (self.list_places_max() / 4).clamp(1, PAGE_PLACES_MAX);
+        let mut scan = pages.scan.clone();
+        let (places, scan) = self.processors.slices().run(move || (scan.read(count), scan)).await;
+        // The index finds the failure of its file at its next use.
+        let places = places.map_err(|error| QueryCause::of_index(topic.name(), error))?;
+        pages.scan = scan;
+        Ok(places)
     }
 
     /// Drops the least recently used index that is not in use. Returns whether there was one.
@@ -95,26 +111,70 @@ impl KeyIndexes {
         oldest.map(|oldest| indexes.remove(oldest)).is_some()
     }
 
+    async fn try_find(self: &Arc<Self>, topic: &Arc<Topic>, keys: Option<&[KeyHash]>) -> Result<Snapshot, QueryCause> {
+        let mut index = self.index_of(topic).lock_owned().await;
+        index.follow_partitions(topic)?;
+        if index.partitions.iter().any(|it| it.reader.next < it.reader.partition.last_stable_offset()) {
+            index = run_to_completion(self.clone().catch_up(topic.clone(), index)).await?;
+        }
+        let Some(keys) = keys else { return self.find_all(topic, index).await };
+        let (is_small, has_file) = (keys.len() <= IN_PLACE_MAX, index.file.is_some());
+        let keys = keys.to_vec();
+        let read = move || (index.places_of(&keys), index);
+        let (places, mut index) = match (is_small, has_file) {
+            (true, false) => read(),
+            (true, true) => run_blocking(read).await,
+            (false, _) => self.processors.slices().run(read).await,
+        };
+        let places = places.map_err(|error| self.empty(&mut index, QueryCause::of_index(topic.name(), error)))?;
+        Ok(Snapshot { places, pages: None, partitions: index.partitions.clone() })
+    }
+
+    async fn find_all(self: &Arc<Self>, topic: &Arc<Topic>, mut index: LockedIndex) -> Result<Snapshot, QueryCause> {
+        let in_memory_max = if index.file.is_some() { 0 } else { self.list_places_max() };
+        if index.entries.len() > in_memory_max {
+            self.check_disk(topic)?;
+            index = run_to_completion(self.clone().move_to_file(topic.clone(), index)).await?;
+        }
+        let partitions = index.partitions.clone();
+        let (view, _index) = (index.view(), LockedIndex::mutex(&index).clone());
+        if let Some(file) = &mut index.file {
+            return Ok(Snapshot {
+                places: Vec::new(),
+                pages: Some(PlacePages { scan: file.scan(view), _index }),
+                partitions,
+            });
+        }
+        let places = if index.entries.len() <= IN_PLACE_MAX {
+            index.all_places()
+        } else {
+            self.processors.slices().run(move || index.all_places()).await
+        };
+        Ok(Snapshot { places, pages: None, partitions })
+    }
+
+    /// A copied list of places leaves half of its query's memory.
+    fn list_places_max(&self) -> usize {
+        self.memory.query_bytes_max() / 2 / size_of::<Place>()
+    }
+
     fn index_of(&self, topic: &Arc<Topic>) -> SharedIndex {
+        self.drop_deleted();
         let mut indexes = self.indexes.lock();
-        indexes.retain(|(topic, _)| !topic.is_deleted());
         let index = match indexes.iter().rposition(|(known, _)| Arc::ptr_eq(known, topic)) {
             Some(known) => indexes.remove(known).1,
-            None => {
-                let share = self.memory.for_index();
-                Arc::new(AsyncMutex::new(KeyIndex { entries: Entries::default(), partitions: Vec::new(), share }))
-            }
+            None => Arc::new(AsyncMutex::new(KeyIndex::new(self.memory.for_index()))),
         };
         indexes.push((topic.clone(), index.clone()));
         index
     }
 
+    fn drop_deleted(&self) {
+        self.indexes.lock().retain(|(topic, _)| !topic.is_deleted());
+    }
+
     /// Reads each partition up to the end that it has now.
-    async fn catch_up(
-        self: Arc<Self>,
-        topic: Arc<Topic>,
-        mut index: OwnedMutexGuard<KeyIndex>,
-    ) -> Result<OwnedMutexGuard<KeyIndex>, QueryCause> {
+    async fn catch_up(self: Arc<Self>, topic: Arc<Topic>, mut index: LockedIndex) -> Result<LockedIndex, QueryCause> {
         for at in 0..index.partitions.len() {
             let mut end = index.partitions[at].reader.partition.last_stable_offset();
             while index.partitions[at].reader.next < end {
@@ -126,79 +186,86 @@ impl KeyIndexes {
                     continue;
                 }
                 let this = self.clone();
-                let is_small = records.batch.record_count() <= IN_PLACE_MAX && !index.entries.has_doubled();
+                let is_small = records.batch.record_count() <= IN_PLACE_MAX && !index.must_sweep();
                 let add = move || {
                     index.add(at, &records, &this.hasher);
                     index
                 };
                 index = if is_small { add() } else { self.processors.slices().run(add).await };
-                self.count_memory(&topic, &mut index)?;
+                if self.count_memory(&topic, &mut index).is_err() {
+                    self.check_disk(&topic).map_err(|error| self.empty(&mut index, error))?;
+                    index = self.clone().move_to_file(topic.clone(), index).await?;
+                }
             }
         }
-        Ok(index)
+        // A build needs much memory, so that it writes its file only a few times. Afterwards, queries and other indexes need it more.
+        let is_large = index.file.is_some() && index.entries.memory_bytes() > index.share.bytes_max() / CACHE_PART;
+        if is_large && self.check_disk(&topic).is_ok() { self.move_to_file(topic, index).await } else { Ok(index) }
     }
 
-    /// Empties an index that does not fit.
+    /// Moves the entries in memory to the file. Its future must not be dropped. An error empties the index.
+    async fn move_to_file(
+        self: Arc<Self>,
+        topic: Arc<Topic>,
+        mut index: LockedIndex,
+    ) -> Result<LockedIndex, QueryCause> {
+        let this = self.clone();
+        let write = move || {
+            let file = index.file.take().map_or_else(|| this.create_file(index.share.bytes_max()), Ok);
+            (file.and_then(|file| index.move_entries(this.processors.engine(), file)), index)
+        };
+        let (written, mut index) = self.processors.slices().run(write).await;
+        let written = written.map_err(|error| QueryCause::of_index(topic.name(), error));
+        match written.and_then(|()| self.count_memory(&topic, &mut index)) {
+            Ok(()) => Ok(index),
+            Err(error) => Err(self.empty(&mut index, error)),
+        }
+    }
+
+    /// Blocks.
+    fn create_file(self: &Arc<Self>, memory_bytes: usize) -> Result<IndexFile, FileError> {
+        let (sender, unused) = oneshot::channel();
+        spawn_task(&Handle::current(), remove_when_unused(Arc::downgrade(self), unused));
+        IndexFile::create(self.processors.engine(), (memory_bytes / CACHE_PART).min(CACHE_BYTES_MAX), sender)
+    }
+
+    /// No index takes the last space of the disk from the logs.
+    fn check_disk(&self, topic: &Topic) -> Result<(), QueryCause> {
+        if self.processors.engine().is_disk_low() { Err(QueryCause::DiskLow(topic.name().clone())) } else { Ok(()) }
+    }
+
     fn count_memory(&self, topic: &Topic, index: &mut KeyIndex) -> Result<(), QueryCause> {
-        let owner = (&*format!("the key index of {}", topic.name()), "it has too many keys; delete some");
-        index.share.set(index.entries.memory_bytes(), owner, &|| self.drop_oldest()).inspect_err(|_| {
-            *index = KeyIndex { entries: Entries::default(), partitions: Vec::new(), share: self.memory.for_index() };
-        })
+        let owner = (&*format!("the key index of {}", topic.name()), "delete some keys");
+        let bytes = index.memory_bytes();
+        index.share.set(bytes, owner, &|| self.drop_oldest())
+    }
+
+    /// Gives up the memory and the file of an index because of an error, and returns that error.
+    fn empty(&self, index: &mut KeyIndex, error: QueryCause) -> QueryCause {
+        *index = KeyIndex::new(self.memory.for_index());
+        error
     }
 }
 
-impl KeyIndex {
-    /// Makes the list of partitions match the topic, and forgets what an unclean election may have taken back.
-    fn follow_partitions(&mut self, topic: &Arc<Topic>) -> Result<(), FetchError> {
-        let state = topic.state_full();
-        for gone in self.partitions.extract_if(.., |it| !it.reader.is_in(&state) || it.reader.is_unclean()) {
-            self.entries.remove_partition(gone.reader.partition.index());
-        }
-        for (at, partition) in state.partitions().enumerate() {
-            partition.check_available()?;
-            if self.partitions.get(at).is_none_or(|known| !Arc::ptr_eq(&known.reader.partition, partition)) {
-                let reader = Reader::new(topic, partition, partition.log_start());
-                self.partitions.insert(at, IndexedPartition { reader, keyless: 0, lost: 0 });
-            }
-        }
-        Ok(())
+impl PlacePages {
+    /// About how many places are left.
+    pub(crate) fn left(&self) -> usize {
+        self.scan.left
     }
 
-    fn start_again(&mut self, at: usize) {
-        let Reader { topic, partition, .. } = &self.partitions[at].reader;
-        self.entries.remove_partition(partition.index());
-        let reader = Reader::new(topic, partition, partition.log_start());
-        self.partitions[at] = IndexedPartition { reader, keyless: 0, lost: 0 };
+    pub(crate) fn has_ended(&self) -> bool {
+        self.scan.has_ended()
     }
+}
 
-    fn add(&mut self, at: usize, records: &StoredRecords, hasher: &KeyHasher) {
-        if self.entries.has_doubled() {
-            self.entries
-                .remove_gone(&self.marks(PartitionHandle::log_start), &self.marks(PartitionHandle::dropped_end));
+/// Meanwhile drops the indexes of deleted topics, so that their files do not wait for the next query.
+async fn remove_when_unused(indexes: Weak<KeyIndexes>, mut unused: oneshot::Receiver<PagedFile>) {
+    loop {
+        if let Ok(file) = timeout(DELETION_CHECK, &mut unused).await {
+            return run_blocking(move || drop(file)).await;
         }
-        let partition = &mut self.partitions[at];
-        partition.lost += records.damaged;
-        for record in records.batch.records().flatten() {
-            levada_model::give_way();
-            match record.key {
-                Some(key) => self.entries.insert(hasher.hash(key), &record),
-                None => partition.keyless += 1,
-            }
+        if let Some(indexes) = indexes.upgrade() {
+            indexes.drop_deleted();
         }
-    }
-
-    fn snapshot(&self, keys: Option<Vec<KeyHash>>) -> Snapshot {
-        let places = self.entries.places(keys, &self.marks(PartitionHandle::log_start));
-        Snapshot { places, partitions: self.partitions.clone() }
-    }
-
-    /// An offset of each partition, at the partition's index.
-    fn marks(&self, mark: fn(&PartitionHandle) -> Offset) -> Vec<Offset> {
-        let mut marks = Vec::new();
-        for IndexedPartition { reader, .. } in &self.partitions {
-            marks.resize(reader.partition.index().0 as usize, Offset(0));
-            marks.push(mark(&reader.partition));
-        }
-        marks
     }
 }

@@ -19,9 +19,9 @@ pub(crate) async fn look_up(
     topic: &Arc<Topic>,
     key: &[u8],
 ) -> Result<Option<Fetched>, QueryCause> {
-    let (hash, mut removed) = (service.indexes.hasher.hash(key), None);
+    let (keys, mut removed) = ([service.indexes.hasher.hash(key)], None);
     loop {
-        let found = timeout(Duration::from_millis(SQL_INDEX_WAIT_MS), service.indexes.find(topic, Some(vec![hash])));
+        let found = timeout(Duration::from_millis(SQL_INDEX_WAIT_MS), service.indexes.find(topic, Some(&keys)));
         let Ok(found) = found.await else {
             return Err(QueryCause::Busy(format!("the key index of {} is being built; try again", topic.name())));
         };

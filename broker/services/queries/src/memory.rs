@@ -23,12 +23,16 @@ impl Memory {
     }
 
     pub(crate) fn for_query(&self, who: &Principal) -> Share {
-        Share { held: self.0.of(who).join(), bytes_max: self.0.bytes_max() / SQL_QUERY_MEMORY_PART }
+        Share { held: self.0.of(who).join(), bytes_max: self.query_bytes_max() }
     }
 
     /// An index leaves the memory of one query.
     pub(crate) fn for_index(&self) -> Share {
-        Share { held: self.0.join(), bytes_max: self.0.bytes_max() - self.0.bytes_max() / SQL_QUERY_MEMORY_PART }
+        Share { held: self.0.join(), bytes_max: self.0.bytes_max() - self.query_bytes_max() }
+    }
+
+    pub(crate) fn query_bytes_max(&self) -> usize {
+        self.0.bytes_max() / SQL_QUERY_MEMORY_PART
     }
 
     /// The bytes in use, and the limit.

@@ -22,6 +22,8 @@ pub(crate) fn problem(error: QueryError, fields: FieldsIn) -> Problem {
         QueryCause::Sql(error) => Problem::new(code(error.kind), error.detail),
         QueryCause::Field { field, reason } => invalid_value(field, reason, fields),
         QueryCause::Busy(reason) => Problem::new(ErrorCode::Overloaded, reason),
+        cause @ QueryCause::DiskLow(_) => Problem::new(ErrorCode::DiskLow, cause.to_string()),
+        cause @ QueryCause::IndexFailed { .. } => Problem::new(ErrorCode::StorageFailed, cause.to_string()),
         QueryCause::Denied(error) => denied(&error),
         QueryCause::Fetch(error) => fetch::problem(&error),
         QueryCause::Produce(error) => without_pointers(produce::problem(error, produce::no_pointer)),

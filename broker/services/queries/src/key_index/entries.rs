@@ -1,4 +1,4 @@
-//! The table of a key index. It has a hash in place of each key, so its size does not depend on the keys.
+//! The table of a key index in memory. It has a hash in place of each key, so its size does not depend on the keys.
 //!
 //! A key has an entry for each partition with one of its records. Within a partition the later offset wins, and between partitions
 //! the later timestamp. With one entry for each key, the result would depend on the order in which the partitions are read.
@@ -10,7 +10,7 @@ use levada_extension::CallRecord;
 use levada_model::{Offset, PartitionIndex, Timestamp};
 
 /// 128 bits of a key. No client knows the seed, so none can make two keys with one hash.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct KeyHash(u64, u64);
 
 /// Hashes keys with a random seed.
@@ -33,13 +33,25 @@ pub(super) struct Entries {
 }
 
 /// The last record of a key in one partition.
-struct Entry {
-    key: KeyHash,
-    partition: PartitionIndex,
-    offset: Offset,
-    timestamp: Timestamp,
+pub(super) struct Entry {
+    pub(super) key: KeyHash,
+    pub(super) partition: PartitionIndex,
+    pub(super) offset: Offset,
+    pub(super) timestamp: Timestamp,
     /// A tombstone stays, because it hides earlier records in other partitions.
-    is_tombstone: bool,
+    pub(super) is_tombstone: bool,
+}
+
+impl KeyHash {
+    /// The bytes have the order of the hashes.
+    pub(super) fn to_bytes(self) -> [u8; 16] {
+        (u128::from(self.0) << 64 | u128::from(self.1)).to_be_bytes()
+    }
+
+    pub(super) fn from_bytes(bytes: [u8; 16]) -> Self {
+        let number = u128::from_be_bytes(bytes);
+        Self((number >> 64) as u64, number as u64)
+    }
 }
 
 impl KeyHasher {
@@ -61,6 +73,14 @@ impl Entries {
 
     pub(super) fn memory_bytes(&self) -> usize {
         self.table.allocation_size()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Entry> {
+        self.table.iter()
+    }
+
+    pub(super) fn of_key(&self, key: KeyHash) -> impl Iterator<Item = &Entry> {
+        self.table.iter_hash(key.0).filter(move |entry| entry.key == key)
     }
 
     /// Whether the table has grown enough to pay for a pass that removes entries.
@@ -86,15 +106,17 @@ impl Entries {
     }
 
     /// The last records of some keys or of all, without tombstones, in the order of partitions and offsets.
-    pub(super) fn places(&self, keys: Option<Vec<KeyHash>>, log_starts: &[Offset]) -> Vec<Place> {
+    pub(super) fn places(&self, keys: Option<&[KeyHash]>, log_starts: &[Offset]) -> Vec<Place> {
         let mut places = Vec::new();
         match keys {
-            Some(keys) => places.extend(keys.into_iter().filter_map(|key| self.last(key, log_starts)?.place())),
+            Some(keys) => places.extend(keys.iter().filter_map(|key| self.last(*key, log_starts)?.place())),
             None => {
+                places.reserve_exact(self.table.len());
                 let entries = self.table.iter();
                 let last =
                     entries.filter(|it| self.last(it.key, log_starts).is_some_and(|last| std::ptr::eq(last, *it)));
                 places.extend(last.filter_map(Entry::place));
+                places.shrink_to_fit();
             }
         }
         places.sort_unstable_by_key(Place::at);
@@ -102,7 +124,7 @@ impl Entries {
     }
 
     fn last(&self, key: KeyHash, log_starts: &[Offset]) -> Option<&Entry> {
-        let entries = self.table.iter_hash(key.0).filter(|entry| entry.key == key && entry.is_from(log_starts));
+        let entries = self.of_key(key).filter(|entry| entry.is_from(log_starts));
         entries.max_by_key(|entry| (entry.timestamp, entry.partition))
     }
 }

@@ -148,9 +148,6 @@ impl Sources {
         let batch = match kind {
             FeedKind::Scan(None) => None,
             FeedKind::Scan(Some(scan)) => {
-                if scan.len() == 0 && scan.has_missed_rows() && self.options.kind == QueryKind::Bounded {
-                    scan.find_again(&self.service).await?;
-                }
                 let batch = scan.read(&self.service, size).await?;
                 if batch.is_none() {
                     self.has_missed_rows |= scan.has_missed_rows();
@@ -180,7 +177,7 @@ impl Sources {
     pub(super) fn lag(&self) -> u64 {
         let feeds = self.feeds.iter().filter(|feed| self.sources[feed.source].role != InputRole::Copy);
         let lags = feeds.map(|feed| match &feed.kind {
-            FeedKind::Scan(scan) => scan.as_ref().map_or(0, TableScan::len) as u64,
+            FeedKind::Scan(scan) => scan.as_ref().map_or(0, TableScan::left) as u64,
             FeedKind::Partition(feed) => match self.options.kind {
                 QueryKind::Bounded => feed.end.0.saturating_sub(feed.reader.next.0),
                 QueryKind::Push | QueryKind::PushWithCursor => feed.lag_after(feed.reader.next),

@@ -8,7 +8,7 @@ use levada_extension::{CallBatch, SectionWriter};
 use levada_processors::ReadSize;
 
 use crate::error::QueryCause;
-use crate::key_index::{IndexedPartition, Place};
+use crate::key_index::{IndexedPartition, Place, PlacePages, Snapshot};
 use crate::service::QueryService;
 
 /// Two records that are further apart get a read each.
@@ -18,8 +18,13 @@ const GAP_OFFSETS_MAX: u64 = 256;
 pub(super) struct TableScan {
     topic: Arc<Topic>,
     places: VecDeque<Place>,
-    /// Those whose records compaction or retention has removed since the index has read them.
+    /// The places after those, if the index has a file.
+    pages: Option<PlacePages>,
+    /// The places whose records compaction or retention has removed since the index has read them.
     removed: Vec<Place>,
+    /// Only a bounded query looks for the later records of these keys. A push query reads them after the scan.
+    is_bounded: bool,
+    has_missed_rows: bool,
 }
 
 impl TableScan {
@@ -28,32 +33,26 @@ impl TableScan {
         service: &QueryService,
         topic: &Arc<Topic>,
         keys: Option<&[Vec<u8>]>,
+        is_bounded: bool,
     ) -> Result<(Self, Vec<IndexedPartition>), QueryCause> {
-        let hashes = keys.map(|keys| keys.iter().map(|key| service.indexes.hasher.hash(key)).collect());
-        let found = service.indexes.find(topic, hashes).await?;
-        Ok((Self { topic: topic.clone(), places: found.places.into(), removed: Vec::new() }, found.partitions))
+        let hashes: Option<Vec<_>> = keys.map(|keys| keys.iter().map(|key| service.indexes.hasher.hash(key)).collect());
+        let Snapshot { places, pages, partitions } = service.indexes.find(topic, hashes.as_deref()).await?;
+        let (topic, places) = (topic.clone(), places.into());
+        Ok((Self { topic, places, pages, removed: Vec::new(), is_bounded, has_missed_rows: false }, partitions))
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.places.len()
+    /// About how many rows are left.
+    pub(super) fn left(&self) -> usize {
+        self.places.len() + self.pages.as_ref().map_or(0, PlacePages::left)
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
         (self.places.capacity() + self.removed.capacity()) * size_of::<Place>()
     }
 
+    /// Whether the scan of a push query has left out rows, because their records were removed.
     pub(super) fn has_missed_rows(&self) -> bool {
-        !self.removed.is_empty()
-    }
-
-    /// Continues with the later records of the keys whose records were removed. A key that has none is left out.
-    pub(super) async fn find_again(&mut self, service: &QueryService) -> Result<(), QueryCause> {
-        let found =
-            service.indexes.find(&self.topic, Some(self.removed.iter().map(|place| place.key).collect())).await?;
-        let removed = std::mem::take(&mut self.removed);
-        let is_new = |place: &Place| removed.binary_search_by_key(&place.at(), Place::at).is_err();
-        self.places = found.places.into_iter().filter(is_new).collect();
-        Ok(())
+        self.has_missed_rows
     }
 
     /// The next records, of one partition; none at the end.
@@ -62,6 +61,14 @@ impl TableScan {
         service: &QueryService,
         size: ReadSize,
     ) -> Result<Option<CallBatch>, QueryCause> {
+        if self.places.is_empty() && !self.removed.is_empty() {
+            self.find_again(service).await?;
+        }
+        while self.places.is_empty()
+            && let Some(pages) = self.pages.as_mut().filter(|pages| !pages.has_ended())
+        {
+            self.places = service.indexes.next_page(&self.topic, pages).await?.into();
+        }
         let Some(first) = self.places.front().copied() else { return Ok(None) };
         let Some(partition) = self.topic.state().partition(first.partition).cloned() else {
             self.places.retain(|place| place.partition != first.partition);
@@ -84,11 +91,22 @@ impl TableScan {
             let record = record.filter(|it| it.key.is_some_and(|key| service.indexes.hasher.hash(key) == place.key));
             match record.and_then(|record| Some((record, record.to_record().ok()?.headers))) {
                 Some((it, headers)) => drop(wanted.push(it.offset, it.timestamp, it.key, it.value, &headers)),
-                None => self.removed.push(place),
+                None if self.is_bounded => self.removed.push(place),
+                None => self.has_missed_rows = true,
             }
         }
         let section = wanted.finish(self.topic.name().clone(), first.partition);
         let sections = Vec::from_iter((section.record_count > 0).then_some(section));
         Ok(Some(CallBatch { moment: stored.batch.moment, sections }))
+    }
+
+    /// Continues with the later records of the keys whose records were removed. A key that has none is left out.
+    async fn find_again(&mut self, service: &QueryService) -> Result<(), QueryCause> {
+        let keys: Vec<_> = self.removed.iter().map(|place| place.key).collect();
+        let found = service.indexes.find(&self.topic, Some(&keys)).await?;
+        let removed = std::mem::take(&mut self.removed);
+        let is_new = |place: &Place| removed.binary_search_by_key(&place.at(), Place::at).is_err();
+        self.places = found.places.into_iter().filter(is_new).collect();
+        Ok(())
     }
 }

@@ -14,7 +14,7 @@ use crate::support::{Cluster, Node, on_one_node, record_at, soak, sql_request, w
 
 const KEYS: usize = 12;
 
-async fn look_up(node: &Node, topic: &str, key: &str) -> Option<String> {
+pub(crate) async fn look_up(node: &Node, topic: &str, key: &str) -> Option<String> {
     let found = node.queries.lookup(&me(), &name(topic), key.as_bytes(), Duration::ZERO).await.expect("a look-up")?;
     let [(_, value)] = values(&found).try_into().expect("one record");
     Some(value)
@@ -29,7 +29,7 @@ async fn scan(node: &Node) -> BTreeMap<String, String> {
     rows
 }
 
-fn in_partition(partition: u32, key: &str, value: &str, time: i64) -> ProduceRecord {
+pub(crate) fn in_partition(partition: u32, key: &str, value: &str, time: i64) -> ProduceRecord {
     ProduceRecord { partition: Some(p(partition)), ..record_at(key, value, time) }
 }
 

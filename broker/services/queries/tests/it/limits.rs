@@ -68,8 +68,8 @@ fn queries_share_the_memory_of_the_node_with_indexes_which_are_dropped_first() {
             assert!(node.queries.stats().memory_bytes <= 1 << 20);
         }
         assert_eq!(node.queries.stats().key_indexes, 3);
-        let error = node.queries.lookup(&me(), &name("large"), b"7", Duration::ZERO).await.unwrap_err();
-        assert_too_large(&error, "the key index of large");
+        assert!(node.queries.lookup(&me(), &name("large"), b"7", Duration::ZERO).await.unwrap().is_some());
+        assert!(node.queries.stats().memory_bytes <= 1 << 20);
 
         node.create_stream("s", 1).await;
         fill(&node, "s", 750).await;

@@ -7,6 +7,7 @@ mod bounded;
 mod cold;
 mod dry_runs;
 mod key_index;
+mod key_index_files;
 mod limits;
 mod meanings;
 mod push;

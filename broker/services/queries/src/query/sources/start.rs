@@ -37,13 +37,14 @@ impl Sources {
         let readers = match begin {
             Begin::Stream(start, time) if !is_open => self.stream_readers(topic, *start, *time).await?,
             Begin::CurrentRows(keys) if !is_open => {
-                let (scan, partitions) = TableScan::new(&self.service, topic, keys.as_deref()).await?;
+                let is_bounded = self.options.kind == QueryKind::Bounded;
+                let (scan, partitions) = TableScan::new(&self.service, topic, keys.as_deref(), is_bounded).await?;
                 self.feeds.push(Feed { source: index, kind: FeedKind::Scan(Some(scan)) });
                 if keys.is_none() {
                     self.keyless += partitions.iter().map(|partition| partition.keyless).sum::<u64>();
                 }
                 self.lost += partitions.iter().map(|partition| partition.lost).sum::<u64>();
-                if self.options.kind == QueryKind::Bounded {
+                if is_bounded {
                     Vec::new()
                 } else {
                     // They read the changes after the scan.

@@ -1,0 +1,296 @@
+//! The part of a key index that does not fit in memory. It has two tables: the versions of each key, and the key at each offset.
+//!
+//! Every function that returns a [`FileError`] blocks. Not here: when entries go to the file (`key_index`).
+
+use std::ops::ControlFlow::{Break, Continue};
+use std::ops::Deref;
+use std::sync::{Arc, Weak};
+
+use levada_engine::EngineHandle;
+use levada_model::{Offset, PartitionIndex, give_way};
+use levada_state_file::{PagedFile, file_error};
+use levada_streams::{FileError, FileWriter, StateFile};
+use levada_threads::random_id;
+use tokio::sync::oneshot;
+
+use super::entries::{Entries, Entry, KeyHash, Place};
+use super::versions::{Pass, Version, View, field};
+
+/// The first byte of a key in the file is its table.
+const VERSIONS: u8 = 0;
+const PLACES: u8 = 1;
+
+/// About what a new key adds to the file, and the size of a page, which a write copies to change it.
+const KEY_BYTES: u64 = 128;
+const PAGE_BYTES: u64 = 4096;
+/// A sweep removes places in sorted runs of this length.
+const SWEPT_PLACES_MAX: usize = 16 << 10;
+
+/// The file of one index.
+pub(super) struct IndexFile {
+    file: Arc<SharedFile>,
+    /// The views of the running scans.
+    scans: Vec<Weak<View>>,
+    counts: Counts,
+    /// The number of versions after the last sweep.
+    swept_versions: usize,
+}
+
+/// A scan of all rows. It reads the places in pages, and keeps those that were the last of their key at its start.
+#[derive(Clone)]
+pub(super) struct FileScan {
+    file: Arc<SharedFile>,
+    view: Arc<View>,
+    next: (PartitionIndex, Offset),
+    /// About how many places are left.
+    pub(super) left: usize,
+}
+
+/// Removing a file blocks, so the last user passes it to the task that does that.
+struct SharedFile(Option<(PagedFile, oneshot::Sender<PagedFile>)>);
+
+#[derive(Clone, Copy, Default)]
+struct Counts {
+    versions: usize,
+    places: usize,
+}
+
+/// One write of the file.
+struct Update<'a> {
+    writer: &'a mut dyn FileWriter,
+    now: &'a View,
+    scans: &'a [Arc<View>],
+    dropped_ends: &'a [Offset],
+    counts: &'a mut Counts,
+    /// The places of the removed versions. They are removed together, in order.
+    gone: Vec<(Pass, Offset)>,
+}
+
+impl IndexFile {
+    /// `unused` gets the file when the index and its scans have ended.
+    pub(super) fn create(
+        engine: &EngineHandle,
+        cache_bytes: usize,
+        unused: oneshot::Sender<PagedFile>,
+    ) -> Result<Self, FileError> {
+        let (storage, folder) = engine.scratch_dir();
+        for folder in folder.parent().into_iter().chain([&*folder]) {
+            storage.create_dir(folder).map_err(file_error)?;
+        }
+        let file = PagedFile::temporary(storage, &folder.join(format!("keys-{}", random_id())), cache_bytes)?;
+        let file = Arc::new(SharedFile(Some((file, unused))));
+        Ok(Self { file, scans: Vec::new(), counts: Counts::default(), swept_versions: 0 })
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.file.memory_bytes()
+    }
+
+    /// Checks that the disk has room for so many entries. A write that fills the disk would stop the logs too.
+    pub(super) fn check_room(&self, engine: &EngineHandle, entries: usize) -> Result<(), FileError> {
+        let (storage, folder) = engine.scratch_dir();
+        let space = storage.space(&folder).map_err(file_error)?;
+        let bytes = entries as u64 * KEY_BYTES + self.file.disk_bytes().min(entries as u64 * PAGE_BYTES);
+        if space.total_bytes > 0 && space.free_bytes < bytes { Err(FileError::Full) } else { Ok(()) }
+    }
+
+    /// Stores entries that are later than those of the file. Each time the file has doubled, also removes what no view sees.
+    pub(super) fn add(&mut self, entries: &Entries, now: &View, dropped_ends: &[Offset]) -> Result<(), FileError> {
+        self.scans.retain(|scan| scan.strong_count() > 0);
+        let scans: Vec<_> = self.scans.iter().filter_map(Weak::upgrade).collect();
+        let (file, counts) = (&**self.file, &mut self.counts);
+        let must_sweep = counts.versions > 2 * self.swept_versions;
+        if must_sweep {
+            file.write(&mut |writer| {
+                Update { writer, now, scans: &scans, dropped_ends, counts, gone: Vec::new() }.sweep(file)
+            })?;
+            self.swept_versions = counts.versions;
+        }
+        file.write(&mut |writer| {
+            Update { writer, now, scans: &scans, dropped_ends, counts, gone: Vec::new() }.add(file, entries)
+        })
+    }
+
+    /// The rows of some keys, in the order of partitions and offsets. `later` has the entries that the file lacks.
+    pub(super) fn places(&self, keys: &[KeyHash], later: &Entries, now: &View) -> Result<Vec<Place>, FileError> {
+        let mut places = Vec::new();
+        for &key in keys {
+            give_way();
+            let mut versions = read_versions(&self.file, key)?;
+            versions.extend(later.of_key(key).map(|entry| version_of(entry, now)));
+            versions.sort_unstable_by_key(Version::at);
+            places.extend(now.row_of(&versions).map(|row| Place { key, partition: row.partition, offset: row.offset }));
+        }
+        places.sort_unstable_by_key(Place::at);
+        Ok(places)
+    }
+
+    /// The file must have all entries of the view.
+    pub(super) fn scan(&mut self, view: View) -> FileScan {
+        let view = Arc::new(view);
+        self.scans.retain(|scan| scan.strong_count() > 0);
+        self.scans.push(Arc::downgrade(&view));
+        FileScan { file: self.file.clone(), view, next: (PartitionIndex(0), Offset(0)), left: self.counts.places }
+    }
+}
+
+impl FileScan {
+    pub(super) fn has_ended(&self) -> bool {
+        self.next.0.0 as usize >= self.view.0.len()
+    }
+
+    /// The rows among the next `count` places of one partition, in order.
+    pub(super) fn read(&mut self, count: usize) -> Result<Vec<Place>, FileError> {
+        let (partition, next) = self.next;
+        let span = &self.view.0[partition.0 as usize];
+        let end = place_key((span.pass, span.offsets.end));
+        let mut places = Vec::new();
+        self.file.scan(&place_key((span.pass, span.offsets.start.max(next))), &mut |at, key| {
+            if at >= &end[..] || places.len() == count {
+                return Break(());
+            }
+            let offset = Offset(u64::from_be_bytes(field(at, 5)));
+            places.push(Place { key: KeyHash::from_bytes(field(key, 0)), partition, offset });
+            Continue(())
+        })?;
+        self.left = self.left.saturating_sub(places.len());
+        self.next = match places.last() {
+            Some(last) if places.len() == count => (partition, last.offset.advance(1)),
+            _ => (PartitionIndex(partition.0 + 1), Offset(0)),
+        };
+        let mut rows = Vec::with_capacity(places.len());
+        for place in places {
+            give_way();
+            let row = self.view.row_of(&read_versions(&self.file, place.key)?);
+            if row.is_some_and(|row| (row.partition, row.offset) == place.at()) {
+                rows.push(place);
+            }
+        }
+        Ok(rows)
+    }
+}
+
+impl Deref for SharedFile {
+    type Target = PagedFile;
+
+    fn deref(&self) -> &PagedFile {
+        &self.0.as_ref().expect("only drop takes it").0
+    }
+}
+
+impl Drop for SharedFile {
+    fn drop(&mut self) {
+        if let Some((file, unused)) = self.0.take() {
+            // Without the task, the runtime has ended, and this thread may block.
+            drop(unused.send(file));
+        }
+    }
+}
+
+impl Update<'_> {
+    fn add(mut self, file: &PagedFile, entries: &Entries) -> Result<(), FileError> {
+        let mut entries: Vec<_> = entries.iter().collect();
+        // The places come first, because a version that is not kept removes its place again.
+        entries.sort_unstable_by_key(|entry| (entry.partition, entry.offset));
+        for entry in entries.iter().filter(|entry| !entry.is_tombstone) {
+            give_way();
+            self.writer.set(&place_key(version_of(entry, self.now).at()), Some(&entry.key.to_bytes()))?;
+            self.counts.places += 1;
+        }
+        self.counts.versions += entries.len();
+        entries.sort_unstable_by_key(|entry| entry.key);
+        for of_key in entries.chunk_by(|one, other| one.key == other.key) {
+            give_way();
+            let key = of_key[0].key;
+            let mut versions = read_versions(file, key)?;
+            versions.extend(of_key.iter().map(|entry| version_of(entry, self.now)));
+            versions.sort_unstable_by_key(Version::at);
+            let kept = self.keep_needed(&versions);
+            self.set(&versions_key(key), &kept)?;
+        }
+        self.remove_places()
+    }
+
+    fn sweep(mut self, file: &PagedFile) -> Result<(), FileError> {
+        let mut swept = Ok(());
+        file.scan(&[VERSIONS], &mut |key, value| {
+            if key[0] != VERSIONS {
+                return Break(());
+            }
+            swept = self.sweep_key(key, value);
+            if swept.is_ok() { Continue(()) } else { Break(()) }
+        })?;
+        swept?;
+        self.remove_places()
+    }
+
+    fn sweep_key(&mut self, key: &[u8], value: &[u8]) -> Result<(), FileError> {
+        give_way();
+        let versions: Vec<_> = Version::decode_all(value).collect();
+        let kept = self.keep_needed(&versions);
+        if kept.len() < versions.len() {
+            self.set(key, &kept)?;
+        }
+        if self.gone.len() >= SWEPT_PLACES_MAX { self.remove_places() } else { Ok(()) }
+    }
+
+    /// Returns the versions that some view sees, and notes the others as gone.
+    fn keep_needed(&mut self, versions: &[Version]) -> Vec<Version> {
+        let mut kept = Vec::new();
+        for (index, version) in versions.iter().enumerate() {
+            if self.now.sees(&versions[index..]) || self.scans.iter().any(|scan| scan.sees(&versions[index..])) {
+                kept.push(*version);
+            } else if !version.is_tombstone {
+                self.gone.push(version.at());
+            }
+        }
+        // A tombstone that compaction has dropped may still hide a version that a scan keeps, or one that a scan must not see.
+        if self.scans.is_empty() || kept.len() == 1 {
+            kept.retain(|version| !version.is_tombstone || !self.is_dropped(version));
+        }
+        self.counts.versions -= versions.len() - kept.len();
+        kept
+    }
+
+    fn is_dropped(&self, tombstone: &Version) -> bool {
+        self.dropped_ends.get(tombstone.partition.0 as usize).is_some_and(|end| tombstone.offset < *end)
+    }
+
+    fn set(&mut self, key: &[u8], versions: &[Version]) -> Result<(), FileError> {
+        let mut value = Vec::new();
+        for version in versions {
+            version.encode(&mut value);
+        }
+        self.writer.set(key, if value.is_empty() { None } else { Some(&value) }).map(drop)
+    }
+
+    fn remove_places(&mut self) -> Result<(), FileError> {
+        self.counts.places -= self.gone.len();
+        self.gone.sort_unstable();
+        for at in self.gone.drain(..) {
+            give_way();
+            self.writer.set(&place_key(at), None)?;
+        }
+        Ok(())
+    }
+}
+
+fn read_versions(file: &PagedFile, key: KeyHash) -> Result<Vec<Version>, FileError> {
+    let mut versions = Vec::new();
+    file.get(&versions_key(key), &mut |value| versions.extend(Version::decode_all(value)))?;
+    Ok(versions)
+}
+
+/// The entries in memory are all of the current passes.
+fn version_of(entry: &Entry, now: &View) -> Version {
+    let Entry { partition, offset, timestamp, is_tombstone, .. } = *entry;
+    Version { partition, pass: now.0[partition.0 as usize].pass, offset, timestamp, is_tombstone }
+}
+
+fn versions_key(key: KeyHash) -> Vec<u8> {
+    [&[VERSIONS][..], &key.to_bytes()].concat()
+}
+
+fn place_key((pass, offset): (Pass, Offset)) -> Vec<u8> {
+    [&[PLACES][..], &pass.0.to_be_bytes(), &offset.0.to_be_bytes()].concat()
+}
