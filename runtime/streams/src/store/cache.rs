@@ -292,6 +292,8 @@ impl Store {
         }
         if self.groups.len() < self.groups.capacity() / 4 {
             self.groups.shrink_to_fit();
+            self.cache.standings.truncate(self.groups.capacity());
+            self.cache.standings.shrink_to_fit();
             self.slots.shrink_to_fit(|(hash, _)| *hash);
         }
         before - self.memory_bytes()

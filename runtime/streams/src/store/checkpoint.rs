@@ -138,7 +138,12 @@ impl<'a> Checkpoint<'a> {
         for (bounds, key, value) in &self.ends {
             writer.set(&end_key(*bounds, key), *value)?;
         }
+        // A sweep repeats entries without their part, which may have expired in the file since.
+        self.garbage.sort_unstable();
         for (key, value) in entries {
+            if self.garbage.binary_search(&split_entry_key(key).0).is_ok() {
+                continue;
+            }
             self.set_entry(writer, key, value.as_deref())?;
         }
         self.remove_dropped_sets(writer, removals_max)?;

@@ -42,7 +42,7 @@ impl Accumulator {
 
     fn add(&mut self, value: &str, change: i8, entries: MaybeEntries<'_, '_>) {
         let Some(set) = self.set() else {
-            let count = self.counts.remove(value).unwrap_or(0).strict_add_signed(change);
+            let count = self.counts.remove(value).unwrap_or(0).saturating_add_signed(change);
             self.counts.extend((count > 0).then(|| (value.to_owned(), count)));
             if let Some(entries) = entries.as_mut().filter(|_| self.counts.len() >= 2) {
                 let set = entries.create();
@@ -52,7 +52,7 @@ impl Accumulator {
             return;
         };
         let entries = entries.as_mut().expect("a call with entries");
-        match entries.get(set, value.as_bytes()).map_or(0, |count| count[0]).strict_add_signed(change) {
+        match entries.get(set, value.as_bytes()).map_or(0, |count| count[0]).saturating_add_signed(change) {
             0 => entries.delete(set, value.as_bytes()),
             count => entries.put(set, value.as_bytes(), &[count]),
         }

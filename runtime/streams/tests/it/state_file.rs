@@ -16,15 +16,13 @@ use crate::support::{
 #[test]
 fn the_tests_of_single_rules_also_pass_when_each_commit_evicts_all_groups() {
     let mut tests = Command::new(std::env::current_exe().expect("a program"));
-    tests.env(EVICTS_VARIABLE, "1").args([
-        "examples::",
-        "joins::",
-        "queries::",
-        "rules::",
-        "sliding::",
-        "--skip",
-        "random_",
-    ]);
+    tests.env(EVICTS_VARIABLE, "1").args(["examples::", "joins::", "queries::", "rules::", "sliding::"]);
+    // These have evictions of their own, edit the log by hand, or are about groups in memory.
+    for name in
+        ["random_", "names_its_kind", "missing_or_cut_block", "too_many_sliding", "estimate_of_memory", "sweep_divides"]
+    {
+        tests.args(["--skip", name]);
+    }
     let output = tests.output().expect("the tests");
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && text.contains("test rules::"), "{text}");
@@ -112,7 +110,7 @@ fn an_eviction_frees_the_memory_of_the_keys_too() {
         task.log = Vec::new();
         task.file.lock().values = Arc::default();
     });
-    assert!(allocated.bytes_current < 10 * 10_000, "{} bytes", allocated.bytes_current);
+    assert!(allocated.bytes_current < 10_000, "{} bytes", allocated.bytes_current);
     assert_eq!(kept.expect("a task").operator.part_count(), 10_000);
 }
 
