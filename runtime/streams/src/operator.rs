@@ -238,11 +238,13 @@ impl Operator {
         self.store.check_file().map_err(|error| ProcessError::Unavailable(error.into()))
     }
 
-    /// The aggregator, if its calls get entries. Panes and sliding windows have none: their accumulators are copied.
+    /// The aggregator, if its calls get entries. Panes and sliding windows have none, because several windows use one accumulator.
+    /// So a state without parts gives up its panes.
     fn entry_aggregator<'a>(&mut self, aggregator: &'a dyn Aggregator) -> Option<&'a dyn EntryAggregator> {
         let aggregator = aggregator.as_entry_aggregator()?;
-        let is_empty = self.progress.state_version.is_none();
-        self.progress.has_panes &= !is_empty;
+        if self.store.part_count() == 0 {
+            self.progress.has_panes = false;
+        }
         let is_copied = self.progress.has_panes || matches!(self.options.windows, Windows::Sliding { .. });
         let has_had_sets = self.progress.sequence > 0;
         (!is_copied && (self.allows_entries || has_had_sets)).then_some(aggregator)
