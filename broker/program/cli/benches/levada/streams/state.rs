@@ -201,7 +201,7 @@ impl Run {
 
     fn check_distinct(&self, expected: u64) {
         // The last offsets are markers of transactions.
-        let tail = self.broker.get("/v1/topics/out/records?from=tail:10");
+        let tail = self.broker.get("/v1/topics/out/records?from=tail:100");
         let last = tail["records"].as_array().and_then(|rows| rows.last()).expect("a row");
         assert_eq!(last["value"]["users"], expected, "{last}");
     }
