@@ -1,6 +1,7 @@
 //! Standbys in a simulated cluster. Unless a test says otherwise, the processor has one task, and each commit adds 1 to each of its
 //! windows.
 
+use levada_engine::Election;
 use levada_harness::{Calls, Cluster, Effect, Node, eventually, pass, simulate};
 use tokio::time::Instant;
 
@@ -25,7 +26,7 @@ async fn with_standbys(memory_bytes: u64, aggregation: AggregationSpec) -> (Clus
     pass(Duration::from_secs(3)).await;
     assert_eq!(task(&engine).await.standbys, [], "the log is short");
     add(&engine, 1).await;
-    until_standbys(&engine, 2).await;
+    until_standbys(&engine).await;
     (cluster, worker, engine)
 }
 
@@ -41,15 +42,33 @@ async fn task(engine: &Node) -> ProcessorTask {
     info(engine).await.tasks.pop().expect("a task")
 }
 
-/// Waits until the task has so many standbys, which have read its whole log.
-async fn until_standbys(engine: &Node, count: usize) {
+/// Waits until the task has two standbys, which have read its whole log.
+async fn until_standbys(engine: &Node) {
     // Their nodes learn of the last commit.
     pass(Duration::from_secs(2)).await;
     eventually("the standbys have caught up", async || {
         let standbys = task(engine).await.standbys;
-        standbys.len() == count && standbys.iter().all(|standby| standby.lag_bytes == 0)
+        standbys.len() == 2 && standbys.iter().all(|standby| standby.lag_bytes == 0)
     })
     .await;
+}
+
+/// Moves a node's replica of a topic to a new node.
+async fn replace_replica(cluster: &Cluster, topic: &str, node: u32) {
+    let (old, new) = (cluster.id(node), cluster.id(cluster.add_node().await));
+    let mut replicas = cluster.replicas(1, topic, 0).row.replicas.clone();
+    replicas.iter_mut().filter(|replica| **replica == old).for_each(|replica| *replica = new);
+    cluster.node(1).reassign_partition(&me(), &name(topic), p(0), Some(&replicas)).await.expect("it exists");
+    eventually("the replica has moved", async || cluster.replicas(1, topic, 0).row.replicas == replicas).await;
+}
+
+/// Moves the task to an in-sync replica of its source.
+async fn move_task(cluster: &Cluster, node: u32) {
+    let mut replicas = cluster.replicas(1, "in", 0).row.replicas.clone();
+    replicas.sort_by_key(|replica| *replica != cluster.id(node));
+    cluster.node(1).reassign_partition(&me(), &name("in"), p(0), Some(&replicas)).await.expect("it exists");
+    cluster.node(1).elect_leaders(&me(), Election::Preferred, None).await.expect("a quorum");
+    eventually("the task has moved", async || cluster.leader("in", 0).await == node).await;
 }
 
 /// Kills the task's node, and checks that a standby continues with this count in all windows.
@@ -75,7 +94,7 @@ fn a_task_continues_at_its_standby_within_three_seconds_and_its_old_node_becomes
             fail_over(&cluster, worker, &engine, 2).await;
             assert!(killed_at.elapsed() < Duration::from_secs(3), "{:?} of simulated time", killed_at.elapsed());
             cluster.restart(worker).await;
-            until_standbys(&engine, 2).await;
+            until_standbys(&engine).await;
             add(&engine, 1).await;
             assert_eq!(rows(&engine).await.len(), 4 * KEYS);
         });
@@ -86,17 +105,13 @@ fn a_task_continues_at_its_standby_within_three_seconds_and_its_old_node_becomes
 fn a_task_that_moves_away_and_back_reads_nothing_again() {
     for memory_bytes in [1 << 30, SMALL_MEMORY_BYTES] {
         simulate(2, async {
-            let (cluster, _, engine) = with_standbys(memory_bytes, count()).await;
-            let mut replicas = cluster.replicas(1, "in", 0).row.replicas.clone();
-            for count in 3..=6 {
-                replicas.swap(0, 1);
-                engine.reassign_partition(&me(), &name("in"), p(0), Some(&replicas)).await.expect("it exists");
-                engine.elect_leaders(&me(), levada_engine::Election::Preferred, None).await.expect("a quorum");
+            let (cluster, worker, engine) = with_standbys(memory_bytes, count()).await;
+            for (count, node) in [(3, cluster.other_than(&[worker])), (4, worker)] {
+                move_task(&cluster, node).await;
                 add(&engine, 1).await;
-                assert_eq!(cluster.replicas(1, "in", 0).leader, Some(replicas[0]));
                 assert_eq!(values(&engine).await, vec![count.to_string(); KEYS]);
                 assert_eq!(task(&engine).await.restored_bytes, 0);
-                until_standbys(&engine, 2).await;
+                until_standbys(&engine).await;
             }
         });
     }
@@ -129,12 +144,12 @@ fn a_standby_follows_a_migration_a_new_document_a_pause_and_the_change_to_regrou
         modules::put(&engine, "m", module(&["aggregator"], json!({"state_version": 2}))).await;
         put(&engine, aggregating(by_module("m", windowed(TUMBLING, 5, EmitSpec::Changes)))).await;
         pause(&engine, true).await;
-        until_standbys(&engine, 2).await;
+        until_standbys(&engine).await;
         pause(&engine, false).await;
         let change = AlterTopic { partitions: Some(2), ..AlterTopic::default() };
         engine.alter_topic(&me(), &name("in"), change).await.expect("changed");
         add(&engine, 1).await;
-        until_standbys(&engine, 2).await;
+        until_standbys(&engine).await;
         let worker = cluster.leader(GROUPS, 0).await;
         fail_over(&cluster, worker, &cluster.node(cluster.other_than(&[worker])), 103).await;
     });
@@ -144,11 +159,10 @@ fn a_standby_follows_a_migration_a_new_document_a_pause_and_the_change_to_regrou
 fn a_standby_that_a_sweep_has_overtaken_begins_again() {
     simulate(5, async {
         let (cluster, worker, engine) = with_standbys(1 << 30, count()).await;
-        // The standbys can no longer read the log.
-        let only_worker = [cluster.id(worker)];
-        engine.reassign_partition(&me(), &name(STATE), p(0), Some(&only_worker)).await.expect("it exists");
-        eventually("the log has moved", async || cluster.replicas(1, STATE, 0).row.replicas == only_worker).await;
-        let rule = cluster.block(Calls::all().to(worker).named("watch-marks"), Effect::Lose);
+        // Without a replica of the log, this standby learns of commits only from the log's leader.
+        let slow = cluster.other_than(&[worker, cluster.leader(STATE, 0).await]);
+        replace_replica(&cluster, STATE, slow).await;
+        let rule = cluster.block(Calls::all().from(slow).named("watch-marks"), Effect::Lose);
         let log_start = || {
             cluster.node(worker).describe_topic(&me(), &name(STATE)).expect("it exists").partitions[0].log_start_offset
         };
@@ -159,11 +173,8 @@ fn a_standby_that_a_sweep_has_overtaken_begins_again() {
         add(&cluster.node(worker), 1).await;
         cluster.lift(rule);
         pass(Duration::from_secs(5)).await;
-        until_standbys(&engine, 2).await;
-        let mut replicas = cluster.replicas(1, "in", 0).row.replicas.clone();
-        replicas.swap(0, 1);
-        engine.reassign_partition(&me(), &name("in"), p(0), Some(&replicas)).await.expect("it exists");
-        engine.elect_leaders(&me(), levada_engine::Election::Preferred, None).await.expect("a quorum");
+        until_standbys(&engine).await;
+        move_task(&cluster, slow).await;
         add(&engine, 1).await;
         assert_eq!((values(&engine).await, task(&engine).await.restored_bytes), (vec!["4".to_owned(); KEYS], 0));
     });
@@ -174,18 +185,17 @@ fn a_node_removes_its_file_when_its_replica_moves_away_and_after_a_reset() {
     simulate(6, async {
         let (cluster, worker, engine) = with_standbys(SMALL_MEMORY_BYTES, count()).await;
         let left = cluster.other_than(&[worker]);
-        let kept = [worker, cluster.other_than(&[worker, left])].map(|node| cluster.id(node));
-        engine.reassign_partition(&me(), &name("in"), p(0), Some(&kept)).await.expect("it exists");
-        until_standbys(&engine, 1).await;
+        replace_replica(&cluster, "in", left).await;
+        until_standbys(&engine).await;
         let files = || cluster.running().into_iter().filter(|node| !state_files(&cluster.disk(*node)).is_empty());
-        assert!(files().count() == 2 && files().all(|node| node != left));
+        assert!(files().count() == 3 && files().all(|node| node != left));
         assert_eq!(cluster.node(left).processors.stats().processor_state_bytes, 0);
         pause(&engine, true).await;
         reset(&engine).await.expect("it is paused");
         assert_eq!(files().count(), 0);
         pause(&engine, false).await;
         catch_up(&engine).await;
-        until_standbys(&engine, 1).await;
+        until_standbys(&engine).await;
         assert_eq!(values(&engine).await, ["2"; KEYS]);
     });
 }
