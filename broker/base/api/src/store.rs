@@ -163,6 +163,10 @@ pub struct Backup {
     pub time: i64,
     /// The exceptions: partitions whose upload did not finish in time.
     pub behind: Vec<BehindPartition>,
+    /// The processors that a restore would not continue exactly, for example because the node of a task has not answered.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub behind_processors: Vec<String>,
     /// Missing or damaged objects that it needs. With one of these, it can be restored only in part.
     #[serde(default)]
     #[schema(required = true)]

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::{fmt, iter};
 
-use levada_model::{ProcessorName, TopicName, dead_letter};
+use levada_model::{ProcessorName, TopicName};
 use serde::{Deserialize, Serialize};
 
-use crate::{ProcessorSpec, Then};
+use crate::ProcessorSpec;
 
 /// A path from a source of a processor back to it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,11 +84,7 @@ pub fn find_cycle<'a>(
 fn hops(name: &ProcessorName, spec: &ProcessorSpec) -> Vec<(Hop, bool)> {
     let mut hops = Vec::new();
     for source in &spec.sources {
-        let letters = match &spec.on_error.then {
-            Then::DeadLetter(Some(topic)) => Some(topic.clone()),
-            Then::DeadLetter(None) => dead_letter::topic_of(&source.topic).ok(),
-            Then::Skip | Then::Pause => None,
-        };
+        let letters = spec.dead_letter_topic(&source.topic);
         let outputs = iter::once(&spec.sink).chain(spec.late_topic()).map(|topic| (topic.clone(), false));
         let targets = outputs.chain(letters.map(|letters| (letters, true)));
         hops.extend(targets.map(|(to, by_dead_letters)| {

@@ -1,7 +1,7 @@
 //! The state that commands build: plain data. Its parts are shared, so that a clone is cheap and a change copies only what
 //! it changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_access::{AccessImage, AccessSettings, AuditImage, TrustImage};
@@ -13,7 +13,7 @@ use levada_replication::{Nodes, PartitionImage, RowView, Stage, TopicRules};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{ProcessorSpec, Rebalance, ResetImage, StateImage, StoreImage, StoredTopic, Topics};
+use crate::{Misfit, ProcessorSpec, Rebalance, ResetImage, StateImage, StoreImage, StoredTopic, Topics};
 
 pub(crate) const REPLICATION_FACTOR: &str = "replication.factor";
 pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
@@ -41,6 +41,9 @@ pub struct Image {
     /// The last reset or deletion, by the name of the processor.
     #[serde(default, skip_serializing_if = "SharedMap::is_empty")]
     pub resets: SharedMap<ProcessorName, Arc<ResetImage>>,
+    /// What a restore has left wrong, by the name of the processor. See [`misfits_of`](Self::misfits_of).
+    #[serde(default, skip_serializing_if = "SharedMap::is_empty")]
+    pub misfits: SharedMap<ProcessorName, Arc<BTreeSet<Misfit>>>,
     /// The streams and tables of SQL, each as JSON text. Their topics may have been deleted.
     #[serde(default, skip_serializing_if = "SharedMap::is_empty")]
     pub declarations: SharedMap<TopicName, Arc<String>>,
@@ -142,6 +145,7 @@ impl Image {
             processors: SharedMap::default(),
             states: SharedMap::default(),
             resets: SharedMap::default(),
+            misfits: SharedMap::default(),
             declarations: SharedMap::default(),
             functions: SharedMap::default(),
             access: Arc::default(),

@@ -1,6 +1,8 @@
 //! A processor's document as the metadata store it. Not here: how documents are checked and run.
 
-use levada_model::{JsonTest, ModuleName, ModuleRef, Offset, TimeUnit, Timestamp, TopicName};
+use std::collections::BTreeSet;
+
+use levada_model::{JsonTest, ModuleName, ModuleRef, Offset, TimeUnit, Timestamp, TopicName, dead_letter};
 use serde::{Deserialize, Serialize};
 
 use crate::aggregation::{AggregateSpec, AggregationSpec, KeyPointers};
@@ -178,6 +180,22 @@ impl ProcessorSpec {
     #[must_use]
     pub fn late_topic(&self) -> Option<&TopicName> {
         self.aggregation.as_ref()?.late.as_ref()
+    }
+
+    /// The topic for the dead letters of a source.
+    pub(crate) fn dead_letter_topic(&self, source: &TopicName) -> Option<TopicName> {
+        match &self.on_error.then {
+            Then::DeadLetter(Some(topic)) => Some(topic.clone()),
+            Then::DeadLetter(None) => dead_letter::topic_of(source).ok(),
+            Then::Skip | Then::Pause => None,
+        }
+    }
+
+    /// Its sink, and the topics for its late records and its dead letters.
+    #[must_use]
+    pub fn outputs(&self) -> BTreeSet<TopicName> {
+        let letters = self.sources.iter().filter_map(|source| self.dead_letter_topic(&source.topic));
+        letters.chain([self.sink.clone()]).chain(self.late_topic().cloned()).collect()
     }
 
     /// The configs of those steps that follow the active version of this module.

@@ -115,6 +115,12 @@ impl StateLayout {
         internal_name(writer, "rows")
     }
 
+    /// The names of all internal topics that a processor can have.
+    #[must_use]
+    pub fn topic_names(processor: &ProcessorName) -> [TopicName; 3] {
+        [Self::change_log_name(processor), Self::groups_name(processor), Self::rows_name(processor)]
+    }
+
     /// Whether a topic connects two stages of a query.
     #[must_use]
     pub fn is_rows(topic: &TopicName) -> bool {
@@ -179,18 +185,25 @@ impl Image {
         self.processors.iter().filter(move |(_, processor)| processor.spec.sink == *topic).map(|(name, _)| name)
     }
 
-    /// Notes that a restore has begun all generations. Their topics are new, so the election of the recovery before this call has
-    /// lost none of their records.
-    pub fn note_restored_states(&mut self) {
+    /// Notes which generations a restore has begun since the image of its backup. The election of the recovery before this call has
+    /// lost no record of an internal topic: each is new, or has all that its tasks had committed.
+    pub fn note_restored_states(&mut self, backup: &Self) {
         for (name, state) in &self.states.clone() {
-            let has_lost_records = state.layout.positions.iter().filter(|at| at.next > Offset(0)).any(|at| {
-                self.topics.by_id(at.topic).is_some_and(|(_, topic)| CleanupPolicy::of(&topic.config).delete)
-            });
-            let restored = if has_lost_records { Restored::WithoutFirstRecords } else { Restored::WithAllRecords };
-            self.states.insert(name.clone(), Arc::new(StateImage { restored: Some(restored), ..(**state).clone() }));
+            if backup.topics.by_id(state.layout.change_log).is_none() {
+                let has_lost_records = state.layout.positions.iter().filter(|at| at.next > Offset(0)).any(|at| {
+                    let source = self.topics.by_id(at.topic);
+                    source.is_some_and(|(_, it)| CleanupPolicy::of(&it.config).delete || !self.has_tier(it.id))
+                });
+                let restored = if has_lost_records { Restored::WithoutFirstRecords } else { Restored::WithAllRecords };
+                self.states
+                    .insert(name.clone(), Arc::new(StateImage { restored: Some(restored), ..(**state).clone() }));
+            }
             for own in [StateLayout::change_log_name(name), StateLayout::groups_name(name)] {
                 let Some(mut topic) = self.topics.get(&own).cloned() else { continue };
-                Arc::make_mut(&mut topic).partitions.iter_mut().for_each(|row| Arc::make_mut(row).unclean = None);
+                let earlier = backup.topics.by_id(topic.id);
+                for (index, row) in Arc::make_mut(&mut topic).partitions.iter_mut().enumerate() {
+                    Arc::make_mut(row).unclean = earlier.and_then(|(_, earlier)| earlier.partitions[index].unclean);
+                }
                 self.topics.insert(own, topic);
             }
         }
@@ -207,6 +220,7 @@ impl Image {
         }
         let applied = with.map_or(Ok(Applied::Done), |command| self.apply(command))?;
         self.resets.insert(name.clone(), reset.clone());
+        self.misfits.remove(name);
         Ok(applied)
     }
 
@@ -280,8 +294,7 @@ impl Image {
 
     /// Removes the state, if there is one, with its topics.
     pub(crate) fn remove_state(&mut self, name: &ProcessorName) -> Option<Arc<StateImage>> {
-        for topic in [StateLayout::change_log_name(name), StateLayout::groups_name(name), StateLayout::rows_name(name)]
-        {
+        for topic in StateLayout::topic_names(name) {
             if let Some(removed) = self.topics.remove(&topic) {
                 self.deletions.insert(removed.id, topic);
                 self.remove_stored(removed.id);

@@ -171,6 +171,12 @@ impl StoredTopic {
 }
 
 impl Image {
+    /// Whether a topic has a tier.
+    #[must_use]
+    pub fn has_tier(&self, topic: TopicId) -> bool {
+        self.stored.get(&topic).is_some_and(|stored| stored.has_tier)
+    }
+
     /// The row of a partition, while its topic has a tier.
     #[must_use]
     pub fn tier(&self, topic: TopicId, partition: PartitionIndex) -> Option<&Arc<TierRow>> {

@@ -28,7 +28,8 @@ pub use isolation::Isolation;
 pub use latency::{Latencies, LatencyCounters};
 pub use log_threads::LogThreads;
 pub use partition::{
-    Acks, AppendResult, AppendResults, Assignment, ChangedPartitions, CompactError, CompactionPause, FetchPosition,
-    FetchReply, Fetcher, LeaderMarks, NewAppend, Partition, PartitionKey, PartitionSpec, PartitionUnavailable,
-    PassFailure, PendingAppend, Repeat, StopReason, UploadRange, WaitingReader, WaitingReaders, remedy,
+    Acks, AppendResult, AppendResults, Assignment, ChangedPartitions, CompactError, CompactionLimit, CompactionPause,
+    FetchPosition, FetchReply, Fetcher, LeaderMarks, NewAppend, Partition, PartitionKey, PartitionSpec,
+    PartitionUnavailable, PassFailure, PendingAppend, Repeat, StopReason, UploadRange, WaitingReader, WaitingReaders,
+    remedy,
 };

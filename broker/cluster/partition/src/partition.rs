@@ -32,7 +32,7 @@ use levada_replication::Stage;
 use levada_threads::{WatchedValue, is_simulated, run_blocking, run_to_completion};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-pub use compaction::{CompactError, CompactionPause, PassFailure, remedy};
+pub use compaction::{CompactError, CompactionLimit, CompactionPause, PassFailure, remedy};
 pub use fetch::{ChangedPartitions, FetchPosition, FetchReply, Fetcher, LeaderMarks, PartitionKey};
 pub(crate) use following::ReceivedReply;
 pub use misplaced::PartitionUnavailable;

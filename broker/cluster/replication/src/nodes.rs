@@ -70,6 +70,9 @@ pub const COMMITTED_COUNTS_LEVEL: u32 = 9;
 /// From this feature level on, the change log of an SQL aggregate may have entries, and merges of sessions that are not complete.
 pub const ENTRIES_LEVEL: u32 = 10;
 
+/// From this feature level on, backups hold the tasks of processors and have their state, and internal topics may have a tier.
+pub const STATE_BACKUP_LEVEL: u32 = 10;
+
 /// From this feature level on, the metadata know the commands that restore one topic.
 pub const RESTORE_TOPIC_LEVEL: u32 = 10;
 

@@ -28,7 +28,9 @@ pub(crate) struct SavedStart {
 }
 
 impl SavedGroup {
-    pub(crate) fn new(name: GroupName) -> Self {
+    /// A group without offsets and settings.
+    #[must_use]
+    pub fn new(name: GroupName) -> Self {
         Self { name, offsets: Vec::new(), starts: Vec::new(), session_timeout_ms: None }
     }
 

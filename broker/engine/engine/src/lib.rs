@@ -105,6 +105,6 @@ pub use node::broadcast::ANSWER_WAIT_MAX;
 pub use read::Sections;
 pub use restore::{NewDirectory, NewDirectoryError, NewLog, RestoredLogs};
 pub use services::handle::{CommandError, EngineHandle};
-pub use services::service::Service;
+pub use services::service::{BackupStep, HeldProcessors, Service};
 pub use write::dead_letters::{DeadLetterError, Origin, RecordLocation};
 pub use write::produce::choose_partitions;

@@ -169,7 +169,7 @@ fn store_text(store: &Store) -> String {
     text
 }
 
-fn backup_text(Backup { id, time, behind, bad_objects }: &Backup) -> String {
+fn backup_text(Backup { id, time, behind, behind_processors, bad_objects }: &Backup) -> String {
     let mut text = format!("made backup {id}, with the records of tiered topics up to {}", time_text(*time));
     if !behind.is_empty() {
         let behind: Vec<_> = behind.iter().map(|it| format!("{}:{}", it.topic, it.partition)).collect();
@@ -177,6 +177,13 @@ fn backup_text(Backup { id, time, behind, bad_objects }: &Backup) -> String {
             "\nit lacks the newest records of these partitions, which were not uploaded in time: {}\n\
              `levada store describe` shows the uploads that fail",
             names(&behind)
+        );
+    }
+    if !behind_processors.is_empty() {
+        text += &format!(
+            "\nafter a restore, these processors may lack rows or write them twice: {}\n\
+             make another backup when all nodes answer and have the same version",
+            names(behind_processors)
         );
     }
     if !bad_objects.is_empty() {

@@ -1,7 +1,7 @@
 //! Makes a backup: the offsets of groups, then the marks of partitions, then an image whose rows have reached the marks.
 //!
 //! In this order no group is ahead of the records. Any node may make one: the metadata put all backups in one order.
-//! Not here: when backups are made (`schedule`), and their object (`format`).
+//! Not here: when backups are made (`schedule`), the moment at which processors agree (`cut`), and their object (`format`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,12 +10,15 @@ use futures_util::future::join_all;
 use levada_engine::{EngineHandle, UploadMark};
 use levada_membership::MetadataError;
 use levada_metadata::{BadObject, Command, Image, StoreChange, StoreHealth};
-use levada_model::{BackupId, Offset, PartitionIndex, Principal, Timestamp, TopicId, TopicName};
+use levada_model::{BackupId, PartitionIndex, Principal, ProcessorName, Timestamp, TopicName};
 use levada_object_store::{Store, names};
+use levada_replication::STATE_BACKUP_LEVEL;
 use levada_threads::boxed;
 
 use crate::check::Depth;
+use crate::cut::OpenCut;
 use crate::error::BackupError;
+use crate::fit::Fit;
 use crate::format::{Backup, Mark, Positions};
 use crate::health::Health;
 use crate::owner::{check_owner, new_id};
@@ -24,6 +27,10 @@ use crate::owner::{check_owner, new_id};
 pub(crate) const BACKUP_WAIT_DEFAULT: Duration = Duration::from_secs(30);
 /// How often a backup takes a new number, because that of another request came between.
 const ATTEMPTS: usize = 10;
+/// How often a backup takes a cut, because a processor has changed during its uploads.
+const CUTS_MAX: usize = 3;
+/// How long it waits for the uploads after a further cut.
+const FURTHER_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// A backup that was just made.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +41,8 @@ pub struct BackupMade {
     pub time: Timestamp,
     /// The tiered partitions whose leaders did not upload all these records in time.
     pub behind: Vec<(TopicName, PartitionIndex)>,
+    /// The processors that a restore would not continue exactly.
+    pub behind_processors: Vec<ProcessorName>,
     /// The missing or damaged objects that it needs.
     pub bad: Vec<BadObject>,
 }
@@ -68,28 +77,72 @@ pub(crate) async fn back_up(
     let groups = engine.saved_groups().await?;
     let time = engine.latest_time();
     engine.catch_up().await?;
-    let marks = read_marks(engine).await;
-    let unreached = engine.upload_to(marks.iter().filter_map(upload_mark).collect(), wait).await;
-    let (id, image) = add_backup(engine, who, &store).await?;
+    let mut positions = Positions { marks: Vec::new(), behind: Vec::new(), groups, cut: None };
+    let (cut, unreached) = upload(engine, &mut positions, wait).await;
+    let added = add_backup(engine, who, &store).await;
+    if let (Err(_), Some(cut)) = (&added, &cut) {
+        cut.end(engine).await;
+    }
+    let (id, mut image) = added?;
+    if let Some(cut) = cut {
+        cut.finish(engine, Arc::make_mut(&mut image), &mut positions).await;
+    }
     put_modules(engine, &store, &image, &health.known()).await?;
 
-    let mut positions = Positions { marks, behind: Vec::new(), groups };
+    let behind = note_behind(&image, &mut positions, &unreached);
+    // A restore makes a new store row, and the list of backups would grow with their number.
+    let backup = Backup { id, time, positions, image: Image { store: None, ..image.without_secrets() } };
+    let behind_processors = Fit { backup: &backup.clone().with_tails(), bad: &[] }.behind_processors();
+    let backup = backup.put(&store).await?;
+    let finished = StoreChange::FinishBackup { store: store.id(), backup };
+    engine.propose(&Principal::broker(), Command::ChangeStore(finished)).await?;
+    let (size_bytes, partitions_behind, processors_behind) = (backup.size_bytes, behind.len(), behind_processors.len());
+    tracing::info!(%id, size_bytes, partitions_behind, processors_behind, "a backup was made");
+    Ok((BackupMade { id, time, behind, behind_processors, bad: Vec::new() }, store))
+}
+
+/// Takes the cut and the marks, and waits for the uploads. Returns the marks that these have not reached.
+async fn upload(
+    engine: &EngineHandle,
+    positions: &mut Positions,
+    mut wait: Duration,
+) -> (Option<OpenCut>, Vec<UploadMark>) {
+    let mut cuts = 0;
+    loop {
+        let image = engine.image();
+        let has_processors = !image.processors.is_empty() || !image.states.is_empty();
+        let cut = match has_processors && image.nodes.feature_level() >= STATE_BACKUP_LEVEL {
+            true => Some(OpenCut::take(engine, wait).await),
+            false => None,
+        };
+        // After the cut, so that the sources reach the positions.
+        positions.marks = read_marks(engine).await;
+        cut.iter().for_each(|cut| cut.replace_in(positions));
+        let unreached = engine.upload_to(positions.marks.iter().filter_map(upload_mark).collect(), wait).await;
+        cuts += 1;
+        match cut {
+            Some(cut) if cuts < CUTS_MAX && !cut.is_current(&engine.image()) => _ = cut.end(engine).await,
+            cut => return (cut, unreached),
+        }
+        wait = wait.min(FURTHER_WAIT_MAX);
+    }
+}
+
+/// Lists the partitions that are behind, by their ids in the positions, and by their names in the result.
+fn note_behind(image: &Image, positions: &mut Positions, unreached: &[UploadMark]) -> Vec<(TopicName, PartitionIndex)> {
     let mut behind = Vec::new();
     for (name, topic) in &image.topics {
         for (partition, _) in topic.rows() {
-            if positions.mark(topic.id, partition).is_some_and(|mark| is_behind(&image, mark, &unreached)) {
+            let mut tails = positions.cut.iter().flat_map(|cut| &cut.tails);
+            if positions.mark(topic.id, partition).is_some_and(|mark| is_behind(image, mark, unreached))
+                && !tails.any(|(id, index, _)| (*id, *index) == (topic.id, partition))
+            {
                 positions.behind.push((topic.id, partition));
                 behind.push((name.clone(), partition));
             }
         }
     }
-    // A restore makes a new store row, and the list of backups would grow with their number.
-    let image = Image { store: None, ..image.without_secrets() };
-    let backup = Backup { id, time, positions, image }.put(&store).await?;
-    let finished = StoreChange::FinishBackup { store: store.id(), backup };
-    engine.propose(&Principal::broker(), Command::ChangeStore(finished)).await?;
-    tracing::info!(%id, size_bytes = backup.size_bytes, partitions_behind = behind.len(), "a backup was made");
-    Ok((BackupMade { id, time, behind, bad: Vec::new() }, store))
+    behind
 }
 
 /// The store in an image, if the cluster has begun to use one.
@@ -115,21 +168,11 @@ async fn open_store(engine: &EngineHandle) -> Result<Store, BackupError> {
 async fn read_marks(engine: &EngineHandle) -> Vec<Mark> {
     let (image, mut reads) = (engine.image(), Vec::new());
     for topic in image.topics.values() {
-        reads.extend(topic.rows().map(|(partition, _)| read_mark(engine, topic.id, partition)));
+        reads.extend(topic.rows().map(|(partition, _)| Mark::read(engine, topic.id, partition)));
     }
     let mut marks = join_all(reads).await;
     marks.sort_unstable_by_key(|mark| (mark.topic, mark.partition));
     marks
-}
-
-async fn read_mark(engine: &EngineHandle, topic: TopicId, partition: PartitionIndex) -> Mark {
-    let handle = engine.topic_by_id(topic).and_then(|topic| topic.state().partition(partition).cloned());
-    let mut mark = Mark { topic, partition, log_start: Offset(0), high_watermark: Offset(0), is_confirmed: false };
-    if let Some(handle) = handle {
-        mark.is_confirmed = handle.refresh().await.is_ok() && handle.is_available();
-        (mark.log_start, mark.high_watermark) = (handle.log_start(), handle.high_watermark());
-    }
-    mark
 }
 
 /// None for an empty partition, whose row may never reach its mark.

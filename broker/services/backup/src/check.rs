@@ -25,7 +25,7 @@ const READS_MAX: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Depth {
     Sizes,
-    /// Those that a restore downloads: compacted topics and modules.
+    /// Those that a restore downloads: compacted topics, the internal topics of processors, and modules.
     Downloads,
     All,
 }
@@ -131,7 +131,7 @@ impl<'a> Check<'a> {
         if reached.is_empty() {
             return Ok(Findings::default());
         }
-        let is_downloaded = self.depth == Depth::Downloads && topic.is_compacted;
+        let is_downloaded = self.depth == Depth::Downloads && (topic.is_compacted || topic.name.is_internal());
         self.judge(reached, &list_topic(self.store, topic.id).await?, Some(topic.name), is_downloaded).await
     }
 

@@ -2,12 +2,15 @@
 //!
 //! Not here: how a backup is made (`backup`).
 
+use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
+use std::sync::Arc;
 
 use futures_util::future::join_all;
 use levada_coordinator::SavedGroup;
-use levada_metadata::{FinishedBackup, Image};
-use levada_model::{BackupId, Offset, PartitionIndex, Timestamp, TopicId, give_way, in_background};
+use levada_engine::EngineHandle;
+use levada_metadata::{FinishedBackup, Image, TierRow};
+use levada_model::{BackupId, Offset, PartitionIndex, ProcessorName, Timestamp, TopicId, give_way, in_background};
 use levada_object_store::names::{self, BackupKind, Name};
 use levada_object_store::{Store, StoreError};
 use levada_threads::run_blocking;
@@ -23,6 +26,7 @@ const TEXT_BYTES_MAX: u64 = 1 << 30;
 pub(crate) const CALLS_MAX: usize = 16;
 
 /// A backup.
+#[derive(Clone)]
 pub(crate) struct Backup {
     pub(crate) id: BackupId,
     /// It has all records of tiered topics that were committed before this time, except in partitions that are behind.
@@ -33,13 +37,27 @@ pub(crate) struct Backup {
 }
 
 /// How far the partitions and groups were.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Positions {
     /// By topic id and partition.
     pub(crate) marks: Vec<Mark>,
     /// The tiered partitions whose rows may lack records from before the backup's time.
     pub(crate) behind: Vec<(TopicId, PartitionIndex)>,
     pub(crate) groups: Vec<SavedGroup>,
+    /// None without processors, and below the feature level for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cut: Option<Cut>,
+}
+
+/// The processors and partitions whose positions and marks are of one moment.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Cut {
+    /// The processors that had no uncommitted work, and have not changed since.
+    pub(crate) held: BTreeSet<ProcessorName>,
+    /// The partitions that a restore ends at their marks.
+    pub(crate) ends: BTreeSet<(TopicId, PartitionIndex)>,
+    /// Rows that only this backup has. They reach their marks beyond an open transaction.
+    pub(crate) tails: Vec<(TopicId, PartitionIndex, TierRow)>,
 }
 
 /// The offsets of a partition just after the backup's time.
@@ -80,7 +98,24 @@ impl Backup {
         Ok(FinishedBackup { id, time, size_bytes })
     }
 
+    /// The backup with the rows that a restore uses.
     pub(crate) async fn get(store: &Store, id: BackupId) -> Result<Self, StoreError> {
+        Self::get_without_tails(store, id).await.map(Self::with_tails)
+    }
+
+    /// Replaces the rows that have a tail.
+    pub(crate) fn with_tails(mut self) -> Self {
+        for (topic, partition, tail) in self.positions.cut.iter().flat_map(|cut| &cut.tails) {
+            let rows = self.image.stored.get_mut(topic).map(|stored| &mut Arc::make_mut(stored).tiers);
+            if let Some(row) = rows.and_then(|rows| rows.get_mut(partition.0 as usize)) {
+                *row = Arc::new(tail.clone());
+            }
+        }
+        self
+    }
+
+    /// The backup with the rows that its cluster had, from which all later rows come.
+    pub(crate) async fn get_without_tails(store: &Store, id: BackupId) -> Result<Self, StoreError> {
         let key = names::backup(id, BackupKind::Backup);
         let bytes = store.get(&key).await?;
         let decoded = run_blocking(move || Self::decode(&bytes, id)).await;
@@ -117,6 +152,26 @@ impl Positions {
     pub(crate) fn mark(&self, topic: TopicId, partition: PartitionIndex) -> Option<Mark> {
         let found = self.marks.binary_search_by_key(&(topic, partition), |mark| (mark.topic, mark.partition));
         found.ok().map(|index| self.marks[index])
+    }
+
+    pub(crate) fn set_mark(&mut self, mark: Mark) {
+        match self.marks.binary_search_by_key(&(mark.topic, mark.partition), |it| (it.topic, it.partition)) {
+            Ok(index) => self.marks[index] = mark,
+            Err(index) => self.marks.insert(index, mark),
+        }
+    }
+}
+
+impl Mark {
+    /// Asks the leader of a partition.
+    pub(crate) async fn read(engine: &EngineHandle, topic: TopicId, partition: PartitionIndex) -> Self {
+        let handle = engine.topic_by_id(topic).and_then(|topic| topic.state().partition(partition).cloned());
+        let mut mark = Self { topic, partition, log_start: Offset(0), high_watermark: Offset(0), is_confirmed: false };
+        if let Some(handle) = handle {
+            mark.is_confirmed = handle.refresh().await.is_ok() && handle.is_available();
+            (mark.log_start, mark.high_watermark) = (handle.log_start(), handle.high_watermark());
+        }
+        mark
     }
 }
 
@@ -203,7 +258,7 @@ mod tests {
     const ID: BackupId = BackupId { generation: 1, number: 2, random: 3 };
 
     fn encoded() -> Vec<u8> {
-        let positions = Positions { marks: Vec::new(), behind: Vec::new(), groups: Vec::new() };
+        let positions = Positions { marks: Vec::new(), behind: Vec::new(), groups: Vec::new(), cut: None };
         Backup { id: ID, time: Timestamp(7), positions, image: Image::new(ClusterId(Uuid::nil())) }
             .encode()
             .expect("small")

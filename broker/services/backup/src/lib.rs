@@ -7,11 +7,13 @@
 // What is in the store.
 mod check;
 mod error;
+mod fit;
 mod format;
 mod reach;
 
 // Who may change it, and the changes.
 mod backup;
+mod cut;
 mod health;
 mod owner;
 mod repair;
@@ -31,7 +33,7 @@ pub use levada_metadata::FinishedBackup as BackupSummary;
 pub use levada_metadata::{BadObject, ObjectKind, StoreHealth};
 pub use repair::{Verified, VerifyOptions};
 pub use restore::{
-    BehindPartition, RestoreOptions, RestoreProgress, RestoreReport, RestoreStep, list_backups, restore,
+    BehindPartition, RestoreOptions, RestoreProgress, RestoreReport, RestoreStep, UnfitProcessor, list_backups, restore,
 };
 pub use restore_topic::{RestoreTopic, RestoreTopicError};
 pub use schedule::BackupOptions;

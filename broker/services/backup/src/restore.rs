@@ -5,6 +5,7 @@
 
 mod plan;
 mod report;
+mod trim;
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -12,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use levada_engine::NewDirectory;
 use levada_log::{Storage, StorageError};
 use levada_metadata::{FinishedBackup, HealthChange, ObjectKind, StoreImage};
@@ -23,10 +24,12 @@ use levada_tables::without_objects;
 use levada_threads::{boxed, run_blocking};
 
 use self::plan::{Download, Plan};
-pub use self::report::{BehindPartition, RestoreReport};
+pub use self::report::{BehindPartition, RestoreReport, UnfitProcessor};
+use self::trim::Trim;
 use crate::check::{Check, Depth, get_module};
 use crate::error::RestoreError;
-use crate::format::{self, BackupObject};
+use crate::fit::Fit;
+use crate::format::{self, Backup, BackupObject, CALLS_MAX};
 use crate::owner::{check_floors, claim, withdraw};
 use crate::reach::manifest_facts;
 
@@ -35,6 +38,8 @@ use crate::reach::manifest_facts;
 const HARMLESS_NAMES: [&str; 4] = ["levada.lock", "lost+found", "store", "metadata.redb.new"];
 /// Most partitions that are downloaded at the same time. Each has one object in memory.
 const DOWNLOADS_MAX: usize = 4;
+/// Most backups that are read to find a complete one: those of a day, with the default interval.
+const SEARCHED_BACKUPS_MAX: usize = 150;
 
 /// What to restore, and where.
 pub struct RestoreOptions {
@@ -74,7 +79,7 @@ pub struct RestoreProgress {
 pub enum RestoreStep {
     /// Checks the objects; counts partitions and tables.
     Check,
-    /// Downloads modules and compacted topics; counts bytes.
+    /// Downloads modules, compacted topics and the states of processors; counts bytes.
     Download,
 }
 
@@ -126,10 +131,18 @@ pub async fn restore(options: RestoreOptions, progress: OnProgress<'_>) -> Resul
     if !skips_damaged && !plan.report.bad_objects.is_empty() {
         return Err(RestoreError::Incomplete { backup: object.id, bad: plan.report.bad_objects });
     }
-    let (plan, now) = (Arc::new(plan), clock.now());
-    if dry_run {
-        return Ok(plan.report.clone());
+    if !plan.report.is_complete {
+        plan.report.newest_complete_backup = find_complete(&store).await?;
     }
+    if dry_run {
+        return Ok(plan.report);
+    }
+    let mut rows = Vec::new();
+    for trims in plan.trims.chunks(DOWNLOADS_MAX) {
+        rows.extend(try_join_all(trims.iter().map(|trim| trim.write(&store))).await?);
+    }
+    plan.set_trimmed(rows);
+    let (plan, now) = (Arc::new(plan), clock.now());
     let directory = Arc::new(run_blocking(move || NewDirectory::create(storage, data_dir, clock)).await?);
     let writer = Writer {
         store: &store,
@@ -207,14 +220,17 @@ impl Writer<'_> {
     async fn download_log(&self, download: &Download) -> Result<(), RestoreError> {
         let Download { topic, partition, row, start } = download.clone();
         let tier = self.store.tier(topic.id, partition);
-        let objects = self.list_objects(&tier, download).await?;
+        let mut objects = self.list_objects(&tier, download).await?;
+        // A manifest lists truncated objects until the next upload.
+        let mut left =
+            row.bytes - objects.extract_if(.., |it| it.end <= start).map(|it| it.bytes).sum::<u64>().min(row.bytes);
+        self.count_bytes(row.bytes - left);
         let (base, directory) = (objects.first().map_or(start, |first| first.base), self.directory.clone());
         let mut log = run_blocking(move || directory.create_log(&topic, partition, base)).await?;
         if objects.is_empty() {
             let (end, epoch) = (row.end, row.last_epoch.unwrap_or_default());
             log = run_blocking(move || log.append_lost(end, epoch).map(|()| log)).await?;
         }
-        let mut left = row.bytes;
         for object in objects {
             let chunk = self.unless_skipped(tier.download(&object).await)?;
             let appended = run_blocking(move || match chunk {
@@ -277,19 +293,36 @@ async fn read_plan(
     depth: Depth,
     progress: OnProgress<'_>,
 ) -> Result<Plan, RestoreError> {
-    let suspects = BTreeSet::new();
-    let check = Check::new(store, depth, &suspects);
-    let (mut findings, backup) = check.backup(object.id).await?;
+    let mut suspects = BTreeSet::new();
+    let (mut findings, backup) = Check::new(store, depth, &suspects).backup(object.id).await?;
     let Some(backup) = backup else {
         return Err(RestoreError::Incomplete { backup: object.id, bad: findings.bad_objects() });
     };
+    for trims in Trim::list(Fit { backup: &backup, bad: &[] }).chunks(CALLS_MAX) {
+        suspects.extend(try_join_all(trims.iter().map(|trim| trim.last_key(store))).await?.into_iter().flatten());
+    }
+    let check = Check::new(store, depth, &suspects);
     let progress = &|done, total| progress(RestoreProgress { step: RestoreStep::Check, done, total });
     findings.add(check.topics(&[&backup.image], None, progress).await?);
     findings.add(check.modules(&backup.image).await?);
-    let mut plan =
-        Plan::new(store.id(), backup, object.size_bytes).map_err(|refusal| store.damaged(&object.key(), refusal))?;
-    plan.report.bad_objects = findings.bad_objects();
-    Ok(plan)
+    let plan = Plan::new(store.id(), &backup, object.size_bytes, &findings.bad_objects());
+    Ok(plan.map_err(|refusal| store.damaged(&object.key(), refusal))?)
+}
+
+/// The newest backup that can be restored, and in which nothing is behind. Its objects are not checked.
+async fn find_complete(store: &Store) -> Result<Option<FinishedBackup>, StoreError> {
+    let objects = BackupObject::list(store).await?;
+    let kept = objects.iter().rev().filter(|it| it.kind == BackupKind::Backup && check_floors(&objects, it.id).is_ok());
+    for &BackupObject { id, size_bytes, .. } in kept.take(SEARCHED_BACKUPS_MAX).collect::<Vec<_>>() {
+        match Backup::get(store, id).await {
+            Ok(backup) if (Fit { backup: &backup, bad: &[] }).is_complete() => {
+                return Ok(Some(FinishedBackup { id, time: backup.time, size_bytes }));
+            }
+            Err(error) if !error.is_damage() => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(None)
 }
 
 /// The names in a data directory that an empty one does not have.

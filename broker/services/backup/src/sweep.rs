@@ -22,7 +22,7 @@ use crate::reach::{Row, list_topic};
 /// Most backups that a sweep keeps, whatever their age: the metadata name each one.
 pub(crate) const BACKUPS_MAX: usize = 5_000;
 
-/// A sweep whose floor is stored.
+/// A sweep whose floor is stored. It needs no tail of a backup: their objects have a version that is not below that of the row.
 struct Sweep<'a> {
     engine: &'a EngineHandle,
     store: &'a Store,
@@ -146,7 +146,7 @@ async fn select_base(
         old.push(object.id);
     }
     while let Some(id) = old.pop() {
-        match Backup::get(store, id).await {
+        match Backup::get_without_tails(store, id).await {
             // A later sweep has deleted it since the listing.
             Err(StoreError::Missing { .. }) => {}
             Err(error) if error.is_damage() => tracing::warn!(%error, "a backup cannot be read"),

@@ -20,6 +20,7 @@ mod aggregation;
 mod steps;
 
 // A processor that runs: its state, its tasks, and their runner.
+mod backups;
 mod registry;
 mod runner;
 mod state;

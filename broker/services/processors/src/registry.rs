@@ -3,6 +3,7 @@
 //! The folders above this one add their own methods to [`Processors`](processors::Processors).
 
 pub(crate) mod control;
+pub(crate) mod holds;
 pub(crate) mod log_lines;
 pub(crate) mod processors;
 pub(crate) mod recent_findings;

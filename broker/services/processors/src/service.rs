@@ -4,7 +4,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use levada_engine::{EngineHandle, FetchError, ModuleError, PartitionHandle, Service, Topic};
+use levada_engine::{
+    BackupStep, EngineHandle, FetchError, HeldProcessors, ModuleError, PartitionHandle, Service, Topic,
+};
 use levada_metadata::ModuleVersionImage;
 use levada_model::{Offset, ProcessorName};
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
@@ -130,6 +132,10 @@ impl Service for ProcessorService {
 
     fn follow_version<'a>(&'a self, name: &'a ProcessorName) -> BoxFuture<'a, ()> {
         Box::pin(self.processors.follow_version(name))
+    }
+
+    fn follow_backup(&self, step: BackupStep) -> BoxFuture<'_, Option<HeldProcessors>> {
+        Box::pin(self.processors.follow_backup(step))
     }
 
     fn stop(&self) -> BoxFuture<'_, ()> {

@@ -4,8 +4,10 @@
   import { sum } from '../../collections';
   import Confirm from '../../components/Confirm.svelte';
   import Dialog from '../../components/Dialog.svelte';
+  import FormDialog from '../../components/FormDialog.svelte';
   import Problem from '../../components/Problem.svelte';
   import ResetDialog from '../../components/ResetDialog.svelte';
+  import Warnings from '../../components/Warnings.svelte';
   import { formatList, plural } from '../../format';
   import { href } from '../../links';
   import { Action } from '../../state/resource.svelte';
@@ -20,12 +22,17 @@
   const output = $derived(processor.query?.writes ?? processor.document.sink.topic);
   const stages = $derived(processor.query?.stages ?? []);
   const others = $derived(stages.length > 1 ? ` This applies to all stages: ${formatList(stages)}.` : '');
-  let dialog = $state<'reset' | 'delete'>();
+  let dialog = $state<'resume' | 'reset' | 'delete'>();
   let keepState = $state(false);
 
   async function toggle() {
     await controlProcessor(name, running ? 'pause' : 'resume');
     onchange();
+  }
+
+  async function toggleOrAsk() {
+    if (!running && processor.restore_warning) dialog = 'resume';
+    else await control.run(toggle);
   }
 
   async function reset(target: string | number, dry_run: boolean) {
@@ -62,7 +69,7 @@
   }
 </script>
 
-<button class={['btn', { go: !running }]} onclick={() => control.run(toggle)}>
+<button class={['btn', { go: !running }]} onclick={toggleOrAsk}>
   {running ? 'Pause' : 'Resume'}
 </button>
 {#if processor.query}
@@ -78,6 +85,10 @@
     <Problem error={control.error} />
     <form method="dialog"><button class="btn">Close</button></form>
   </Dialog>
+{:else if dialog === 'resume' && processor.restore_warning}
+  <FormDialog title="Resume {name}" action="Resume" onsubmit={toggle} onclose={() => (dialog = undefined)}>
+    <Warnings causes={[processor.restore_warning]} />
+  </FormDialog>
 {:else if dialog === 'reset'}
   <ResetDialog {name} {reset} onclose={() => (dialog = undefined)} />
 {:else if dialog === 'delete'}

@@ -45,7 +45,7 @@
         <State
           kind="empty"
           title="No backup yet"
-          text="A backup has the records of topics with a tier, and all settings, modules, processors, grants and offsets."
+          text="A backup has the records of topics with a tier, and all settings, modules, processors with their state, grants and offsets."
         />
       {:else}
         <Scroller label="Backups">

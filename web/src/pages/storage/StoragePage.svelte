@@ -98,6 +98,12 @@
       in time.
     </Notice>
   {/if}
+  {#if made?.behind_processors?.length}
+    <Notice title="The backup is not complete for all processors">
+      After a restore, {formatSome(made.behind_processors)} may lack rows or write them twice. Make another backup
+      when all nodes answer and have the same version.
+    </Notice>
+  {/if}
 </div>
 
 {#if store && isUsed}<StoreCheck {store} onchange={() => resource.refresh()} />{/if}

@@ -45,6 +45,11 @@ pub struct Processor {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub warning: Option<String>,
+    /// The part of `warning` that says what a restore has left wrong, and the remedy; absent if the processor fits. Read it before
+    /// you resume the processor.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub restore_warning: Option<String>,
     /// Sentences about late, skipped, failed and lost records that its result lacks, and that `warning` does not name: few or old ones,
     /// and those of earlier processors. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -21,6 +21,7 @@ const MODULE_VERSIONS: Table = TableDefinition::new("module_versions");
 const PROCESSORS: Table = TableDefinition::new("processors");
 const STATES: Table = TableDefinition::new("processor_states");
 const RESETS: Table = TableDefinition::new("processor_resets");
+const MISFITS: Table = TableDefinition::new("processor_misfits");
 const DECLARATIONS: Table = TableDefinition::new("sql_declarations");
 const FUNCTIONS: Table = TableDefinition::new("sql_functions");
 
@@ -40,6 +41,7 @@ pub(super) fn load(read: &ReadTransaction) -> Result<(Image, bool), String> {
         processors: load_by_name(read, PROCESSORS, "processor", rows::decode_processor)?,
         states: load_by_name(read, STATES, "processor", rows::decode_plain)?,
         resets: load_by_name(read, RESETS, "processor", rows::decode_plain)?,
+        misfits: load_by_name(read, MISFITS, "processor", rows::decode_plain)?,
         declarations: load_by_name(read, DECLARATIONS, "declaration", rows::decode_plain)?,
         functions: load_by_name(read, FUNCTIONS, "function", rows::decode_plain)?,
         access: Arc::new(access_tables::load_access(read)?),
@@ -159,6 +161,7 @@ pub(super) fn persist(write: &WriteTransaction, old: &Image, new: &Image) -> Res
     persist_by_name(write, PROCESSORS, [&old.processors, &new.processors], rows::encode_processor)?;
     persist_by_name(write, STATES, [&old.states, &new.states], rows::encode_plain)?;
     persist_by_name(write, RESETS, [&old.resets, &new.resets], rows::encode_plain)?;
+    persist_by_name(write, MISFITS, [&old.misfits, &new.misfits], rows::encode_plain)?;
     persist_by_name(write, DECLARATIONS, [&old.declarations, &new.declarations], rows::encode_plain)?;
     persist_by_name(write, FUNCTIONS, [&old.functions, &new.functions], rows::encode_plain)
 }

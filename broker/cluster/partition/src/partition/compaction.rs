@@ -6,8 +6,8 @@
 //! Not here: which partition is next, and when.
 
 use std::panic::{self, AssertUnwindSafe};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_log::{Compacted, CompactionError, CompactionPass, CompactionPlan, Damage, PartitionLog, StorageError};
@@ -42,6 +42,8 @@ struct Passes {
     count: u64,
     /// The uploads that keep passes from beginning.
     pauses: usize,
+    /// The offsets that no pass goes beyond.
+    limits: Vec<Weak<Offset>>,
     failure: Option<PassFailure>,
 }
 
@@ -49,6 +51,11 @@ struct Passes {
 pub struct CompactionPause {
     partition: Arc<Partition>,
     passes: u64,
+}
+
+/// While this exists, no pass changes a log for records that were not stable when it began.
+pub struct CompactionLimit {
+    _end: Arc<Offset>,
 }
 
 /// The failure of the last pass.
@@ -103,6 +110,15 @@ impl Partition {
         let mut passes = Some(self.compaction.passes.lock()).filter(|passes| !passes.running)?;
         passes.pauses += 1;
         Some(CompactionPause { partition: self.clone(), passes: passes.count })
+    }
+
+    /// Keeps the log in a form that a restore can end at its present last stable offset, or at a later offset.
+    pub fn limit_compaction(&self) -> CompactionLimit {
+        let end = Arc::new(self.last_stable_offset());
+        let mut passes = self.compaction.passes.lock();
+        passes.limits.retain(|limit| limit.strong_count() > 0);
+        passes.limits.push(Arc::downgrade(&end));
+        CompactionLimit { _end: end }
     }
 
     /// Makes the next forced pass drop damaged records instead of failing. Their offsets stay marked as a gap.
@@ -186,7 +202,9 @@ impl Partition {
         kept_from: Offset,
     ) -> Result<Option<CompactionPass>, CompactError> {
         loop {
-            let (now, bound) = (self.directory.time_range(), self.last_stable_offset());
+            let (now, stable) = (self.directory.time_range(), self.last_stable_offset());
+            let limit = self.compaction.passes.lock().limits.iter().filter_map(Weak::upgrade).min();
+            let bound = limit.map_or(stable, |limit| stable.min(*limit));
             // Without a readable state no pass would be planned, as if none were needed.
             self.reader
                 .compaction_state(now.earliest, bound)

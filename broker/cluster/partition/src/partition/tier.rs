@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use levada_log::{LogSnapshot, PartitionLog, RetentionLimits, StorageError};
+use levada_log::{LogSnapshot, OpenTransaction, PartitionLog, RetentionLimits, StorageError};
 use levada_model::{Offset, TopicConfig};
 use levada_replication::{PlantedFault, TierMarks};
 use parking_lot::Mutex;
@@ -118,6 +118,11 @@ impl Partition {
             Ok(is_current.then_some(UploadRange { log_start, local_start, to }))
         });
         range.inspect_err(|error| self.fence_unless_out_of_files(error)).map(Option::flatten)
+    }
+
+    /// The transactions whose markers the log does not have. Blocks.
+    pub fn open_transactions(&self) -> Option<Vec<OpenTransaction>> {
+        self.log.lock().as_ref().map(PartitionLog::open_transactions)
     }
 
     /// The offset below which this replica may remove records.

@@ -5,6 +5,7 @@
 mod local_retention;
 mod objects;
 mod repair;
+mod tails;
 mod upload;
 mod upload_marks;
 mod uploader;
@@ -12,6 +13,7 @@ mod uploader;
 pub(crate) use local_retention::LocalRetention;
 pub(crate) use repair::RepairTier;
 pub use repair::{Repair, RepairError};
+pub(crate) use tails::UploadTail;
 pub use upload_marks::UploadMark;
 pub(crate) use upload_marks::UploadTo;
 pub(crate) use uploader::{ReadFailedUploads, Uploader};

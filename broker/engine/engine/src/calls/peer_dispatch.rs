@@ -8,13 +8,14 @@ use levada_topic_catalog::{PartitionCalls, WatchMarks};
 
 use super::access::IsLoginOff;
 use crate::background::compaction::{CompactReplicas, CompactionStates};
-use crate::background::tier::{ReadFailedUploads, RepairTier, UploadTo};
+use crate::background::tier::{ReadFailedUploads, RepairTier, UploadTail, UploadTo};
 use crate::cluster::{Heartbeat, Ping, ReplicaSizes, ReportDisk};
 use crate::coordinators::groups::{GroupKind, GroupSelection, ReadGroupActivity, ReadOutlooks};
 use crate::coordinators::shards::{LeaderEpochs, ShardCall};
 use crate::coordinators::transactions::TransactionKind;
 use crate::engine::Engine;
 use crate::node::broadcast::CatchUp;
+use crate::services::service::BackupStep;
 
 impl Engine {
     /// Answers a call of another node. The transport has checked that the caller may make such calls.
@@ -80,6 +81,10 @@ impl Engine {
             RepairTier::NAME => {
                 peers.serve(message, |call| async move { parts.uploader.serve_repair(&call).await }).await
             }
+            UploadTail::NAME => {
+                peers.serve(message, |call| async move { parts.uploader.serve_tail(&call).await }).await
+            }
+            BackupStep::NAME => peers.serve(message, |step| parts.service.follow_backup(step)).await,
             _ => parts.service.serve_peer(name, message).await,
         }
     }

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use levada_access_control::{Access, LoginMode};
@@ -264,6 +264,7 @@ impl Parts {
         let dead_letters = Arc::new(DeadLetters::new(topics.clone(), groups.clone(), transactions.clone()));
         let uploader = Arc::new(Uploader::new(context.clone()));
         let local_retention = Arc::new(LocalRetention::new(context.clone(), uploader.clone()));
+        let created = Arc::new(OnceLock::new());
         let services = new_services(EngineHandle {
             context: context.clone(),
             topics: topics.clone(),
@@ -272,8 +273,10 @@ impl Parts {
             writer: writer.clone(),
             dead_letters: dead_letters.clone(),
             uploader: uploader.clone(),
+            services: created.clone(),
         });
         let service: Arc<dyn Service> = Arc::new(Services(services));
+        created.get_or_init(|| Arc::downgrade(&service));
         Self {
             compaction: Compaction::start(&context, options.maintenance_interval),
             executor: Executor::new(groups.clone(), transactions.clone(), writer.clone()),

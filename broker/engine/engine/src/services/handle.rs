@@ -8,7 +8,7 @@ mod positions;
 mod records;
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use levada_access_control::{AccessCheck, Meter};
@@ -17,6 +17,7 @@ use levada_model::{ClusterError, Denied, NodeId, Operation, Principal, Resource,
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 use levada_threads::boxed;
 
+use super::service::Service;
 use crate::background::tier::Uploader;
 use crate::coordinators::groups::Groups;
 use crate::coordinators::transactions::Transactions;
@@ -43,6 +44,8 @@ pub struct EngineHandle {
     pub(crate) writer: Arc<RecordWriter>,
     pub(crate) dead_letters: Arc<DeadLetters>,
     pub(crate) uploader: Arc<Uploader>,
+    /// All services, once they are created.
+    pub(crate) services: Arc<OnceLock<Weak<dyn Service>>>,
 }
 
 /// The node.

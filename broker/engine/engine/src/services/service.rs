@@ -1,12 +1,55 @@
 //! How the engine calls what stands above it, such as the processors. Not here: the calls in the other direction (`handle`).
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use levada_engine_errors::ModuleError;
 use levada_metadata::ModuleVersionImage;
-use levada_model::ProcessorName;
-use levada_peers::{PeerMessage, PeerRejection};
+use levada_model::{NodeId, ProcessorName, TopicId};
+use levada_peers::{PeerCall, PeerMessage, PeerRejection};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// Processors, each with the nodes of its tasks.
+pub type HeldProcessors = BTreeMap<ProcessorName, BTreeSet<NodeId>>;
+
+/// What a backup asks of the processors on each node, in this order. A node answers with none if it cannot confirm the step.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum BackupStep {
+    /// The tasks commit, and wait. Until the end, they delete nothing, and compaction leaves out all later records.
+    Hold {
+        /// The same in all steps of a backup.
+        id: Uuid,
+        /// After this time the node takes the last step by itself.
+        keep: Duration,
+        /// The compacted topics that processors write.
+        compacted: Vec<TopicId>,
+    },
+    /// The tasks continue. The answer has the processors whose tasks on this node had no uncommitted work since the first answer.
+    Release {
+        /// As in the first step.
+        id: Uuid,
+    },
+    /// Deletions and compaction continue. An answer confirms that they have waited until now.
+    End {
+        /// As in the first step.
+        id: Uuid,
+    },
+}
+
+impl BackupStep {
+    /// How long a backup waits for the answers to its first step.
+    pub const HOLD_ANSWER_WAIT: Duration = Duration::from_secs(5);
+    /// After this time a node releases its tasks by itself.
+    pub const HOLD_MAX: Duration = Duration::from_secs(10);
+}
+
+impl PeerCall for BackupStep {
+    const NAME: &'static str = "backup-step";
+    type Response = Option<HeldProcessors>;
+}
 
 /// A part of the node that stands above the engine, and that starts and stops with it. See
 /// [`Engine::open_with`](crate::Engine::open_with).
@@ -40,6 +83,11 @@ pub trait Service: Send + Sync + 'static {
     /// Waits until a processor no longer uses the version that was active before.
     fn follow_version<'a>(&'a self, _name: &'a ProcessorName) -> BoxFuture<'a, ()> {
         Box::pin(async {})
+    }
+
+    /// Takes a step of a backup, if it has tasks.
+    fn follow_backup(&self, _step: BackupStep) -> BoxFuture<'_, Option<HeldProcessors>> {
+        Box::pin(async { None })
     }
 
     /// Ends its work, and waits for that. The engine has handed over its partitions, and closes afterwards.
@@ -91,6 +139,17 @@ impl Service for Services {
             for service in &self.0 {
                 service.follow_version(name).await;
             }
+        })
+    }
+
+    fn follow_backup(&self, step: BackupStep) -> BoxFuture<'_, Option<HeldProcessors>> {
+        Box::pin(async move {
+            for service in &self.0 {
+                if let Some(held) = service.follow_backup(step.clone()).await {
+                    return Some(held);
+                }
+            }
+            None
         })
     }
 

@@ -79,8 +79,9 @@ async fn verify(
 
 /// Make a backup
 ///
-/// It has the metadata, the offsets of groups, and all records of tiered topics that were committed before its `time`. The
-/// partitions in `behind` are the exceptions. It has no token and no key. `levada store restore` builds a cluster from it.
+/// It has the metadata, the offsets of groups, the state of processors, and all records of tiered topics that were committed before
+/// its `time`. Those in `behind` and `behind_processors` are the exceptions. It has no token and no key. `levada store restore`
+/// builds a cluster from it.
 #[utoipa::path(post, path = "/v1/store/backups", operation_id = "create_backup", tag = "Object store",
     params(("wait_ms" = Option<u64>, Query, description = "How long to wait for uploads; default 30000, maximum 600000")),
     responses(
@@ -99,7 +100,9 @@ async fn back_up(
     let behind =
         made.behind.iter().map(|(topic, index)| BehindPartition { topic: topic.to_string(), partition: index.0 });
     let bad_objects = made.bad.into_iter().map(bad_object).collect();
-    let backup = Backup { id: made.id.to_string(), time: made.time.0, behind: behind.collect(), bad_objects };
+    let behind_processors = made.behind_processors.into_iter().map(String::from).collect();
+    let backup =
+        Backup { id: made.id.to_string(), time: made.time.0, behind: behind.collect(), behind_processors, bad_objects };
     Ok((StatusCode::CREATED, Json(backup)))
 }
 

@@ -7,15 +7,17 @@ use std::sync::Arc;
 use levada_coordinator::SavedGroup;
 use levada_engine::TopicPartition;
 use levada_metadata::{
-    Command, FinishedBackup, Image, ProcessorSpec, Refusal, ResetImage, SourcePosition, StateLayout, TierRow,
-    TopicImage,
+    BadObject, Command, FinishedBackup, Image, Misfit, ProcessorSpec, Refusal, ResetImage, SourcePosition, StateLayout,
+    TierRow, TopicImage,
 };
 use levada_model::{ClusterId, ModuleDigest, Offset, PartitionIndex, ProcessorName, StoreId, TopicId};
 use levada_replication::FIRST_NODE;
 use levada_threads::random_id;
 
-use super::report::{BehindPartition, RestoreReport};
-use crate::format::{Backup, Positions};
+use super::report::{BehindPartition, RestoreReport, UnfitProcessor};
+use super::trim::Trim;
+use crate::fit::Fit;
+use crate::format::Backup;
 
 /// All that a restore writes.
 pub(super) struct Plan {
@@ -26,12 +28,13 @@ pub(super) struct Plan {
     /// With their sizes.
     pub(super) modules: Vec<(ModuleDigest, u64)>,
     pub(super) downloads: Vec<Download>,
+    pub(super) trims: Vec<Trim>,
     /// As after a dry run.
     pub(super) report: RestoreReport,
     offsets: Offsets,
 }
 
-/// A partition of a compacted topic, which must be whole on the disk.
+/// A partition of a compacted topic, or of the internal topic of a processor, which must be whole on the disk.
 #[derive(Clone)]
 pub(super) struct Download {
     pub(super) topic: Arc<TopicImage>,
@@ -46,21 +49,41 @@ type Offsets = BTreeMap<TopicPartition, Range<Offset>>;
 impl Plan {
     /// # Errors
     /// When the image does not allow the reset of a processor.
-    pub(super) fn new(store: StoreId, backup: Backup, size_bytes: u64) -> Result<Self, Refusal> {
-        let Backup { id, time, positions, mut image } = backup;
-        let mut report = RestoreReport::new(store, id, time, &image, &positions.groups);
-        let offsets = place_partitions(&mut image, &positions, &mut report);
-        stop_processors(&mut image, &offsets, &mut report)?;
+    pub(super) fn new(store: StoreId, backup: &Backup, size_bytes: u64, bad: &[BadObject]) -> Result<Self, Refusal> {
+        let (fit, mut image) = (Fit { backup, bad }, backup.image.clone());
+        let mut report = RestoreReport::new(store, backup, bad);
+        let offsets = place_partitions(&mut image, fit, &mut report);
+        stop_processors(&mut image, fit, &offsets, &mut report)?;
         let modules = keep_modules_as_files(&mut image);
         image.recover(FIRST_NODE, ClusterId(random_id()));
-        image.note_restored_states();
+        image.note_restored_states(&backup.image);
+        note_misfits(&mut image, fit);
+        report.unfit_processors = list_unfit(&image);
         image.nodes = Arc::default();
         image.deletions.clear();
-        let downloads = list_downloads(&image, &offsets);
-        report.download_bytes =
-            modules.iter().map(|(_, bytes)| *bytes).chain(downloads.iter().map(|it| it.row.bytes)).sum();
-        let backup = FinishedBackup { id, time, size_bytes };
-        Ok(Self { backup, image, groups: positions.groups, modules, downloads, report, offsets })
+        let mut trims = Trim::list(fit);
+        trims.retain(|trim| image.has_tier(trim.topic));
+        let (groups, downloads) = (backup.positions.groups.clone(), Vec::new());
+        let backup = FinishedBackup { id: backup.id, time: backup.time, size_bytes };
+        let mut plan = Self { backup, image, groups, modules, downloads, trims, report, offsets };
+        plan.list_downloads();
+        Ok(plan)
+    }
+
+    /// Takes the rows that the trims have written, in their order.
+    pub(super) fn set_trimmed(&mut self, rows: Vec<TierRow>) {
+        for (trim, row) in self.trims.iter().zip(rows) {
+            let stored = Arc::make_mut(self.image.stored.get_mut(&trim.topic).expect("it has a tier"));
+            let old = &mut stored.tiers[trim.partition.0 as usize];
+            *old = Arc::new(TierRow { version: old.version.max(row.version), ..row });
+        }
+        self.list_downloads();
+    }
+
+    fn list_downloads(&mut self) {
+        self.downloads = list_downloads(&self.image, &self.offsets);
+        let logs = self.downloads.iter().map(|it| it.row.bytes);
+        self.report.download_bytes = self.modules.iter().map(|(_, bytes)| *bytes).chain(logs).sum();
     }
 
     /// The offset after the last restored record; none if the partition does not exist.
@@ -69,31 +92,24 @@ impl Plan {
     }
 }
 
-/// Decides where each log begins. One whose records are all lost begins after them, so that no offset gets a second record.
-fn place_partitions(image: &mut Image, positions: &Positions, report: &mut RestoreReport) -> Offsets {
-    let (before, mut offsets) = (image.clone(), Offsets::new());
+/// Decides where each log begins.
+fn place_partitions(image: &mut Image, fit: Fit<'_>, report: &mut RestoreReport) -> Offsets {
+    let mut offsets = Offsets::new();
     image.topics.change_all(|name, topic| {
-        let topic = Arc::make_mut(topic);
-        for (partition, row) in before.topics[name].rows() {
-            let mark = positions.mark(topic.id, partition);
-            let log_start = mark.map_or(row.start_at, |mark| mark.log_start.max(row.start_at));
-            let high_watermark = mark.map_or(log_start, |mark| mark.high_watermark.max(log_start));
-            // The row of a compacted topic does not follow its log start.
-            let stored = before.tier(topic.id, partition).and_then(|tier| {
-                let start = tier.start?.max(log_start);
-                Some(start..tier.end.max(start))
-            });
-            if positions.behind.contains(&(topic.id, partition)) {
-                let end = stored.as_ref().map_or(log_start, |stored| stored.end);
-                report.behind.push(BehindPartition { topic: name.clone(), partition, end, high_watermark });
+        let before = &fit.backup.image.topics[name];
+        for (partition, _) in before.rows() {
+            let (stored, range) = (fit.stored(before, partition), fit.offsets(before, partition));
+            // The report names the processor of an internal topic instead.
+            if fit.backup.positions.behind.contains(&(before.id, partition)) && !name.is_internal() {
+                let marked = fit.marked(before, partition);
+                let end = stored.as_ref().map_or(marked.start, |stored| stored.end);
+                report.behind.push(BehindPartition { topic: name.clone(), partition, end, high_watermark: marked.end });
             }
             // Otherwise the replica finds its row, and begins at that end by itself.
-            let needs_start = stored.as_ref().is_none_or(|stored| topic.is_compacted() && stored.is_empty());
-            let range = stored.unwrap_or(high_watermark..high_watermark);
-            if needs_start {
-                Arc::make_mut(&mut topic.partitions[partition.0 as usize]).start_at = range.end;
+            if stored.is_none_or(|stored| before.is_compacted() && stored.is_empty()) {
+                Arc::make_mut(&mut Arc::make_mut(topic).partitions[partition.0 as usize]).start_at = range.end;
             }
-            offsets.insert(TopicPartition { topic: topic.id, partition }, range);
+            offsets.insert(TopicPartition { topic: before.id, partition }, range);
         }
     });
     offsets
@@ -101,7 +117,7 @@ fn place_partitions(image: &mut Image, positions: &Positions, report: &mut Resto
 
 fn list_downloads(image: &Image, offsets: &Offsets) -> Vec<Download> {
     let mut downloads = Vec::new();
-    for topic in image.topics.values().filter(|topic| topic.is_compacted()) {
+    for (_, topic) in image.topics.iter().filter(|(name, topic)| topic.is_compacted() || name.is_internal()) {
         downloads.extend(topic.rows().filter_map(|(partition, _)| {
             let range = offsets.get(&TopicPartition { topic: topic.id, partition }).filter(|it| !it.is_empty())?;
             let row = image.tier(topic.id, partition).filter(|row| row.manifest.is_some())?.clone();
@@ -111,8 +127,13 @@ fn list_downloads(image: &Image, offsets: &Offsets) -> Vec<Download> {
     downloads
 }
 
-/// Pauses all processors. Change logs are in no backup, so a processor with a state, and its whole query, begin again.
-fn stop_processors(image: &mut Image, offsets: &Offsets, report: &mut RestoreReport) -> Result<(), Refusal> {
+/// Pauses all processors. If the backup lacks the state of one, it begins again, with its whole query.
+fn stop_processors(
+    image: &mut Image,
+    fit: Fit<'_>,
+    offsets: &Offsets,
+    report: &mut RestoreReport,
+) -> Result<(), Refusal> {
     let before = image.clone();
     for reset in image.resets.values_mut() {
         for at in &mut Arc::make_mut(reset).positions {
@@ -120,13 +141,13 @@ fn stop_processors(image: &mut Image, offsets: &Offsets, report: &mut RestoreRep
             at.next = restored.map_or(at.next, |restored| at.next.min(restored.end));
         }
     }
-    for name in before.states.keys().filter(|name| !before.processors.contains_key(name)) {
+    for name in before.states.keys().filter(|name| !before.processors.contains_key(name) && fit.loses_state(name)) {
         let delete = Command::DeleteProcessor { name: name.clone(), keep_state: false };
         image.apply(&reset_positions(&before, name, Vec::new(), Some(delete)))?;
     }
     for (name, processor) in &before.processors {
         image.apply(&Command::PauseProcessor { name: name.clone(), paused: true })?;
-        if before.stages(name).iter().any(|stage| before.states.contains_key(stage)) {
+        if fit.loses_state(name) {
             image.apply(&reset_to_earliest(&before, name, earliest(&before, &processor.spec, offsets)))?;
             report.reset_processors.push(name.clone());
         } else {
@@ -134,6 +155,41 @@ fn stop_processors(image: &mut Image, offsets: &Offsets, report: &mut RestoreRep
         }
     }
     Ok(())
+}
+
+/// Notes what is wrong with each processor, and then with those that read its result.
+fn note_misfits(image: &mut Image, fit: Fit<'_>) {
+    let processors = &fit.backup.image.processors;
+    for name in processors.keys().filter(|name| !fit.loses_state(name)) {
+        fit.misfits(name).into_iter().for_each(|misfit| _ = add_misfit(image, name, misfit));
+    }
+    // A reader that has the rows of an empty sink in its state is right.
+    let is_wrong =
+        |name: &&ProcessorName| image.misfits_of(name).iter().any(|misfit| !matches!(misfit, Misfit::EmptySink(_)));
+    let mut wrong: Vec<_> = processors.keys().filter(is_wrong).map(|name| &processors[name].spec.sink).collect();
+    while let Some(sink) = wrong.pop() {
+        for (name, reader) in processors.iter().filter(|(_, it)| it.spec.sources.iter().any(|it| it.topic == *sink)) {
+            if sink.is_internal() || add_misfit(image, name, Misfit::WrongSource(sink.clone())) {
+                wrong.push(&reader.spec.sink);
+            }
+        }
+    }
+}
+
+/// Returns whether it is new.
+fn add_misfit(image: &mut Image, name: &ProcessorName, misfit: Misfit) -> bool {
+    let mut all = image.misfits.get(name).cloned().unwrap_or_default();
+    let is_new = Arc::make_mut(&mut all).insert(misfit);
+    image.misfits.insert(name.clone(), all);
+    is_new
+}
+
+/// A query is listed once, with the name of its last stage.
+fn list_unfit(image: &Image) -> Vec<UnfitProcessor> {
+    let names = image.processors.keys().filter(|name| image.stages(name).last() == Some(name));
+    names
+        .filter_map(|name| Some(UnfitProcessor { name: name.clone(), warning: image.restore_warning(name)? }))
+        .collect()
 }
 
 /// The log starts of a processor's sources, without those that an earlier stage writes.

@@ -2,10 +2,12 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use levada_coordinator::SavedGroup;
-use levada_metadata::{BadObject, Image, ObjectKind};
+use levada_metadata::{BadObject, FinishedBackup, ObjectKind};
 use levada_model::{BackupId, ClusterId, Offset, PartitionIndex, ProcessorName, StoreId, Timestamp, TopicName};
 use serde::Serialize;
+
+use crate::fit::Fit;
+use crate::format::Backup;
 
 /// The result of a restore or a dry run. It displays as the text for an operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -30,10 +32,16 @@ pub struct RestoreReport {
     pub behind: Vec<BehindPartition>,
     /// The missing or damaged objects that the restore goes without.
     pub bad_objects: Vec<BadObject>,
-    /// The processors that continue from their offsets when they are resumed.
+    /// The processors that continue from their offsets, with their state, when they are resumed.
     pub paused_processors: Vec<ProcessorName>,
     /// The processors that have lost their state. They are paused too, and begin at the first records of their sources.
     pub reset_processors: Vec<ProcessorName>,
+    /// The processors and queries whose results will differ from those of a cluster that stopped at the backup.
+    pub unfit_processors: Vec<UnfitProcessor>,
+    /// Whether no partition and no processor is behind in the backup.
+    pub is_complete: bool,
+    /// The newest backup that is, if this one is not.
+    pub newest_complete_backup: Option<FinishedBackup>,
     /// The number of consumer groups.
     pub groups: usize,
     /// The number of modules.
@@ -42,8 +50,17 @@ pub struct RestoreReport {
     pub declarations: usize,
     /// The number of principals, and of their groups that have a grant or a quota.
     pub principals: usize,
-    /// The size of the modules and compacted topics.
+    /// The size of the modules, the compacted topics and the states of processors.
     pub download_bytes: u64,
+}
+
+/// A processor, or the last stage of a query, that does not fit the restored topics.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct UnfitProcessor {
+    /// Its name.
+    pub name: ProcessorName,
+    /// What will be wrong, and the remedy. The processor has the same warning.
+    pub warning: String,
 }
 
 /// A tiered partition whose leader did not upload all records in time for the backup.
@@ -61,26 +78,24 @@ pub struct BehindPartition {
 
 impl RestoreReport {
     /// With all that a backup's image and groups say.
-    pub(super) fn new(
-        store_id: StoreId,
-        backup: BackupId,
-        time: Timestamp,
-        image: &Image,
-        groups: &[SavedGroup],
-    ) -> Self {
+    pub(super) fn new(store_id: StoreId, backup: &Backup, bad: &[BadObject]) -> Self {
+        let (image, groups) = (&backup.image, &backup.positions.groups);
         let mut report = Self {
             store_id,
-            backup,
-            time,
+            backup: backup.id,
+            time: backup.time,
             cluster_id: None,
             tiered_topics: Vec::new(),
             compacted_topics: Vec::new(),
             empty_topics: Vec::new(),
             tables: Vec::new(),
             behind: Vec::new(),
-            bad_objects: Vec::new(),
+            bad_objects: bad.to_vec(),
             paused_processors: Vec::new(),
             reset_processors: Vec::new(),
+            unfit_processors: Vec::new(),
+            is_complete: Fit { backup, bad: &[] }.is_complete(),
+            newest_complete_backup: None,
             groups: groups.iter().filter(|group| !group.name.is_internal()).count(),
             modules: image.modules.len(),
             declarations: image.declarations.len() + image.functions.len(),
@@ -88,7 +103,7 @@ impl RestoreReport {
             download_bytes: 0,
         };
         for (name, topic) in image.topics.iter().filter(|(name, _)| !name.is_internal()) {
-            let list = match image.stored.get(&topic.id).is_some_and(|stored| stored.has_tier) {
+            let list = match image.has_tier(topic.id) {
                 true if topic.is_compacted() => &mut report.compacted_topics,
                 true => &mut report.tiered_topics,
                 false => &mut report.empty_topics,
@@ -115,6 +130,9 @@ impl RestoreReport {
     fn result_of(&self, bad: &BadObject) -> &'static str {
         let is_compacted = bad.topic.as_ref().is_some_and(|topic| self.compacted_topics.contains(topic));
         match bad.kind {
+            _ if bad.topic.as_ref().is_some_and(TopicName::is_internal) => {
+                "A processor with a bad object in one of its internal topics loses its state."
+            }
             ObjectKind::Records | ObjectKind::Manifest if is_compacted => {
                 "A compacted topic has a gap at the offsets that cannot be read. A key that was written or deleted there is absent, or has an older value."
             }
@@ -134,6 +152,31 @@ impl RestoreReport {
         }
     }
 
+    fn write_processors(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if self.paused_processors.is_empty() && self.reset_processors.is_empty() {
+            return Ok(());
+        }
+        writeln!(f, "\nAll processors and queries are paused:")?;
+        write_list(f, "These continue where they were when you resume them", &self.paused_processors)?;
+        write_list(f, "These have lost their state, and begin at `earliest`", &self.reset_processors)?;
+        if self.unfit_processors.is_empty() {
+            return writeln!(f, "- All fit the restored topics: no row will be missing, or written twice.");
+        }
+        self.unfit_processors.iter().try_for_each(|it| writeln!(f, "- {} does not fit: {}.", it.name, it.warning))
+    }
+
+    fn write_alternative(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self.newest_complete_backup {
+            _ if self.is_complete => Ok(()),
+            None => writeln!(f, "\nThis backup is not complete, and no complete one was found."),
+            Some(FinishedBackup { id, time, .. }) => writeln!(
+                f,
+                "\nThis backup is not complete. The newest complete backup is that of {}: select it with `--backup {id}`.",
+                time.to_iso()
+            ),
+        }
+    }
+
     fn write_losses(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(f, "\nLost:")?;
         writeln!(
@@ -149,16 +192,6 @@ impl RestoreReport {
                 count => writeln!(f, " (at least {count} offsets).")?,
             }
         }
-        write_list(
-            f,
-            "These processors are paused, and may repeat their last output when resumed",
-            &self.paused_processors,
-        )?;
-        write_list(
-            f,
-            "These processors are paused, have lost their state, and begin at `earliest`",
-            &self.reset_processors,
-        )?;
         writeln!(f, "- Groups continue from their offsets in the backup, so they may read records again.")?;
         writeln!(f, "- Producers and idempotency keys are forgotten, so a retry can be stored twice.")?;
         writeln!(f, "- A backup has no credentials, and no audit topic. Make all tokens and passwords again.")?;
@@ -193,6 +226,8 @@ impl Display for RestoreReport {
             "- Groups: {groups}. Modules: {modules}. SQL declarations: {declarations}. Principals: {principals}."
         )?;
         self.write_bad_objects(f)?;
+        self.write_processors(f)?;
+        self.write_alternative(f)?;
         self.write_losses(f)
     }
 }

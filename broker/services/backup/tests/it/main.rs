@@ -3,6 +3,7 @@
 mod support;
 
 mod backups;
+mod processors;
 mod reads;
 mod tables;
 mod tiers;

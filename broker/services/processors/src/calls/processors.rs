@@ -111,6 +111,12 @@ impl ProcessorService {
         updates_warning(&self.engine.image(), spec)
     }
 
+    /// What a restore has left wrong in a processor or its query, with the remedy. It checks no permission.
+    #[must_use]
+    pub fn restore_warning(&self, name: &ProcessorName) -> Option<String> {
+        self.engine.image().restore_warning(name)
+    }
+
     /// A page of the processors after a name, and whether there are more, without those that `who` may not see.
     #[boxed]
     pub async fn processors(

@@ -4,7 +4,7 @@
 use levada_metadata::ProcessorSpec;
 
 /// Each phrase about a document or a processor, and the same about a query. A single word could be the name of a column.
-const SQL_PHRASES: [(&str, &str); 9] = [
+const SQL_PHRASES: [(&str, &str); 8] = [
     ("raise grace_ms", "raise GRACE PERIOD"),
     ("skipped by on_error", "skipped by ON_ERROR"),
     ("a smaller difference_ms or hopping windows", "a smaller SIZE or a HOPPING window"),
@@ -13,7 +13,6 @@ const SQL_PHRASES: [(&str, &str); 9] = [
     ("state of the processor", "state of the query"),
     ("sources of the processor", "sources of the query"),
     ("reset the processor", "PAUSE the query and use `levada processor reset`"),
-    ("empty the sink before you resume it", "DROP its result with DELETE TOPIC and create it again"),
 ];
 
 /// A message for the author of a processor.

@@ -11,6 +11,7 @@ use tokio::sync::{OwnedMutexGuard, Semaphore};
 use tokio::task::JoinHandle;
 
 use super::control::Control;
+use super::holds::Holds;
 use super::recent_findings::RecentFindings;
 use crate::definition::Definition;
 use crate::state::files::StateFiles;
@@ -41,6 +42,7 @@ pub(crate) struct Processors {
     pub(crate) memory: Arc<StateMemory>,
     pub(crate) files: Arc<StateFiles>,
     pub(crate) recent_findings: RecentFindings,
+    pub(crate) holds: Arc<Holds>,
 }
 
 #[derive(Default)]
@@ -84,6 +86,7 @@ impl Processors {
             standby_log_bytes,
             memory: Arc::new(StateMemory::new(memory_bytes)),
             recent_findings: RecentFindings::default(),
+            holds: Arc::default(),
         }
     }
 

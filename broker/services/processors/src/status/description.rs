@@ -17,7 +17,7 @@ use levada_peers::PeerCall;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::double_counts::{restore_warning, unclean_warning, updates_warning};
+use super::double_counts::{unclean_warning, updates_warning};
 use crate::definition::{Definition, TaskId};
 use crate::document::wording::in_words_of;
 use crate::error::ProcessorError;
@@ -111,7 +111,8 @@ impl Processors {
         };
         let (image, spec) = (self.engine.image(), &definition.image.spec);
         let warning = waiting.or(warning).or_else(|| unclean_warning(&image, definition));
-        let warnings = [warning, restore_warning(definition), updates_warning(&image, spec)].into_iter().flatten();
+        let warnings =
+            [warning, image.restore_warning(&definition.name), updates_warning(&image, spec)].into_iter().flatten();
         let warning = join_warnings(warnings.chain(self.record_warnings(definition, &reported)));
         if let ProcessorState::Failed { reason, .. } = &mut state {
             *reason = in_words_of(spec, reason);

@@ -1,10 +1,10 @@
 //! Warnings about results that count a record more than once, as far as the metadata show it: an aggregate over the updates of
-//! another one, and a processor whose state an election or a restore has taken.
+//! another one, and a processor whose state an election has taken.
 
 use std::collections::BTreeSet;
 
-use levada_api::{ProcessorJoin, ProcessorRow, RowKindWord, SqlAggregate};
-use levada_metadata::{AggregateSpec, AggregationSpec, EmitSpec, Image, ProcessorSpec, Restored, StateLayout};
+use levada_api::{ProcessorRow, RowKindWord, SqlAggregate};
+use levada_metadata::{AggregateSpec, AggregationSpec, EmitSpec, Image, ProcessorSpec, StateLayout};
 use levada_model::TopicName;
 
 use crate::definition::Definition;
@@ -41,26 +41,6 @@ pub(super) fn unclean_warning(image: &Image, Definition { name, .. }: &Definitio
     })
 }
 
-/// What it means for the result that a restore has discarded the state. Rows that replace the earlier ones need no warning.
-pub(super) fn restore_warning(definition: &Definition) -> Option<String> {
-    let (state, spec) = (definition.state.as_ref()?, &definition.image.spec);
-    let mut effects = Vec::new();
-    if state.restored? == Restored::WithoutFirstRecords {
-        effects.push("its sources had lost their first records, so its new results may lack these".to_owned());
-    }
-    if !spec.sink.is_internal() && spec.aggregation.as_ref().is_some_and(appends_rows) {
-        effects.push(format!(
-            "it writes all its rows to {} a second time, and later aggregates count them twice: to avoid this, empty the sink \
-             before you resume it, and reset the readers",
-            spec.sink
-        ));
-    }
-    if effects.is_empty() && state.is_empty && !spec.sink.is_internal() {
-        effects.push("when it is resumed, it computes its rows again, and these replace the earlier ones".to_owned());
-    }
-    (!effects.is_empty()).then(|| format!("a restore has discarded its state: {}", effects.join("; also, ")))
-}
-
 /// Whether an aggregate takes each record as a new one. A module, and the other functions of SQL, may be made for updates.
 fn adds_records(spec: &ProcessorSpec, aggregate: &AggregateSpec) -> bool {
     match aggregate {
@@ -94,14 +74,4 @@ fn earlier_aggregates<'a>(image: &'a Image, topic: &'a TopicName) -> Vec<(&'a Pr
         }
     }
     found
-}
-
-/// Whether readers take each of its rows as a new one.
-fn appends_rows(aggregation: &AggregationSpec) -> bool {
-    match &aggregation.aggregate {
-        AggregateSpec::Join { text, .. } => {
-            from_text::<ProcessorJoin>(text).is_some_and(|join| join.left.row.kind == RowKindWord::Stream)
-        }
-        _ => aggregation.emit == EmitSpec::Final,
-    }
 }

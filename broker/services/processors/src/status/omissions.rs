@@ -71,6 +71,9 @@ impl Processors {
             }
         }
         omissions.extend(hidden.into_iter().map(|(fate, count)| result.without_details(fate, count)));
+        if let Some(unfit) = all.iter().find(|definition| !image.misfits_of(&definition.name).is_empty()) {
+            omissions.push(result.after_restore(WrittenResult::of(image, &unfit.image.spec).topic == result.topic));
+        }
         if answers.iter().any(Option::is_none) {
             omissions.push(result.unknown());
         }
@@ -148,6 +151,15 @@ impl<'a> WrittenResult<'a> {
         let (name, effect, fate) = (self.name, fate.effect(), fate.word());
         let text = format!("{name} {effect}: {count} {fate}; the details need the permission to read their source");
         Omission { text, key: format!("{name} {fate}"), is_known: true, own_cause: None }
+    }
+
+    fn after_restore(self, is_own: bool) -> Omission {
+        let writer = if is_own { "that writes it" } else { "of a result from which it is made" };
+        let text = format!(
+            "{} may lack rows or have them twice since a restore: see the warning of the processor or query {writer}",
+            self.name
+        );
+        Omission { key: text.clone(), text, is_known: true, own_cause: is_own.then(|| "a restore has".to_owned()) }
     }
 
     fn unknown(self) -> Omission {

@@ -224,6 +224,7 @@ impl Task {
             biased;
             () = self.plan.stopped() => None,
             permits = permits => Some(permits),
+            () = self.session.commit_wanted() => None,
             () = reached(self.pace.next_commit()) => None,
         }
     }
@@ -241,6 +242,10 @@ impl Task {
             let processors = self.plan.processors.upgrade().ok_or(Halt::Shutdown)?;
             if self.plan.is_stopped() {
                 return self.commit(work, &processors).await;
+            }
+            if processors.holds.is_holding() {
+                self.wait_for_backup(work, processors).await?;
+                continue;
             }
             let turn = self.take_turn(work, &processors).await;
             drop(processors);
@@ -266,6 +271,21 @@ impl Task {
                 Err(halt) => return Err(halt),
             }
         }
+    }
+
+    /// Commits what it has written, and waits while a backup holds the tasks.
+    async fn wait_for_backup(&mut self, work: &mut impl Work, processors: Arc<Processors>) -> Result<(), Halt> {
+        if self.session.has_work() {
+            self.commit(work, &processors).await?;
+        }
+        let holds = processors.holds.clone();
+        drop(processors);
+        tokio::select! {
+            biased;
+            () = self.plan.stopped() => {}
+            () = holds.wait_until_holding(false) => {}
+        }
+        Ok(())
     }
 
     /// Takes a turn, and commits if it is time for that.
@@ -400,6 +420,7 @@ impl Task {
         tokio::select! {
             biased;
             () = woken.notified() => {}
+            () = self.session.commit_wanted() => {}
             () = self.plan.stopped() => {}
             () = reached(self.pace.next_commit()) => {}
             () = reached(wait_max.map(|wait| Instant::now() + wait)) => {}

@@ -3,13 +3,13 @@
 
 use levada_model::{Resource, TopicName};
 use levada_processors::{Freshness, to_spec};
-use levada_sql::plan::{PersistentQuery, Plan};
+use levada_sql::plan::{ControlAction, PersistentQuery, Plan};
 use levada_threads::boxed;
 
 use super::Attempt;
 
 impl Attempt<'_> {
-    /// What the topics of a statement lack, and whether its query counts their updates.
+    /// What the topics of a statement lack, whether its query counts their updates, and what a restore has left wrong.
     #[boxed]
     pub(super) async fn result_warnings(&self, plan: &Plan) -> Vec<String> {
         match plan {
@@ -19,6 +19,10 @@ impl Attempt<'_> {
             },
             Plan::InsertQuery { query, .. } => self.source_warnings(query).await,
             Plan::Describe { declaration, .. } => self.omissions(&declaration.topic).await,
+            Plan::Control { action: ControlAction::Resume, name } => {
+                let query = self.find_query(name, None).ok();
+                Vec::from_iter(query.and_then(|query| self.image.restore_warning(query.name())))
+            }
             _ => Vec::new(),
         }
     }

@@ -58,7 +58,7 @@ impl Attempt<'_> {
             ControlAction::Resume => ("RESUME", Operation::Alter),
             ControlAction::Terminate => ("TERMINATE", Operation::Delete),
         };
-        let (query, processors) = (self.find_query(name, operation)?, &self.service.processors);
+        let (query, processors) = (self.find_query(name, Some(operation))?, &self.service.processors);
         match action {
             ControlAction::Pause => drop(processors.pause_processor(self.who, query.name(), true).await?),
             ControlAction::Resume => drop(processors.pause_processor(self.who, query.name(), false).await?),
@@ -141,14 +141,14 @@ impl Attempt<'_> {
         SqlError::name_conflict(span, format!("{} {relation}: {remedy}", self.describe_query(query)))
     }
 
-    fn find_query(&self, name: &Name, operation: Operation) -> Result<&QuerySpec, QueryCause> {
+    pub(super) fn find_query(&self, name: &Name, operation: Option<Operation>) -> Result<&QuerySpec, QueryCause> {
         let catalog = self.catalog();
         let visible: Vec<_> = self.queries().filter(|query| catalog.sees(Resource::Processor(query.name()))).collect();
         let names = visible.iter().map(|query| query.name().as_str());
         if let Some(index) = name.find(names.clone())? {
             return Ok(visible[index]);
         }
-        if let Ok(exact) = ProcessorName::new(&name.text) {
+        if let (Ok(exact), Some(operation)) = (ProcessorName::new(&name.text), operation) {
             self.authorize(operation, Resource::Processor(&exact))?;
         }
         Err(name.unknown("query", names).into())

@@ -133,6 +133,7 @@ const ORDERS: &[Order] = &[
             "registry",
             "status",
             "tasks",
+            "backups",
             "runner",
             "changes",
             "in_memory",
@@ -167,7 +168,7 @@ const ORDERS: &[Order] = &[
     Order {
         folder: "broker/services/processors/src/registry",
         parent: &["registry"],
-        modules: &["log_lines", "control", "recent_findings", "processors", "runner_notices"],
+        modules: &["log_lines", "control", "holds", "recent_findings", "processors", "runner_notices"],
     },
     Order {
         folder: "broker/services/processors/src/status",

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::thread;
 
-use levada_log::{Batch, Damage, LogReader, ReadError};
+use levada_log::{AbortedTransaction, Batch, Damage, LogReader, ReadError};
 use levada_model::{LeaderEpoch, Offset, Timestamp};
 use levada_object_store::{Entry, ObjectBuilder, ObjectFacts};
 use levada_partition::Partition;
@@ -37,8 +37,10 @@ pub(super) struct Source {
     /// The local start when the upload began, and the first offset of its batch.
     pub(super) local_start: Offset,
     pub(super) first_stored: Offset,
-    /// The last stable offset.
+    /// The last stable offset, or the end of a tail.
     pub(super) end: Offset,
+    /// The transactions that count as aborted in a tail.
+    pub(super) open: Vec<AbortedTransaction>,
     pub(super) object_bytes_max: usize,
 }
 
@@ -64,6 +66,7 @@ impl Source {
             local_start,
             first_stored: start,
             end,
+            open: Vec::new(),
             object_bytes_max,
         })
     }
@@ -128,7 +131,13 @@ impl Source {
             return Ok(ObjectFacts { aborted: Vec::new(), first_append: now, last_append: now });
         }
         let (first_append, last_append) = reader.append_times(from, to, now)?;
-        Ok(ObjectFacts { aborted: reader.aborted(from, to)?, first_append, last_append })
+        let mut aborted = reader.aborted(from, to)?;
+        for open in self.open.iter().filter(|open| open.first_offset < to) {
+            // It may have been aborted since.
+            aborted.retain(|it| it.first_offset != open.first_offset);
+            aborted.insert(aborted.partition_point(|it| it.first_offset < open.first_offset), *open);
+        }
+        Ok(ObjectFacts { aborted, first_append, last_append })
     }
 }
 

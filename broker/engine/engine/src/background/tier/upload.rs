@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_log::{ReadError, StorageError};
+use levada_log::{AbortedTransaction, ReadError, StorageError};
 use levada_membership::MetadataError;
 use levada_metadata::{TierChange, TierRow};
 use levada_model::{Offset, Timestamp, limits};
@@ -57,6 +57,10 @@ pub(super) struct Upload {
     pub(super) wanted_end: Offset,
     /// Whether it copies the whole log, because the store has lost objects. The log must have all records from the log start on.
     pub(super) replaces_all: bool,
+    /// Whether it copies only what a backup needs. Most records of a processor's internal topic are deleted soon.
+    pub(super) is_on_request: bool,
+    /// Whether it ends at `wanted_end`, also beyond the last stable offset. Such an upload is never published.
+    pub(super) is_tail: bool,
     pub(super) now: Timestamp,
 }
 
@@ -108,7 +112,7 @@ impl Upload {
         if self.is_wanted() || (self.copies() && self.has_diverged()?) {
             return Ok(Need::Upload);
         }
-        if !self.copies() {
+        if !self.copies() || self.is_on_request {
             return Ok(Need::Bytes(u64::MAX));
         }
         let (reader, limit) = (self.replica.reader(), self.object_bytes_max() as u64);
@@ -179,18 +183,30 @@ impl Upload {
             Some(start) if !is_compacted => (start, self.row.end),
             _ => (log_start, if keeps_objects { self.row.end.max(log_start) } else { log_start }),
         };
+        let (to, open) = if self.is_tail { (self.wanted_end, self.open_as_aborted()?) } else { (to, Vec::new()) };
         let end = if self.copies() { to } else { stored_end };
         let (replica, object_bytes_max) = (self.replica.clone(), self.object_bytes_max());
         let first_stored = replica.reader().first_stored()?.min(local_start);
         let intact_end = if self.replaces_all { self.row.end } else { stored_end };
         let source =
-            Source { replica, start, stored_end, intact_end, local_start, first_stored, end, object_bytes_max };
+            Source { replica, start, stored_end, intact_end, local_start, first_stored, end, open, object_bytes_max };
         let from = match last.filter(|_| keeps_objects && stored_end < end) {
             Some(last) if self.may_replace(&last, &source)? => last.base,
             _ if keeps_objects => stored_end,
             _ => start,
         };
         Ok(Plan { source: Arc::new(source), from, keeps_objects, pause })
+    }
+
+    /// A cluster that stopped at the end of a tail would abort these transactions. Blocks.
+    fn open_as_aborted(&self) -> Result<Vec<AbortedTransaction>, UploadError> {
+        let open =
+            self.replica.open_transactions().ok_or(UploadError::Changing)?.into_iter().map(|open| AbortedTransaction {
+                first_offset: open.first_offset,
+                last_offset: self.wanted_end,
+                producer_id: open.producer_id,
+            });
+        Ok(open.collect())
     }
 
     /// Whether the objects of a compacted topic are mostly garbage, or the log cannot continue them. Blocks.
@@ -248,7 +264,8 @@ impl Upload {
             let bytes = run_blocking(move || to_measure.bytes_from(from)).await? as usize;
             let has_enough = added.len() >= limits::TIER_UPLOAD_OBJECTS_MAX
                 || (from > source.stored_end && began.elapsed() >= UPLOAD_TIME)
-                || (bytes < source.object_bytes_max && from >= self.wanted_end.max(source.stored_end));
+                || ((bytes < source.object_bytes_max || self.is_on_request)
+                    && from >= self.wanted_end.max(source.stored_end));
             if has_enough && from >= source.stored_end && !config.cleanup.compact {
                 break;
             }

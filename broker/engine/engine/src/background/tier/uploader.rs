@@ -46,7 +46,7 @@ pub(crate) struct Uploader {
     schedule: WatchedValue<Schedule>,
     visits: Mutex<Visits>,
     requested: Notify,
-    turns: Semaphore,
+    pub(super) turns: Semaphore,
     pub(super) memory: Semaphore,
     /// Changes whose objects are written.
     unpublished: Mutex<Vec<TierEntry>>,
@@ -253,6 +253,8 @@ impl Uploader {
             tier: store.tier(id, index),
             wanted_end,
             replaces_all: false,
+            is_on_request: running.name().is_internal(),
+            is_tail: false,
             now,
         };
         (upload.replica.settled_in() == Some(marks.leader_epoch)).then_some((upload, store))

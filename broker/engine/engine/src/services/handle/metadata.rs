@@ -1,20 +1,24 @@
 //! How a service reads and changes the metadata, and uses the object store.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
 use levada_api::FailedUpload;
 use levada_engine_errors::TopicError;
 use levada_membership::{Change, MetadataError};
-use levada_metadata::{Command, Image, Refusal, StoreImage};
-use levada_model::{ClusterError, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
+use levada_metadata::{Command, Image, Refusal, StoreImage, TierRow};
+use levada_model::{ClusterError, NodeId, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
 use levada_partition::FenceError;
 use levada_threads::boxed;
 use thiserror::Error;
+use tokio::time::timeout;
 
 use super::EngineHandle;
 use crate::background::tier::{Repair, RepairError, UploadMark};
 use crate::node::context::EngineStore;
+use crate::services::service::{BackupStep, HeldProcessors};
 use crate::topics::CreateTopic;
 
 /// Why a command of a service was not applied.
@@ -131,6 +135,21 @@ impl EngineHandle {
     #[boxed]
     pub async fn upload_to(&self, marks: Vec<UploadMark>, wait: Duration) -> Vec<UploadMark> {
         self.uploader.upload_to(marks, wait).await
+    }
+
+    /// A row for a backup that reaches a mark beyond an open transaction, which counts as aborted. The metadata never get this row.
+    #[boxed]
+    pub async fn upload_tail(&self, mark: UploadMark, wait: Duration) -> Option<TierRow> {
+        self.uploader.upload_tail(mark, wait).await
+    }
+
+    /// Makes all live nodes take a step of a backup. Returns the answers of those that confirm it within `wait`.
+    #[boxed]
+    pub async fn take_backup_step(&self, step: BackupStep, wait: Duration) -> BTreeMap<NodeId, HeldProcessors> {
+        let here = timeout(wait, async { self.services.get()?.upgrade()?.follow_backup(step.clone()).await });
+        let (here, others) = join(here, self.ask_others(&step, wait)).await;
+        let answers = others.into_iter().map(|(node, answer)| (node, answer.ok())).chain([(self.node(), here.ok())]);
+        answers.filter_map(|(node, answer)| Some((node, answer??))).collect()
     }
 
     /// Uploads records again from the disk of a replica, on whatever node.

@@ -30,6 +30,7 @@ pub(super) async fn processor(service: &ProcessorService, info: ProcessorInfo) -
     };
     let warning = info.warning.as_deref().unwrap_or_default();
     let omissions = info.omissions.into_iter().filter(|it| !it.is_named_in(warning)).map(|it| it.text).collect();
+    let restore_warning = service.restore_warning(&info.name).filter(|text| warning.contains(text));
     Processor {
         name: info.name.into(),
         owner: info.owner.as_str().to_owned(),
@@ -44,6 +45,7 @@ pub(super) async fn processor(service: &ProcessorService, info: ProcessorInfo) -
         state,
         failure,
         warning: info.warning,
+        restore_warning,
         omissions,
         tasks: info.tasks,
         catch_up_ms,

@@ -144,7 +144,8 @@ pub(super) async fn pause(
 
 /// Resume a processor
 ///
-/// A processor that failed tries the same record again.
+/// A processor that failed tries the same record again. If a processor does not fit a restored backup, `restore_warning` says what
+/// will be wrong.
 #[utoipa::path(post, path = "/v1/processors/{processor}/resume", operation_id = "resume_processor", tag = "Processors",
     params(("processor" = String, Path, description = "The processor's name")),
     responses(

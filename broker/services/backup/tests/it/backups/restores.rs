@@ -210,7 +210,7 @@ fn truncated_records_do_not_come_back() {
 }
 
 #[test]
-fn processors_are_paused_and_continue_from_their_offsets_or_build_their_state_again() {
+fn processors_are_paused_and_continue_from_their_offsets_with_their_open_windows() {
     on_site(1, async |site| {
         let node = site.node(1);
         let count = AggregationSpec {
@@ -238,7 +238,7 @@ fn processors_are_paused_and_continue_from_their_offsets_or_build_their_state_ag
         let node = new.node(1);
         assert_eq!(
             (&report.paused_processors[..], &report.reset_processors[..]),
-            (&[copy.clone()][..], &[counts.clone()][..])
+            (&[copy.clone(), counts.clone()][..], &[][..])
         );
         produce(&node, "in", vec![third]).await;
         for name in [&copy, &counts] {
@@ -322,48 +322,6 @@ fn a_restore_names_the_stores_and_backups_that_there_are() {
         for (store_id, exists) in [(id, true), (StoreId(Default::default()), false)] {
             let options = RestoreOptions { store_id: Some(store_id), dry_run: true, ..site.restore_options() };
             assert_eq!(restore(options, &|_| ()).await.is_ok(), exists);
-        }
-    });
-}
-
-#[test]
-fn a_restored_processor_says_what_the_loss_of_its_state_means_for_its_result() {
-    on_site(1, async |site| {
-        let node = site.node(1);
-        let window = Some(WindowSpec { shape: WindowShape::Tumbling { size_ms: 10 }, grace_ms: 0, offset_ms: 0 });
-        let cases = [
-            ("right", "in", EmitSpec::Changes, None),
-            ("twice", "in", EmitSpec::Final, Some("writes all its rows to twice a second time")),
-            ("short", "cut", EmitSpec::Changes, Some("had lost their first records")),
-        ];
-        for topic in ["in", "cut"] {
-            create(&node, topic, 1, &[]).await;
-            write(&node, topic, 0..5).await;
-        }
-        for (sink, source, emit, _) in cases {
-            create(&node, sink, 1, &[]).await;
-            let (aggregate, sink_key) = (AggregateSpec::Count, SinkKey::Window);
-            let count =
-                AggregationSpec { group_by: None, window, aggregate, emit, idle_ms: None, late: None, sink_key };
-            let mut spec = processor(sink, Some(count));
-            spec.sources[0].topic = name(source);
-            node.processors.put_processor(&me(), &ProcessorName::new(sink).unwrap(), spec).await.expect("it is taken");
-        }
-        pass(5 * SECOND).await;
-        node.truncate_topic(&me(), &name("cut"), vec![(p(0), Offset(3))]).await.expect("it is truncated");
-        site.back_up().await;
-
-        let (new, _) = site.restore().await;
-        let processors = new.node(1).processors;
-        for (sink, .., effect) in cases {
-            let sink = ProcessorName::new(sink).unwrap();
-            let paused = processors.processor(&me(), &sink).await.expect("it is there").warning.unwrap_or_default();
-            assert!(paused.contains("a restore has discarded its state") && !paused.contains("unclean"), "{paused}");
-            processors.pause_processor(&me(), &sink, false).await.expect("it resumes");
-            pass(5 * SECOND).await;
-            let resumed = processors.processor(&me(), &sink).await.expect("it is there").warning;
-            assert_eq!(resumed.is_some(), effect.is_some(), "{resumed:?}");
-            assert!(resumed.zip(effect).is_none_or(|(warning, effect)| warning.contains(effect)));
         }
     });
 }

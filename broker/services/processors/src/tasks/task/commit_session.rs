@@ -18,6 +18,7 @@ use levada_partition::NewAppend;
 use levada_threads::{CpuWork, run_cpu_work};
 
 use crate::definition::{Definition, TaskId};
+use crate::registry::holds::Ticket;
 use crate::registry::processors::Processors;
 use crate::steps::outcome::Rejection;
 use crate::task_error::Halt;
@@ -54,6 +55,8 @@ pub(crate) struct CommitSession {
     pending_bytes: usize,
     /// The offset of the last record that it has stored in an internal topic.
     pub(crate) last_internal: Option<Offset>,
+    /// Tells a backup whether the task has uncommitted work.
+    ticket: Option<Ticket>,
 }
 
 enum PendingWrite {
@@ -72,19 +75,30 @@ impl Processors {
 impl CommitSession {
     /// Fences the earlier runs of a task, on all nodes. Returns when their last transaction has ended.
     pub(crate) async fn open(processors: &Processors, definition: &Definition, task: TaskId) -> Result<Self, Halt> {
+        let mut ticket = processors.holds.enter(&definition.name, task).await;
         definition.confirm(&processors.engine, Some(task)).await?;
-        if !definition.is_transactional() {
-            return Ok(Self::default());
+        let mut session = Self::default();
+        if definition.is_transactional() {
+            session.producer = Some(processors.fence(&definition.name, task).await?);
+            session.has_outputs = definition.image.spec.guarantee == Guarantee::ExactlyOnce;
+            // Again, so that a change of the metadata and a fence after it stop the task for certain.
+            definition.confirm(&processors.engine, Some(task)).await?;
         }
-        let producer = Some(processors.fence(&definition.name, task).await?);
-        // Again, so that a change of the metadata and a fence after it stop the task for certain.
-        definition.confirm(&processors.engine, Some(task)).await?;
-        Ok(Self { producer, has_outputs: definition.image.spec.guarantee == Guarantee::ExactlyOnce, ..Self::default() })
+        ticket.end_work();
+        Ok(Self { ticket: Some(ticket), ..session })
     }
 
     /// Whether it has something to commit.
     pub(crate) fn has_work(&self) -> bool {
-        self.transaction.is_some() || !self.pending.is_empty()
+        self.ticket.as_ref().is_some_and(Ticket::is_working)
+    }
+
+    /// Returns when a backup needs its commit.
+    pub(super) async fn commit_wanted(&self) {
+        match &self.ticket {
+            Some(ticket) => ticket.commit_wanted().await,
+            None => std::future::pending().await,
+        }
     }
 
     /// Adds partitions to the transaction. One call for all of them waits for the disk once.
@@ -102,6 +116,7 @@ impl CommitSession {
         &mut self,
         processors: &Processors,
     ) -> Result<Option<TransactionHandle>, Halt> {
+        self.begin_work().await;
         if self.has_outputs { self.begin(processors).await } else { Ok(None) }
     }
 
@@ -203,6 +218,7 @@ impl CommitSession {
             self.producer = Some(processors.engine.end_transaction(transaction, TransactionOutcome::Commit).await?);
             self.transaction = None;
         }
+        self.ticket.iter_mut().for_each(Ticket::end_work);
         Ok(())
     }
 
@@ -215,7 +231,15 @@ impl CommitSession {
         }
     }
 
+    /// Comes before each write. It waits while a backup holds the tasks.
+    async fn begin_work(&mut self) {
+        if let Some(ticket) = &mut self.ticket {
+            ticket.begin_work().await;
+        }
+    }
+
     async fn begin(&mut self, processors: &Processors) -> Result<Option<TransactionHandle>, Halt> {
+        self.begin_work().await;
         if let (None, Some(producer)) = (self.transaction, self.producer) {
             self.transaction = Some(processors.engine.begin_transaction(producer).await?);
         }

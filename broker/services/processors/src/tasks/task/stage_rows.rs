@@ -46,15 +46,18 @@ pub(super) async fn delete_read_rows(source: &Source, processors: &Processors) {
     }
 }
 
-/// Deletes records of an internal topic that no task needs. After an error they stay until the next time.
+/// Deletes records of an internal topic that no task needs. After an error they stay until the next time. While a backup is made,
+/// it returns at once, and they go after that.
 pub(crate) async fn delete_before(processors: &Processors, partition: Arc<PartitionHandle>, before: Offset) {
     if processors.engine.is_closing() || processors.engine.is_fenced() {
         return;
     }
+    let key = (partition.topic_id(), partition.index());
+    let Some(_ticket) = processors.holds.begin_deletion(key, (before, partition.leader_epoch())) else { return };
     if let Err(error) = partition.truncate_front(before).await
         && processors.engine.topic_by_id(partition.topic_id()).is_some()
     {
-        let (topic, partition) = (partition.topic_id(), partition.index());
+        let (topic, partition) = key;
         tracing::warn!(%topic, %partition, %error, "old records of a processor were not deleted");
     }
 }

@@ -1,0 +1,127 @@
+//! What is wrong with the result of a processor after a restore, and the words for that. The report of the restore and the warning
+//! of the processor have the same text. Not here: how a restore finds it (`levada_backup`).
+
+use std::collections::BTreeSet;
+use std::fmt::{self, Display, Formatter};
+
+use levada_model::{ProcessorName, TopicName};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::{AggregateSpec, AggregationSpec, EmitSpec, Image, Restored};
+
+/// One way in which a processor does not fit the restored topics. It stays until the processor is reset or deleted.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Misfit {
+    /// Its state is lost, and so are the first records of its sources.
+    ForgetsRecords,
+    /// Its state is lost, and it adds all its rows to this sink again.
+    RepeatsAllRows(TopicName),
+    /// This topic may have rows that it wrote after its position.
+    RepeatsRows(TopicName),
+    /// This topic ends before rows that it wrote before its position.
+    LacksRows(TopicName),
+    /// This sink had no tier.
+    EmptySink(TopicName),
+    /// This source begins after its position.
+    MissesRecords(TopicName),
+    /// This source ends before its position.
+    AheadOfSource(TopicName),
+    /// A processor that writes this source does not fit.
+    WrongSource(TopicName),
+}
+
+impl Display for Misfit {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::ForgetsRecords => {
+                f.write_str("its sources had lost their first records, so its new results may lack these")
+            }
+            Self::RepeatsAllRows(sink) => {
+                write!(f, "it writes all its rows to {sink} a second time, and later aggregates count them twice")
+            }
+            Self::RepeatsRows(topic) => write!(f, "it may write its last rows to {topic} a second time"),
+            Self::LacksRows(topic) => {
+                write!(f, "{topic} was behind in the backup, and may lack rows that are not written again")
+            }
+            Self::EmptySink(sink) => write!(f, "{sink} had no tier, and lacks all rows from before the restore"),
+            Self::MissesRecords(source) => write!(f, "the backup lacks records of {source} that it had not read yet"),
+            Self::AheadOfSource(source) => {
+                write!(
+                    f,
+                    "it had read records of {source} that the backup lacks, which count twice if they are sent again"
+                )
+            }
+            Self::WrongSource(source) => write!(f, "its source {source} may lack rows or have them twice"),
+        }
+    }
+}
+
+impl Image {
+    /// What is wrong with the result of a processor, or of its whole query.
+    #[must_use]
+    pub fn misfits_of(&self, name: &ProcessorName) -> BTreeSet<Misfit> {
+        let stages = self.stages(name);
+        let noted = stages.iter().filter_map(|stage| self.misfits.get(stage));
+        let mut misfits: BTreeSet<_> = noted.flat_map(|noted| noted.iter().cloned()).collect();
+        let states: Vec<_> = stages.iter().filter_map(|stage| self.states.get(stage)).collect();
+        if states.iter().any(|state| state.restored == Some(Restored::WithoutFirstRecords)) {
+            misfits.insert(Misfit::ForgetsRecords);
+        }
+        if let Some(state) = states.last().filter(|state| state.restored.is_some())
+            && state.spec.aggregation.as_ref().is_some_and(appends_rows)
+            && let Some(last) = stages.last().and_then(|last| self.processors.get(last))
+            && self.topics.get(&last.spec.sink).is_some_and(|sink| self.has_tier(sink.id))
+        {
+            misfits.insert(Misfit::RepeatsAllRows(last.spec.sink.clone()));
+        }
+        misfits
+    }
+
+    /// What a restore means for the result of a processor, with the remedy; none if it fits.
+    #[must_use]
+    pub fn restore_warning(&self, name: &ProcessorName) -> Option<String> {
+        let (misfits, stages) = (self.misfits_of(name), self.stages(name));
+        let discarded = stages.iter().filter_map(|stage| self.states.get(stage)).find(|it| it.restored.is_some());
+        let cause = match discarded {
+            Some(_) => "a restore has discarded its state",
+            None => "a restore has not brought back all that it needs",
+        };
+        if misfits.is_empty() {
+            let effect = "when it is resumed, it computes its rows again, and these replace the earlier ones";
+            return discarded?.is_empty.then(|| format!("{cause}: {effect}"));
+        }
+        let effects = Vec::from_iter(misfits.iter().map(Misfit::to_string)).join("; also, ");
+        Some(format!("{cause}: {effects}. {}", self.remedy(stages.last()?, &misfits)?))
+    }
+
+    fn remedy(&self, name: &ProcessorName, misfits: &BTreeSet<Misfit>) -> Option<String> {
+        let spec = &self.processors.get(name)?.spec;
+        let sink = &spec.sink;
+        let recompute = match spec.sql.query {
+            Some(_) => {
+                "DROP the result with DELETE TOPIC and create it again, also the queries that read it".to_owned()
+            }
+            None => format!(
+                "empty the sink with `levada topic truncate {sink}`, and run `levada processor reset {name} --to earliest` while \
+                 it is paused; then do the same with the processors that read {sink}"
+            ),
+        };
+        let keep = match misfits.contains(&Misfit::ForgetsRecords) {
+            true => format!("Only {sink} has the complete results: copy it before you resume. "),
+            false => String::new(),
+        };
+        Some(format!("{keep}To compute the result again from the records that its sources have, {recompute}"))
+    }
+}
+
+/// Whether readers take each of its rows as a new one.
+fn appends_rows(aggregation: &AggregationSpec) -> bool {
+    match &aggregation.aggregate {
+        AggregateSpec::Join { text, .. } => {
+            serde_json::from_str::<Value>(text).is_ok_and(|join| join["left"]["row"]["kind"] != "table")
+        }
+        _ => aggregation.emit == EmitSpec::Final,
+    }
+}

@@ -1,0 +1,146 @@
+//! Which records a restore of a backup has, and whether the states and positions of processors fit them. No I/O.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use levada_engine::split_reset_epoch;
+use levada_metadata::{BadObject, Misfit, ObjectKind, SourcePosition, StateLayout, TopicImage};
+use levada_model::{GroupName, Offset, PartitionIndex, ProcessorName, TopicId};
+
+use crate::format::Backup;
+
+/// A backup whose rows include its tails, and the objects that a restore goes without.
+#[derive(Clone, Copy)]
+pub(crate) struct Fit<'a> {
+    pub(crate) backup: &'a Backup,
+    pub(crate) bad: &'a [BadObject],
+}
+
+impl Fit<'_> {
+    /// The log start and the end of a partition, as its mark has them.
+    pub(crate) fn marked(self, topic: &TopicImage, partition: PartitionIndex) -> Range<Offset> {
+        let (mark, first) =
+            (self.backup.positions.mark(topic.id, partition), topic.partitions[partition.0 as usize].start_at);
+        let log_start = mark.map_or(first, |mark| mark.log_start.max(first));
+        log_start..mark.map_or(log_start, |mark| mark.high_watermark.max(log_start))
+    }
+
+    /// The offsets that a restore takes from the store; none if the partition has no objects yet, or no tier.
+    pub(crate) fn stored(self, topic: &TopicImage, partition: PartitionIndex) -> Option<Range<Offset>> {
+        let (row, marked) = (self.backup.image.tier(topic.id, partition)?, self.marked(topic, partition));
+        // The row of a compacted topic does not follow its log start.
+        let start = row.start?.max(marked.start);
+        let end = if self.is_cut(topic.id, partition) { row.end.min(marked.end) } else { row.end };
+        Some(start..end.max(start))
+    }
+
+    /// The offsets of a restored partition. One whose records are all lost begins after them, so that no offset gets a second record.
+    pub(crate) fn offsets(self, topic: &TopicImage, partition: PartitionIndex) -> Range<Offset> {
+        let end = self.marked(topic, partition).end;
+        self.stored(topic, partition).unwrap_or(end..end)
+    }
+
+    /// Whether the states of a processor, and of all other stages of its query, belong to their positions.
+    pub(crate) fn has_state(self, name: &ProcessorName) -> bool {
+        let image = &self.backup.image;
+        let stages = if image.processors.contains_key(name) { image.stages(name) } else { vec![name.clone()] };
+        let names: Vec<_> = stages.iter().flat_map(StateLayout::topic_names).collect();
+        let mut topics = names.iter().filter_map(|name| image.topics.get(name));
+        stages.iter().all(|stage| self.is_held(stage))
+            && !self.bad.iter().any(|bad| bad.topic.as_ref().is_some_and(|topic| names.contains(topic)))
+            && topics.all(|topic| {
+                topic
+                    .rows()
+                    .all(|(at, _)| self.is_cut(topic.id, at) && self.offsets(topic, at) == self.marked(topic, at))
+            })
+    }
+
+    /// Whether a processor or its query has a state that a restore must discard.
+    pub(crate) fn loses_state(self, name: &ProcessorName) -> bool {
+        let image = &self.backup.image;
+        let has_state = image.states.contains_key(name)
+            || (image.processors.contains_key(name)
+                && image.stages(name).iter().any(|it| image.states.contains_key(it)));
+        has_state && !self.has_state(name)
+    }
+
+    /// What is wrong if a processor continues at its positions, apart from what it reads of other processors.
+    pub(crate) fn misfits(self, name: &ProcessorName) -> BTreeSet<Misfit> {
+        let (image, mut misfits) = (&self.backup.image, BTreeSet::new());
+        let spec = &image.processors[name].spec;
+        let mut may_write = spec.has_state();
+        for source in spec.sources.iter().map(|source| &source.topic) {
+            let Some(topic) = image.topics.get(source) else { continue };
+            for (partition, _) in topic.rows() {
+                let (offsets, first) = (self.offsets(topic, partition), self.marked(topic, partition).start);
+                let position = self.position(name, topic.id, partition).map_or(first, |next| next.max(first));
+                may_write |= position < offsets.end;
+                if position < offsets.start {
+                    misfits.insert(Misfit::MissesRecords(source.clone()));
+                } else if position > offsets.end {
+                    misfits.insert(Misfit::AheadOfSource(source.clone()));
+                }
+            }
+        }
+        for output in spec.outputs().into_iter().filter(|output| !output.is_internal()) {
+            let Some(topic) = image.topics.get(&output) else { continue };
+            for (partition, _) in topic.rows() {
+                if !image.has_tier(topic.id) {
+                    if output == spec.sink && !self.marked(topic, partition).is_empty() {
+                        misfits.insert(Misfit::EmptySink(output.clone()));
+                    }
+                } else if self.backup.positions.behind.contains(&(topic.id, partition)) {
+                    misfits.insert(Misfit::LacksRows(output.clone()));
+                } else if may_write && !(self.is_held(name) && self.is_cut(topic.id, partition)) {
+                    misfits.insert(Misfit::RepeatsRows(output.clone()));
+                }
+            }
+        }
+        misfits
+    }
+
+    /// The processors that a better backup would restore better. A topic without a tier is in no backup, and does not count.
+    pub(crate) fn behind_processors(self) -> Vec<ProcessorName> {
+        let is_behind = |name: &&ProcessorName| {
+            self.loses_state(name)
+                || self.misfits(name).iter().any(|it| !matches!(it, Misfit::EmptySink(_) | Misfit::MissesRecords(_)))
+        };
+        self.backup.image.processors.keys().filter(is_behind).cloned().collect()
+    }
+
+    /// Whether no partition and no processor is behind.
+    pub(crate) fn is_complete(self) -> bool {
+        self.backup.positions.behind.is_empty() && self.behind_processors().is_empty()
+    }
+
+    fn is_held(self, name: &ProcessorName) -> bool {
+        self.backup.positions.cut.as_ref().is_some_and(|cut| cut.held.contains(name))
+    }
+
+    /// Whether a partition ends at its mark. A restore must read the manifest and the last object for that.
+    fn is_cut(self, topic: TopicId, partition: PartitionIndex) -> bool {
+        let Backup { positions, image, .. } = self.backup;
+        let end = positions.mark(topic, partition).map_or(Offset(0), |mark| mark.high_watermark);
+        let name = image.topics.by_id(topic).map(|(name, _)| name);
+        let mut bad = self.bad.iter().filter(|bad| bad.topic.as_ref() == name && bad.partition == Some(partition));
+        let is_in_the_way = |bad: &BadObject| {
+            bad.kind == ObjectKind::Manifest || bad.offsets.as_ref().is_some_and(|it| it.start < end && end <= it.end)
+        };
+        positions.cut.as_ref().is_some_and(|cut| cut.ends.contains(&(topic, partition)))
+            && (image.tier(topic, partition).is_none_or(|row| row.end <= end) || !bad.any(is_in_the_way))
+    }
+
+    /// None if the processor has not begun in this partition.
+    fn position(self, name: &ProcessorName, topic: TopicId, partition: PartitionIndex) -> Option<Offset> {
+        let (Backup { positions, image, .. }, group) = (self.backup, GroupName::of_processor(name));
+        let mut offsets = positions.groups.iter().filter(|it| it.name == group).flat_map(|it| &it.offsets);
+        let committed = offsets.find(|(at, committed)| {
+            (at.topic, at.partition) == (topic, partition) && split_reset_epoch(committed).1 == image.reset_epoch(name)
+        });
+        committed.map(|(_, committed)| committed.offset).or_else(|| {
+            let of_state = image.states.get(name).map(|state| &state.layout.positions);
+            let first = of_state.or_else(|| image.resets.get(name).map(|reset| &reset.positions))?;
+            Some(SourcePosition::find(first, topic, partition)?.next)
+        })
+    }
+}
