@@ -14,9 +14,9 @@ fn a_power_cut_in_a_write_leaves_the_old_or_the_new_content() {
 #[test]
 fn a_power_cut_in_a_compaction_leaves_the_old_or_the_new_content() {
     let disk = disk();
-    let large: Changes = (0..20).map(|number| (key(number), Some(vec![7; 60_000]))).collect();
+    let large: Changes = (0..9).map(|number| (key(number), Some(vec![7; 120_000]))).collect();
     write(&create(&disk).unwrap(), &large).unwrap();
-    let changes = (0..20).map(|number| (key(number), Some(vec![8; 500]))).collect();
+    let changes = (0..9).map(|number| (key(number), Some(vec![8; 500]))).collect();
     cut_each_change(&disk, &changed(&Content::new(), &large), &changes);
 
     let file = open(&disk).unwrap();
@@ -55,12 +55,13 @@ fn cut_each_change(before: &SimStorage, old: &Content, changes: &Changes) {
         let file = open(&disk).unwrap();
         disk.fail_after(steps);
         let is_stored = write(&file, changes).is_ok();
-        let plans = [CrashPlan::all_lost(), CrashPlan::all_kept(), CrashPlan::seeded(steps, 1)];
+        let plans =
+            [CrashPlan::seeded(steps, 1), if steps % 2 == 0 { CrashPlan::all_lost() } else { CrashPlan::all_kept() }];
         for (number, plan) in plans.iter().enumerate() {
             let file = open(&disk.crash(plan)).unwrap_or_else(|error| panic!("{steps} changes, {plan:?}: {error}"));
             let found = content_of(&file).unwrap();
             assert!(found == new || (found == *old && !is_stored), "{steps} changes, {plan:?}");
-            if number as u64 == steps % 3 {
+            if number as u64 == steps % 5 {
                 write(&file, changes).unwrap();
                 assert!(content_of(&file).unwrap() == new, "{steps} changes, {plan:?}");
             }

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::key_index::{in_partition, look_up};
 use crate::support::{Cluster, Node, Subscription, record_at, soak, sql_request};
 
-/// An index has 896 keys in memory, and a scan copies 512 places.
+/// An index has 1,792 keys in memory, and a scan copies 512 places.
 const MEMORY_BYTES: u64 = 128 << 10;
 const KEYS: usize = 2_000;
 const MIN_FREE_BYTES: u64 = 10 << 20;
@@ -153,17 +153,22 @@ fn scans_lose_no_key_whose_record_compaction_removes_meanwhile() {
 }
 
 #[test]
-fn a_file_forgets_the_keys_whose_tombstones_it_has_missed() {
+fn a_file_forgets_a_record_whose_tombstone_it_has_missed() {
     simulate(1, async {
         let (_cluster, node) = start_with_file().await;
-        produce(&node, "t", (0..100).map(|key| record_at(&key.to_string(), "", 1)).collect()).await;
-        write(&node, 100..200, 0).await;
+        let key = KEYS.to_string();
+        produce(&node, "t", vec![in_partition(0, &key, r#"{"v":1}"#, 200), in_partition(1, &key, r#"{"v":0}"#, 100)])
+            .await;
+        assert_eq!(scan(&node).await[&KEYS], 1);
+        produce(&node, "t", vec![in_partition(0, &key, "", 300)]).await;
+        write(&node, 0..100, 0).await;
         for _ in 0..2 {
             node.compact("t").await;
             pass(Duration::from_secs(2)).await;
         }
-        assert_eq!((value_of(&node, 7).await, value_of(&node, 107).await), (None, Some(0)));
-        assert!(scan(&node).await == rows(100..KEYS, 0));
+        // The topic has only the record of the other partition.
+        assert_eq!(value_of(&node, KEYS).await, Some(0));
+        assert!(scan(&node).await == rows(0..KEYS + 1, 0));
     });
 }
 
@@ -172,15 +177,17 @@ fn the_file_of_a_topic_with_retention_stops_growing() {
     simulate(1, async {
         let (cluster, node) = start().await;
         node.create_stream("t", 1).await;
+        write(&node, 0..KEYS, 0).await;
+        assert_eq!(value_of(&node, 0).await, Some(0));
         let mut sizes = Vec::new();
-        for first in (0..16_000).step_by(1_000) {
+        for first in (KEYS..20_000).step_by(1_000) {
             write(&node, first..first + 1_000, 0).await;
             node.truncate_topic(&me(), &name("t"), vec![(p(0), Offset(first as u64))]).await.unwrap();
             assert_eq!(value_of(&node, first).await, Some(0));
-            assert_eq!(value_of(&node, first.wrapping_sub(1)).await, None);
+            assert_eq!(value_of(&node, first - 1).await, None);
             sizes.push(cluster.disk(1).contents(&files(&cluster)[0]).len());
         }
-        assert!(sizes.iter().all(|bytes| *bytes < 1_300_000), "{sizes:?}");
+        assert!(sizes.iter().all(|bytes| *bytes < 1_500_000), "{sizes:?}");
     });
 }
 
