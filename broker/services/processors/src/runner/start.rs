@@ -220,6 +220,7 @@ impl Runner {
             positions.extend(store.lock().await.map(|state| state.note.input()));
             if !runs_here(processors, definition, TaskId::Window(store.index)) {
                 store.drop_windows().await;
+                processors.remove_unused_files().await;
             }
             restored?;
         }

@@ -195,7 +195,8 @@ fn a_node_removes_its_file_when_its_replica_moves_away_and_after_a_reset() {
         assert_eq!(files().count(), 0);
         pause(&engine, false).await;
         catch_up(&engine).await;
+        add(&engine, 1).await;
         until_standbys(&engine).await;
-        assert_eq!(values(&engine).await, ["2"; KEYS]);
+        assert_eq!(values(&engine).await, ["3"; KEYS]);
     });
 }
