@@ -57,7 +57,7 @@ type LockedIndex = OwnedMutexGuard<KeyIndex>;
 pub(crate) struct Snapshot {
     /// The last records of the keys that are not deleted, in the order of partitions and offsets.
     pub(crate) places: Vec<Place>,
-    /// Instead of `places`, for all keys of an index with a file.
+    /// The places after those, for all keys of an index with a file.
     pub(crate) pages: Option<PlacePages>,
     pub(crate) partitions: Vec<IndexedPartition>,
 }
@@ -66,7 +66,7 @@ pub(crate) struct Snapshot {
 pub(crate) struct PlacePages {
     scan: FileScan,
     /// The index counts the memory of the file, so it stays in use.
-    _index: SharedIndex,
+    index: SharedIndex,
 }
 
 impl KeyIndexes {
@@ -93,15 +93,21 @@ impl KeyIndexes {
         }
     }
 
-    /// The next places of a snapshot, perhaps none of them. After an error it may be called again.
+    /// The next places of a snapshot, perhaps none of them. An error empties the index.
     pub(crate) async fn next_page(&self, topic: &Topic, pages: &mut PlacePages) -> Result<Vec<Place>, QueryCause> {
         let count = (self.list_places_max() / 4).clamp(1, PAGE_PLACES_MAX);
         let mut scan = pages.scan.clone();
         let (places, scan) = self.processors.slices().run(move || (scan.read(count), scan)).await;
-        // The index finds the failure of its file at its next use.
-        let places = places.map_err(|error| QueryCause::of_index(topic.name(), error))?;
-        pages.scan = scan;
-        Ok(places)
+        let error = match places {
+            Ok(places) => {
+                pages.scan = scan;
+                return Ok(places);
+            }
+            Err(error) => QueryCause::of_index(topic.name(), error),
+        };
+        let mut index = pages.index.lock().await;
+        let has_failed_file = index.file.as_ref().is_some_and(|file| file.is_read_by(&scan));
+        Err(if has_failed_file { self.empty(&mut index, error) } else { error })
     }
 
     /// Drops the least recently used index that is not in use. Returns whether there was one.
@@ -137,13 +143,13 @@ impl KeyIndexes {
             index = run_to_completion(self.clone().move_to_file(topic.clone(), index)).await?;
         }
         let partitions = index.partitions.clone();
-        let (view, _index) = (index.view(), LockedIndex::mutex(&index).clone());
+        let view = index.view();
         if let Some(file) = &mut index.file {
-            return Ok(Snapshot {
-                places: Vec::new(),
-                pages: Some(PlacePages { scan: file.scan(view), _index }),
-                partitions,
-            });
+            let mut pages = PlacePages { scan: file.scan(view), index: LockedIndex::mutex(&index).clone() };
+            drop(index);
+            // If this page fails, the query has no rows yet, and can use a new index.
+            let places = self.next_page(topic, &mut pages).await?;
+            return Ok(Snapshot { places, pages: Some(pages), partitions });
         }
         let places = if index.entries.len() <= IN_PLACE_MAX {
             index.all_places()
@@ -242,6 +248,9 @@ impl KeyIndexes {
 
     /// Gives up the memory and the file of an index because of an error, and returns that error.
     fn empty(&self, index: &mut KeyIndex, error: QueryCause) -> QueryCause {
+        if let QueryCause::IndexFailed { topic, reason } = &error {
+            tracing::warn!(%topic, reason, "the file of a key index failed, so the index is built again");
+        }
         *index = KeyIndex::new(self.memory.for_index());
         error
     }

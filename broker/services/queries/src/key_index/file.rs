@@ -125,6 +125,10 @@ impl IndexFile {
         Ok(places)
     }
 
+    pub(super) fn is_read_by(&self, scan: &FileScan) -> bool {
+        Arc::ptr_eq(&self.file, &scan.file)
+    }
+
     /// The file must have all entries of the view.
     pub(super) fn scan(&mut self, view: View) -> FileScan {
         let view = Arc::new(view);
@@ -142,7 +146,7 @@ impl FileScan {
     /// The rows among the next `count` places of one partition, in order.
     pub(super) fn read(&mut self, count: usize) -> Result<Vec<Place>, FileError> {
         let (partition, next) = self.next;
-        let span = &self.view.0[partition.0 as usize];
+        let Some(span) = self.view.0.get(partition.0 as usize) else { return Ok(Vec::new()) };
         let end = place_key((span.pass, span.offsets.end));
         let mut places = Vec::new();
         self.file.scan(&place_key((span.pass, span.offsets.start.max(next))), &mut |at, key| {

@@ -45,6 +45,11 @@ fn files(cluster: &Cluster) -> Vec<String> {
     cluster.disk(1).paths().into_iter().filter(|path| path.contains("/scratch/")).collect()
 }
 
+fn zero_file(cluster: &Cluster) {
+    let [path] = files(cluster).try_into().expect("one file");
+    cluster.disk(1).overwrite(&path, &vec![0; cluster.disk(1).contents(&path).len()]);
+}
+
 /// In small batches, because a query reads a whole batch for any of its records.
 async fn write(node: &Node, keys: impl Iterator<Item = usize>, value: u64) {
     let records: Vec<_> = keys.map(|key| record_at(&key.to_string(), &json!({"v": value}).to_string(), 1)).collect();
@@ -207,20 +212,22 @@ fn a_table_whose_index_fits_but_whose_list_does_not_is_scanned_through_a_file() 
 }
 
 #[test]
-fn a_damaged_file_is_built_again_and_ends_its_scans() {
+fn a_damaged_file_ends_its_scans_and_is_built_again() {
     simulate(1, async {
         let (cluster, node) = start_with_file().await;
         let mut running = begin_scan(&node, "SELECT v FROM t").await;
-        let damaged = files(&cluster);
-        let disk = cluster.disk(1);
-        disk.overwrite(&damaged[0], &vec![0; disk.contents(&damaged[0]).len()]);
-        for key in 0..20 {
-            assert_eq!(value_of(&node, key).await, Some(0));
-        }
+        zero_file(&cluster);
         let error = running.error().await;
         assert!(matches!(error.cause, QueryCause::IndexFailed { .. }), "{error:?}");
         assert!(scan(&node).await == rows(0..KEYS, 0));
-        assert!(files(&cluster).len() == 1 && files(&cluster) != damaged);
+
+        zero_file(&cluster);
+        assert!(scan(&node).await == rows(0..KEYS, 0));
+        zero_file(&cluster);
+        for key in 0..20 {
+            assert_eq!(value_of(&node, key).await, Some(0));
+        }
+        assert_eq!(files(&cluster).len(), 1);
     });
 }
 
