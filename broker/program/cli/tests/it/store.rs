@@ -86,7 +86,7 @@ fn one_topic_comes_back_into_the_running_broker_under_its_own_or_another_name() 
     let backup = describe(&server, &["store", "backup"])["id"].as_str().expect("an id").to_owned();
     let taken = server.levada(&["store", "restore-topic", "orders"]).failed(1);
     assert!(taken.contains("topic-exists") && taken.contains("--as"), "{taken}");
-    server.levada(&["topic", "delete", "orders", "--yes"]).ok();
+    server.levada(&["topic", "delete", "orders"]).ok();
     server.levada(&["store", "backup"]).ok();
 
     let text = server.levada(&["store", "restore-topic", "orders"]).ok();

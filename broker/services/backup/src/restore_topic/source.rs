@@ -10,6 +10,7 @@ use levada_object_store::names::BackupKind;
 use levada_object_store::{Store, StoreError};
 
 use super::{RestoreTopic, RestoreTopicError};
+use crate::fit::Fit;
 use crate::format::Backup;
 use crate::owner::{Ownership, check_floors};
 
@@ -42,7 +43,10 @@ impl Source {
                 others.extend(backup.image.topics.keys().filter(|name| !name.is_internal()).cloned());
                 continue;
             };
-            if backup.image.stored.get(&topic.id).is_some_and(|stored| stored.has_tier) {
+            if backup.image.has_tier(topic.id) {
+                if without_tier {
+                    warnings.push(format!("newer backups have no records of {name}, because it had no tier then"));
+                }
                 let mut source = Self { backup, topic, warnings };
                 if request.backup.is_none() {
                     source.warn_of_namesake(store, ownership, request).await?;
@@ -64,22 +68,20 @@ impl Source {
     }
 
     /// The offsets that the backup has of a partition. If all records are lost, the empty range lies after them.
+    ///
+    /// No processor comes back with the topic, so a sink does not have to end at its mark.
     pub(super) fn offsets(&self, partition: PartitionIndex) -> Range<Offset> {
-        let had = self.marks(partition);
-        // The row of a compacted topic does not follow its log start.
-        match self.row(partition).filter(|row| row.end > had.start) {
-            Some(row) => had.start.max(row.start.unwrap_or_default())..row.end,
-            None => had.end..had.end,
+        let fit = Fit { backup: &self.backup, bad: &[] };
+        let (start, marked_end) = (fit.offsets(&self.topic, partition).start, self.marks(partition).end);
+        match self.row(partition).filter(|row| row.end > start) {
+            Some(row) => start..row.end,
+            None => start.max(marked_end)..start.max(marked_end),
         }
     }
 
     /// The log start and the high watermark of a partition at the time of the backup.
     pub(super) fn marks(&self, partition: PartitionIndex) -> Range<Offset> {
-        let start_at = self.topic.partitions[partition.0 as usize].start_at;
-        let stored = self.backup.image.tier(self.topic.id, partition).and_then(|row| row.start);
-        let mark = self.backup.positions.mark(self.topic.id, partition);
-        let start = mark.map(|mark| mark.log_start).max(stored).unwrap_or_default().max(start_at);
-        start..mark.map_or(start, |mark| mark.high_watermark.max(start))
+        Fit { backup: &self.backup, bad: &[] }.marked(&self.topic, partition)
     }
 
     /// The bytes that a restore writes to the disk.

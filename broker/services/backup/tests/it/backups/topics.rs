@@ -9,8 +9,10 @@ use levada_api::{RestoredTopic, SavedOffset};
 use levada_backup::{RestoreTopic, RestoreTopicError, VerifyOptions};
 use levada_engine::{AlterTopic, Idempotence, ProduceRecord, ProduceRequest, TransactionOutcome};
 use levada_fake_host::module;
+use levada_harness::processors::{called, spec};
 use levada_harness::simulate;
 use levada_model::{ModuleName, Operation, ResourceKind, Sequence, Timestamp};
+use levada_processors::{ProcessorSpec, SourceSpec};
 use levada_replication::RESTORE_TOPIC_LEVEL;
 
 use super::*;
@@ -201,6 +203,33 @@ fn transactions_keep_their_outcome_and_running_producers_begin_again() {
 }
 
 #[test]
+fn a_sink_comes_back_without_the_open_transaction_before_its_rows_and_a_source_names_its_processor() {
+    for policy in POLICIES {
+        on_site(1, async |site| {
+            let node = site.node(1);
+            create(&node, "in", 1, &[]).await;
+            create(&node, "out", 1, &[("cleanup.policy", json!(policy))]).await;
+            begin_with(&node, "out", "other", vec![record("k", "open")]).await;
+            let sources = vec![SourceSpec { topic: name("in"), start: StartPosition::Earliest }];
+            let copy = ProcessorSpec { sources, sink: name("out"), commit_interval_ms: 100, ..spec(Vec::new()) };
+            node.processors.put_processor(&me(), &called("p"), copy).await.expect("it is taken");
+            fill(&node, "in", 0, 0..2).await;
+            pass(5 * SECOND).await;
+            site.back_up().await;
+
+            restore_as(&node, "out", "old-out").await;
+            fill(&node, "old-out", 0, 2..3).await;
+            let texts = all(&node, "old-out", 0, 0).await.into_iter().map(|(_, text)| text);
+            assert_eq!(Vec::from_iter(texts), ["0", "1", "2"], "{policy}");
+            delete(&node, "in").await;
+            let source = restore_as(&node, "in", "in").await;
+            assert_warns(&source, &["the processor p will read the restored topic from its start"]);
+            assert_eq!(source.group_offsets, []);
+        });
+    }
+}
+
+#[test]
 fn a_request_that_cannot_be_met_says_what_exists_and_creates_nothing() {
     on_site(1, async |site| {
         let node = site.node(1);
@@ -235,7 +264,7 @@ fn a_topic_that_was_created_again_names_the_backup_of_the_earlier_one() {
         let node = site.node(1);
         let earlier = back_up_three_objects(&site, "delete").await;
         delete(&node, "t").await;
-        fill(&node, "t", 0, 0..1).await;
+        create(&node, "t", 1, &[]).await;
         site.back_up().await;
         assert_warns(&restore_as(&node, "t", "later").await, &[&format!("the backup {earlier} has the earlier topic")]);
         for (new_name, backup) in [("by-id", earlier.to_string()), ("by-number", earlier.number.to_string())] {
@@ -243,6 +272,11 @@ fn a_topic_that_was_created_again_names_the_backup_of_the_earlier_one() {
             assert_warns(&try_restore(&node, request).await.expect("it is restored"), &[]);
             assert_eq!(all(&node, new_name, 0, 0).await, numbered(0..30));
         }
+
+        alter(&node, "t", &[("remote.log.delete.on.disable", json!(true)), ("remote.storage.enable", json!(false))])
+            .await;
+        site.back_up().await;
+        assert_warns(&restore_as(&node, "t", "tiered").await, &["it had no tier then", "has the earlier topic"]);
     });
 }
 
@@ -295,6 +329,21 @@ fn expired_records_are_announced_and_stay_on_request() {
         for (topic, count) in [("expires", 0), ("stays", 3)] {
             assert_eq!(values(&fetch(&node, topic, 0, StartPosition::Earliest).await.expect("a read")).len(), count);
         }
+    });
+}
+
+#[test]
+fn a_lost_manifest_costs_no_record_and_a_damaged_backup_is_passed_over() {
+    on_site(1, async |site| {
+        let node = site.node(1);
+        back_up_three_objects(&site, "delete").await;
+        let newer = site.back_up().await.id;
+        site.bucket.cut(&paths(&site, &newer.to_string())[0]);
+        paths(&site, ".manifest").iter().for_each(|path| site.bucket.remove(path));
+        assert_fails(try_restore(&node, wanted("t", "copy")).await, ".manifest");
+        let rest = try_restore(&node, RestoreTopic { skips_damaged: true, ..wanted("t", "copy") }).await;
+        assert_warns(&rest.expect("it is restored"), &[&format!("the newer backup {newer} cannot be read")]);
+        assert_eq!(all(&node, "copy", 0, 0).await, numbered(0..30));
     });
 }
 
@@ -422,6 +471,8 @@ fn a_restore_needs_its_permissions_and_space_and_is_audited() {
     on_site(1, async |site| {
         let (node, admin) = (site.node(1), Principal::named("admin"));
         let backup = back_up_three_objects(&site, "compact").await;
+        let other = AccessChange::Grant(Subject::new("other").expect("a name"), Grant::on_cluster(&[Operation::Alter]));
+        node.change_access(&operator(), vec![other]).await.expect("the login is on");
         for grant in [
             Grant::on_cluster(&[Operation::Alter]),
             Grant::new(ResourceKind::Topic, Pattern::Literal, "t", &[Operation::Read]),
