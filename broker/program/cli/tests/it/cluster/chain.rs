@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
+use levada_api::Backup;
 use levada_client::{AcksWord, NewRecord};
 use levada_harness::patiently;
 use levada_history::Dice;
@@ -69,12 +70,19 @@ async fn a_join_and_two_aggregates_equal_the_batch_answer_after_kills_and_a_rest
     }
     compare(nodes.at(1)).await;
     assert!((1..=3).any(|node| has_state_files(&nodes.path(node))));
-    back_up_under_load(nodes.at(2), &mut orders).await;
+    // On a busy machine, a task can be too slow for the hold of a backup.
+    patiently("a backup is complete", async || {
+        let backup = back_up_under_load(nodes.at(2), &mut orders).await;
+        backup.behind.is_empty() && backup.behind_processors.is_empty()
+    })
+    .await;
     orders.store(nodes.at(3)).await;
     (1..=3).for_each(|node| nodes.kill(node));
 
     let dir = nodes.path("restored");
-    levada(&["store", "restore", &store, "--accept-loss", "--data-dir", dir.to_str().expect("text")]).ok();
+    let data_dir = format!("--data-dir={}", dir.display());
+    let report = levada(&["store", "restore", &store, &data_dir, "--accept-loss", "--output=json"]).json();
+    assert_eq!((&report["is_complete"], &report["unfit_processors"]), (&json!(true), &json!([])), "{report}");
     let broker = Broker::of(Server::on(&dir, &[&store, MEMORY]));
     for name in PROCESSORS {
         let resumed = broker.client.resume_processor(name).await.expect("the backup has its state");
@@ -114,7 +122,7 @@ async fn kill_under_load(nodes: &mut Nodes, victim: u32, orders: &mut Orders) {
 }
 
 /// Orders arrive from before the backup to its end, unless the backup takes long.
-async fn back_up_under_load(broker: &Broker, orders: &mut Orders) {
+async fn back_up_under_load(broker: &Broker, orders: &mut Orders) -> Backup {
     let is_done = Cell::new(false);
     let backup = async {
         let backup = broker.client.create_backup(None).await;
@@ -127,8 +135,7 @@ async fn back_up_under_load(broker: &Broker, orders: &mut Orders) {
             orders.store(broker).await;
         }
     };
-    let (backup, ()) = tokio::join!(backup, load);
-    assert!(backup.behind.is_empty(), "{backup:?}");
+    tokio::join!(backup, load).0
 }
 
 /// Compares each sink with a bounded query of the sources.
