@@ -109,23 +109,26 @@ async fn upload(
 ) -> (Option<OpenCut>, Vec<UploadMark>) {
     let mut cuts = 0;
     loop {
-        let image = engine.image();
-        let has_processors = !image.processors.is_empty() || !image.states.is_empty();
-        let cut = match has_processors && image.nodes.feature_level() >= STATE_BACKUP_LEVEL {
-            true => Some(OpenCut::take(engine, wait).await),
-            false => None,
-        };
+        let cut = if needs_cut(&engine.image()) { Some(OpenCut::take(engine, wait).await) } else { None };
         // After the cut, so that the sources reach the positions.
         positions.marks = read_marks(engine).await;
         cut.iter().for_each(|cut| cut.replace_in(positions));
         let unreached = engine.upload_to(positions.marks.iter().filter_map(upload_mark).collect(), wait).await;
         cuts += 1;
-        match cut {
-            Some(cut) if cuts < CUTS_MAX && !cut.is_current(&engine.image()) => _ = cut.end(engine).await,
-            cut => return (cut, unreached),
+        let image = engine.image();
+        if cuts == CUTS_MAX || cut.as_ref().map_or(!needs_cut(&image), |cut| cut.is_current(&image)) {
+            return (cut, unreached);
+        }
+        if let Some(cut) = cut {
+            cut.end(engine).await;
         }
         wait = wait.min(FURTHER_WAIT_MAX);
     }
+}
+
+fn needs_cut(image: &Image) -> bool {
+    let has_processors = !image.processors.is_empty() || !image.states.is_empty();
+    has_processors && image.nodes.feature_level() >= STATE_BACKUP_LEVEL
 }
 
 /// Lists the partitions that are behind, by their ids in the positions, and by their names in the result.

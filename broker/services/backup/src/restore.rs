@@ -222,15 +222,14 @@ impl Writer<'_> {
         let tier = self.store.tier(topic.id, partition);
         let mut objects = self.list_objects(&tier, download).await?;
         // A manifest lists truncated objects until the next upload.
-        let mut left =
-            row.bytes - objects.extract_if(.., |it| it.end <= start).map(|it| it.bytes).sum::<u64>().min(row.bytes);
-        self.count_bytes(row.bytes - left);
+        objects.retain(|object| object.end > start);
         let (base, directory) = (objects.first().map_or(start, |first| first.base), self.directory.clone());
         let mut log = run_blocking(move || directory.create_log(&topic, partition, base)).await?;
         if objects.is_empty() {
             let (end, epoch) = (row.end, row.last_epoch.unwrap_or_default());
             log = run_blocking(move || log.append_lost(end, epoch).map(|()| log)).await?;
         }
+        let mut left = row.bytes;
         for object in objects {
             let chunk = self.unless_skipped(tier.download(&object).await)?;
             let appended = run_blocking(move || match chunk {
@@ -240,6 +239,9 @@ impl Writer<'_> {
             log = appended.await?;
             self.count_bytes(object.bytes.min(left));
             left = left.saturating_sub(object.bytes);
+        }
+        if left > 0 {
+            self.count_bytes(left);
         }
         Ok(run_blocking(move || log.close(start)).await?)
     }

@@ -1,4 +1,4 @@
-//! Chains of queries and processors in a cluster, with backups at random moments under load.
+//! Chains of queries and processors in a cluster, with backups at random moments under load. The last one follows the death of a node.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -56,31 +56,44 @@ async fn run(seed: u64) {
     put(&node, ProcessorSpec { guarantee: Guarantee::AtLeastOnce, ..copy("picked", "copied") }).await;
     site.bucket.set_faults(Faults { jitter: Duration::from_millis(60), ..Faults::default() });
 
-    let (is_done, mut load_dice) = (Cell::new(false), dice.fork());
+    let (is_done, has_killed, mut load_dice) = (Cell::new(false), Cell::new(false), dice.fork());
     let load = async {
         for step in (0..).take_while(|_| !is_done.get()) {
             let note = if load_dice.falls(20) { format!("no JSON {step}") } else { json!({"id": step}).to_string() };
-            let node = site.node(1 + load_dice.below(3) as u32);
-            offsets(&produce(&node, "orders", (3 * step..3 * step + 3).map(order).collect()).await);
-            offsets(&produce(&node, "notes", vec![record(&step.to_string(), &note)]).await);
-            pass(Duration::from_millis(load_dice.below(60) as u64)).await;
+            // The requests may fail while a node is dead. The answers come from the records that are stored.
+            _ = node.produce(&me(), &name("orders"), request((3 * step..3 * step + 3).map(order).collect())).await;
+            _ = node.produce(&me(), &name("notes"), request(vec![record(&step.to_string(), &note)])).await;
+            pass(Duration::from_millis(load_dice.below(if has_killed.get() { 1_000 } else { 60 }) as u64)).await;
         }
     };
     let backups = async {
         let mut made = Vec::new();
-        for _ in 0..3 {
+        for _ in 0..2 {
             pass(Duration::from_millis(200 + dice.below(1_200) as u64)).await;
             let node = site.node(1 + dice.below(3) as u32);
             made.push(node.backup_service.back_up(&me(), None).await.expect("a backup is made"));
+        }
+        pass(Duration::from_millis(dice.below(300) as u64)).await;
+        site.kill(2 + dice.below(2) as u32);
+        has_killed.set(true);
+        pass(Duration::from_millis(dice.below(4_000) as u64)).await;
+        // A backup that says that it is complete must be so.
+        loop {
+            let last = node.backup_service.back_up(&me(), None).await;
+            if let Some(last) = last.ok().filter(|last| last.behind.is_empty() && last.behind_processors.is_empty()) {
+                made.push(last);
+                break;
+            }
+            pass(SECOND / 10).await;
         }
         is_done.set(true);
         made
     };
     let ((), made) = tokio::join!(load, backups);
     site.bucket.set_faults(Faults::default());
-    (1..=3).for_each(|node| site.kill(node));
+    site.running().into_iter().for_each(|node| site.kill(node));
 
-    for made in made {
+    for (index, made) in made.into_iter().enumerate() {
         assert_eq!((made.behind, made.behind_processors), (vec![], vec![]), "seed {seed}");
         let (new, report) = site.restore_with(Some(made.id)).await;
         assert_all_fit(&report);
@@ -94,7 +107,12 @@ async fn run(seed: u64) {
         }
         let notes = sorted_values(&node, &["notes"]).await;
         assert_eq!(sorted_values(&node, &["picked", "notes.dead-letter"]).await, notes, "seed {seed}");
-        assert_eq!(sorted_values(&node, &["copied", "notes.dead-letter"]).await, notes, "seed {seed}");
+        let mut copied = sorted_values(&node, &["copied", "notes.dead-letter"]).await;
+        if index == 2 {
+            // A task with `at-least-once` repeats rows after the death of its node.
+            copied.dedup();
+        }
+        assert_eq!(copied, notes, "seed {seed}");
         new.kill(1);
     }
 }

@@ -1,7 +1,10 @@
 //! Backups that have all that their processors need.
 
 use levada_backup::BackupOptions;
+use levada_engine::ProduceRecord;
+use levada_model::Timestamp;
 use levada_object_store::Call;
+use levada_processors::{AggregateSpec, AggregationSpec, EmitSpec, SinkKey, WindowShape, WindowSpec};
 
 use super::*;
 
@@ -162,12 +165,12 @@ fn a_backup_uploads_only_the_new_part_of_a_change_log_and_a_repair_mends_it() {
 fn a_query_that_is_created_during_a_backup_is_in_it_with_its_state() {
     on_site(1, async |site| {
         let node = site.node(1);
-        sql(&node, &[ORDERS, ACCOUNTS, NAMED].concat()).await;
+        sql(&node, &[ORDERS, ACCOUNTS].concat()).await;
         write_orders(&node, 0..100).await;
         let open = begin_with(&node, "orders", "other", vec![order(100)]).await;
         let (made, ()) = tokio::join!(site.back_up(), async {
             pass(SECOND).await;
-            sql(&node, CITIES).await;
+            sql(&node, &[NAMED, CITIES].concat()).await;
             pass(5 * SECOND).await;
             node.end_transaction(&me(), open, TransactionOutcome::Commit).await.expect("it ends");
         });
@@ -176,5 +179,52 @@ fn a_query_that_is_created_during_a_backup_is_in_it_with_its_state() {
         assert_all_fit(&report);
         resume_all(&new.node(1)).await;
         assert_eq!(number(&new.node(1), "SELECT SUM(total) AS n FROM cities").await, 450);
+    });
+}
+
+#[test]
+fn late_records_and_the_rows_of_an_iceberg_table_that_come_during_a_backup_are_not_there_twice() {
+    on_site(1, async |site| {
+        let (node, kept) = (site.node(1), ("retention.ms", json!(-1)));
+        let small = [kept.clone(), ("segment.bytes", json!(1_024))];
+        create(&node, "in", 1, &small).await;
+        create(&node, "late", 1, &small).await;
+        create(&node, "out", 1, &[kept, ("iceberg.enable", json!(true)), ("iceberg.commit.ms", json!(1_000))]).await;
+        let count = AggregationSpec {
+            group_by: None,
+            window: Some(WindowSpec { shape: WindowShape::Tumbling { size_ms: 10 }, grace_ms: 0, offset_ms: 0 }),
+            aggregate: AggregateSpec::Count,
+            emit: EmitSpec::Final,
+            idle_ms: None,
+            late: Some(name("late")),
+            sink_key: SinkKey::Window,
+        };
+        put(&node, ProcessorSpec { aggregation: Some(count), ..copy("in", "out") }).await;
+        // Each step but the first closes a window, and has a late record.
+        let write_step = async |step: i64| {
+            let records = [10 * step, 0]
+                .map(|time| ProduceRecord { timestamp: Some(Timestamp(time)), ..record("k", &"x".repeat(1_100)) });
+            offsets(&produce(&node, "in", records.into()).await);
+            pass(3 * SECOND).await;
+        };
+        for step in 0..3 {
+            write_step(step).await;
+        }
+        create(&node, "stuck", 1, &[]).await;
+        begin_with(&node, "stuck", "other", vec![record("open", "open")]).await;
+        tokio::join!(site.back_up(), async {
+            pass(SECOND).await;
+            for step in 3..6 {
+                write_step(step).await;
+            }
+        });
+
+        let (new, report) = site.restore().await;
+        assert_all_fit(&report);
+        let node = new.node(1);
+        assert_eq!((all(&node, "in", 0, 0).await.len(), all(&node, "late", 0, 0).await.len()), (12, 2));
+        resume_all(&node).await;
+        assert_eq!((all(&node, "out", 0, 0).await.len(), all(&node, "late", 0, 0).await.len()), (5, 5));
+        assert_eq!(node.table_status("out").await.expect("it has a table").rows, 5);
     });
 }
