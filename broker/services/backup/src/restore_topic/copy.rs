@@ -200,6 +200,7 @@ async fn put_object(to: &Tier, old: &Entry, chunk: &ReadChunk) -> Result<Entry, 
     to.put_object(0, built.await, facts).await
 }
 
+#[expect(clippy::disallowed_methods, reason = "the backoff between tries")]
 async fn retry<T, F: Future<Output = Result<T, StoreError>>>(call: impl Fn() -> F) -> Result<T, StoreError> {
     for failures in 1..TRIES {
         match call().await {
