@@ -71,9 +71,7 @@ impl BackupService {
         let (error, failed_uploads, ()) = join3(error, self.engine.failed_uploads(), sighted).await;
         let health = self.health.known();
         let state = state_of(&image, error.is_some(), &health, &failed_uploads);
-        let untiered = image.topics.iter().filter(|(name, topic)| {
-            !name.is_internal() && !image.stored.get(&topic.id).is_some_and(|stored| stored.has_tier)
-        });
+        let untiered = image.topics.iter().filter(|(name, topic)| !name.is_internal() && !image.has_tier(topic.id));
         Ok(StoreDescription {
             url: root.map(|root| root.url().to_owned()).unwrap_or_default(),
             id,

@@ -42,6 +42,12 @@ pub(super) fn describe(
                 "the processor {name} will read the restored topic from its start, and so repeat its output"
             ));
         }
+        if processor.spec.sink == request.name {
+            warnings.push(format!(
+                "the restored topic lacks the rows that the processor {name} has written since the backup; only a reset of \
+                 the processor writes them again"
+            ));
+        }
     }
     let partitions = copied.iter().filter(|it| it.row.stage != Stage::Dropped).map(|it| RestoredOffsets {
         partition: it.index.0,

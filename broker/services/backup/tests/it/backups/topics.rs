@@ -225,6 +225,8 @@ fn a_sink_comes_back_without_the_open_transaction_before_its_rows_and_a_source_n
             let source = restore_as(&node, "in", "in").await;
             assert_warns(&source, &["the processor p will read the restored topic from its start"]);
             assert_eq!(source.group_offsets, []);
+            delete(&node, "out").await;
+            assert_warns(&restore_as(&node, "out", "out").await, &["lacks the rows that the processor p has written"]);
         });
     }
 }
