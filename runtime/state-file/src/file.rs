@@ -75,7 +75,7 @@ impl PagedFile {
     pub fn temporary(storage: Arc<dyn Storage>, path: &Path, cache_bytes: usize) -> Result<Self, FileError> {
         remove_if_present(&*storage, path).map_err(file_error)?;
         let pages = Pages::create(storage.open(path).map_err(file_error)?);
-        Self::new(Arc::clone(&storage), path, cache_bytes, pages, true).inspect_err(|_| remove(&*storage, path))
+        Self::new(Arc::clone(&storage), path, cache_bytes, pages, true).inspect_err(|_| remove_file(&*storage, path))
     }
 
     /// The file at its last write, or `None` if it does not exist. Blocks, but reads only the checksums and a few pages.
@@ -107,10 +107,9 @@ impl PagedFile {
         self.cache_bytes + self.filter.as_ref().map_or(0, KeyFilter::memory_bytes) + self.pages.memory_bytes()
     }
 
-    /// Removes the file, and makes later calls fail. Blocks. The disk has the space again when this is dropped.
-    pub fn delete(&self) {
-        self.fail(io::Error::other("it was deleted"));
-        remove(&*self.storage, &self.path);
+    /// Ends a running write soon, and makes later writes fail. As on a full disk, the file keeps its earlier content.
+    pub fn close(&self) {
+        self.pages.close();
     }
 
     fn new(
@@ -209,7 +208,7 @@ impl Drop for PagedFile {
         // redb would commit once more. Each write has already stored all that the next start needs.
         self.pages.close();
         if self.is_temporary {
-            remove(&*self.storage, &self.path);
+            remove_file(&*self.storage, &self.path);
         }
     }
 }
@@ -257,6 +256,13 @@ pub fn file_error(error: io::Error) -> FileError {
     if is_out_of_space(&error) { FileError::Full } else { FileError::Failed(error.to_string()) }
 }
 
+/// Removes a state file, if it exists. After an error the file stays, and the error is logged. Blocks.
+pub fn remove_file(storage: &dyn Storage, path: &Path) {
+    if let Err(error) = remove_if_present(storage, path) {
+        tracing::warn!(path = %path.display(), %error, "a state file was not removed");
+    }
+}
+
 fn begin_write(database: &Database) -> Result<WriteTransaction, redb::Error> {
     let mut transaction = database.begin_write()?;
     // Stores which pages are free. Otherwise redb reads the whole file to open it.
@@ -295,11 +301,5 @@ fn remove_if_present(storage: &dyn Storage, path: &Path) -> io::Result<()> {
     match storage.remove_file(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         removed => removed,
-    }
-}
-
-fn remove(storage: &dyn Storage, path: &Path) {
-    if let Err(error) = remove_if_present(storage, path) {
-        tracing::warn!(path = %path.display(), %error, "a state file was not removed");
     }
 }

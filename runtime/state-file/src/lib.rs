@@ -6,4 +6,4 @@ mod file;
 mod filter;
 mod pages;
 
-pub use file::{PagedFile, file_error};
+pub use file::{PagedFile, file_error, remove_file};

@@ -95,7 +95,7 @@ impl Pages {
         self.syncs.store(true, Ordering::Relaxed);
     }
 
-    /// Makes all later changes fail.
+    /// Makes all later changes fail as on a full disk, which is the error after which a file is kept.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Relaxed);
     }
@@ -205,7 +205,7 @@ impl Pages {
     }
 
     fn check_open(&self) -> io::Result<()> {
-        if self.is_closed.load(Ordering::Relaxed) { Err(io::Error::other("it is closed")) } else { Ok(()) }
+        if self.is_closed.load(Ordering::Relaxed) { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 }
 

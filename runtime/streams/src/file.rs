@@ -1,4 +1,4 @@
-//! The file for a state that is larger than memory. Not here: what it contains (`store`), and the disk (the engine).
+//! The file for a state that is larger than memory. Not here: what it contains (`store`), and the disk (`levada_state_file`).
 
 use levada_extension::{ModuleBusy, ModuleCallError, VisitEntry};
 use thiserror::Error;

@@ -175,7 +175,7 @@ codes! {
     Starting = "starting", 503, retry, "The broker is starting.";
     ShuttingDown = "shutting-down", 503, retry, "The broker is shutting down.";
     LogFenced = "log-fenced", 503, retry, "The disk failed, hangs or is full: writes are rejected, reads continue. A full disk needs space, a failed disk a restart.";
-    DiskLow = "disk-low", 503, retry, "A node with a replica has too little free disk space: records are rejected, all else continues.";
+    DiskLow = "disk-low", 503, retry, "A node with a replica has too little free disk space: records are rejected, and so are queries whose key index needs that disk.";
     Overloaded = "overloaded", 503, retry, "Too many requests are waiting.";
     ModuleFailed = "module-failed", 503, retry, "A module failed.";
     ModuleTimeout = "module-timeout", 503, retry, "A module did not finish in time and was stopped.";

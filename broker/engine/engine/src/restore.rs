@@ -199,7 +199,7 @@ impl NewLog {
 
     /// Ends the open transactions, commits all batches, and sets the log start.
     ///
-    /// Only records below the last stable offset were copied. So each transaction had ended, even if its marker came later.
+    /// Each transaction had ended when its records were copied, even if its marker came later. A tail lists the open ones as aborted.
     pub fn close(mut self, start: Offset) -> Result<(), NewDirectoryError> {
         self.end_transactions(self.leader_epoch, Offset(u64::MAX))?;
         self.log.sync()?;

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use levada_log::CrashPlan;
-use levada_state_file::PagedFile;
+use levada_state_file::{PagedFile, remove_file};
 use levada_streams::{FileError, StateFile};
 
 use crate::support::{
@@ -55,15 +55,18 @@ fn a_file_equals_a_map_over_writes_aborts_and_starts() {
 }
 
 #[test]
-fn a_new_file_replaces_the_old_one_and_a_deleted_file_is_missing() {
+fn a_new_file_replaces_the_old_one_and_a_closed_file_keeps_its_content() {
     let (disk, _) = filled(&mut Random(1), 2, 100);
     drop(create(&disk).unwrap());
     let file = open(&disk).unwrap();
     assert_eq!(content_of(&file), Ok(Content::new()));
 
-    file.delete();
-    assert!(get(&file, b"1").is_err());
-    assert!(write(&file, &Changes::new()).is_err());
+    file.close();
+    assert_eq!(write(&file, &Changes::from([(key(1), Some(vec![1]))])), Err(FileError::Full));
+    drop(file);
+    assert_eq!(content_of(&open(&disk).unwrap()), Ok(Content::new()));
+
+    remove_file(&disk, Path::new(PATH));
     assert!(PagedFile::open(Arc::new(disk), Path::new(PATH), CACHE_BYTES).unwrap().is_none());
 }
 

@@ -1,4 +1,4 @@
-//! A checkpoint: one write that brings the state file to the last commit. Not here: when it is due (the engine).
+//! A checkpoint: one write that brings the state file to the last commit. Not here: when it is due (`levada_processors`).
 
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;

@@ -18,6 +18,8 @@ use crate::task_error::Halt;
 pub(crate) const GARBAGE_INTERVAL: Duration = Duration::from_secs(1);
 /// The same if they must write changes too.
 const GARBAGE_INTERVAL_WITH_CHANGES: Duration = Duration::from_secs(60);
+/// A checkpoint may copy a page of the file for each key. A page is at most so many times the memory of a key.
+const PAGE_TO_KEY_RATIO: u64 = 16;
 
 /// Whether the owner of the windows has other work.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,7 +65,9 @@ impl Store {
         if state.operator.uncommitted_bytes() > 0 {
             return Ok(Rest::Commit);
         }
-        match self.shared.node.files.check_room(engine, unsaved_bytes) {
+        let file_bytes = state.saved.as_ref().map_or(0, |saved| saved.file.disk_bytes());
+        let copied_bytes = file_bytes.min(PAGE_TO_KEY_RATIO * unsaved_bytes);
+        match self.shared.node.files.check_room(engine, unsaved_bytes + copied_bytes) {
             Ok(()) => self.write_checkpoint(state).map_err(|error| self.wait_for_disk(&error))?,
             Err(error) if is_due => return Err(self.wait_for_disk(&error)),
             Err(_) => return Ok(Rest::Nothing),
@@ -94,7 +98,7 @@ impl Store {
         let saved = match &mut state.saved {
             Some(saved) => saved,
             None => {
-                let file = Arc::new(self.shared.node.files.create(self.log_key(), self.memory.file_cache_bytes())?);
+                let file = self.shared.node.files.create(self.log_key(), self.memory.file_cache_bytes())?;
                 state.operator.set_file(file.clone());
                 state.saved.insert(SavedState { file, offset: None, written_at: Instant::now() })
             }

@@ -11,13 +11,14 @@ use levada_extension::{ModuleWork, Moment};
 use levada_metadata::{StateImage, StateLayout};
 use levada_model::{Backoff, Offset, PartitionIndex, ProcessorName, TopicId, TopicName};
 use levada_partition::PartitionKey;
+use levada_state_file::PagedFile;
 use levada_streams::{Calls, FileError, Operator, OperatorOptions};
 use levada_threads::run_blocking;
 use tokio::sync::{Mutex, Notify, OwnedMappedMutexGuard, OwnedMutexGuard};
 use tokio::time::{Instant, timeout};
 
 use super::commit_note::Note;
-use super::files::{StateFiles, TaskFile};
+use super::files::StateFiles;
 use super::memory::{MemoryShare, MemoryUse};
 use super::place::Place;
 use super::positions::Position;
@@ -109,7 +110,7 @@ pub(crate) struct WindowState {
 
 /// The file of a task, and its last checkpoint.
 pub(crate) struct SavedState {
-    pub(super) file: Arc<TaskFile>,
+    pub(super) file: Arc<PagedFile>,
     /// The offset of its place. None before the first checkpoint, and after one inside a migration.
     pub(super) offset: Option<Offset>,
     pub(super) written_at: Instant,
@@ -318,7 +319,6 @@ impl Store {
         let Some(file) = self.shared.node.files.open(self.log_key(), self.memory.file_cache_bytes())? else {
             return Ok(());
         };
-        let file = Arc::new(file);
         let place = serde_json::from_slice::<Place>(&state.operator.start_from(file.clone())?);
         let place = place.map_err(|_| FileError::Failed("a migration was interrupted".to_owned()))?;
         state.saved = Some(SavedState { file, offset: Some(place.offset), written_at: Instant::now() });
