@@ -17,6 +17,9 @@ use crate::limits::SQL_VALUE_BYTES_MAX;
 use crate::syntax::parse_type;
 use crate::time_order::TEXT_ORDER;
 
+/// A key and its value.
+type Entry = (Vec<u8>, Vec<u8>);
+
 /// Sets that count their calls. A deleted key stays, and scans must pass it.
 #[derive(Default)]
 struct Sets {
@@ -68,7 +71,7 @@ impl Sets {
     }
 
     /// The merged accumulator, and the entries that it lacks.
-    fn merge(&mut self, sql: &SqlAggregator, parts: &[Bytes]) -> (Bytes, Vec<(Vec<u8>, Vec<u8>)>) {
+    fn merge(&mut self, sql: &SqlAggregator, parts: &[Bytes]) -> (Bytes, Vec<Entry>) {
         let mut sets: Vec<_> = parts.iter().filter_map(|part| Some((sql.set_of(part)?, self.of(sql, part)))).collect();
         let largest = sets.iter().map(|(_, entries)| entries.len()).max();
         let merged = sql.merge_with(&group(parts, 0), self).expect("it merges").remove(0);
