@@ -18,14 +18,12 @@ use crate::aggregation::merge::{Queue, merge_by_time};
 use crate::aggregation::{Aggregation, idle_wait};
 use crate::error::ProcessorError;
 use crate::status::writers::PendingRows;
+use crate::steps::keys::ONE_GROUP;
 use crate::steps::outcome::{BatchOutcome, Output, Rejection};
 use crate::steps::regrouped::partition_of;
 use crate::steps::slices::{SLICE, SliceSize};
 use crate::tasks::regroup::time_hold::{HOLD, STEP};
 use crate::tasks::window::output::describe_window;
-
-/// The key of the one group of an aggregate without `GROUP BY`.
-const ONE_GROUP: &str = "[]";
 
 /// All that the jobs of an operator work on.
 pub(super) struct State {

@@ -40,7 +40,7 @@ const TURN_WINDOWS_MIN: usize = 1_000;
 /// The cache of a state file needs only the upper pages of its tree. The operating system caches the others.
 const FILE_CACHE_BYTES_MAX: u64 = 16 << 20;
 /// A group of this size endangers no node, however low the limit is.
-const HARMLESS_GROUP_BYTES: u64 = 1 << 20;
+const HARMLESS_GROUP_BYTES: u64 = 64 << 20;
 
 /// The memory of the windows of all processors.
 pub(crate) struct StateMemory {
@@ -183,16 +183,16 @@ impl MemoryUse {
 
     /// Whether memory is worth a checkpoint that frees `unsaved_bytes`, after `log_bytes` of changes. A checkpoint writes about a
     /// page for each key, so it must be large. It also writes whole groups: one huge group must not cause one after each commit.
-    pub(super) fn needs_checkpoint(&self, unsaved_bytes: u64, log_bytes: u64) -> bool {
-        let all = &self.share.all;
+    pub(super) fn needs_checkpoint(&self, unsaved_bytes: u64, log_bytes: u64, group_bytes: u64) -> bool {
+        let urgent_bytes = (self.limit_with(group_bytes) / 100).saturating_mul(URGENT_PERCENT);
         self.excess_bytes() > 0
             && unsaved_bytes > self.share_bytes() / 2
-            && (log_bytes >= unsaved_bytes / CHANGED_DIVISOR || all.used_bytes() > all.percent(URGENT_PERCENT))
+            && (log_bytes >= unsaved_bytes / CHANGED_DIVISOR || self.share.all.used_bytes() > urgent_bytes)
     }
 
     /// The size of the change log after a checkpoint at which the next one is due.
-    pub(super) fn unsaved_log_bytes_max(&self) -> u64 {
-        self.share.all.limit_bytes / UNSAVED_LOG_DIVISOR
+    pub(super) fn unsaved_log_bytes_max(&self, group_bytes: u64) -> u64 {
+        self.limit_with(group_bytes) / UNSAVED_LOG_DIVISOR
     }
 
     /// The size of its changes at which a task commits at once. Only committed values can leave memory.
@@ -210,6 +210,12 @@ impl MemoryUse {
     /// The size of the cache for its state file.
     pub(super) fn file_cache_bytes(&self) -> usize {
         usize::try_from((self.share_bytes() / 16).min(FILE_CACHE_BYTES_MAX)).expect("it is small")
+    }
+
+    /// The limit by which checkpoints are due, if the largest group has this size. A group that is worth a checkpoint by itself
+    /// returns with its next record, and may be larger than the memory.
+    fn limit_with(&self, group_bytes: u64) -> u64 {
+        if group_bytes > self.share_bytes() / 2 { self.group_bytes_max() } else { self.share.all.limit_bytes }
     }
 
     fn share_bytes(&self) -> u64 {
@@ -278,15 +284,18 @@ mod tests {
     #[test]
     fn a_checkpoint_for_memory_frees_much_and_is_not_repeated_for_small_changes_of_a_huge_group() {
         let tasks = tasks_of(&[1]);
-        for (used, unsaved, log, is_due) in [
-            (700, 700, 200, false),
-            (800, 800, 200, true),
-            (800, 200, 200, false),
-            (900, 900, 10, false),
-            (1_300, 1_300, 10, true),
+        for (used, unsaved, log, group, is_due) in [
+            (700, 700, 200, 0, false),
+            (800, 800, 200, 0, true),
+            (800, 200, 200, 0, false),
+            (900, 900, 10, 0, false),
+            (1_300, 1_300, 10, 100, true),
+            (1_300, 1_300, 10, 1_200, false),
+            (1_300, 1_300, 100, 1_200, true),
+            (80 << 20, 80 << 20, 10, 1_200, true),
         ] {
             tasks[0].count(Some((Role::Task, used)));
-            assert_eq!(tasks[0].needs_checkpoint(unsaved, log), is_due, "{used} {unsaved} {log}");
+            assert_eq!(tasks[0].needs_checkpoint(unsaved, log, group), is_due, "{used} {unsaved} {log} {group}");
         }
     }
 }

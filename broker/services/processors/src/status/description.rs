@@ -293,7 +293,7 @@ pub(crate) fn describe_task(
         restored_bytes: report.restored_bytes,
         standbys: report.standbys,
         waiting: waiting.map(|waiting| TaskWaiting {
-            reason: waiting.reason,
+            reason: in_words_of(spec, &waiting.reason),
             offset: waiting.offset.map(|offset| offset.0),
             attempts: waiting.attempts,
         }),

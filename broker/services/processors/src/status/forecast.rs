@@ -17,7 +17,9 @@ impl Processors {
         }
         let (inputs, is_running) = (inputs(&self.engine.image(), &info.name), info.state == ProcessorState::Running);
         let group = GroupName::of_processor(&info.name);
-        self.engine.forecast(&group, &|reading| select(reading, &inputs, is_running)).await
+        let forecast = self.engine.forecast(&group, &|reading| select(reading, &inputs, is_running)).await;
+        // After a reset or a restore, the group gets the new positions only when the processor runs.
+        Forecast { catch_up_ms: forecast.catch_up_ms.filter(|_| is_running), ..forecast }
     }
 
     /// The processors whose group this node coordinates.

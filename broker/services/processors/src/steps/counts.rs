@@ -6,7 +6,7 @@ use levada_engine::RecordLocation;
 use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
 use serde::{Deserialize, Serialize};
 
-use super::findings::{Findings, Totals, Warning, join_warnings};
+use super::findings::{Fate, Findings, SKIPPED_BY_RULE, Totals, Warning, WarningRule, join_warnings};
 use super::outcome::{BatchOutcome, Flaw};
 
 /// The counts of [`ProcessorTask`](levada_api::ProcessorTask). The names are part of the change log's format.
@@ -69,6 +69,17 @@ impl Counts {
         }
     }
 
+    /// A finding for the dead letters that have none, because an earlier release has counted them. `errors` cannot tell: it also
+    /// counts each further failure of a window.
+    pub(crate) fn missing_findings(&self, change_log: &TopicName) -> Findings {
+        let known = self.findings.omitted().filter(|it| it.fate == Fate::Failed && it.cause != SKIPPED_BY_RULE);
+        let count = self.dead_letters.saturating_sub(known.map(|it| it.count).sum());
+        let cause = "failed, and went to the dead letters before an upgrade: remove the cause, and redrive them";
+        let (location, mut missing) = ((change_log.clone(), PartitionIndex(0), Offset(0)), Findings::default());
+        missing.count(cause, WarningRule::Recent, count, || (location, "each dead letter has its reason".to_owned()));
+        missing
+    }
+
     pub(crate) fn warnings(&self, now: Timestamp) -> impl Iterator<Item = Warning<'_>> {
         self.findings.warnings(Totals { records_in: self.records_in, steps_out: &self.steps_out, now })
     }
@@ -96,4 +107,29 @@ fn is_zero(count: &u64) -> bool {
 
 fn count_within(offsets: &[Offset], range: &Range<Offset>) -> u64 {
     within(offsets, range, |offset| *offset).len() as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use levada_metadata::StateLayout;
+    use levada_model::ProcessorName;
+
+    use super::*;
+
+    #[test]
+    fn dead_letters_without_a_finding_get_one_once() {
+        let log = StateLayout::change_log_name(&ProcessorName::new("p").expect("a name"));
+        let mut counts = Counts { errors: 20, dead_letters: 7, ..Counts::default() };
+        for (cause, count) in [(SKIPPED_BY_RULE, 3), ("failed, and went to the dead letters in d", 1)] {
+            let first = || ((log.clone(), PartitionIndex(0), Offset(0)), String::new());
+            counts.findings.count(cause, WarningRule::Recent, count, first);
+        }
+        let missing = counts.missing_findings(&log);
+        assert_eq!(Vec::from_iter(missing.omitted().map(|it| (it.fate, it.count))), [(Fate::Failed, 6)]);
+        counts.findings.add(&missing);
+        for version in [0, 1] {
+            counts.findings.move_to(version);
+            assert!(counts.missing_findings(&log).is_empty());
+        }
+    }
 }

@@ -19,6 +19,9 @@ const QUOTED_CHARS_MAX: usize = 80;
 /// The same for the reason of a failure, which often ends with its remedy.
 const REASON_CHARS_MAX: usize = 300;
 
+/// The only cause of failed records that have no dead letter.
+pub(crate) const SKIPPED_BY_RULE: &str = "failed, and skipped by on_error";
+
 /// The findings for one version of a document. The names are part of the change log's format.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Findings {

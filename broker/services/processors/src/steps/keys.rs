@@ -13,6 +13,9 @@ use levada_streams::{TIME_MS_MAX, group_key};
 
 use super::outcome::{BatchOutcome, Flaw, FlawKind, InputRecord, Output, RowRole};
 
+/// The key of the one group of an aggregate without `GROUP BY`.
+pub(crate) const ONE_GROUP: &str = "[]";
+
 /// The header of a change with the row that it replaces.
 pub(crate) const OLD_ROW: &str = "old_row";
 /// The group of rows without a key. It is no character.

@@ -347,7 +347,7 @@ impl Task {
     }
 
     /// Completes the new findings for a commit. Returns whether there are any.
-    fn prepare_findings(&mut self, processors: &Processors) -> bool {
+    pub(super) fn prepare_findings(&mut self, processors: &Processors) -> bool {
         let (engine, mut has_any) = (&processors.engine, false);
         for findings in self.sources.iter_mut().map(|it| &mut it.counts.findings).filter(|it| !it.is_empty()) {
             // Reports and change logs go to other nodes.

@@ -100,6 +100,7 @@ impl Work for WindowTask {
         state.note.set_position(task.sources[0].position);
         // Below feature level 9 they are only in the change log, and a new input has a new position.
         task.sources[0].owes_findings = !state.note.counts.findings.is_empty();
+        task.sources[0].counts.findings = state.note.counts.missing_findings(self.store.shared.change_log.name());
         self.modules.clone_from(&state.note.modules);
         drop(state);
         self.delete_read_records(&task.sources[0], processors).await;
@@ -229,6 +230,7 @@ impl WindowTask {
             self.store.write_migration_step(task, processors).await?;
             self.store.tidy(&processors.engine, Load::Busy).await?;
         }
+        task.prepare_findings(processors);
         self.store.commit(task, processors, &self.modules).await?;
         task.plan.log(LogLevel::Info, &format!("task {} continues with {digest} of module {module}", self.store.index));
         Ok(())

@@ -150,11 +150,12 @@ fn list_queries(processors: &[ProcessorInfo]) -> List {
     list
 }
 
-/// Why a query has failed, the warnings of its stages, and what else its result lacks.
+/// Why a query has failed, the warnings of its stages, why its tasks wait, and what else its result lacks.
 fn query_message(failure: Option<&String>, stages: &[&ProcessorInfo], last: &ProcessorInfo) -> Option<String> {
     let mut parts: Vec<&str> = Vec::new();
-    for part in failure.into_iter().chain(stages.iter().filter_map(|stage| stage.warning.as_ref())) {
-        if !parts.contains(&part.as_str()) {
+    let waits = stages.iter().flat_map(|stage| &stage.tasks).filter_map(|task| Some(&task.waiting.as_ref()?.reason));
+    for part in failure.into_iter().chain(stages.iter().filter_map(|stage| stage.warning.as_ref())).chain(waits) {
+        if !parts.iter().any(|known| known.contains(part.as_str())) {
             parts.push(part);
         }
     }

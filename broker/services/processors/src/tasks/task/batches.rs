@@ -21,7 +21,7 @@ use super::source::Batch;
 use super::{Plan, Task, Turn};
 use crate::document::wording::in_words_of;
 use crate::registry::processors::Processors;
-use crate::steps::findings::{WarningRule, short_reason};
+use crate::steps::findings::{SKIPPED_BY_RULE, WarningRule, short_reason};
 use crate::steps::input::Input;
 use crate::steps::outcome::{BatchOutcome, InputRecord, Rejection, StepError};
 use crate::steps::pipeline::SteppedInput;
@@ -162,8 +162,8 @@ impl Task {
         let (location, reason) = ((topic.clone(), *partition, *offset), in_words_of(spec, reason));
         let (named, (timestamp, record)) = match (&spec.on_error.then, record) {
             (Then::Skip, _) => {
-                let (findings, cause) = (&mut self.sources[source].counts.findings, "failed, and skipped by on_error");
-                findings.count(cause, WarningRule::Recent, 1, || (location, short_reason(&reason)));
+                let findings = &mut self.sources[source].counts.findings;
+                findings.count(SKIPPED_BY_RULE, WarningRule::Recent, 1, || (location, short_reason(&reason)));
                 return Ok(());
             }
             (Then::Pause, _) | (_, None) => return Err(Halt::failed(reason)),

@@ -10,6 +10,7 @@ use std::time::Duration;
 use levada_engine::PartitionHandle;
 use levada_model::{Backoff, Offset};
 use levada_partition::Isolation;
+use levada_threads::run_blocking;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
@@ -81,9 +82,13 @@ impl Standby {
     async fn follow(&mut self) -> Result<Infallible, Halt> {
         self.log.refresh().await?;
         self.log.check_available().map_err(|error| Halt::Backoff(error.to_string()))?;
-        if self.store.standby_at.lock().is_none() && self.log.size_bytes() <= self.log_bytes_min {
+        if self.store.standby_at.lock().is_none() && self.is_log_short().await {
             self.store.drop_with_file().await;
-            self.wait_for_log(|log| log.size_bytes() > self.log_bytes_min).await;
+            let mut end = self.log.last_stable_offset();
+            while self.is_log_short().await {
+                self.wait_for_log(|log| log.last_stable_offset() != end).await;
+                end = self.log.last_stable_offset();
+            }
         }
         self.store.standby_at.lock().get_or_insert(Offset(0));
         let mut reader = self.store.begin_reading(&self.processors()?.engine).await?;
@@ -112,6 +117,18 @@ impl Standby {
                 () = reached(has_garbage.then(|| Instant::now() + GARBAGE_INTERVAL)) => {}
             }
         }
+    }
+
+    /// Whether the log needs no standby. Its first segment can have deleted blocks, which only a replica can measure.
+    async fn is_log_short(&self) -> bool {
+        let (bytes, start) = (self.log.size_bytes(), self.log.log_start());
+        let Some(replica) = self.log.replica().filter(|_| bytes > self.log_bytes_min) else {
+            return bytes <= self.log_bytes_min;
+        };
+        let deleted = run_blocking(move || {
+            replica.reader().size_bytes_from(start).map_or(0, |kept| replica.size_bytes().saturating_sub(kept))
+        });
+        bytes.saturating_sub(deleted.await) <= self.log_bytes_min
     }
 
     /// Waits until a commit has made a condition true. A log without commits costs nothing.

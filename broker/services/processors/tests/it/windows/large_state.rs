@@ -6,7 +6,8 @@ mod starts;
 use std::io::{self, IoSlice};
 use std::path::Path;
 
-use levada_harness::Node;
+use levada_engine::Watermarks;
+use levada_harness::{Node, pass, simulate};
 use levada_log::{DiskSpace, File, Storage};
 use parking_lot::Mutex;
 
@@ -80,16 +81,21 @@ async fn a_paused_processor_gives_its_memory_to_one_that_grows() {
 }
 
 #[tokio::test]
-async fn one_key_above_the_limit_stops_its_processor_until_the_limit_is_raised() {
+async fn one_key_above_a_low_limit_continues_without_a_checkpoint_for_each_commit() {
     let broker = Broker::new(1).await;
-    let broker = broker.start_on(broker.disk.restart(), 1 << 20);
+    let broker = broker.start_on(broker.disk.restart(), LIMIT_BYTES);
     produce(&broker, "in", (0..12_000).map(|window| event("hot", window * 10)).collect()).await;
-    put(&broker, aggregating(windowed(TUMBLING, 1_000_000, EmitSpec::Final))).await;
-    let (reason, _) = failed(&broker).await;
-    assert!(reason.contains(r#"single key "hot""#) && reason.contains("--streams-memory-bytes"), "{reason}");
-    let raised = broker.start_on(broker.disk.restart(), u64::MAX);
-    raised.catch_up().await;
-    assert_eq!(raised.total(|task| task.state_entries).await, 12_000);
+    let aggregation = windowed(TUMBLING, 1_000_000, EmitSpec::Final);
+    put(&broker, ProcessorSpec { commit_interval_ms: 1, ..aggregating(aggregation) }).await;
+    broker.catch_up().await;
+    let mut contents = Vec::new();
+    for _ in 0..10 {
+        broker.process("hot@1").await;
+        contents.push(broker.disk.contents(&state_files(&broker.disk)[0]));
+    }
+    contents.dedup();
+    assert!(contents.len() <= 3, "{}", contents.len());
+    assert_eq!(broker.total(|task| task.state_entries).await, 12_000);
 }
 
 /// Each commit is one block of the change log or more, and all changes of a commit were in memory at once.
@@ -137,6 +143,41 @@ async fn a_processor_whose_restore_waits_for_the_disk_can_be_paused_and_reset() 
     assert!(warning.contains("no room for the state file"), "{warning}");
     broker.reset(StartPosition::Latest, false).await.expect("reset");
     assert_eq!(info(&broker).await.warning, None);
+}
+
+#[tokio::test]
+async fn no_checkpoint_is_written_below_the_second_watermark_although_it_would_fit() {
+    let first = with_large_state(1, None).await;
+    let (disk, host) = (first.disk.restart(), first.host.clone());
+    disk.remove(&state_files(&disk)[0]);
+    disk.set_free_bytes(1 << 30);
+    let bench = first.bench.with(disk.clone());
+    let watermarks = Watermarks { warn_free_bytes: None, min_free_bytes: Some(2 << 30) };
+    let engine = Node::open_with_memory(EngineOptions { watermarks, ..bench.options() }, LIMIT_BYTES);
+    let broker = Broker { engine: engine.expect("the engine opens"), bench, disk, host };
+    let warning = pause(&broker, true).await.warning.expect("a warning");
+    assert!(warning.contains("no room for the state file") && state_files(&broker.disk).is_empty(), "{warning}");
+    broker.disk.heal();
+    pause(&broker, false).await;
+    check_state(&broker, 1).await;
+}
+
+#[test]
+fn an_idle_task_removes_expired_windows_from_its_file() {
+    simulate(1, async {
+        Node::set_state_limits(10_000, u64::MAX);
+        let cluster = cluster::start(1, 1).await;
+        let engine = cluster.node(1);
+        put(&engine, aggregating(count())).await;
+        cluster::process(&engine, (0..KEYS).map(|key| event(&format!("k{key}"), 1)).collect()).await;
+        pass(Duration::from_secs(5)).await;
+        cluster::process(&engine, records(LAST_RECORD)).await;
+        let task = info(&engine).await.tasks.remove(0);
+        assert!(task.state_entries > 1 && task.evicted_bytes > 0, "{task:?}");
+        pass(Duration::from_secs(65)).await;
+        let task = info(&engine).await.tasks.remove(0);
+        assert_eq!((task.state_entries, task.evicted_bytes), (1, 0));
+    });
 }
 
 /// A migration of this module adds 100 to each count, and the way back subtracts it.

@@ -124,3 +124,17 @@ fn a_seed_gives_the_same_order_of_outputs_when_many_tasks_stop_together() {
     });
     assert_eq!((first.len(), first), (36, second));
 }
+
+#[test]
+fn a_paused_processor_does_not_keep_up_with_the_lag_of_a_reset() {
+    simulate(1, async {
+        let cluster = start(1, 1).await;
+        let engine = cluster.node(1);
+        put(&engine, aggregating(count())).await;
+        process(&engine, records("a@1")).await;
+        pause(&engine, true).await;
+        reset(&engine).await.expect("it is paused");
+        let info = info(&engine).await;
+        assert_eq!((info.tasks[0].lag, engine.processors.processor_forecast(&info).await.catch_up_ms), (1, None));
+    });
+}

@@ -181,6 +181,23 @@ fn a_standby_that_a_sweep_has_overtaken_begins_again() {
 }
 
 #[test]
+fn blocks_that_a_sweep_has_deleted_do_not_lead_to_standbys() {
+    // A sweep begins at 9 MiB, and the first segment ends at 16 MiB.
+    const LOG_BYTES: u64 = 12 << 20;
+    simulate(7, async {
+        Node::set_state_limits(1 << 30, LOG_BYTES);
+        let cluster = start(3, 1).await;
+        let engine = cluster.node(cluster.leader("in", 0).await);
+        put(&engine, aggregating(final_count())).await;
+        while engine.describe_topic(&me(), &name(STATE)).expect("it exists").partitions[0].size_bytes <= LOG_BYTES {
+            process(&engine, (0..10).map(|key| event(&format!("{key:050000}"), 1)).collect()).await;
+        }
+        pass(Duration::from_secs(3)).await;
+        assert_eq!(task(&engine).await.standbys, []);
+    });
+}
+
+#[test]
 fn a_node_removes_its_file_when_its_replica_moves_away_and_after_a_reset() {
     simulate(6, async {
         let (cluster, worker, engine) = with_standbys(SMALL_MEMORY_BYTES, count()).await;

@@ -5,13 +5,13 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use levada_harness::{me, produce, simulate};
+use levada_harness::{eventually, me, produce, simulate};
 use levada_history::Dice;
 use levada_model::Timestamp;
 use levada_replication::ENTRIES_LEVEL;
 use serde_json::{Value, json};
 
-use super::{crash, current, processor_name, results, run_for, total};
+use super::{at_rest, crash, current, processor_name, results, run_for, total};
 use crate::support::{Cluster, Node, on_one_node, record_at, rows_of, set_streams_memory, sql_request};
 
 /// So the values are read from state files too.
@@ -160,5 +160,32 @@ fn the_extremes_of_a_large_table_follow_its_updates_and_deletes_also_after_power
             assert!(current(&results(&node, "e").await).values().eq(&expected), "wave {wave}");
             assert!(node.rows(EXTREMES).await == expected, "a bounded query after wave {wave}");
         }
+    });
+}
+
+#[test]
+fn a_key_above_the_limit_stops_its_query_until_the_limit_is_raised() {
+    simulate(1, async {
+        set_streams_memory(64 << 20);
+        let cluster = Cluster::start(1).await;
+        let node = cluster.node(1);
+        node.sql(&format!(
+            "{VIEWS}; CREATE STREAM clicks (page STRING) WITH (PARTITIONS=1);
+             CREATE STREAM j AS SELECT v.u FROM v JOIN clicks WITHIN 1 HOUR ON v.page = clicks.page"
+        ))
+        .await;
+        let view = json!({ "page": "hot", "u": "u".repeat(1_000_000) }).to_string();
+        for _ in 0..76 {
+            node.write("v", &[("", &view, 1)]).await;
+        }
+        eventually("it fails", async || node.rows("SHOW QUERIES").await[0]["state"] == "FAILED").await;
+        let message = node.rows("SHOW QUERIES").await[0]["message"].to_string();
+        for part in [r#"join key \"hot\""#, "--streams-memory-bytes", "shorter window or grace period"] {
+            assert!(message.contains(part), "{message}");
+        }
+        set_streams_memory(1 << 30);
+        let node = crash(&cluster).await;
+        at_rest(&node, "j").await;
+        assert_eq!(total(&node, "j", |task| task.state_entries).await, 76);
     });
 }

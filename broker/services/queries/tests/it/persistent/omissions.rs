@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
-use levada_engine::StartPosition;
-use levada_harness::{eventually, me, name, p, simulate};
+use levada_engine::{StartPosition, Watermarks};
+use levada_harness::{eventually, me, name, p, pass, simulate};
 use levada_model::{GroupName, Offset};
 use levada_processors::ProcessorReset;
 use levada_replication::COMMITTED_COUNTS_LEVEL;
@@ -220,5 +221,24 @@ fn a_sum_over_the_updates_of_an_aggregate_warns_unless_it_reads_a_table() {
         for sql in ["SELECT SUM(n) FROM w", "SELECT SUM(n) FROM finals", "SELECT LATEST_BY_OFFSET(n) FROM updates"] {
             assert_eq!(warnings(&node, sql).await, "", "{sql}");
         }
+    });
+}
+
+#[test]
+fn the_message_of_a_query_says_once_why_its_tasks_wait() {
+    simulate(1, async {
+        let watermarks = Watermarks { warn_free_bytes: None, min_free_bytes: Some(2 << 30) };
+        let cluster = Cluster::start_with(1, move |_, options| options.watermarks = watermarks).await;
+        let node = cluster.node(1);
+        node.sql(&format!("{STREAM}; CREATE TABLE w {WINDOWS}; PAUSE w")).await;
+        node.write("s", &[("k", GOOD, 1)]).await;
+        cluster.disk(1).set_free_bytes(1 << 30);
+        pass(Duration::from_secs(2)).await;
+        node.sql("RESUME w").await;
+        pass(Duration::from_secs(2)).await;
+        let waiting = info(&node, "w").await.tasks.remove(0).waiting.expect("the disk is critical");
+        assert_eq!(message(&node, "w").await, waiting.reason);
+        cluster.disk(1).heal();
+        eventually("it continues", async || message(&node, "w").await.is_empty()).await;
     });
 }
