@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Display, Formatter};
+use std::sync::Arc;
 
 use levada_model::{ProcessorName, TopicName};
 use serde::{Deserialize, Serialize};
@@ -30,6 +31,10 @@ pub enum Misfit {
     AheadOfSource(TopicName),
     /// A processor that writes this source does not fit.
     WrongSource(TopicName),
+    /// This sink was restored alone, and it had continued after that backup.
+    RestoredSink(TopicName),
+    /// This source was restored alone, and it had read the earlier topic.
+    RestoredSource(TopicName),
 }
 
 impl Display for Misfit {
@@ -46,7 +51,9 @@ impl Display for Misfit {
                 write!(f, "{topic} was behind in the backup, and may lack rows that are not written again")
             }
             Self::EmptySink(sink) => write!(f, "{sink} had no tier, and lacks all rows from before the restore"),
-            Self::MissesRecords(source) => write!(f, "the backup lacks records of {source} that it had not read yet"),
+            Self::MissesRecords(source) => {
+                write!(f, "it had not read {source} to the end, and the backup lacks any records that were there")
+            }
             Self::AheadOfSource(source) => {
                 write!(
                     f,
@@ -54,11 +61,42 @@ impl Display for Misfit {
                 )
             }
             Self::WrongSource(source) => write!(f, "its source {source} may lack rows or have them twice"),
+            Self::RestoredSink(sink) => write!(f, "{sink} lacks the rows that were written after its backup"),
+            Self::RestoredSource(source) => write!(
+                f,
+                "it reads {source} from the start again, so rows come twice, totals count twice, and records that {source} \
+                 has lost stay in the result"
+            ),
         }
     }
 }
 
 impl Image {
+    /// Notes a misfit of a processor. Returns whether it is new.
+    pub fn add_misfit(&mut self, name: &ProcessorName, misfit: Misfit) -> bool {
+        let mut all = self.misfits.get(name).cloned().unwrap_or_default();
+        let is_new = Arc::make_mut(&mut all).insert(misfit);
+        self.misfits.insert(name.clone(), all);
+        is_new
+    }
+
+    /// Notes a misfit of all processors that the wrong results of these ones reach.
+    pub fn spread_misfits<'a>(&mut self, names: impl Iterator<Item = &'a ProcessorName>) {
+        let processors = self.processors.clone();
+        // A reader that has the rows of an empty sink in its state is right.
+        let is_wrong =
+            |name: &&ProcessorName| self.misfits_of(name).iter().any(|it| !matches!(it, Misfit::EmptySink(_)));
+        let mut wrong: Vec<_> = names.filter(is_wrong).map(|name| &processors[name].spec.sink).collect();
+        while let Some(sink) = wrong.pop() {
+            for (name, reader) in processors.iter().filter(|(_, it)| it.spec.sources.iter().any(|it| it.topic == *sink))
+            {
+                if sink.is_internal() || self.add_misfit(name, Misfit::WrongSource(sink.clone())) {
+                    wrong.push(&reader.spec.sink);
+                }
+            }
+        }
+    }
+
     /// What is wrong with the result of a processor, or of its whole query.
     #[must_use]
     pub fn misfits_of(&self, name: &ProcessorName) -> BTreeSet<Misfit> {
@@ -86,6 +124,9 @@ impl Image {
         let discarded = stages.iter().filter_map(|stage| self.states.get(stage)).find(|it| it.restored.is_some());
         let cause = match discarded {
             Some(_) => "a restore has discarded its state",
+            None if misfits.iter().any(|it| matches!(it, Misfit::RestoredSink(_) | Misfit::RestoredSource(_))) => {
+                "a restore has replaced one of its topics"
+            }
             None => "a restore has not brought back all that it needs",
         };
         if misfits.is_empty() {
@@ -101,7 +142,8 @@ impl Image {
         let sink = &spec.sink;
         let recompute = match spec.sql.query {
             Some(_) => {
-                "DROP the result with DELETE TOPIC and create it again, also the queries that read it".to_owned()
+                "first drop the queries that read it, then DROP the result with DELETE TOPIC, and create them all again"
+                    .to_owned()
             }
             None => format!(
                 "empty the sink with `levada topic truncate {sink}`, and run `levada processor reset {name} --to earliest` while \

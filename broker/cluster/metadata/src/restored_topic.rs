@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_model::{BackupId, Incarnation, LeaderEpoch, NodeId, Offset, TopicId, TopicName};
+use levada_model::{BackupId, Incarnation, LeaderEpoch, NodeId, Offset, ProcessorName, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::replicas::NewReplicas;
-use crate::{Applied, Image, PartitionImage, Refusal, Stage, TierRow, TopicImage};
+use crate::{Applied, Image, Misfit, PartitionImage, Refusal, Stage, TierRow, TopicImage};
 
 /// A new topic whose records are already in the store, or on the disk of one node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -28,6 +28,9 @@ pub struct RestoredTopicSpec {
     pub partitions: Vec<RestoredPartition>,
     /// The node that has the logs of a compacted topic. The incarnation must be live, because a start moves unknown logs aside.
     pub holder: Option<(NodeId, Incarnation)>,
+    /// What the topic leaves wrong in the processors that read or write its name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub misfits: Vec<(ProcessorName, Misfit)>,
 }
 
 /// A partition of a [`RestoredTopicSpec`].
@@ -75,6 +78,11 @@ impl Image {
         if let Some(store) = &mut self.store {
             Arc::make_mut(store).deletions.retain(|(id, _)| *id != spec.id);
         }
+        let unfit: Vec<_> = spec.misfits.iter().filter(|(name, _)| self.processors.contains_key(name)).collect();
+        for (name, misfit) in &unfit {
+            self.add_misfit(name, misfit.clone());
+        }
+        self.spread_misfits(unfit.iter().map(|(name, _)| name));
         Ok(Applied::Done)
     }
 }

@@ -97,8 +97,11 @@ pub(crate) async fn run(
         StoreCommand::TakeOver => connection.client().await?.take_over_store().await?,
         StoreCommand::Forget { .. } => connection.client().await?.forget_store().await?,
         StoreCommand::Backup { wait_ms } => {
-            let backup = connection.client().await?.create_backup(wait_ms).await?;
-            printer.result(&backup, backup_text(&backup))?;
+            let client = connection.client().await?;
+            let backup = client.create_backup(wait_ms).await?;
+            // The backup is made, also if this call fails.
+            let without_tier = client.store().await.map(|store| store.topics_without_tier).unwrap_or_default();
+            printer.result(&backup, backup_text(&backup, &without_tier))?;
             return Ok(if backup.bad_objects.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
         StoreCommand::Verify(command) => return verify::run(command, &connection.client().await?, printer).await,
@@ -169,8 +172,14 @@ fn store_text(store: &Store) -> String {
     text
 }
 
-fn backup_text(Backup { id, time, behind, behind_processors, bad_objects }: &Backup) -> String {
+fn backup_text(
+    Backup { id, time, behind, behind_processors, bad_objects }: &Backup,
+    without_tier: &[String],
+) -> String {
     let mut text = format!("made backup {id}, with the records of tiered topics up to {}", time_text(*time));
+    if !without_tier.is_empty() {
+        text += &format!("\nit has no records of these topics, which have no tier: {}", names(without_tier));
+    }
     if !behind.is_empty() {
         let behind: Vec<_> = behind.iter().map(|it| format!("{}:{}", it.topic, it.partition)).collect();
         text += &format!(

@@ -60,6 +60,11 @@ pub enum ClaimError {
     Contested,
 }
 
+/// The ids of several backups with the requested number.
+#[derive(Debug, Error)]
+#[error("several backups have this number, because each restore counts from 1 again; select one by its id: {}", .0.join(", "))]
+pub struct AmbiguousBackup(pub(crate) Vec<String>);
+
 /// Why a restore failed, or backups could not be listed.
 #[derive(Debug, Error)]
 pub enum RestoreError {
@@ -81,7 +86,10 @@ pub enum RestoreError {
     NoBackups(String),
     /// The store does not have the requested backup.
     #[error("there is no backup {0}; `levada store backups` lists those that exist")]
-    NoSuchBackup(BackupId),
+    NoSuchBackup(String),
+    /// The requested number is that of several backups.
+    #[error(transparent)]
+    Ambiguous(#[from] AmbiguousBackup),
     /// The backup, or objects that it needs, are missing or damaged.
     #[error("{}", explain_damage(*backup, bad))]
     Incomplete {

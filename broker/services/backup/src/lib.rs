@@ -28,13 +28,13 @@ mod service;
 
 pub use backup::BackupMade;
 pub use calls::{BACKUP_WAIT_MAX, StoreDescription};
-pub use error::{BackupError, ClaimError, RestoreError};
+pub use error::{AmbiguousBackup, BackupError, ClaimError, RestoreError};
 pub use levada_metadata::FinishedBackup as BackupSummary;
 pub use levada_metadata::{BadObject, ObjectKind, StoreHealth};
 pub use repair::{Verified, VerifyOptions};
 pub use restore::{
     BehindPartition, RestoreOptions, RestoreProgress, RestoreReport, RestoreStep, UnfitProcessor, list_backups, restore,
 };
-pub use restore_topic::{RestoreTopic, RestoreTopicError};
+pub use restore_topic::{KEEP_EXPIRED_ADVICE, RestoreTopic, RestoreTopicError};
 pub use schedule::BackupOptions;
 pub use service::BackupService;

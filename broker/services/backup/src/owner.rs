@@ -15,7 +15,7 @@ use levada_object_store::names::{self, BackupKind};
 use levada_threads::random_id;
 
 use crate::check::{Check, Depth};
-use crate::error::{BackupError, ClaimError};
+use crate::error::{AmbiguousBackup, BackupError, ClaimError};
 use crate::format::BackupObject;
 
 /// What a cluster saw when it found that it owns its store.
@@ -115,6 +115,17 @@ pub(crate) fn check_floors(objects: &[BackupObject], backup: BackupId) -> Result
     let mut others = objects.iter().filter(|object| object.kind == BackupKind::Floor && object.id != backup);
     let floor = others.rfind(|floor| !is_before(floor.id, backup));
     floor.map_or(Ok(()), |floor| Err(ClaimError::Swept(floor.id)))
+}
+
+/// The backup with this id, or the one with this number that can still be restored.
+pub(crate) fn find_backup(objects: &[BackupObject], text: &str) -> Result<Option<BackupObject>, AmbiguousBackup> {
+    let has_number = |id: BackupId| text.parse() == Ok(id.number) && check_floors(objects, id).is_ok();
+    let backups = objects.iter().filter(|it| it.kind == BackupKind::Backup);
+    let found: Vec<_> = backups.filter(|it| text.parse() == Ok(it.id) || has_number(it.id)).collect();
+    if found.len() > 1 {
+        return Err(AmbiguousBackup(found.iter().map(|it| it.id.to_string()).collect()));
+    }
+    Ok(found.first().copied().copied())
 }
 
 /// Compares by generation and number.

@@ -17,7 +17,7 @@ use futures_util::future::{join_all, try_join_all};
 use levada_engine::NewDirectory;
 use levada_log::{Storage, StorageError};
 use levada_metadata::{FinishedBackup, HealthChange, ObjectKind, StoreImage};
-use levada_model::{BackupId, Clock, ModuleDigest, StoreId, Timestamp};
+use levada_model::{Clock, ModuleDigest, StoreId, Timestamp};
 use levada_object_store::names::BackupKind;
 use levada_object_store::{Entry, Store, StoreError, StoreRoot, Tier};
 use levada_tables::without_objects;
@@ -30,7 +30,7 @@ use crate::check::{Check, Depth, get_module};
 use crate::error::RestoreError;
 use crate::fit::Fit;
 use crate::format::{self, Backup, BackupObject, CALLS_MAX};
-use crate::owner::{check_floors, claim, withdraw};
+use crate::owner::{check_floors, claim, find_backup, withdraw};
 use crate::reach::manifest_facts;
 
 /// What an empty data directory may have: its lock, the folder of a file system's root, the default store, and the metadata
@@ -47,8 +47,8 @@ pub struct RestoreOptions {
     pub store: StoreRoot,
     /// Needed if the URL has several stores.
     pub store_id: Option<StoreId>,
-    /// None: the newest backup.
-    pub backup: Option<BackupId>,
+    /// The id or the number of a backup. None: the newest backup.
+    pub backup: Option<String>,
     /// The file system.
     pub storage: Arc<dyn Storage>,
     /// An empty or missing directory within the storage.
@@ -277,14 +277,17 @@ async fn select_store(root: &StoreRoot, requested: Option<StoreId>) -> Result<St
     }
 }
 
-async fn select_backup(store: &Store, requested: Option<BackupId>) -> Result<BackupObject, RestoreError> {
+async fn select_backup(store: &Store, requested: Option<String>) -> Result<BackupObject, RestoreError> {
     let objects = BackupObject::list(store).await?;
-    let found = objects.iter().rfind(|it| it.kind == BackupKind::Backup && requested.is_none_or(|id| id == it.id));
+    let found = match &requested {
+        Some(text) => find_backup(&objects, text)?,
+        None => objects.iter().rfind(|it| it.kind == BackupKind::Backup).copied(),
+    };
     let Some(object) = found else {
         return Err(requested.map_or_else(|| RestoreError::NoBackups(store.url_of("")), RestoreError::NoSuchBackup));
     };
     check_floors(&objects, object.id)?;
-    Ok(*object)
+    Ok(object)
 }
 
 /// Reads a backup, and checks its objects. The report of the plan has the bad ones.

@@ -5,6 +5,7 @@
 
 mod copy;
 mod error;
+mod misfits;
 mod report;
 mod source;
 
@@ -22,6 +23,7 @@ use tokio::time::timeout;
 
 use self::copy::TopicCopy;
 pub use self::error::RestoreTopicError;
+pub use self::report::KEEP_EXPIRED_ADVICE;
 use self::source::Source;
 use crate::backup::store_of;
 use crate::check::{Check, Depth};
@@ -75,9 +77,10 @@ impl BackupService {
             denied = engine.until_denied(who, check) => return Err(BackupError::Denied(denied).into()),
         };
         let Prepared { spec, logs, mut report } = prepared?;
-        let (id, has_logs) = (spec.id, logs.is_some());
+        let (id, has_logs, unfit) = (spec.id, logs.is_some(), spec.misfits.clone());
         engine.add_restored_topic(who, spec, logs).await?;
         drop(turn);
+        report.warnings.extend(misfits::warnings(&engine.image(), &unfit));
         tracing::info!(topic = %report.topic, source = %report.source, backup = %report.backup, "a topic was restored");
         if has_logs && timeout(REPLICAS_WAIT, engine.wait_for_image(|image| is_replicated(image, id))).await.is_err() {
             let node = engine.node();
@@ -127,6 +130,7 @@ async fn prepare(engine: &EngineHandle, request: &RestoreTopic) -> Result<Prepar
     store.check().await?;
 
     let report = report::describe(engine, request, &source, &topic, &copied, warnings);
+    let misfits = misfits::find(engine, request, &source, copied.iter().any(|it| !it.lost.is_empty())).await;
     let spec = RestoredTopicSpec {
         name: request.name.clone(),
         id,
@@ -135,6 +139,7 @@ async fn prepare(engine: &EngineHandle, request: &RestoreTopic) -> Result<Prepar
         config: topic.config,
         partitions: copied.into_iter().map(|partition| partition.row).collect(),
         holder: None,
+        misfits,
     };
     Ok(Prepared { spec, logs, report })
 }

@@ -51,6 +51,7 @@ impl Draw<'_> {
             config: config.into_iter().collect(),
             partitions: stages.into_iter().map(|stage| self.restored_partition(stage)).collect(),
             holder: self.maybe(|draw| (node, Incarnation(draw.near(incarnation)))),
+            misfits: Vec::new(),
         }
     }
 

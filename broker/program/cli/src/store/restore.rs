@@ -8,7 +8,7 @@ use clap::{ArgGroup, Args};
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 use levada_backup::{RestoreOptions, RestoreProgress, RestoreStep};
 use levada_log::{DiskStorage, Storage};
-use levada_model::{BackupId, SystemClock};
+use levada_model::SystemClock;
 use levada_node::DirectoryLock;
 
 use super::StoreArgs;
@@ -26,9 +26,10 @@ runs, it stops its uploads and backups. To practise, use --dry-run or a copy of 
 pub(crate) struct RestoreCommand {
     #[command(flatten)]
     store: StoreArgs,
-    /// The backup, as `levada store backups` lists it. Without it, the newest one is restored.
+    /// The backup: its id as `levada store backups` lists it, or the number in the middle of the id. Without it, the newest one is
+    /// restored.
     #[arg(long, value_name = "ID")]
-    backup: Option<BackupId>,
+    backup: Option<String>,
     /// A new or empty directory for the first node.
     #[arg(long, value_name = "DIR", required_unless_present = "dry_run")]
     data_dir: Option<PathBuf>,

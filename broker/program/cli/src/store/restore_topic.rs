@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use levada_api::{ErrorCode, RestoreTopic, RestoredTopic};
+use levada_backup::KEEP_EXPIRED_ADVICE;
 use levada_client::Client;
 
 use super::{NAMES_MAX, more_text};
@@ -54,7 +55,9 @@ pub(super) async fn run(
         }
     };
     printer.result(&restored, report_text(&restored))?;
-    restored.warnings.iter().for_each(|warning| note(format!("warning: {warning}")));
+    for warning in &restored.warnings {
+        note(format!("warning: {}", warning.replace(KEEP_EXPIRED_ADVICE, "add --keep-expired")));
+    }
     Ok(ExitCode::SUCCESS)
 }
 

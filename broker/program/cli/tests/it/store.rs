@@ -50,6 +50,7 @@ fn records_leave_the_disk_and_come_back_with_a_restore_that_takes_the_store_over
     assert_eq!(old.levada(&["consume", "orders"]).ok(), "1\n2\n3\n");
     assert!(old.levada(&["topic", "describe", "orders"]).ok().contains("LOCAL START"));
 
+    assert!(old.levada(&["store", "backup"]).ok().contains("which have no tier: clicks"));
     let backup = describe(&old, &["store", "backup"])["id"].as_str().expect("an id").to_owned();
     let text = old.levada(&["store", "describe"]).ok();
     assert!(text.contains(&backup) && text.contains("clicks; backups lack their records"), "{text}");

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use levada_coordinator::SavedGroup;
 use levada_engine::TopicPartition;
 use levada_metadata::{
-    BadObject, Command, FinishedBackup, Image, Misfit, ProcessorSpec, Refusal, ResetImage, SourcePosition, StateLayout,
+    BadObject, Command, FinishedBackup, Image, ProcessorSpec, Refusal, ResetImage, SourcePosition, StateLayout,
     TierRow, TopicImage,
 };
 use levada_model::{ClusterId, ModuleDigest, Offset, PartitionIndex, ProcessorName, StoreId, TopicId};
@@ -58,7 +58,7 @@ impl Plan {
         image.recover(FIRST_NODE, ClusterId(random_id()));
         image.note_restored_states(&backup.image);
         note_misfits(&mut image, fit);
-        report.unfit_processors = list_unfit(&image);
+        report.unfit_processors = list_unfit(&image, fit);
         image.nodes = Arc::default();
         image.deletions.clear();
         let mut trims = Trim::list(fit);
@@ -161,34 +161,19 @@ fn stop_processors(
 fn note_misfits(image: &mut Image, fit: Fit<'_>) {
     let processors = &fit.backup.image.processors;
     for name in processors.keys().filter(|name| !fit.loses_state(name)) {
-        fit.misfits(name).into_iter().for_each(|misfit| _ = add_misfit(image, name, misfit));
+        fit.misfits(name).into_iter().for_each(|misfit| _ = image.add_misfit(name, misfit));
     }
-    // A reader that has the rows of an empty sink in its state is right.
-    let is_wrong =
-        |name: &&ProcessorName| image.misfits_of(name).iter().any(|misfit| !matches!(misfit, Misfit::EmptySink(_)));
-    let mut wrong: Vec<_> = processors.keys().filter(is_wrong).map(|name| &processors[name].spec.sink).collect();
-    while let Some(sink) = wrong.pop() {
-        for (name, reader) in processors.iter().filter(|(_, it)| it.spec.sources.iter().any(|it| it.topic == *sink)) {
-            if sink.is_internal() || add_misfit(image, name, Misfit::WrongSource(sink.clone())) {
-                wrong.push(&reader.spec.sink);
-            }
-        }
-    }
-}
-
-/// Returns whether it is new.
-fn add_misfit(image: &mut Image, name: &ProcessorName, misfit: Misfit) -> bool {
-    let mut all = image.misfits.get(name).cloned().unwrap_or_default();
-    let is_new = Arc::make_mut(&mut all).insert(misfit);
-    image.misfits.insert(name.clone(), all);
-    is_new
+    image.spread_misfits(processors.keys());
 }
 
 /// A query is listed once, with the name of its last stage.
-fn list_unfit(image: &Image) -> Vec<UnfitProcessor> {
+fn list_unfit(image: &Image, fit: Fit<'_>) -> Vec<UnfitProcessor> {
     let names = image.processors.keys().filter(|name| image.stages(name).last() == Some(name));
     names
-        .filter_map(|name| Some(UnfitProcessor { name: name.clone(), warning: image.restore_warning(name)? }))
+        .filter_map(|name| {
+            let is_since_earlier_restore = !fit.loses_state(name) && fit.backup.image.restore_warning(name).is_some();
+            Some(UnfitProcessor { name: name.clone(), warning: image.restore_warning(name)?, is_since_earlier_restore })
+        })
         .collect()
 }
 

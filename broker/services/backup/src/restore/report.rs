@@ -61,6 +61,8 @@ pub struct UnfitProcessor {
     pub name: ProcessorName,
     /// What will be wrong, and the remedy. The processor has the same warning.
     pub warning: String,
+    /// Whether it already had such a warning in the backup.
+    pub is_since_earlier_restore: bool,
 }
 
 /// A tiered partition whose leader did not upload all records in time for the backup.
@@ -162,7 +164,10 @@ impl RestoreReport {
         if self.unfit_processors.is_empty() {
             return writeln!(f, "- All fit the restored topics: no row will be missing, or written twice.");
         }
-        self.unfit_processors.iter().try_for_each(|it| writeln!(f, "- {} does not fit: {}.", it.name, it.warning))
+        self.unfit_processors.iter().try_for_each(|it| {
+            let since = if it.is_since_earlier_restore { " since an earlier restore" } else { "" };
+            writeln!(f, "- {} does not fit{since}: {}.", it.name, it.warning)
+        })
     }
 
     fn write_alternative(&self, f: &mut Formatter<'_>) -> fmt::Result {

@@ -9,6 +9,9 @@ use super::RestoreTopic;
 use super::copy::CopiedPartition;
 use super::source::Source;
 
+/// The end of the warning about expired records. An interface can put the name of its option there.
+pub const KEEP_EXPIRED_ADVICE: &str = "choose to keep expired records";
+
 /// `topic` has the new settings, and `warnings` say how these differ from the backup's.
 pub(super) fn describe(
     engine: &EngineHandle,
@@ -29,25 +32,12 @@ pub(super) fn describe(
     {
         warnings.push(format!(
             "retention.ms soon removes the restored records from before {}; if you need them, restore the topic again, and \
-             choose to keep expired records",
+             {KEEP_EXPIRED_ADVICE}",
             time.to_iso()
         ));
     }
     if config.table.is_some() {
         warnings.push("the Iceberg table is built again, and gets only the records that the topic has".to_owned());
-    }
-    for (name, processor) in &engine.image().processors {
-        if processor.spec.sources.iter().any(|source| source.topic == request.name) {
-            warnings.push(format!(
-                "the processor {name} will read the restored topic from its start, and so repeat its output"
-            ));
-        }
-        if processor.spec.sink == request.name {
-            warnings.push(format!(
-                "the restored topic lacks the rows that the processor {name} has written since the backup; only a reset of \
-                 the processor writes them again"
-            ));
-        }
     }
     let partitions = copied.iter().filter(|it| it.row.stage != Stage::Dropped).map(|it| RestoredOffsets {
         partition: it.index.0,

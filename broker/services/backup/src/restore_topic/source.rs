@@ -10,9 +10,10 @@ use levada_object_store::names::BackupKind;
 use levada_object_store::{Store, StoreError};
 
 use super::{RestoreTopic, RestoreTopicError};
+use crate::error::BackupError;
 use crate::fit::Fit;
 use crate::format::Backup;
-use crate::owner::{Ownership, check_floors};
+use crate::owner::{Ownership, check_floors, find_backup};
 
 /// A topic with a tier in a backup.
 pub(super) struct Source {
@@ -23,7 +24,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// The requested backup, or the newest one in which the topic has a tier.
+    /// The requested backup, or the newest one with records of the topic, or else the newest one in which it has a tier.
     pub(super) async fn find(
         store: &Store,
         ownership: &Ownership,
@@ -31,6 +32,7 @@ impl Source {
     ) -> Result<Self, RestoreTopicError> {
         let name = &request.source;
         let (mut warnings, mut others, mut without_tier) = (Vec::new(), BTreeSet::new(), false);
+        let mut empty: Option<Self> = None;
         for id in select_backups(ownership, request.backup.as_deref())? {
             let backup = match Backup::get(store, id).await {
                 Err(error) if error.is_damage() && request.backup.is_none() => {
@@ -43,17 +45,29 @@ impl Source {
                 others.extend(backup.image.topics.keys().filter(|name| !name.is_internal()).cloned());
                 continue;
             };
-            if backup.image.has_tier(topic.id) {
-                if without_tier {
-                    warnings.push(format!("newer backups have no records of {name}, because it had no tier then"));
-                }
-                let mut source = Self { backup, topic, warnings };
-                if request.backup.is_none() {
-                    source.warn_of_namesake(store, ownership, request).await?;
-                }
-                return Ok(source);
+            if !backup.image.has_tier(topic.id) {
+                without_tier = true;
+                continue;
             }
-            without_tier = true;
+            let mut source = Self { backup, topic, warnings: warnings.clone() };
+            if without_tier {
+                source.warnings.push(format!("newer backups have no records of {name}, because it had no tier then"));
+            }
+            if source.topic.rows().all(|(partition, _)| source.offsets(partition).is_empty()) {
+                source.warnings.push(format!("the restored topic is empty, as {name} is in this backup"));
+                empty.get_or_insert(source);
+                continue;
+            }
+            if let Some(empty) = &empty {
+                source.warnings.push(format!("{name} is empty in newer backups, such as {}", empty.backup.id));
+            }
+            if request.backup.is_none() {
+                source.warn_of_namesake(store, ownership, request).await?;
+            }
+            return Ok(source);
+        }
+        if let Some(source) = empty {
+            return Ok(source);
         }
         let (topic, backup) = (name.clone(), request.backup.clone());
         if without_tier {
@@ -120,14 +134,15 @@ impl Source {
     }
 }
 
-/// The backups to search, newest first. Several generations can have a number: it means the newest such backup.
+/// The backups to search, newest first.
 fn select_backups(ownership: &Ownership, requested: Option<&str>) -> Result<Vec<BackupId>, RestoreTopicError> {
     let objects = &ownership.objects;
     let backups = objects.iter().rev().filter(|object| object.kind == BackupKind::Backup).map(|object| object.id);
     let kept: Vec<_> = backups.take_while(|id| check_floors(objects, *id).is_ok()).collect();
     let Some(text) = requested else { return Ok(kept) };
-    match kept.iter().find(|id| text.parse() == Ok(**id) || text.parse() == Ok(id.number)) {
-        Some(id) => Ok(vec![*id]),
+    let found = find_backup(objects, text).map_err(|error| BackupError::Conflict(error.to_string()))?;
+    match found.filter(|it| kept.contains(&it.id)) {
+        Some(backup) => Ok(vec![backup.id]),
         None => Err(RestoreTopicError::NoBackup { kept }),
     }
 }

@@ -67,6 +67,7 @@ async fn state(site: &Site) -> StoreState {
 /// Checks a backup in a copy of the bucket, which has no faults.
 async fn dry_run(site: &Site, backup: Option<BackupId>) -> Result<RestoreReport, RestoreError> {
     let store = site.bucket.copy().root();
+    let backup = backup.map(String::from);
     restore(RestoreOptions { store, backup, dry_run: true, ..site.restore_options() }, &|_| ()).await
 }
 

@@ -234,7 +234,7 @@ impl Site {
 
     /// The same from any backup.
     pub(crate) async fn restore_with(&self, backup: Option<BackupId>) -> (Self, RestoreReport) {
-        let site = self.empty_site().await;
+        let (site, backup) = (self.empty_site().await, backup.map(String::from));
         let report =
             restore(RestoreOptions { backup, ..site.restore_options() }, &|_| ()).await.expect("it is restored");
         // All that a restore has reported is durable.

@@ -1,6 +1,7 @@
 //! The warnings of a statement about the results of other queries and processors that it names. Not here: those that come from the
 //! records themselves (`warnings`).
 
+use levada_metadata::QuerySpec;
 use levada_model::{Resource, TopicName};
 use levada_processors::{Freshness, to_spec};
 use levada_sql::plan::{ControlAction, PersistentQuery, Plan};
@@ -20,8 +21,8 @@ impl Attempt<'_> {
             Plan::InsertQuery { query, .. } => self.source_warnings(query).await,
             Plan::Describe { declaration, .. } => self.omissions(&declaration.topic).await,
             Plan::Control { action: ControlAction::Resume, name } => {
-                let query = self.find_query(name, None).ok();
-                Vec::from_iter(query.and_then(|query| self.image.restore_warning(query.name())))
+                let query = self.find_query(name, None).ok().map(QuerySpec::name);
+                Vec::from_iter(query.and_then(|name| Some(format!("{name}: {}", self.image.restore_warning(name)?))))
             }
             _ => Vec::new(),
         }

@@ -35,7 +35,8 @@ fn a_restore_at_any_step_of_a_sweep_is_whole_or_fails() {
                 pause = site.bucket.pause_before(call, part);
                 pause.reached().await;
             }
-            let restored = restore(RestoreOptions { backup: Some(first), ..new.restore_options() }, &|_| ()).await;
+            let restored =
+                restore(RestoreOptions { backup: Some(first.to_string()), ..new.restore_options() }, &|_| ()).await;
             drop(pause);
             pass(KEEP / 2).await;
             if is_restored {
@@ -57,7 +58,7 @@ fn a_restore_fails_if_a_whole_sweep_comes_before_its_claim() {
     on_site(1, async |site| {
         let first = two_backups(&site).await;
         let (pause, new) = (site.bucket.pause_before(Call::Put, ".claim"), site.empty_site().await);
-        let options = RestoreOptions { backup: Some(first), ..new.restore_options() };
+        let options = RestoreOptions { backup: Some(first.to_string()), ..new.restore_options() };
         let (restored, ()) = tokio::join!(restore(options, &|_| ()), async {
             pass_sweep().await;
             drop(pause);

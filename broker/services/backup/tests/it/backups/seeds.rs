@@ -54,8 +54,12 @@ async fn check_whole(site: &Site) {
         }
     }
     for id in own.backups.iter().filter(|id| paths.iter().any(|path| path.ends_with(&format!("{id}.json.zst")))) {
-        let options =
-            RestoreOptions { store: bucket.root(), backup: Some(*id), dry_run: true, ..site.restore_options() };
+        let options = RestoreOptions {
+            store: bucket.root(),
+            backup: Some(id.to_string()),
+            dry_run: true,
+            ..site.restore_options()
+        };
         restore(options, &|_| ()).await.unwrap_or_else(|error| panic!("{error}"));
     }
 }

@@ -64,7 +64,7 @@ fn a_topic_that_is_created_again_has_no_old_record_and_an_earlier_backup_has_the
         assert_eq!(paths(&site, ".floor").len(), 1);
         site.back_up().await;
 
-        for (backup, end) in [(Some(earlier), 5), (None, 2)] {
+        for (backup, end) in [(Some(earlier.to_string()), 5), (None, 2)] {
             let new = site.empty_site_on(site.bucket.copy()).await;
             restore(RestoreOptions { backup, ..new.restore_options() }, &|_| ()).await.expect("it is restored");
             new.restart(1).await;

@@ -223,10 +223,10 @@ fn a_sink_comes_back_without_the_open_transaction_before_its_rows_and_a_source_n
             assert_eq!(Vec::from_iter(texts), ["0", "1", "2"], "{policy}");
             delete(&node, "in").await;
             let source = restore_as(&node, "in", "in").await;
-            assert_warns(&source, &["the processor p will read the restored topic from its start"]);
+            assert_warns(&source, &["p does not fit: a restore has replaced one of its topics: it reads in from"]);
             assert_eq!(source.group_offsets, []);
             delete(&node, "out").await;
-            assert_warns(&restore_as(&node, "out", "out").await, &["lacks the rows that the processor p has written"]);
+            assert_warns(&restore_as(&node, "out", "out").await, &["out lacks the rows that were written after"]);
         });
     }
 }
@@ -257,18 +257,36 @@ fn a_request_that_cannot_be_met_says_what_exists_and_creates_nothing() {
             assert_fails(try_restore(&node, request).await, &text);
         }
         assert!(!node.image().topics.contains_key(&name("new")));
+
+        site.kill(1);
+        let (new, _) = site.restore().await;
+        let ids = format!("select one by its id: {first}, {}", new.back_up().await.id);
+        let request = RestoreTopic { backup: Some("1".to_owned()), ..wanted("t", "new") };
+        assert_fails(try_restore(&new.node(1), request).await, &ids);
+        let numbered =
+            |text: &str| RestoreOptions { backup: Some(text.to_owned()), dry_run: true, ..new.restore_options() };
+        assert_fails(restore(numbered("1"), &|_| ()).await, &ids);
+        assert_eq!(restore(numbered("2"), &|_| ()).await.expect("it is whole").backup, second);
+        assert_warns(&restore_as(&new.node(1), "t", "new").await, &["the restored topic is empty"]);
     });
 }
 
 #[test]
-fn a_topic_that_was_created_again_names_the_backup_of_the_earlier_one() {
+fn a_truncated_topic_comes_back_whole_and_one_that_was_created_again_names_the_backup_of_the_earlier_one() {
     on_site(1, async |site| {
         let node = site.node(1);
         let earlier = back_up_three_objects(&site, "delete").await;
+        node.truncate_topic(&me(), &name("t"), vec![(p(0), Offset(30))]).await.expect("it is truncated");
+        let empty = site.back_up().await.id;
+        let restored = restore_as(&node, "t", "whole").await;
+        assert_warns(&restored, &[&format!("t is empty in newer backups, such as {empty}")]);
+        assert_eq!(all(&node, "whole", 0, 0).await, numbered(0..30));
+
         delete(&node, "t").await;
         create(&node, "t", 1, &[]).await;
+        fill(&node, "t", 0, 0..1).await;
         site.back_up().await;
-        assert_warns(&restore_as(&node, "t", "later").await, &[&format!("the backup {earlier} has the earlier topic")]);
+        assert_warns(&restore_as(&node, "t", "later").await, &[&format!("the backup {empty} has the earlier topic")]);
         for (new_name, backup) in [("by-id", earlier.to_string()), ("by-number", earlier.number.to_string())] {
             let request = RestoreTopic { backup: Some(backup), ..wanted("t", new_name) };
             assert_warns(&try_restore(&node, request).await.expect("it is restored"), &[]);

@@ -1,5 +1,6 @@
 //! Backups that lack something, and what the report and the processors then say.
 
+use levada_backup::RestoreTopic;
 use levada_engine::StartPosition;
 use levada_processors::ProcessorReset;
 use tokio::time::Instant;
@@ -51,19 +52,79 @@ fn a_backup_without_states_is_restored_and_the_report_and_resume_say_what_will_b
             let said = unfit(&report, query);
             assert!(said.contains(effect) && said.contains("DROP the result with DELETE TOPIC"), "{said}");
             let lines = sql(&node, &format!("RESUME {query};")).await;
-            assert!(lines.iter().any(|line| line["detail"] == said), "{lines:?}");
+            assert!(lines.iter().any(|line| line["detail"] == format!("{query}: {said}")), "{lines:?}");
         }
         resume_all(&node).await;
         assert_eq!(warning(&node, "named").await.as_deref(), Some(unfit(&report, "named")));
         assert_eq!(warning(&node, "right_sums").await, None);
         let lines = sql(&node, "SELECT * FROM cities;").await;
         assert!(lines.iter().any(|line| line["detail"].as_str().is_some_and(|it| it.contains("since a restore"))));
+        new.back_up().await;
+        let options = levada_backup::RestoreOptions { dry_run: true, ..new.restore_options() };
+        let later = levada_backup::restore(options, &|_| ()).await.expect("it is whole").to_string();
+        assert!(later.contains("named does not fit since an earlier restore"), "{later}");
+        assert!(!report.to_string().contains("an earlier restore"), "{report}");
 
         sql(&node, "DROP TABLE cities DELETE TOPIC; DROP STREAM named DELETE TOPIC;").await;
         sql(&node, &[NAMED, CITIES].concat()).await;
         pass(5 * SECOND).await;
         assert_eq!(number(&node, "SELECT SUM(total) AS n FROM cities").await, 45);
         assert_eq!((warning(&node, "named").await, warning(&node, "cities").await), (None, None));
+    });
+}
+
+/// Deletes a topic, and restores it under its name. Returns the warnings.
+async fn replace_topic(node: &Node, topic: &str) -> Vec<String> {
+    node.delete_topic(&me(), &name(topic)).await.expect("it is deleted");
+    pass(SECOND).await;
+    let request = RestoreTopic {
+        source: name(topic),
+        name: name(topic),
+        backup: None,
+        skips_damaged: false,
+        keeps_expired: false,
+    };
+    node.backup_service.restore_topic(&me(), request).await.expect("it is restored").warnings
+}
+
+#[test]
+fn a_query_whose_sink_or_source_is_restored_alone_says_what_is_wrong_until_a_reset() {
+    on_site(1, async |site| {
+        let node = site.node(1);
+        sql(&node, &[ORDERS, ACCOUNTS, TOTALS].concat()).await;
+        sql(&node, "CREATE TABLE sizes AS SELECT city, COUNT(*) AS n FROM accounts GROUP BY city;").await;
+        create(&node, "out", 1, &[]).await;
+        put(&node, copy("sizes", "out")).await;
+        write_orders(&node, 0..10).await;
+        site.back_up().await;
+        assert_eq!(replace_topic(&node, "totals").await, [""; 0], "it has written nothing since");
+        resume_all(&node).await;
+        write_orders(&node, 10..20).await;
+
+        for (topic, query, effect) in
+            [("totals", "totals", "lacks the rows"), ("accounts", "sizes", "totals count twice")]
+        {
+            let warnings = replace_topic(&node, topic).await;
+            let said = node.image().restore_warning(&called(query)).expect("it is stored");
+            assert!(said.contains(effect) && said.contains("first drop the queries that read it"), "{said}");
+            assert_eq!(warnings, [format!("{query} does not fit: {said}")]);
+            for (statement, text) in [
+                (format!("RESUME {query};"), &*format!("{query}: {said}")),
+                ("SHOW QUERIES;".to_owned(), effect),
+                (format!("SELECT * FROM {query};"), "since a restore"),
+            ] {
+                let lines = sql(&node, &statement).await;
+                assert!(lines.iter().any(|line| line.to_string().contains(text)), "{statement}: {lines:?}");
+                pass(5 * SECOND).await;
+            }
+        }
+        assert!(warning(&node, "out").await.is_some_and(|it| it.contains("its source sizes may lack rows")));
+
+        sql(&node, "PAUSE sizes;").await;
+        let reset = ProcessorReset { start: StartPosition::Earliest, dry_run: false };
+        node.processors.reset_processor(&me(), &called("sizes"), reset).await.expect("it is reset");
+        assert_eq!(replace_topic(&node, "accounts").await, [""; 0], "it has read nothing since its reset");
+        assert_eq!(node.image().restore_warning(&called("sizes")), None);
     });
 }
 

@@ -1,0 +1,65 @@
+//! Which processors do not fit a restored topic, because they have read or written an earlier topic with its name.
+//!
+//! In doubt, a processor does not fit. Not here: the words for that (`levada_metadata::Misfit`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use levada_engine::EngineHandle;
+use levada_metadata::{Image, Misfit, ProcessorSpec, StateLayout};
+use levada_model::{GroupName, ProcessorName, TopicName};
+
+use super::RestoreTopic;
+use super::source::Source;
+use crate::format::Mark;
+
+/// `has_gaps` says whether the copy has skipped objects.
+pub(super) async fn find(
+    engine: &EngineHandle,
+    request: &RestoreTopic,
+    source: &Source,
+    has_gaps: bool,
+) -> Vec<(ProcessorName, Misfit)> {
+    let (image, topic, mut misfits) = (engine.image(), &request.name, Vec::new());
+    let is_whole = !has_gaps && source.backup.positions.behind.iter().all(|(id, _)| *id != source.topic.id);
+    for (name, processor) in &image.processors {
+        let spec = &processor.spec;
+        if spec.sources.iter().any(|it| it.topic == *topic) && has_results(engine, &image, name, spec).await {
+            misfits.push((name.clone(), Misfit::RestoredSource(topic.clone())));
+        }
+        if spec.sink == *topic && !(is_whole && is_as_in_backup(engine, name, source, &request.source).await) {
+            misfits.push((name.clone(), Misfit::RestoredSink(topic.clone())));
+        }
+    }
+    misfits
+}
+
+/// The warnings of these processors, with one for each query.
+pub(super) fn warnings(image: &Image, misfits: &[(ProcessorName, Misfit)]) -> impl Iterator<Item = String> {
+    let names: BTreeSet<_> = misfits.iter().filter_map(|(name, _)| image.stages(name).pop()).collect();
+    names.into_iter().filter_map(|name| Some(format!("{name} does not fit: {}", image.restore_warning(&name)?)))
+}
+
+/// The positions in a deleted topic are gone. So only its state, or else its sink, shows whether a processor has read anything.
+async fn has_results(engine: &EngineHandle, image: &Image, name: &ProcessorName, spec: &ProcessorSpec) -> bool {
+    let names = if spec.has_state() { StateLayout::topic_names(name).to_vec() } else { vec![spec.sink.clone()] };
+    let topics: Vec<_> = names.iter().filter_map(|name| image.topics.get(name)).collect();
+    for topic in &topics {
+        for partition in Vec::from_iter(topic.rows().map(|(partition, _)| partition)) {
+            let mark = Mark::read(engine, topic.id, partition).await;
+            if !mark.is_confirmed || mark.log_start < mark.high_watermark {
+                return true;
+            }
+        }
+    }
+    topics.is_empty()
+}
+
+/// Whether a processor wrote `sink` in the backup, and has not moved since.
+async fn is_as_in_backup(engine: &EngineHandle, name: &ProcessorName, source: &Source, sink: &TopicName) -> bool {
+    let (backup, group) = (&source.backup, GroupName::of_processor(name));
+    let saved = backup.positions.groups.iter().filter(|it| it.name == group).flat_map(|it| it.offsets.iter().cloned());
+    let saved: BTreeMap<_, _> = saved.collect();
+    backup.image.processors.get(name).is_some_and(|it| it.spec.sink == *sink)
+        && backup.image.reset_epoch(name) == engine.image().reset_epoch(name)
+        && engine.positions(&group).await.is_ok_and(|now| now == saved)
+}
