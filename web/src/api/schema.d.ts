@@ -982,7 +982,8 @@ export interface paths {
         put?: never;
         /**
          * Resume a processor
-         * @description A processor that failed tries the same record again.
+         * @description A processor that failed tries the same record again. If a processor does not fit a restored backup, `restore_warning` says what
+         *     will be wrong.
          */
         post: operations["resume_processor"];
         delete?: never;
@@ -1277,10 +1278,32 @@ export interface paths {
         put?: never;
         /**
          * Make a backup
-         * @description It has the metadata, the offsets of groups, and all records of tiered topics that were committed before its `time`. The
-         *     partitions in `behind` are the exceptions. It has no token and no key. `levada store restore` builds a cluster from it.
+         * @description It has the metadata, the offsets of groups, the state of processors, and all records of tiered topics that were committed before
+         *     its `time`. Those in `behind` and `behind_processors` are the exceptions. It has no token and no key. `levada store restore`
+         *     builds a cluster from it.
          */
         post: operations["create_backup"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/store/restore-topic": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Restore one topic from a backup
+         * @description The new topic gets the settings of the topic in the backup, and its own copy of the records, with the same offsets and times.
+         *     The response comes when the copy is complete. Only then does the topic exist, so an interrupted request can be repeated.
+         */
+        post: operations["restore_topic"];
         delete?: never;
         options?: never;
         head?: never;
@@ -2044,6 +2067,8 @@ export interface components {
             bad_objects: components["schemas"]["BadObject"][];
             /** @description The exceptions: partitions whose upload did not finish in time. */
             behind: components["schemas"]["BehindPartition"][];
+            /** @description The processors that a restore would not continue exactly, for example because the node of a task has not answered. */
+            behind_processors: string[];
             /** @description Its id, for `levada store restore --backup`. */
             id: string;
             /**
@@ -2765,7 +2790,7 @@ export interface components {
          * @description The reason of an error. It determines the status, the title, `retryable` and the usual `effect`.
          * @enum {string}
          */
-        ErrorCode: "invalid-json" | "invalid-body" | "invalid-request" | "invalid-parameter" | "unknown-parameter" | "invalid-topic-name" | "invalid-group-name" | "invalid-module-name" | "invalid-processor-name" | "invalid-principal-name" | "invalid-cursor" | "sql-syntax" | "unauthenticated" | "denied" | "cross-site" | "internal-topic" | "internal-group" | "producer-fenced" | "not-found" | "topic-not-found" | "partition-not-found" | "group-not-found" | "unknown-member" | "unknown-subscription" | "transaction-not-found" | "module-not-found" | "processor-not-found" | "node-not-found" | "principal-not-found" | "token-not-found" | "window-not-found" | "no-record" | "method-not-allowed" | "not-acceptable" | "request-timeout" | "topic-exists" | "subscription-exists" | "too-many-subscriptions" | "keyless-records" | "not-compacted" | "damaged-records" | "partition-retiring" | "out-of-order-sequence" | "fenced-instance" | "illegal-generation" | "group-not-empty" | "group-full" | "inconsistent-protocol" | "transaction-ended" | "concurrent-transactions" | "transaction-open" | "module-in-use" | "modules-full" | "modules-off" | "processor-running" | "processor-state-conflict" | "processor-stateless" | "processors-full" | "sql-name-conflict" | "node-in-use" | "rebalance-blocked" | "login-off" | "store-required" | "store-unused" | "store-taken-over" | "store-conflict" | "offset-out-of-range" | "cursor-gone" | "precondition-failed" | "offset-mismatch" | "body-too-large" | "record-too-large" | "transaction-too-large" | "unsupported-media-type" | "unsupported-encoding" | "offset-beyond-end" | "misdirected-request" | "invalid-field" | "integer-too-large" | "unknown-config" | "invalid-config" | "reserved-topic-name" | "invalid-partition-count" | "invalid-replicas" | "invalid-offset" | "no-dead-letters" | "invalid-record" | "key-required" | "record-rejected" | "invalid-module" | "compile-timeout" | "invalid-module-config" | "invalid-batch" | "idempotency-key-reused" | "unknown-producer" | "transactional-ids-full" | "access-full" | "invalid-sql" | "sql-too-large" | "upgrade-required" | "quota-exceeded" | "storage-quota" | "headers-too-large" | "internal" | "unsupported-transfer-encoding" | "starting" | "shutting-down" | "log-fenced" | "disk-low" | "overloaded" | "module-failed" | "module-timeout" | "not-enough-replicas" | "no-leader" | "leader-moved" | "leader-settling" | "no-quorum" | "node-unreachable" | "upgrade-pending" | "coordinator-loading" | "partition-unavailable" | "storage-failed" | "store-unavailable" | "store-damaged" | "store-change-failed" | "compaction-failed";
+        ErrorCode: "invalid-json" | "invalid-body" | "invalid-request" | "invalid-parameter" | "unknown-parameter" | "invalid-topic-name" | "invalid-group-name" | "invalid-module-name" | "invalid-processor-name" | "invalid-principal-name" | "invalid-cursor" | "sql-syntax" | "unauthenticated" | "denied" | "cross-site" | "internal-topic" | "internal-group" | "producer-fenced" | "not-found" | "topic-not-found" | "partition-not-found" | "group-not-found" | "unknown-member" | "unknown-subscription" | "transaction-not-found" | "module-not-found" | "processor-not-found" | "node-not-found" | "principal-not-found" | "token-not-found" | "window-not-found" | "backup-not-found" | "no-record" | "method-not-allowed" | "not-acceptable" | "request-timeout" | "topic-exists" | "subscription-exists" | "too-many-subscriptions" | "keyless-records" | "not-compacted" | "damaged-records" | "partition-retiring" | "out-of-order-sequence" | "fenced-instance" | "illegal-generation" | "group-not-empty" | "group-full" | "inconsistent-protocol" | "transaction-ended" | "concurrent-transactions" | "transaction-open" | "module-in-use" | "modules-full" | "modules-off" | "processor-running" | "processor-state-conflict" | "processor-stateless" | "processors-full" | "sql-name-conflict" | "node-in-use" | "rebalance-blocked" | "login-off" | "store-required" | "store-unused" | "store-taken-over" | "store-conflict" | "offset-out-of-range" | "cursor-gone" | "precondition-failed" | "offset-mismatch" | "body-too-large" | "record-too-large" | "transaction-too-large" | "unsupported-media-type" | "unsupported-encoding" | "offset-beyond-end" | "misdirected-request" | "invalid-field" | "integer-too-large" | "unknown-config" | "invalid-config" | "reserved-topic-name" | "invalid-partition-count" | "invalid-replicas" | "invalid-offset" | "no-dead-letters" | "invalid-record" | "key-required" | "record-rejected" | "invalid-module" | "compile-timeout" | "invalid-module-config" | "invalid-batch" | "idempotency-key-reused" | "unknown-producer" | "transactional-ids-full" | "access-full" | "invalid-sql" | "sql-too-large" | "upgrade-required" | "quota-exceeded" | "storage-quota" | "headers-too-large" | "internal" | "unsupported-transfer-encoding" | "starting" | "shutting-down" | "log-fenced" | "disk-low" | "overloaded" | "module-failed" | "module-timeout" | "not-enough-replicas" | "no-leader" | "leader-moved" | "leader-settling" | "no-quorum" | "node-unreachable" | "upgrade-pending" | "coordinator-loading" | "partition-unavailable" | "storage-failed" | "store-unavailable" | "store-damaged" | "store-change-failed" | "compaction-failed";
         /**
          * @description Records to store and offsets to commit atomically; at least one of the two
          * @example {
@@ -4494,6 +4519,11 @@ export interface components {
             owner: string;
             /** @description The persistent query of which it is a stage; absent if a user has stored the document. */
             query?: components["schemas"]["ProcessorQuery"];
+            /**
+             * @description The part of `warning` that says what a restore has left wrong, and the remedy; absent if the processor fits. Read it before
+             *     you resume the processor.
+             */
+            restore_warning?: string;
             /** @description Its state. */
             state: components["schemas"]["ProcessorState"];
             /**
@@ -4864,7 +4894,7 @@ export interface components {
             errors: number;
             /**
              * Format: int64
-             * @description The memory that the rest of its state would need, which is on disk because of the memory limit.
+             * @description The memory that the rest of its state would need, which is only in its state file because of the memory limit.
              */
             evicted_bytes: number;
             /**
@@ -4872,6 +4902,11 @@ export interface components {
              * @description How often an expression of SQL failed and gave NULL. The processor's `warning` names the causes.
              */
             failed_expressions: number;
+            /**
+             * Format: int64
+             * @description The size of its state file on the disk; 0 without one.
+             */
+            file_bytes: number;
             /**
              * Format: int64
              * @description Number of offsets up to the end, without deleted ones. One more while its stream time is held back, or closed windows
@@ -4910,9 +4945,16 @@ export interface components {
             records_out: number;
             /**
              * Format: int64
+             * @description The bytes of the change log that its last start has read. With a state file or a standby, that is only the end of the log.
+             */
+            restored_bytes: number;
+            /**
+             * Format: int64
              * @description Number of skipped records.
              */
             skipped: number;
+            /** @description The other nodes that keep a copy of its state, so that it continues there quickly. A change log of up to 16 MiB needs none. */
+            standbys: components["schemas"]["TaskStandby"][];
             /**
              * Format: int64
              * @description The memory of its state.
@@ -5488,6 +5530,63 @@ export interface components {
          * @enum {string}
          */
         ResourceWord: "topic" | "group" | "transactional_id" | "module" | "processor" | "cluster";
+        /**
+         * @description A topic to restore from a backup.
+         * @example {
+         *       "new_name": "orders-before",
+         *       "topic": "orders"
+         *     }
+         */
+        RestoreTopic: {
+            /** @description The id of a backup, or the number in the middle of the id. If absent, the newest backup with records of the topic. */
+            backup?: string | null;
+            /** @description If true, the new topic gets `retention.ms` -1, and so keeps the records that have expired since the backup. */
+            keep_expired?: boolean;
+            /** @description The name of the new topic; `topic` if absent. No topic may have it. */
+            new_name?: string | null;
+            /** @description If true, the offsets of missing or damaged objects become gaps. Otherwise such an object fails the request. */
+            skip_damaged?: boolean;
+            /** @description Its name in the backup. */
+            topic: string;
+        };
+        /** @description The restored offsets of a partition. */
+        RestoredOffsets: {
+            /**
+             * Format: int64
+             * @description The offset after the last one. The next new record gets it.
+             */
+            end_offset: number;
+            /**
+             * Format: int32
+             * @description The partition.
+             */
+            partition: number;
+            /**
+             * Format: int64
+             * @description The first offset.
+             */
+            start_offset: number;
+        };
+        /** @description A topic that was restored from a backup. */
+        RestoredTopic: {
+            /** @description The id of the backup. */
+            backup: string;
+            /** @description Where the groups were at the backup. No group has offsets in the new topic. */
+            group_offsets: components["schemas"]["SavedOffset"][];
+            /** @description The restored offsets, by partition. */
+            partitions: components["schemas"]["RestoredOffsets"][];
+            /** @description Its name in the backup. */
+            source: string;
+            /**
+             * Format: int64
+             * @description The time of the backup, in milliseconds since 1970. The topic has the records that were committed before.
+             */
+            time: number;
+            /** @description The name of the new topic. */
+            topic: string;
+            /** @description What the topic lacks, and how it differs from the topic in the backup. */
+            warnings: string[];
+        };
         /** @description How a token is replaced. */
         RotateToken: {
             /**
@@ -5548,6 +5647,21 @@ export interface components {
         SampleList: {
             /** @description The samples, oldest first. */
             samples: components["schemas"]["Sample"][];
+        };
+        /** @description A committed offset of a group in a backup. */
+        SavedOffset: {
+            /** @description The group. */
+            group: string;
+            /**
+             * Format: int64
+             * @description The next offset to read, within the restored offsets.
+             */
+            offset: number;
+            /**
+             * Format: int32
+             * @description The partition.
+             */
+            partition: number;
         };
         /**
          * @description Keeps the rows that meet a condition, and computes columns. In a table, a row that does not meet it becomes a tombstone.
@@ -5941,6 +6055,19 @@ export interface components {
              * @description When it was written, in milliseconds since 1970.
              */
             time: number;
+        };
+        /** @description A copy of a task's state on another node. */
+        TaskStandby: {
+            /**
+             * Format: int64
+             * @description About how many bytes of the change log it has not read yet; 0 if it has read all.
+             */
+            lag_bytes: number;
+            /**
+             * Format: int32
+             * @description The node.
+             */
+            node: number;
         };
         /** @description Why a task cannot continue now. */
         TaskWaiting: {
@@ -15709,6 +15836,158 @@ export interface operations {
                 };
             };
             /** @description `store-unavailable`, `store-change-failed`, `no-quorum` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    restore_topic: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["RestoreTopic"];
+            };
+        };
+        responses: {
+            /** @description The topic is created */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RestoredTopic"];
+                };
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unauthenticated` */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `denied`, `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `backup-not-found`: the backup does not exist, or does not have the topic */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not-acceptable` */
+            406: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `request-timeout` */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `topic-exists`, `store-unused`, `store-required`, `store-taken-over`; `store-conflict`: the topic had no tier, or the backup has expired meanwhile */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `body-too-large`, or the code of another limit */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unsupported-media-type`, `unsupported-encoding` */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid-field`, `reserved-topic-name` */
+            422: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `quota-exceeded` */
+            429: {
+                headers: {
+                    /** @description Seconds until a retry */
+                    "retry-after"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `store-unavailable`, `store-damaged`, `disk-low`, `upgrade-pending`, `no-quorum` or a similar code */
             503: {
                 headers: {
                     [name: string]: unknown;

@@ -51,7 +51,7 @@
     </p>
     <Warnings causes={restored.warnings} />
     {#if restored.group_offsets.length > 0}
-      {@const shown = restored.group_offsets.slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE)}
+      {const shown = $derived(restored.group_offsets.slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE))}
       <p>Groups have no offsets in the new topic. At the backup, they had these:</p>
       <Scroller label="Offsets in the backup">
         <table>
@@ -72,7 +72,9 @@
       <PageButtons bind:page size={PAGE_SIZE} total={restored.group_offsets.length} what="offsets" />
     {/if}
     <div class="actions">
-      <a class="btn go" href={href('topics', restored.topic)} {@attach (link) => link.focus()}>Open the topic</a>
+      <a class="btn go" href={href('topics', restored.topic)} {@attach (link) => link.focus()}>
+        Open the topic
+      </a>
       <button class="btn" onclick={onclose}>Close</button>
     </div>
   {:else}
@@ -90,7 +92,8 @@
         </select>
       </Field>
       <label class="check">
-        <input type="checkbox" bind:checked={keepExpired} />Keep expired records: no time limit for the new topic
+        <input type="checkbox" bind:checked={keepExpired} />Keep expired records: no time limit for the new
+        topic
       </label>
       <label class="check">
         <input type="checkbox" bind:checked={skipDamaged} />Skip damaged objects: readers get a gap
