@@ -18,6 +18,9 @@ use crate::inline::GroupKey;
 
 /// The memory at which one load ends. It is enough for a whole batch of small groups.
 const LOAD_BYTES: usize = WINDOW_PLAN_BYTES_MAX / 2;
+/// After so many keys in a row that are in memory, a load looks no further ahead. A few keys gain nothing from their order, and each
+/// record would be looked up twice.
+const HITS_AHEAD_MAX: usize = 8;
 /// The keys that one read of the index by end gives.
 pub(super) const PAGE_KEYS: usize = 1_024;
 
@@ -210,7 +213,7 @@ impl Store {
             let slot = self.load(&key.into());
             let mean_bytes = self.cache.evicted.memory_bytes().checked_div(self.cache.evicted.groups);
             let count = (LOAD_BYTES / mean_bytes.unwrap_or(GROUP_BYTES)).min(2 * MODULE_CALL_RECORDS_MAX);
-            let mut keys: Vec<_> = next.take(count).filter(|key| self.find(key).is_none()).collect();
+            let mut keys = self.missing_keys(next.take(count));
             keys.sort_unstable();
             self.load_first(keys.iter());
             slot
@@ -232,6 +235,22 @@ impl Store {
         });
         let loaded = self.load_first(page.iter().map(|(_, key)| key).take(PAGE_KEYS));
         page.get(loaded).map_or(range.end, |(bounds, _)| *bounds)
+    }
+
+    /// The first of some keys that are not in memory.
+    fn missing_keys(&self, keys: impl Iterator<Item = GroupKey>) -> Vec<GroupKey> {
+        let (mut missing, mut hits) = (Vec::new(), 0);
+        for key in keys {
+            if self.find(&key).is_none() {
+                missing.push(key);
+                hits = 0;
+            } else if hits == HITS_AHEAD_MAX {
+                break;
+            } else {
+                hits += 1;
+            }
+        }
+        missing
     }
 
     /// Brings the first groups into memory, and returns their number. That is at least one, if there is a key.

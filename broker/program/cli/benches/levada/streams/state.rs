@@ -16,6 +16,7 @@ use crate::measuring::{median, table, temporary_dir, visits};
 const HOT_KEYS: u64 = 10_000;
 /// The keys at each end of an input whose counts are checked.
 const CHECKED_KEYS: usize = 200;
+const INPUTS_PER_CHECKPOINT_MAX: usize = 50;
 /// The small distinct count takes less than a second, so it is the median of so many runs.
 const SMALL_TURNS: usize = 9;
 
@@ -59,11 +60,10 @@ pub(crate) fn measure(keys: u64) {
 
 /// A count by key with all keys in memory, and then with a tenth of the memory that they have needed.
 fn count(input: &Input, keys: u64) {
-    let hot = is_selected("state-hot").then(|| Input::hot(0..keys / 2, keys));
     let mut all = Run::new(MEMORY_BYTES, keys, create_count);
     let in_memory = all.count(input);
     let limit_bytes = all.total("state_bytes") / 10;
-    let hot_in_memory = hot.as_ref().map(|hot| all.count(hot));
+    let hot_in_memory = is_selected("state-hot").then(|| all.count(&Input::hot(0..keys / 2, keys)));
     assert_eq!(all.total("evicted_bytes"), 0, "the baseline has all keys in memory");
     drop(all);
 
@@ -76,10 +76,15 @@ fn count(input: &Input, keys: u64) {
     if is_selected("state-start") {
         tenth = compare_starts(tenth);
     }
-    if let Some((hot, in_memory)) = hot.zip(hot_in_memory) {
+    if let Some(in_memory) = hot_in_memory {
+        let mut inputs = (0..).map(|turn| Input::hot(turn * keys / 10..(turn + 1) * keys / 10, keys));
         // The first checkpoint still writes keys of the earlier input.
-        tenth.count(&Input::hot(keys / 2..keys, keys));
-        tenth.count(&hot).print("… then with 99 % of the records on 10,000 keys", "all in memory", in_memory.rate);
+        tenth.count_to_checkpoint(&mut inputs, &in_memory);
+        tenth.count_to_checkpoint(&mut inputs, &in_memory).print(
+            "… then with 99 % of the records on 10,000 keys",
+            "all in memory",
+            in_memory.rate,
+        );
     }
 }
 
@@ -165,6 +170,21 @@ impl Run {
         let cost = self.add(input);
         self.check_counts(input);
         cost
+    }
+
+    /// Counts inputs of equal size up to the first one with a checkpoint, which shows in the written bytes. Returns their mean cost.
+    fn count_to_checkpoint(&mut self, inputs: &mut impl Iterator<Item = Input>, without_file: &Cost) -> Cost {
+        let mut costs: Vec<Cost> = Vec::new();
+        while costs.last().is_none_or(|last| last.bytes_per_record < 1.5 * without_file.bytes_per_record) {
+            assert!(costs.len() < INPUTS_PER_CHECKPOINT_MAX, "no checkpoint shows");
+            costs.push(self.count(&inputs.next().expect("they do not end")));
+        }
+        let mean = |of: fn(&Cost) -> f64| costs.iter().map(of).sum::<f64>() / costs.len() as f64;
+        Cost {
+            rate: mean(|cost| cost.rate.recip()).recip(),
+            wall_rate: mean(|cost| cost.wall_rate.recip()).recip(),
+            bytes_per_record: mean(|cost| cost.bytes_per_record),
+        }
     }
 
     /// Kills the broker, and starts it again. Returns the CPU time until the next row, and a text with more figures.
