@@ -5,6 +5,7 @@
 
 mod cache;
 mod checkpoint;
+mod compact;
 mod encoding;
 mod end_index;
 mod entries;

@@ -7,7 +7,7 @@ use levada_extension::EntrySet;
 use serde::{Deserialize, Serialize};
 
 use super::cache::{Size, Standing};
-use super::encoding::put_change;
+use super::compact::put_part;
 use super::entries::Layer;
 use super::saved::{OPERATOR_HEAD, STORE_HEAD, end_key, entry_key, group_key, key_after, split_entry_key};
 use super::{Bounds, Part, Slot, Store};
@@ -222,7 +222,7 @@ impl<'a> Checkpoint<'a> {
 
     fn set_group(&mut self, writer: &mut dyn FileWriter, key: &GroupKey, parts: &[&Part]) -> Result<(), FileError> {
         self.value.clear();
-        parts.iter().for_each(|part| put_change(&mut self.value, None, part.bounds, Some(part)));
+        parts.iter().for_each(|part| put_part(&mut self.value, part));
         let old = writer.set(&group_key(key), (!parts.is_empty()).then_some(&self.value))?;
         let old = old.map(|value| self.store.saved.decode_parts(&value)).unwrap_or_default();
         self.groups += Size::of(key, parts.iter().copied());

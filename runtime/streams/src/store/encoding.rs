@@ -1,4 +1,4 @@
-//! The bytes of a part, which are the same in the change log and in the state file, and those of an entry in the change log.
+//! The bytes of parts and entries in the change log.
 
 use bytes::{Buf, BufMut, TryGetError};
 use levada_extension::EntrySet;

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use levada_extension::EntrySet;
 
-use super::encoding::take_change;
+use super::compact::take_part;
 use super::{Bounds, Part};
 use crate::file::{FileError, StateFile};
 use crate::inline::GroupKey;
@@ -98,7 +98,7 @@ impl Saved {
     pub(super) fn decode_parts(&self, mut value: &[u8]) -> Vec<Part> {
         let mut parts = Vec::with_capacity(1);
         while !value.is_empty()
-            && let Continue(part) = self.expect(take_change(&mut value).ok().and_then(|change| change.part))
+            && let Continue(part) = self.expect(take_part(&mut value))
         {
             parts.push(part);
         }

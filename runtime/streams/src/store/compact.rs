@@ -1,0 +1,95 @@
+//! The bytes of a part in the state file. A checkpoint writes most pages of the file again, so its cost follows the file's size. A
+//! count needs 23 bytes here, and 57 in the change log. Not here: those bytes (`encoding`).
+
+use levada_extension::EntrySet;
+use levada_model::Offset;
+
+use super::encoding::flag;
+use super::{Bounds, Origin, Part};
+
+/// The flags of a part.
+const HAS_END: u8 = 1;
+const IS_WINDOW: u8 = 2;
+const IS_IN_SINK: u8 = 4;
+const HAS_ACCUMULATOR: u8 = 8;
+const HAS_ROW_COUNT: u8 = 16;
+const HAS_ENTRIES: u8 = 32;
+
+pub(super) fn put_part(bytes: &mut Vec<u8>, part: &Part) {
+    let Part { bounds, origin, .. } = *part;
+    bytes.push(
+        flag(HAS_END, !bounds.is_endless())
+            | flag(IS_WINDOW, part.is_window)
+            | flag(IS_IN_SINK, part.is_in_sink)
+            | flag(HAS_ACCUMULATOR, part.accumulator.is_some())
+            | flag(HAS_ROW_COUNT, part.row_count > 0)
+            | flag(HAS_ENTRIES, part.entries.is_some()),
+    );
+    put_number(bytes, bounds.start.cast_unsigned());
+    if !bounds.is_endless() {
+        put_number(bytes, bounds.end.wrapping_sub(bounds.start).cast_unsigned());
+    }
+    if let Some(accumulator) = &part.accumulator {
+        put_number(bytes, origin.newest.cast_unsigned());
+        // The row of a join has the largest first offset and input version, which become 0 here.
+        put_number(bytes, origin.first.0.wrapping_add(1));
+        put_number(bytes, origin.last.0.wrapping_sub(origin.first.0));
+        put_number(bytes, origin.input_version.wrapping_add(1).into());
+        put_number(bytes, accumulator.len() as u64);
+        bytes.extend_from_slice(accumulator);
+    }
+    if part.row_count > 0 {
+        put_number(bytes, part.row_count.into());
+    }
+    if let Some(set) = part.entries {
+        put_number(bytes, set.0.get());
+    }
+}
+
+/// None if the bytes are malformed.
+pub(super) fn take_part(rest: &mut &[u8]) -> Option<Part> {
+    let flags = *rest.split_off_first()?;
+    let mut bounds = Bounds::endless(take_number(rest)?.cast_signed());
+    if flags & HAS_END != 0 {
+        bounds.end = bounds.start.wrapping_add(take_number(rest)?.cast_signed());
+    }
+    let mut part =
+        Part { is_window: flags & IS_WINDOW != 0, is_in_sink: flags & IS_IN_SINK != 0, ..Part::empty(bounds) };
+    if flags & HAS_ACCUMULATOR != 0 {
+        let newest = take_number(rest)?.cast_signed();
+        let first = take_number(rest)?.wrapping_sub(1);
+        let last = first.wrapping_add(take_number(rest)?);
+        let input_version = u32::try_from(take_number(rest)?).ok()?.wrapping_sub(1);
+        part.origin = Origin { newest, first: Offset(first), last: Offset(last), input_version };
+        let length = usize::try_from(take_number(rest)?).ok()?;
+        part.accumulator = Some(rest.split_off(..length)?.into());
+    }
+    if flags & HAS_ROW_COUNT != 0 {
+        part.row_count = take_number(rest)?.try_into().ok()?;
+    }
+    if flags & HAS_ENTRIES != 0 {
+        part.entries = Some(EntrySet(take_number(rest)?.try_into().ok()?));
+    }
+    Some(part)
+}
+
+/// Writes seven bits a byte, the lowest first.
+fn put_number(bytes: &mut Vec<u8>, mut number: u64) {
+    while number >= 0x80 {
+        bytes.push(number.to_le_bytes()[0] | 0x80);
+        number >>= 7;
+    }
+    bytes.push(number.to_le_bytes()[0]);
+}
+
+fn take_number(rest: &mut &[u8]) -> Option<u64> {
+    let mut number = 0;
+    for shift in (0..u64::BITS).step_by(7) {
+        let byte = *rest.split_off_first()?;
+        number |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some(number);
+        }
+    }
+    None
+}
