@@ -57,7 +57,7 @@ pub(crate) struct MemoryShare {
     all: Arc<StateMemory>,
     owner: Principal,
     tasks: Total,
-    /// One permit for each turn of the usual size.
+    /// A turn takes one permit or more.
     turns: Semaphore,
 }
 
@@ -90,11 +90,6 @@ impl StateMemory {
         self.grown.notified()
     }
 
-    /// The number of changed windows at which a turn ends.
-    pub(crate) fn turn_windows_max(&self) -> usize {
-        self.windows_per_permit().clamp(TURN_WINDOWS_MIN, limits::WINDOW_PLAN_ROWS_MAX)
-    }
-
     fn is_short(&self) -> bool {
         self.used_bytes() > self.percent(SHORT_PERCENT)
     }
@@ -115,6 +110,13 @@ impl MemoryShare {
         Self { all, owner, tasks: Total::default(), turns: Semaphore::new(PROCESSOR_BATCHES_EACH_MAX) }
     }
 
+    /// The number of changed windows at which a turn ends. Large turns are faster, so few tasks divide all permits among them.
+    pub(crate) fn turn_windows_max(&self) -> usize {
+        let tasks = usize::try_from(self.tasks.count()).unwrap_or(usize::MAX).clamp(1, PROCESSOR_BATCHES_EACH_MAX);
+        let windows = self.all.windows_per_permit().saturating_mul(PROCESSOR_BATCHES_EACH_MAX / tasks);
+        windows.clamp(TURN_WINDOWS_MIN, limits::WINDOW_PLAN_ROWS_MAX)
+    }
+
     /// Waits for the memory of a turn. A turn cannot be smaller than the windows of one record. If they need more than their
     /// part, fewer tasks take turns at once.
     pub(crate) async fn reserve_turn(&self, windows: Windows) -> SemaphorePermit<'_> {
@@ -123,7 +125,7 @@ impl MemoryShare {
             Windows::Hopping { size_ms, advance_ms } => usize::try_from(size_ms / advance_ms).unwrap_or(usize::MAX),
             Windows::Sliding { .. } => limits::WINDOWS_PER_RECORD_MAX,
         };
-        let permits = of_record.max(self.all.turn_windows_max()).div_ceil(self.all.windows_per_permit());
+        let permits = of_record.max(self.turn_windows_max()).div_ceil(self.all.windows_per_permit());
         let permits = u32::try_from(permits.min(PROCESSOR_BATCHES_EACH_MAX)).expect("it is small");
         self.turns.acquire_many(permits).await.expect("it is never closed")
     }

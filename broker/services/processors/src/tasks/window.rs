@@ -362,7 +362,7 @@ impl WindowTask {
         let (aggregation, plan, ahead_ms) = (self.aggregation.clone(), task.plan.clone(), task.sources[0].ahead_ms());
         let (aggregator, inputs, first_input) = (self.load(processors).await?, outputs.clone(), range.start);
         let (counted, position) = (aggregator.clone(), task.sources[0].position.next);
-        let rows_max = self.rows_max.min(processors.memory.turn_windows_max());
+        let rows_max = self.rows_max.min(self.store.shared.node.memory.turn_windows_max());
         let output = self.store.run(self.state().await, &aggregator, moment, move |state, calls| {
             let (outputs, began) = (&outputs[range], work_clock());
             state.operator.set_plan_rows_max(rows_max);
