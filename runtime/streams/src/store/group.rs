@@ -1,0 +1,169 @@
+//! A group and its parts, as values. Not here: where they are kept, and their old values (`store`).
+
+use std::ops::Range;
+
+use levada_extension::{EntrySet, GroupWindow};
+use levada_model::{Offset, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::Parts;
+use crate::inline::{GroupKey, InlineBytes};
+use crate::plan::{Handle, Plan};
+
+/// The times of a part, which identify it in its group. Parts are ordered by their end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(crate) struct Bounds {
+    pub(crate) end: i64,
+    pub(crate) start: i64,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Part {
+    pub(crate) bounds: Bounds,
+    /// False for a part that gives no row itself, such as a pane.
+    pub(crate) is_window: bool,
+    /// Only in an SQL aggregate: whether its last row had a value.
+    pub(crate) is_in_sink: bool,
+    /// Only in an aggregate that subtracts: the rows that the accumulator contains.
+    pub(crate) row_count: u32,
+    pub(crate) origin: Origin,
+    /// None without records.
+    pub(crate) accumulator: Option<InlineBytes>,
+    /// The set that its accumulator has. The set is dropped with the last part that has it.
+    pub(crate) entries: Option<EntrySet>,
+    /// The accumulator that the current plan gives it.
+    pub(crate) planned: Option<Handle>,
+    /// The last run that changed it.
+    pub(crate) run: u64,
+}
+
+/// The records that an accumulator contains. Without padding, a part has 96 bytes, which is a size of the allocator.
+#[derive(Clone, Copy, Debug)]
+#[repr(Rust, packed(4))]
+pub(crate) struct Origin {
+    /// Their latest time.
+    pub(crate) newest: i64,
+    pub(crate) first: Offset,
+    pub(crate) last: Offset,
+    /// The oldest input that they come from. Offsets of an earlier input are those of another topic.
+    pub(crate) input_version: u32,
+}
+
+pub(crate) struct Group {
+    pub(crate) key: GroupKey,
+    /// In order.
+    pub(crate) parts: Parts,
+}
+
+impl Bounds {
+    /// Those of a running aggregate.
+    pub(crate) const ENDLESS: Self = Self::endless(0);
+    /// Less than those of any part.
+    pub(crate) const MIN: Self = Self { start: i64::MIN, end: i64::MIN };
+    /// Greater than those of any part.
+    pub(crate) const MAX: Self = Self::endless(i64::MAX);
+
+    pub(crate) const fn endless(start: i64) -> Self {
+        Self { start, end: i64::MAX }
+    }
+
+    /// All that end in a range of times.
+    pub(crate) fn ending_in(ends: Range<i64>) -> Range<Self> {
+        Self::first_with_end(ends.start)..Self::first_with_end(ends.end)
+    }
+
+    pub(crate) fn is_endless(self) -> bool {
+        self.end == i64::MAX
+    }
+
+    pub(crate) fn window(self) -> Option<GroupWindow> {
+        (self != Self::ENDLESS).then_some(GroupWindow { start: Timestamp(self.start), end: Timestamp(self.end) })
+    }
+
+    pub(crate) fn contains(self, other: Self) -> bool {
+        self.start <= other.start && other.end <= self.end
+    }
+
+    pub(crate) fn first_with_end(end: i64) -> Self {
+        Self { start: i64::MIN, end }
+    }
+}
+
+impl Origin {
+    pub(crate) const NONE: Self =
+        Self { newest: -1, first: Offset(u64::MAX), last: Offset(0), input_version: u32::MAX };
+
+    pub(crate) fn union(self, other: Self) -> Self {
+        Self {
+            newest: self.newest.max(other.newest),
+            first: self.first.min(other.first),
+            last: self.last.max(other.last),
+            input_version: self.input_version.min(other.input_version),
+        }
+    }
+}
+
+impl Part {
+    pub(crate) fn empty(bounds: Bounds) -> Self {
+        Self {
+            bounds,
+            is_window: true,
+            is_in_sink: false,
+            row_count: 0,
+            origin: Origin::NONE,
+            accumulator: None,
+            entries: None,
+            planned: None,
+            run: 0,
+        }
+    }
+
+    pub(crate) fn has_row(&self) -> bool {
+        self.is_window && (self.planned.is_some() || self.accumulator.is_some())
+    }
+
+    /// Its newest accumulator.
+    pub(crate) fn handle(&self, plan: &mut Plan) -> Option<Handle> {
+        self.planned.or_else(|| Some(plan.load(self.accumulator.as_ref()?)))
+    }
+
+    /// The window that consists of these parts.
+    pub(crate) fn merge<'a>(
+        plan: &mut Plan,
+        key: &GroupKey,
+        bounds: Bounds,
+        parts: impl Iterator<Item = &'a Self>,
+    ) -> Self {
+        let (mut origin, mut handles) = (Origin::NONE, Vec::new());
+        for part in parts {
+            origin = origin.union(part.origin);
+            handles.extend(part.handle(plan));
+        }
+        Self { origin, planned: plan.merge_panes(key, handles), ..Self::empty(bounds) }
+    }
+
+    pub(crate) fn add_row(&self, plan: &mut Plan, key: &GroupKey) {
+        let source = self.handle(plan);
+        plan.add_row(key, self.bounds.window(), self.origin.newest, source);
+    }
+
+    pub(crate) fn size(&self) -> usize {
+        self.accumulator.as_ref().map_or(0, |bytes| bytes.len())
+    }
+}
+
+impl Group {
+    pub(crate) fn get(&self, bounds: Bounds) -> Option<&Part> {
+        self.parts.find(bounds).ok().map(|place| &self.parts[place])
+    }
+
+    /// The parts that end in a range of times.
+    pub(crate) fn ending_in(&self, ends: Range<i64>) -> impl DoubleEndedIterator<Item = &Part> {
+        self.parts.range(Bounds::ending_in(ends))
+    }
+
+    /// The number of these parts.
+    pub(crate) fn count_ending_in(&self, ends: Range<i64>) -> usize {
+        self.parts.count(Bounds::ending_in(ends))
+    }
+}
