@@ -7,7 +7,7 @@ mod ranges;
 use bytes::Bytes;
 use levada_model::Timestamp;
 
-use crate::{CallBatch, ModuleCallError, Moment};
+use crate::{CallBatch, ModuleCallError, Moment, StatefulAggregator};
 
 pub use entries::{Entries, EntryAggregator, EntrySet, VisitEntry};
 pub use native::NativeAggregator;
@@ -66,6 +66,11 @@ pub trait Aggregator: Send + Sync {
 
     /// Its calls for groups of any size. Only aggregates of SQL that keep all values of a group have them.
     fn as_entry_aggregator(&self) -> Option<&dyn EntryAggregator> {
+        None
+    }
+
+    /// Itself, if it stands for a stateful module.
+    fn as_stateful(&self) -> Option<&StatefulAggregator> {
         None
     }
 }

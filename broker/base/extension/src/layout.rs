@@ -17,6 +17,7 @@
 //! - `aggregator`: [`Groups::encode`](crate::Groups::encode). [`decode_accumulators`] expects
 //!   [`Groups::fold_answers`](crate::Groups::fold_answers) items for `fold` and one for each group for the other calls.
 //!   [`decode_values`] expects one for each group for `result`.
+//! - `stateful`: [`encode_events`] and [`decode_reactions`], or [`encode_states`] and [`decode_states`].
 //!
 //! A guest's `fault` becomes [`ModuleCallError::Unsupported`](crate::ModuleCallError::Unsupported) or
 //! [`Failed`](crate::ModuleCallError::Failed). Its reason is the guest's, cut to
@@ -26,11 +27,14 @@
 mod decode;
 mod encode;
 mod error;
+mod events;
 mod json;
 
+pub(crate) use decode::at_most;
 pub use decode::{check_verdicts, decode_accumulators, decode_values, decode_verdicts};
 pub use encode::{KeyRecord, Keys};
 pub use error::{ModuleResultError, ModuleResultLimits};
+pub use events::{decode_reactions, decode_states, encode_events, encode_states};
 pub use json::{JsonFormError, decode_json_verdicts, encode_json};
 
 /// The version of the layouts, which is the first byte of each.

@@ -10,6 +10,7 @@ pub mod conformance;
 mod layout;
 mod module;
 mod partitioner;
+mod stateful;
 mod transform;
 
 pub use aggregator::{
@@ -27,7 +28,8 @@ pub use call::{
 };
 pub use layout::{
     JsonFormError, KeyRecord, Keys, LAYOUT_VERSION, ModuleResultError, ModuleResultLimits, check_verdicts,
-    decode_accumulators, decode_json_verdicts, decode_values, decode_verdicts, encode_json,
+    decode_accumulators, decode_json_verdicts, decode_reactions, decode_states, decode_values, decode_verdicts,
+    encode_events, encode_json, encode_states,
 };
 pub use levada_model::json::{JsonPointer, JsonPointerError, JsonPointers};
 pub use module::{
@@ -35,6 +37,9 @@ pub use module::{
     ModuleDigestError, ModuleHost, ModuleJob, ModuleLoadError, ModuleStats, ModuleVersion, ModuleWork, ModuleWorld,
 };
 pub use partitioner::{Murmur2, Partitioner, PartitionerError, check_partitions, murmur2, partition_of_key};
+pub use stateful::{
+    Event, EventRecord, Events, Reaction, Stateful, StatefulAggregator, TopicAliases, Update, check_reactions,
+};
 pub use transform::{
     EmittedRecord, JsonFilter, JsonMap, JsonMapError, JsonTest, MappedValue, OutputRoom, Part, Transform, Verdict,
     Verdicts, check_outputs, is_json_number,

@@ -13,6 +13,7 @@ pub use json_filter::{JsonFilter, is_json_number};
 pub use json_map::{JsonMap, JsonMapError, MappedValue};
 pub use levada_model::JsonTest;
 pub use outputs::{OutputRoom, check_outputs};
+pub(crate) use outputs::{check_timestamp, held};
 
 /// Decides what happens to each record.
 ///

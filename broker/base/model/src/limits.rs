@@ -317,7 +317,7 @@ pub const MODULE_COUNTER_NAME_BYTES_MAX: usize = 64;
 pub const MODULE_CONFIG_BYTES_MAX: usize = 64 << 10;
 /// Longest schema of a module's config.
 pub const MODULE_SCHEMA_BYTES_MAX: usize = 64 << 10;
-/// Most records that a transform may emit for one record.
+/// Most records that a transform may emit for one record, or a stateful module for one event.
 pub const MODULE_EMITTED_RECORDS_MAX: usize = 100;
 /// Most memory of all records that one call emits, including what they share with their inputs.
 pub const MODULE_OUTPUT_BYTES_MAX: usize = 32 << 20;
@@ -325,8 +325,18 @@ pub const MODULE_OUTPUT_BYTES_MAX: usize = 32 << 20;
 pub const MODULE_ANSWER_BYTES_MAX: usize = 32 << 20;
 /// Longest reason that a module may return.
 pub const MODULE_REASON_BYTES_MAX: usize = 1 << 10;
-/// Largest accumulator of an aggregator.
+/// Largest accumulator of an aggregator, and largest state of one key of a stateful module.
 pub const MODULE_ACCUMULATOR_BYTES_MAX: usize = 64 << 10;
+/// Longest trial of a module's version.
+pub const MODULE_TRIAL_MS_MAX: u64 = 24 * 60 * 60 * 1000;
+/// Most events or states in one call of a stateful module.
+pub const STATEFUL_CALL_EVENTS_MAX: usize = 1_024;
+/// Most outputs of a stateful processor, besides its sink.
+pub const STATEFUL_OUTPUTS_MAX: usize = 8;
+/// Timers of one key that may follow each other behind stream time before [`TIMER_STEPS_BEHIND_MAX`] applies.
+pub const TIMERS_BEHIND_FREE: u32 = 1_000;
+/// Most timers that such a row may still need to reach stream time, at the distance of its last two.
+pub const TIMER_STEPS_BEHIND_MAX: i64 = 1_000_000;
 /// Longest name of a processor. It is part of the names of its group and of its transactional ids.
 pub const PROCESSOR_NAME_CHARS_MAX: usize = 200;
 /// Most processors.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub const FIRST_NODE: NodeId = NodeId(1);
 
 /// Says which commands and peer calls this version knows. A version that adds one raises it.
-pub const FEATURE_LEVEL: u32 = 10;
+pub const FEATURE_LEVEL: u32 = 11;
 
 /// From this feature level on, a node may ask a leader to become [final](crate::Leader::is_final).
 pub const EPOCH_START_LEVEL: u32 = 2;
@@ -75,6 +75,13 @@ pub const STATE_BACKUP_LEVEL: u32 = 10;
 
 /// From this feature level on, the metadata know the commands that restore one topic.
 pub const RESTORE_TOPIC_LEVEL: u32 = 10;
+
+/// From this feature level on, the metadata may have modules of the world `stateful`, documents with `stateful`, and sources with a
+/// name, a group key or a time of their own.
+pub const STATEFUL_LEVEL: u32 = 11;
+
+/// From this feature level on, the version of a module may have a trial.
+pub const TRIAL_LEVEL: u32 = 11;
 
 /// All nodes that have ever joined. Removed ones stay, so that no id is given twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -96,7 +96,7 @@ fn check_verdict(item: usize, verdict: &Verdict, limits: &ModuleResultLimits) ->
     }
 }
 
-pub(super) fn at_most(item: usize, part: &'static str, got: usize, max: usize) -> Result<(), ModuleResultError> {
+pub(crate) fn at_most(item: usize, part: &'static str, got: usize, max: usize) -> Result<(), ModuleResultError> {
     match got > max {
         true => Err(ModuleResultError::TooMany { item, part, got, max }),
         false => Ok(()),

@@ -119,6 +119,34 @@ pub enum ModuleResultError {
         /// The timestamp.
         timestamp: Timestamp,
     },
+    /// A timer is beyond the range of times.
+    #[error("the result sets the timer {}; expected milliseconds since 1970, at most 2^53 - 1", .timer.0)]
+    TimerTooLate {
+        /// The timer.
+        timer: Timestamp,
+    },
+    /// The event of a timer has set a timer that is not later, which would fire without end.
+    #[error("the event of the timer {} sets the timer {}; it may only set a later one", .fired.0, .timer.0)]
+    TimerNotLater {
+        /// The timer of the event.
+        fired: Timestamp,
+        /// The new one.
+        timer: Timestamp,
+    },
+    /// Each timer of a key sets the next one, and they are too far behind stream time for their distance.
+    #[error(
+        "the module sets timers without end: each is {step_ms} ms after the last one, and they are {behind_ms} ms behind the stream \
+         time; set a later timer, or stop when the key has no more work"
+    )]
+    TimersWithoutEnd {
+        /// The distance of the last two.
+        step_ms: i64,
+        /// The distance of the last one to stream time minus the grace.
+        behind_ms: i64,
+    },
+    /// A timer has no record whose value an emitted one could copy.
+    #[error(r#"the event of a timer emits a record without a value; give it a value, or "tombstone": true"#)]
+    TimerWithoutValue,
     /// Invalid JSON.
     #[error("the result is invalid: {detail}")]
     Json {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use bytes::Bytes;
-use levada_model::{Header, Timestamp, limits};
+use levada_model::{Header, Offset, PartitionIndex, Timestamp, limits};
 use serde::de::{DeserializeSeed, IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
@@ -12,7 +12,7 @@ use thiserror::Error;
 
 use super::decode::at_most;
 use super::{ModuleResultError, ModuleResultLimits, check_verdicts};
-use crate::{CallBatch, CallRecord, EmittedRecord, Fields, MalformedRecord, Part, Verdict, Verdicts};
+use crate::{CallBatch, CallHeader, EmittedRecord, Fields, MalformedRecord, Part, Verdict, Verdicts};
 
 /// Why a batch has no JSON form.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -33,9 +33,18 @@ pub enum JsonFormError {
     Malformed(#[from] MalformedRecord),
 }
 
+/// A record before it is [shown](show). The headers may be left out if the module does not declare them.
+pub(super) struct RecordParts<'a> {
+    pub(super) key: Option<&'a [u8]>,
+    pub(super) value: Option<&'a [u8]>,
+    pub(super) headers: Vec<CallHeader<'a>>,
+    pub(super) timestamp: Timestamp,
+    pub(super) place: (&'a str, PartitionIndex, Offset),
+}
+
 /// A record as the module receives it, with only the parts that it declares.
 #[derive(Serialize)]
-struct Shown<'a> {
+pub(super) struct Shown<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<Option<&'a str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -68,7 +77,9 @@ enum Judged<'a> {
 /// An emitted record. Missing parts are those of the input.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Written<'a> {
+pub(super) struct Written<'a> {
+    /// Only a stateful module may name an output.
+    pub(super) to: Option<String>,
     #[serde(default, deserialize_with = "present")]
     key: Option<Option<String>>,
     #[serde(borrow, default, deserialize_with = "raw")]
@@ -81,7 +92,7 @@ struct Written<'a> {
 
 /// An array that stops reading after `MAX` items and one more, which shows that there are too many. An item may need a few
 /// bytes in the result, but a hundred in memory.
-struct Few<T, const MAX: usize>(Vec<T>);
+pub(super) struct Few<T, const MAX: usize>(pub(super) Vec<T>);
 
 /// Encodes the batch as JSON for a module that reads `fields`. Values are inserted unchanged. They are checked first, so that
 /// no value can end its own field and add others.
@@ -94,7 +105,15 @@ pub fn encode_json(batch: &CallBatch, fields: Fields) -> Result<String, JsonForm
         if place > 0 {
             text.push(',');
         }
-        let shown = show(&record?, fields, place)?;
+        let record = record?;
+        let parts = RecordParts {
+            key: record.key,
+            value: record.value,
+            headers: if fields.contains(Fields::HEADERS) { record.headers()? } else { Vec::new() },
+            timestamp: record.timestamp,
+            place: (record.topic.as_str(), record.partition, record.offset),
+        };
+        let shown = show(parts, fields, place)?;
         text.push_str(&serde_json::to_string(&shown).expect("texts and numbers can be JSON"));
     }
     text.push(']');
@@ -123,11 +142,11 @@ pub fn decode_json_verdicts(
     Ok(each)
 }
 
-fn json_error(error: serde_json::Error) -> ModuleResultError {
+pub(super) fn json_error(error: serde_json::Error) -> ModuleResultError {
     ModuleResultError::json(error.to_string())
 }
 
-fn show<'a>(record: &CallRecord<'a>, fields: Fields, place: usize) -> Result<Shown<'a>, JsonFormError> {
+pub(super) fn show(record: RecordParts<'_>, fields: Fields, place: usize) -> Result<Shown<'_>, JsonFormError> {
     let mut shown = Shown { key: None, value: None, headers: None, timestamp: None, place: None };
     if fields.contains(Fields::KEY) {
         shown.key = Some(record.key.map(|key| utf8(place, "key", key)).transpose()?);
@@ -138,15 +157,15 @@ fn show<'a>(record: &CallRecord<'a>, fields: Fields, place: usize) -> Result<Sho
     }
     if fields.contains(Fields::HEADERS) {
         let mut headers = Vec::new();
-        for (name, value) in record.headers()? {
+        for (name, value) in record.headers {
             headers.push((name, value.map(|value| utf8(place, "header value", value)).transpose()?));
         }
         shown.headers = Some(headers);
     }
     shown.timestamp = fields.contains(Fields::TIMESTAMP).then_some(record.timestamp.0);
     if fields.contains(Fields::PLACE) {
-        let (topic, partition, offset) = (record.topic.as_str(), record.partition.0, record.offset.0);
-        shown.place = Some(Place { topic, partition, offset });
+        let (topic, partition, offset) = record.place;
+        shown.place = Some(Place { topic, partition: partition.0, offset: offset.0 });
     }
     Ok(shown)
 }
@@ -203,7 +222,10 @@ fn verdict(judged: Judged<'_>) -> Result<Verdict, &'static str> {
     })
 }
 
-fn emitted(written: Written<'_>) -> Result<EmittedRecord, &'static str> {
+pub(super) fn emitted(written: Written<'_>) -> Result<EmittedRecord, &'static str> {
+    if written.to.is_some() {
+        return Err("a transform has no outputs, so its records cannot have `to`");
+    }
     let value = match (written.tombstone, written.value) {
         (true, Some(_)) => return Err("a tombstone has a value"),
         (true, None) => Part::Given(None),
@@ -257,11 +279,11 @@ impl<'de, T: Deserialize<'de>, const MAX: usize> Visitor<'de> for FewVisitor<T, 
 }
 
 /// Distinguishes null from a missing field.
-fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
+pub(super) fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
     T::deserialize(deserializer).map(Some)
 }
 
 /// Distinguishes null from a missing field, for raw JSON.
-fn raw<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawValue>, D::Error> {
+pub(super) fn raw<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawValue>, D::Error> {
     <&RawValue>::deserialize(deserializer).map(Some)
 }

@@ -73,7 +73,7 @@ pub fn check_outputs(batch: &CallBatch, verdicts: &[Verdict]) -> Result<(), Modu
     Ok(())
 }
 
-fn check_timestamp(item: usize, emitted: &EmittedRecord) -> Result<(), ModuleResultError> {
+pub(crate) fn check_timestamp(item: usize, emitted: &EmittedRecord) -> Result<(), ModuleResultError> {
     match emitted.timestamp {
         Part::Given(timestamp) if !u64::try_from(timestamp.0).is_ok_and(|time| time <= limits::JSON_INTEGER_MAX) => {
             Err(ModuleResultError::Timestamp { item, timestamp })
@@ -83,16 +83,17 @@ fn check_timestamp(item: usize, emitted: &EmittedRecord) -> Result<(), ModuleRes
 }
 
 fn held_bytes(Record { key, value, headers }: &Record) -> usize {
-    held(key.as_ref(), value.as_ref(), headers)
+    held(key.as_deref(), value.as_deref(), headers)
 }
 
 fn held_instead(emitted: &EmittedRecord, input: &Record) -> usize {
     let (key, value) = (emitted.key.as_ref().or_else(|| &input.key), emitted.value.as_ref().or_else(|| &input.value));
-    held(key.as_ref(), value.as_ref(), emitted.headers.as_ref().or_else(|| &input.headers))
+    held(key.as_deref(), value.as_deref(), emitted.headers.as_ref().or_else(|| &input.headers))
 }
 
-fn held(key: Option<&Bytes>, value: Option<&Bytes>, headers: &[Header]) -> usize {
-    let mut bytes = RECORD_BYTES + key.map_or(0, Bytes::len) + value.map_or(0, Bytes::len);
+/// The memory of a record with these parts.
+pub(crate) fn held(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[Header]) -> usize {
+    let mut bytes = RECORD_BYTES + key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len);
     for header in headers {
         bytes += HEADER_BYTES + header.name.len() + header.value.as_ref().map_or(0, Bytes::len);
     }

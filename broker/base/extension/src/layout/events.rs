@@ -1,0 +1,144 @@
+//! The JSON form of the calls of a stateful module. `plugins/wit/stateful-0.1.0` describes it.
+
+use bytes::Bytes;
+use levada_model::limits::{
+    MODULE_ACCUMULATOR_BYTES_MAX, MODULE_ANSWER_BYTES_MAX, MODULE_EMITTED_RECORDS_MAX, RECORD_HEADERS_MAX,
+    STATEFUL_CALL_EVENTS_MAX,
+};
+use levada_model::{Timestamp, json};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use super::json::{Few, JsonFormError, RecordParts, Written, emitted, json_error, present, raw, show};
+use super::{ModuleResultError, at_most};
+use crate::{Events, Fields, Part, Reaction, Update, check_reactions};
+
+/// A reaction as the module writes it.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with state, timer or emit")]
+struct Reacted<'a> {
+    #[serde(borrow, default, deserialize_with = "raw")]
+    state: Option<&'a RawValue>,
+    #[serde(default, deserialize_with = "present")]
+    timer: Option<Option<i64>>,
+    #[serde(borrow)]
+    emit: Option<Few<Written<'a>, MODULE_EMITTED_RECORDS_MAX>>,
+}
+
+/// Encodes events for a module that reads `fields` of their records.
+///
+/// # Errors
+/// The first record without a JSON form.
+pub fn encode_events(events: &Events<'_>, fields: Fields) -> Result<String, JsonFormError> {
+    let mut text = Vec::with_capacity(256 * events.events.len());
+    text.push(b'[');
+    for (place, event) in events.events.iter().enumerate() {
+        text.extend_from_slice(if place == 0 { b"{\"key\":" } else { b",{\"key\":" });
+        json::write_string(event.key, &mut text);
+        put_member(&mut text, b",\"time\":", event.time.0);
+        if let Some(state) = event.state {
+            text.extend_from_slice(b",\"state\":");
+            text.extend_from_slice(state);
+        }
+        if let Some(timer) = event.timer {
+            put_member(&mut text, b",\"timer\":", timer.0);
+        }
+        if let Some(record) = event.record {
+            text.extend_from_slice(b",\"source\":");
+            json::write_string(events.names.source_of(record.topic), &mut text);
+            let headers = if fields.contains(Fields::HEADERS) { record.headers } else { &[] };
+            let parts = RecordParts {
+                key: record.key,
+                value: record.value,
+                headers: headers.iter().map(|header| (&*header.name, header.value.as_deref())).collect(),
+                timestamp: event.time,
+                place: (record.topic, record.partition, record.offset),
+            };
+            put_member(&mut text, b",\"record\":", show(parts, fields, place)?);
+        }
+        text.push(b'}');
+    }
+    text.push(b']');
+    Ok(String::from_utf8(text).expect("states and records are checked"))
+}
+
+/// Reads and checks the result of `handle`. States share its memory.
+///
+/// # Errors
+/// The first error in the result.
+pub fn decode_reactions(answer: String, events: &Events<'_>) -> Result<Vec<Reaction>, ModuleResultError> {
+    let answer = Bytes::from(answer);
+    let mut reactions = Vec::with_capacity(events.events.len());
+    for (item, reacted) in read_array::<Reacted<'_>>(&answer)?.into_iter().enumerate() {
+        let state = match reacted.state.map(RawValue::get) {
+            None => Update::Keep,
+            Some("null") => Update::Remove,
+            Some(state) => Update::Set(answer.slice_ref(state.as_bytes())),
+        };
+        let timer = match reacted.timer {
+            None => Update::Keep,
+            Some(None) => Update::Remove,
+            Some(Some(time)) => Update::Set(Timestamp(time)),
+        };
+        let written = reacted.emit.map_or_else(Vec::new, |few| few.0);
+        at_most(item, "records", written.len(), MODULE_EMITTED_RECORDS_MAX)?;
+        let mut emit = Vec::with_capacity(written.len());
+        for mut written in written {
+            let output = written.to.take().map(|name| output_index(events, &name)).transpose()?;
+            let record = emitted(written).map_err(|detail| ModuleResultError::json(detail.to_owned()))?;
+            if let Part::Given(headers) = &record.headers {
+                at_most(item, "headers", headers.len(), RECORD_HEADERS_MAX)?;
+            }
+            emit.push((output, record));
+        }
+        reactions.push(Reaction { state, timer, emit });
+    }
+    check_reactions(events, &reactions)?;
+    Ok(reactions)
+}
+
+/// Encodes the states for `migrate`. Each is JSON text.
+#[must_use]
+pub fn encode_states(states: &[&[u8]]) -> String {
+    format!("[{}]", String::from_utf8_lossy(&states.join(&b',')))
+}
+
+/// Reads and checks the result of `migrate` for `count` states.
+///
+/// # Errors
+/// The first error in the result. Null is one: a function that forgets to return a value must not delete all states.
+pub fn decode_states(answer: String, count: usize) -> Result<Vec<Bytes>, ModuleResultError> {
+    let answer = Bytes::from(answer);
+    let states = read_array::<&RawValue>(&answer)?;
+    if states.len() != count {
+        return Err(ModuleResultError::Count { expected: count, got: states.len() });
+    }
+    let checked = states.into_iter().map(RawValue::get).enumerate().map(|(item, state)| {
+        at_most(item, "bytes of state", state.len(), MODULE_ACCUMULATOR_BYTES_MAX)?;
+        if state == "null" { Err(ModuleResultError::Null { item }) } else { Ok(answer.slice_ref(state.as_bytes())) }
+    });
+    checked.collect()
+}
+
+fn read_array<'a, T: Deserialize<'a>>(answer: &'a [u8]) -> Result<Vec<T>, ModuleResultError> {
+    if answer.len() > MODULE_ANSWER_BYTES_MAX {
+        return Err(ModuleResultError::TooLarge { bytes: answer.len(), bytes_max: MODULE_ANSWER_BYTES_MAX });
+    }
+    serde_json::from_slice::<Few<T, STATEFUL_CALL_EVENTS_MAX>>(answer).map(|few| few.0).map_err(json_error)
+}
+
+fn output_index(events: &Events<'_>, name: &str) -> Result<usize, ModuleResultError> {
+    let outputs = &events.names.outputs;
+    outputs.iter().position(|output| output == name).ok_or_else(|| {
+        let known = if outputs.is_empty() { "none".to_owned() } else { outputs.join(", ") };
+        let name: String = name.chars().take(100).collect();
+        ModuleResultError::json(format!(
+            "it names the output {name:?}, but the processor has {known}; add it to the document's stateful.outputs"
+        ))
+    })
+}
+
+fn put_member(text: &mut Vec<u8>, name: &[u8], value: impl Serialize) {
+    text.extend_from_slice(name);
+    serde_json::to_writer(text, &value).expect("texts and numbers can be JSON");
+}
