@@ -120,6 +120,7 @@ codes! {
     TransactionOpen = "transaction-open", 409, final, "The producer has an open transaction in this partition, and the records do not belong to it.";
     ModuleInUse = "module-in-use", 409, final, "Topics or processors use the module.";
     ModulesFull = "modules-full", 409, final, "The maximum number of modules, or of versions of this module, is reached.";
+    TrialNotPossible = "trial-not-possible", 409, final, "The version cannot be activated with a trial.";
     ModulesOff = "modules-off", 409, final, "Modules are disabled on this broker.";
     ProcessorRunning = "processor-running", 409, final, "The processor is running; pause it first.";
     ProcessorStateConflict = "processor-state-conflict", 409, final, "The change does not fit the state of a processor; pause and reset it first.";

@@ -57,8 +57,8 @@ pub use login::{
 pub use modules::{
     DryRunDifference, DryRunFault, DryRunGroup, DryRunMember, DryRunModule, DryRunOutput, DryRunSide, DryRunTopic,
     DryRunVerdict, Module, ModuleDryRun, ModuleList, ModuleLog, ModuleLogLevel, ModuleLogLine, ModuleStats,
-    ModuleTemplate, ModuleTemplateList, ModuleUse, ModuleUseKind, ModuleVersion, PutModule, VerdictWord, WitFile,
-    WitPackage, WorldWord,
+    ModuleTemplate, ModuleTemplateList, ModuleTrial, ModuleUse, ModuleUseKind, ModuleVersion, PutModule, TrialState,
+    VerdictWord, WitFile, WitPackage, WorldWord,
 };
 pub use problem::{FieldError, Members, Problem, echo};
 pub use processors::{

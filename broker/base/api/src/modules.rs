@@ -74,6 +74,38 @@ pub struct Module {
     pub versions: Vec<ModuleVersion>,
     /// The topics, processors and groups that use any version.
     pub used_by: Vec<ModuleUse>,
+    /// The trial of the last activation; null if that had none.
+    #[serde(default)]
+    pub trial: Option<ModuleTrial>,
+}
+
+/// An activation on trial: a call that fails is repeated with the previous version, which becomes active again if it succeeds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ModuleTrial {
+    /// The version that is tried.
+    pub version: u32,
+    /// The version that repeats failed calls.
+    pub previous: u32,
+    /// Whether it runs, or how it ended.
+    pub state: TrialState,
+    /// When it ends or ended, in milliseconds since 1970.
+    pub ends_at: i64,
+    /// After a rollback: where and how the version failed. The module's own message can quote a record, so only a caller who may
+    /// read the records gets it.
+    #[schema(required = true)]
+    pub reason: Option<String>,
+}
+
+/// The state of a trial.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum TrialState {
+    /// Failed calls are repeated with the previous version.
+    Running,
+    /// Its time is over, and the version stays active.
+    Passed,
+    /// The version failed where the previous one did not. The previous one is active again.
+    RolledBack,
 }
 
 /// One version of a module.
@@ -153,6 +185,18 @@ impl WorldWord {
     }
 }
 
+impl TrialState {
+    /// The value as text.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Passed => "passed",
+            Self::RolledBack => "rolled-back",
+        }
+    }
+}
+
 impl ModuleUseKind {
     /// The value as text.
     #[must_use]
@@ -174,6 +218,9 @@ mod tests {
     fn words_are_those_that_serde_writes() {
         for world in WorldWord::ALL {
             assert_eq!(serde_json::to_value(world).expect("a word"), world.as_str());
+        }
+        for state in [TrialState::Running, TrialState::Passed, TrialState::RolledBack] {
+            assert_eq!(serde_json::to_value(state).expect("a word"), state.as_str());
         }
         for kind in
             [ModuleUseKind::Partitioner, ModuleUseKind::Validator, ModuleUseKind::Processor, ModuleUseKind::Assignor]

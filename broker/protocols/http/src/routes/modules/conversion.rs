@@ -15,6 +15,7 @@ pub(super) fn module(info: ModuleInfo) -> Module {
         active_version: info.active_version,
         versions: info.versions.into_iter().map(version).collect(),
         used_by: info.used_by.into_iter().map(module_use).collect(),
+        trial: None,
     }
 }
 
