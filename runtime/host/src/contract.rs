@@ -1,4 +1,4 @@
-//! The contract `levada:plugin@0.1.0` (`plugins/wit/0.1.0`) for wasmtime: names, types and typed exports.
+//! The contracts `levada:plugin@0.1.0` and `levada:stateful@0.1.0` (`plugins/wit`) for wasmtime: names, types and typed exports.
 
 use levada_extension::{Fields, ModuleCallError, ModuleLoadError, ModuleWorld};
 use levada_model::limits::MODULE_REASON_BYTES_MAX;
@@ -20,13 +20,15 @@ pub(crate) const TRANSFORM: &str = "levada:plugin/transform@0.1.0";
 /// The interface of transforms over JSON.
 pub(crate) const TRANSFORM_JSON: &str = "levada:plugin/transform-json@0.1.0";
 const AGGREGATOR: &str = "levada:plugin/aggregator@0.1.0";
+const STATEFUL: &str = "levada:stateful/stateful@0.1.0";
 /// The interfaces of the extension points.
-const WORLDS: [(&str, ModuleWorld); 5] = [
+const WORLDS: [(&str, ModuleWorld); 6] = [
     (PARTITIONER, ModuleWorld::Partitioner),
     (ASSIGNOR, ModuleWorld::Assignor),
     (TRANSFORM, ModuleWorld::Transform),
     (TRANSFORM_JSON, ModuleWorld::Transform),
     (AGGREGATOR, ModuleWorld::Aggregator),
+    (STATEFUL, ModuleWorld::Stateful),
 ];
 
 /// The result of a module's function that may fail.
@@ -45,6 +47,7 @@ pub(crate) struct Exports {
     pub(crate) transform: Option<Func<(Flat,), GuestResult<Verdicts>>>,
     pub(crate) transform_json: Option<Func<(String, i64, u64), GuestResult<JsonVerdicts>>>,
     pub(crate) aggregator: Option<AggregatorExports>,
+    pub(crate) stateful: Option<StatefulExports>,
 }
 
 /// The functions of an aggregator.
@@ -54,6 +57,12 @@ pub(crate) struct AggregatorExports {
     pub(crate) merge: Func<(Flat,), GuestResult<Flat>>,
     pub(crate) subtract: Func<(Flat, Flat), GuestResult<Flat>>,
     pub(crate) migrate: Func<(u32, Flat), GuestResult<Flat>>,
+}
+
+/// The functions of a stateful module.
+pub(crate) struct StatefulExports {
+    pub(crate) handle: Func<(String, i64, u64), GuestResult<String>>,
+    pub(crate) migrate: Func<(u32, String), GuestResult<String>>,
 }
 
 /// `module.description`.
@@ -245,6 +254,12 @@ impl Exports {
                     migrate: exports.func(AGGREGATOR, "migrate")?,
                 })
             })?,
+            stateful: exports.in_world(STATEFUL, |exports| {
+                Ok(StatefulExports {
+                    handle: exports.func(STATEFUL, "handle")?,
+                    migrate: exports.func(STATEFUL, "migrate")?,
+                })
+            })?,
         })
     }
 
@@ -255,6 +270,7 @@ impl Exports {
             (self.assign.is_some(), ModuleWorld::Assignor),
             (self.transform.is_some() || self.transform_json.is_some(), ModuleWorld::Transform),
             (self.aggregator.is_some(), ModuleWorld::Aggregator),
+            (self.stateful.is_some(), ModuleWorld::Stateful),
         ];
         worlds.into_iter().filter_map(|(exported, world)| exported.then_some(world)).collect()
     }

@@ -3,6 +3,7 @@
 mod aggregator;
 mod assignor;
 mod partitioner;
+mod stateful;
 mod transform;
 
 use std::sync::{Arc, Weak};
@@ -11,7 +12,7 @@ use std::time::Duration;
 use levada_extension::{
     Aggregator, Assignor, CallBatch, LogLevel, LogPage, ModuleBusy, ModuleCallError, ModuleConfigError,
     ModuleDescription, ModuleJob, ModuleLoadError, ModuleStats, ModuleVersion, ModuleWork, ModuleWorld, Moment,
-    Partitioner, StopCause, Transform,
+    Partitioner, Stateful, StopCause, Transform,
 };
 use levada_model::limits::{
     MODULE_CALL_BYTES_MAX, MODULE_CALL_MS_MAX, MODULE_CALL_RECORD_US_MAX, MODULE_CALL_RECORDS_MS_MAX,
@@ -155,6 +156,10 @@ impl ModuleVersion for Version {
 
     fn aggregator(&self, config: &str) -> Result<Arc<dyn Aggregator>, ModuleConfigError> {
         self.extension(ModuleWorld::Aggregator, config).map(aggregator::aggregator)
+    }
+
+    fn stateful(&self, config: &str) -> Result<Arc<dyn Stateful>, ModuleConfigError> {
+        self.extension(ModuleWorld::Stateful, config).map(stateful::stateful)
     }
 
     fn dry_run(&self) -> Result<Arc<dyn ModuleVersion>, ModuleLoadError> {

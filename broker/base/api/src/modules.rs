@@ -29,6 +29,8 @@ pub enum WorldWord {
     Transform,
     /// Computes a value from the records of a group.
     Aggregator,
+    /// Handles records and timers, with a state for each key.
+    Stateful,
 }
 
 /// The result of an upload.
@@ -156,6 +158,10 @@ pub struct WitPackage {
     pub package: String,
     /// Its files, the binary formats of arguments and results, and test vectors.
     pub files: Vec<WitFile>,
+    /// The files of the package `levada:stateful@0.1.0`, which depends on this one.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub stateful_files: Vec<WitFile>,
 }
 
 /// A file of the interface.
@@ -171,7 +177,7 @@ pub struct WitFile {
 
 impl WorldWord {
     /// All kinds.
-    pub const ALL: [Self; 4] = [Self::Transform, Self::Partitioner, Self::Assignor, Self::Aggregator];
+    pub const ALL: [Self; 5] = [Self::Transform, Self::Partitioner, Self::Assignor, Self::Aggregator, Self::Stateful];
 
     /// The value as text.
     #[must_use]
@@ -181,6 +187,7 @@ impl WorldWord {
             Self::Assignor => "assignor",
             Self::Transform => "transform",
             Self::Aggregator => "aggregator",
+            Self::Stateful => "stateful",
         }
     }
 }

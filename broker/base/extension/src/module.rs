@@ -26,7 +26,7 @@ pub use levada_model::{ModuleDigest, ModuleDigestError, ModuleWorld};
 pub use refusal::{ModuleBusy, ModuleConfigError, ModuleLoadError};
 pub use report::{HostUsage, LogLevel, LogLine, LogPage, ModuleStats};
 
-use crate::{Aggregator, Assignor, Partitioner, Transform};
+use crate::{Aggregator, Assignor, Partitioner, Stateful, Transform};
 
 /// A job for one of a host's threads.
 pub type ModuleJob = Box<dyn FnOnce() + Send>;
@@ -121,6 +121,12 @@ pub trait ModuleVersion: Send + Sync {
     /// # Errors
     /// If the module is not an aggregator, or rejects the config.
     fn aggregator(&self, config: &str) -> Result<Arc<dyn Aggregator>, ModuleConfigError>;
+
+    /// Creates a stateful module from the module. The host checks its results. Blocks.
+    ///
+    /// # Errors
+    /// If the module is not stateful, or rejects the config.
+    fn stateful(&self, config: &str) -> Result<Arc<dyn Stateful>, ModuleConfigError>;
 
     /// A copy of the module for one dry run. It has its own new instances, log and statistics, and limits instructions instead
     /// of time. The same calls in the same order have the same results, logs and statistics on every machine. Drop it after the

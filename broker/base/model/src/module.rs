@@ -29,6 +29,8 @@ pub enum ModuleWorld {
     Transform,
     /// It aggregates records.
     Aggregator,
+    /// It handles records and timers, with a state for each key.
+    Stateful,
 }
 
 impl ModuleDigest {
@@ -95,6 +97,7 @@ impl ModuleWorld {
             Self::Assignor => "assignor",
             Self::Transform => "transform",
             Self::Aggregator => "aggregator",
+            Self::Stateful => "stateful",
         }
     }
 }

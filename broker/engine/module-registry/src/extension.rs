@@ -7,7 +7,7 @@ use std::time::Duration;
 use levada_engine_errors::ModuleError;
 use levada_extension::{
     Aggregator, Assignor, CallBatch, ModuleBusy, ModuleCallError, ModuleConfigError, ModuleDigest, ModuleVersion,
-    ModuleWork, Partitioner, Transform, Verdict,
+    ModuleWork, Partitioner, Stateful, Transform, Verdict,
 };
 use levada_model::{ModuleRef, limits};
 use levada_threads::boxed;
@@ -40,6 +40,12 @@ impl FromModule for dyn Transform {
 impl FromModule for dyn Aggregator {
     fn create(version: &dyn ModuleVersion, _: &ModuleRef, config: &str) -> Result<Arc<Self>, ModuleConfigError> {
         version.aggregator(config)
+    }
+}
+
+impl FromModule for dyn Stateful {
+    fn create(version: &dyn ModuleVersion, _: &ModuleRef, config: &str) -> Result<Arc<Self>, ModuleConfigError> {
+        version.stateful(config)
     }
 }
 

@@ -1,6 +1,8 @@
 //! A module host without WebAssembly: its modules are JSON documents. Like the real host, it runs them on its own threads and
 //! returns typed errors. A module's behaviour depends on its document, its config and the text of the records.
 
+mod stateful;
+
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::io;
@@ -14,11 +16,14 @@ use levada_extension::{
     Aggregator, Assignment, Assignor, AssignorError, AssignorInput, CallBatch, EmittedRecord, Fields, Groups,
     HostUsage, Keys, LogLevel, LogLine, LogPage, ModuleBusy, ModuleCallError, ModuleConfigError, ModuleDescription,
     ModuleDigest, ModuleHost, ModuleJob, ModuleLoadError, ModuleStats, ModuleVersion, ModuleWork, ModuleWorld,
-    NativeAggregator, Part, Partitioner, RangeAssignor, StopCause, TopicPartition, Transform, Verdict, Verdicts,
+    NativeAggregator, Part, Partitioner, RangeAssignor, Stateful, StopCause, TopicPartition, Transform, Verdict,
+    Verdicts,
 };
 use levada_model::{PartitionIndex, Timestamp};
 use parking_lot::{Condvar, Mutex};
 use serde_json::{Value, json};
+
+pub use stateful::{stateful_fn, stateful_module};
 
 /// The name of the threads that run modules.
 const THREAD: &str = "module";
@@ -217,6 +222,10 @@ impl ModuleVersion for Version {
     fn aggregator(&self, config: &str) -> Result<Arc<dyn Aggregator>, ModuleConfigError> {
         self.configured(ModuleWorld::Aggregator, config)?;
         Ok(Arc::new(Counting(NativeAggregator::Count.build(), self.document.clone())))
+    }
+
+    fn stateful(&self, config: &str) -> Result<Arc<dyn Stateful>, ModuleConfigError> {
+        self.configured(ModuleWorld::Stateful, config).map(stateful::checked)
     }
 
     fn dry_run(&self) -> Result<Arc<dyn ModuleVersion>, ModuleLoadError> {

@@ -17,6 +17,6 @@ pub struct ModuleDescription {
     pub fields: Fields,
     /// The JSON Schema (2020-12) of its config, as JSON text; none accepts every config.
     pub config_schema: Option<String>,
-    /// The version of its accumulators. Only for aggregators.
+    /// The version of its accumulators or states. Only for aggregators and stateful modules.
     pub state_version: u32,
 }

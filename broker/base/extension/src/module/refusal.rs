@@ -81,7 +81,7 @@ pub enum ModuleLoadError {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ModuleConfigError {
     /// The module does not implement this world.
-    #[error("the module is not a {world}")]
+    #[error("the module is not {}", with_article(*.world))]
     World {
         /// The requested world.
         world: ModuleWorld,
@@ -137,5 +137,15 @@ impl From<ModuleConfigError> for ModuleCallError {
             | ModuleConfigError::Schema { .. }
             | ModuleConfigError::Refused { .. }) => Self::Failed { reason: error.to_string() },
         }
+    }
+}
+
+fn with_article(world: ModuleWorld) -> &'static str {
+    match world {
+        ModuleWorld::Partitioner => "a partitioner",
+        ModuleWorld::Assignor => "an assignor",
+        ModuleWorld::Transform => "a transform",
+        ModuleWorld::Aggregator => "an aggregator",
+        ModuleWorld::Stateful => "a stateful module",
     }
 }

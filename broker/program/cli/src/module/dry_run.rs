@@ -265,6 +265,11 @@ fn output_text(output: &DryRunOutput) -> String {
 }
 
 fn world(text: &str) -> Result<WorldWord, String> {
-    let found = WorldWord::ALL.into_iter().find(|world| world.as_str() == text);
-    found.ok_or_else(|| "expected transform, partitioner, assignor or aggregator".to_owned())
+    match WorldWord::ALL.into_iter().find(|world| world.as_str() == text) {
+        Some(WorldWord::Stateful) => Err("a stateful module runs only in a processor, which has its keys and its clock; use \
+                                          `levada module test MODULE.wasm --processor DOCUMENT.json`, or `levada processor dry-run`"
+            .to_owned()),
+        Some(world) => Ok(world),
+        None => Err("expected transform, partitioner, assignor or aggregator".to_owned()),
+    }
 }

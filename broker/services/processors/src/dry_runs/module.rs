@@ -61,6 +61,11 @@ pub(crate) async fn dry_run_module(
     request: DryRun,
 ) -> Result<DryRunReport, ModuleError> {
     let group = match (request.world, &request.input) {
+        (ModuleWorld::Stateful, _) => {
+            let detail = "a stateful module runs only in a processor, which has its keys and its clock; \
+                          use the dry run of a processor (POST /v1/processors/{processor}/dry-run)";
+            return Err(ModuleError::DryRun(detail.to_owned()));
+        }
         (ModuleWorld::Assignor, DryRunInput::Group { members, topics }) => Some(AssignorRun::new(members, topics)?),
         (ModuleWorld::Assignor, DryRunInput::Records(_) | DryRunInput::Topic { .. }) => {
             let detail = "a dry run of an assignor needs members and topics, not records";
@@ -219,6 +224,7 @@ impl ModuleRun {
                 let group = self.group.as_ref().expect("a dry run of an assignor has a group");
                 group.call(version, &self.config)?.map(DryRunOutput::Assignment)
             }
+            ModuleWorld::Stateful => unreachable!("the request was rejected"),
         };
         Ok((output, faults))
     }

@@ -38,6 +38,7 @@ pub(super) fn worlds(worlds: &[ModuleWorld]) -> Vec<WorldWord> {
             ModuleWorld::Assignor => WorldWord::Assignor,
             ModuleWorld::Transform => WorldWord::Transform,
             ModuleWorld::Aggregator => WorldWord::Aggregator,
+            ModuleWorld::Stateful => WorldWord::Stateful,
         })
         .collect()
 }
@@ -48,6 +49,7 @@ pub(super) fn world(word: WorldWord) -> ModuleWorld {
         WorldWord::Assignor => ModuleWorld::Assignor,
         WorldWord::Transform => ModuleWorld::Transform,
         WorldWord::Aggregator => ModuleWorld::Aggregator,
+        WorldWord::Stateful => ModuleWorld::Stateful,
     }
 }
 

@@ -14,13 +14,13 @@ const PACKAGE: &str = "levada:plugin@0.1.0";
 const PLAIN: &str = "text/plain; charset=utf-8";
 
 macro_rules! files {
-    ($($name:literal),+ $(,)?) => {
-        [$(($name, include_str!(concat!("../../../../../../plugins/wit/0.1.0/", $name)))),+]
+    ($folder:literal: $($name:literal),+ $(,)?) => {
+        [$(($name, include_str!(concat!("../../../../../../plugins/wit/", $folder, "/", $name)))),+]
     };
 }
 
 /// The files of the package. The first one declares it; the others follow it, so that all of them together are one WIT file too.
-const WIT: [(&str, &str); 7] = files![
+const WIT: [(&str, &str); 7] = files!["0.1.0":
     "types.wit",
     "module.wit",
     "transform.wit",
@@ -31,7 +31,7 @@ const WIT: [(&str, &str); 7] = files![
 ];
 
 /// What WIT cannot describe: the layout of the bytes, and examples of them.
-const LAYOUTS: [(&str, &str); 6] = files![
+const LAYOUTS: [(&str, &str); 6] = files!["0.1.0":
     "layouts.md",
     "vectors/answers.json",
     "vectors/batch.json",
@@ -40,6 +40,9 @@ const LAYOUTS: [(&str, &str); 6] = files![
     "vectors/verdicts.json",
 ];
 
+/// The package of stateful modules, and the JSON form of their calls.
+const STATEFUL: [(&str, &str); 2] = files!["stateful-0.1.0": "stateful.wit", "events.md"];
+
 /// The routes of this file.
 pub(super) fn routes() -> ApiRouter {
     ApiRouter::default().route(operation!(package)).route(operation!(file))
@@ -47,9 +50,12 @@ pub(super) fn routes() -> ApiRouter {
 
 /// Read the contract of modules
 ///
-/// As text: the whole WIT package in one file, for `wit-bindgen` and similar tools
+/// As text: the whole WIT package `levada:plugin` in one file, for `wit-bindgen` and similar tools
 /// (`curl http://127.0.0.1:8080/v1/wit > levada.wit`). As `application/json`: each file, with the layouts of the bytes and test
 /// vectors for them.
+///
+/// Stateful modules have a second package, which depends on the first. Save `/v1/wit/stateful.wit` in a folder, and the text of
+/// `/v1/wit` as `deps/plugin.wit` in that folder.
 #[utoipa::path(get, path = "/v1/wit", operation_id = "read_wit", tag = "Modules",
     responses((status = 200, description = "The contract", content(
         (String = "text/plain"),
@@ -60,12 +66,9 @@ async fn package(_: OpenEngine, _: NoParams, headers: HeaderMap) -> Result<Respo
         let texts: Vec<&str> = WIT.iter().map(|(_, text)| *text).collect();
         return Ok(plain(texts.join("\n")));
     }
-    let files = WIT.iter().chain(&LAYOUTS).map(|(name, text)| WitFile {
-        name: (*name).to_owned(),
-        path: format!("/v1/wit/{}", file_name(name)),
-        text: (*text).to_owned(),
-    });
-    Ok(Json(WitPackage { package: PACKAGE.to_owned(), files: files.collect() }).into_response())
+    let files = WIT.iter().chain(&LAYOUTS).map(described).collect();
+    let stateful_files = STATEFUL.iter().map(described).collect();
+    Ok(Json(WitPackage { package: PACKAGE.to_owned(), files, stateful_files }).into_response())
 }
 
 /// Read one file of the contract
@@ -76,12 +79,16 @@ async fn package(_: OpenEngine, _: NoParams, headers: HeaderMap) -> Result<Respo
         (status = 404, description = "`not-found`: the contract has no such file"),
     ))]
 async fn file(_: OpenEngine, FilePath(requested): FilePath, _: NoParams) -> Result<Response, ProblemResponse> {
-    let found = WIT.iter().chain(&LAYOUTS).find(|(name, _)| file_name(name) == requested);
+    let found = WIT.iter().chain(&LAYOUTS).chain(&STATEFUL).find(|(name, _)| file_name(name) == requested);
     let (_, text) = found.ok_or_else(|| {
         let detail = format!("the contract has no file {:?}; GET /v1/wit lists all files", echo(&requested));
         Problem::new(ErrorCode::NotFound, detail)
     })?;
     Ok(plain((*text).to_owned()))
+}
+
+fn described(&(name, text): &(&str, &str)) -> WitFile {
+    WitFile { name: name.to_owned(), path: format!("/v1/wit/{}", file_name(name)), text: text.to_owned() }
 }
 
 /// The name of a file without its folder.
@@ -102,18 +109,18 @@ mod tests {
 
     #[test]
     fn all_files_of_the_contract_are_served_with_different_names() {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../plugins/wit/0.1.0");
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../plugins/wit");
         let mut existing = BTreeSet::new();
-        for entry in std::fs::read_dir(&folder)
-            .expect("the folder")
-            .chain(std::fs::read_dir(folder.join("vectors")).expect("the folder"))
-        {
+        let folders = ["0.1.0", "0.1.0/vectors", "stateful-0.1.0"];
+        let folders = folders.map(|name| std::fs::read_dir(folder.join(name)).expect("the folder"));
+        for entry in folders.into_iter().flatten() {
             let path = entry.expect("an entry").path();
             if path.is_file() {
                 existing.insert(path.file_name().expect("a name").to_str().expect("text").to_owned());
             }
         }
-        let served: Vec<_> = WIT.iter().chain(&LAYOUTS).map(|(name, _)| file_name(name).to_owned()).collect();
+        let served: Vec<_> =
+            WIT.iter().chain(&LAYOUTS).chain(&STATEFUL).map(|(name, _)| file_name(name).to_owned()).collect();
         assert_eq!(served.iter().cloned().collect::<BTreeSet<_>>(), existing);
         assert_eq!(served.len(), existing.len(), "each name is there once");
     }

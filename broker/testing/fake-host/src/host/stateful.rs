@@ -1,0 +1,110 @@
+//! Stateful modules, whose behaviour a test writes in Rust. The host counts their calls and checks their results.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use levada_extension::{
+    Event, Events, Fields, ModuleCallError, Moment, Reaction, Stateful, StopCause, check_reactions, decode_states,
+    encode_events, encode_states,
+};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+
+use super::{CPU, Configured, module, state_version, stopped};
+
+/// Creates a module's behaviour from a config.
+type Create = Arc<dyn Fn(&Value) -> Arc<dyn Stateful> + Send + Sync>;
+
+/// For all hosts of the process, so that each node of a cluster can load a module. The document's `native` is an index.
+static NATIVE: Mutex<Vec<Create>> = Mutex::new(Vec::new());
+
+/// A module with a config.
+struct Checked {
+    configured: Configured,
+    native: Arc<dyn Stateful>,
+}
+
+/// Handles each event alone.
+struct EachEvent<F> {
+    config: Value,
+    handle: Arc<F>,
+}
+
+/// The bytes of a stateful module that `create` makes from its config. The members of `more` are added to its document, as in
+/// [`module`]. The document sets the state version (`state_version`, 1 by default), and may have `migrate_fails`. Each call
+/// returns other bytes.
+#[must_use]
+pub fn stateful_module(mut more: Value, create: impl Fn(&Value) -> Arc<dyn Stateful> + Send + Sync + 'static) -> Bytes {
+    let mut native = NATIVE.lock();
+    more["native"] = json!(native.len());
+    native.push(Arc::new(create));
+    module(&["stateful"], more)
+}
+
+/// The same for a function of the config and one event. A migration keeps the states.
+#[must_use]
+pub fn stateful_fn(
+    more: Value,
+    handle: impl Fn(&Value, &Event<'_>) -> Result<Reaction, ModuleCallError> + Send + Sync + 'static,
+) -> Bytes {
+    let handle = Arc::new(handle);
+    stateful_module(more, move |config| Arc::new(EachEvent { config: config.clone(), handle: handle.clone() }))
+}
+
+/// A module without a behaviour of its own does nothing.
+pub(super) fn checked(configured: Configured) -> Arc<dyn Stateful> {
+    let create =
+        serde_json::from_value(configured.document["native"].clone()).map(|at: usize| NATIVE.lock()[at].clone());
+    let native = match create {
+        Ok(create) => create(&configured.config),
+        Err(_) => Arc::new(EachEvent { config: Value::Null, handle: Arc::new(do_nothing) }),
+    };
+    Arc::new(Checked { configured, native })
+}
+
+fn do_nothing(_: &Value, _: &Event<'_>) -> Result<Reaction, ModuleCallError> {
+    Ok(Reaction::default())
+}
+
+impl Stateful for Checked {
+    fn state_version(&self) -> u32 {
+        state_version(&self.configured.document)
+    }
+
+    fn handle(&self, events: &Events<'_>) -> Result<Vec<Reaction>, ModuleCallError> {
+        encode_events(events, Fields::KEY | Fields::VALUE)
+            .map_err(|error| ModuleCallError::Failed { reason: error.to_string() })?;
+        self.configured.called(events.events.len());
+        let reactions = self.native.handle(events)?;
+        check_reactions(events, &reactions)?;
+        Ok(reactions)
+    }
+
+    fn migrate(&self, moment: Moment, from_version: u32, states: &[&[u8]]) -> Result<Vec<Bytes>, ModuleCallError> {
+        if self.configured.document["migrate_fails"] == json!(true) {
+            return Err(stopped(StopCause::Trap, "it trapped"));
+        }
+        let migrated = self.native.migrate(moment, from_version, states)?;
+        let migrated: Vec<&[u8]> = migrated.iter().map(|state| &state[..]).collect();
+        Ok(decode_states(encode_states(&migrated), states.len())?)
+    }
+
+    fn thread_cpu(&self) -> Duration {
+        CPU.get()
+    }
+}
+
+impl<F: Fn(&Value, &Event<'_>) -> Result<Reaction, ModuleCallError> + Send + Sync> Stateful for EachEvent<F> {
+    fn state_version(&self) -> u32 {
+        unreachable!("the module's document has it")
+    }
+
+    fn handle(&self, events: &Events<'_>) -> Result<Vec<Reaction>, ModuleCallError> {
+        events.events.iter().map(|event| (self.handle)(&self.config, event)).collect()
+    }
+
+    fn migrate(&self, _: Moment, _: u32, states: &[&[u8]]) -> Result<Vec<Bytes>, ModuleCallError> {
+        Ok(states.iter().map(|state| Bytes::copy_from_slice(state)).collect())
+    }
+}

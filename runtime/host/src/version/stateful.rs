@@ -1,0 +1,70 @@
+//! A stateful module.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use levada_extension::{
+    Events, ModuleCallError, ModuleVersion, Moment, Reaction, Stateful, decode_reactions, decode_states, encode_events,
+    encode_states,
+};
+
+use super::{Call, Extension, check_size};
+use crate::contract::{Exports, StatefulExports};
+
+struct StatefulModule {
+    extension: Extension,
+}
+
+pub(super) fn stateful(extension: Extension) -> Arc<dyn Stateful> {
+    Arc::new(StatefulModule { extension })
+}
+
+impl Stateful for StatefulModule {
+    fn state_version(&self) -> u32 {
+        self.extension.version.description.state_version
+    }
+
+    fn handle(&self, events: &Events<'_>) -> Result<Vec<Reaction>, ModuleCallError> {
+        let text = encode_events(events, self.extension.version.description.fields)
+            .map_err(|error| ModuleCallError::Failed { reason: error.to_string() })?;
+        check_size(text.len())?;
+        let moment = events.moment;
+        self.extension.call(
+            Call::for_records(moment, events.events.len()),
+            || only_event(events),
+            move |store, exports| stateful_exports(exports).handle.call(store, (text, moment.time.0, moment.seed)),
+            |(result,)| Ok(decode_reactions(result?, events)?),
+        )
+    }
+
+    fn migrate(&self, moment: Moment, from_version: u32, states: &[&[u8]]) -> Result<Vec<Bytes>, ModuleCallError> {
+        let text = encode_states(states);
+        check_size(text.len())?;
+        self.extension.call(
+            Call::for_records(moment, states.len()),
+            || (states.len() == 1).then(|| format!("a state of version {from_version}")),
+            move |store, exports| stateful_exports(exports).migrate.call(store, (from_version, text)),
+            |(result,)| Ok(decode_states(result?, states.len())?),
+        )
+    }
+
+    fn thread_cpu(&self) -> Duration {
+        self.extension.version.thread_cpu()
+    }
+}
+
+/// The event of a call with one event. With more, the caller finds the one that fails by repeating the call with fewer.
+fn only_event(events: &Events<'_>) -> Option<String> {
+    let [event] = events.events else { return None };
+    // A line of the log is cut, and the cause comes after the key.
+    let key = &event.key[..event.key.floor_char_boundary(200)];
+    Some(match event.record {
+        Some(record) => format!("key {key:?}, record {}:{}:{}", record.topic, record.partition, record.offset),
+        None => format!("key {key:?}, timer {}", event.time.0),
+    })
+}
+
+fn stateful_exports(exports: &Exports) -> &StatefulExports {
+    exports.stateful.as_ref().expect("every instance has the same exports")
+}
