@@ -1,9 +1,9 @@
 //! The operators that keep state. An aggregate puts records into windows, calls an aggregator, and returns rows. A join or a table
-//! stores rows, and returns pairs of them. Start at [`Operator`].
+//! stores rows, and returns pairs of them. A stateful module gets the records and timers of each key, and emits records. Start at [`Operator`].
 //!
 //! - *Stream time* is the highest time of the records so far. It closes windows.
 //! - A *part* is one stored accumulator: that of a window, of a session, or of a *pane* that several windows share.
-//!   In a join or a table, it is one stored row.
+//!   In a join or a table, it is one stored row. For a stateful module, it is the state and the timer of a key.
 //! - A *group* is one key with its parts. An *evicted* group is only in the [`StateFile`], and not in memory.
 //! - *Entries* are values that the aggregator keeps beside a part's accumulator, ordered by their keys.
 //! - A *plan* has the aggregator calls that a batch needs. The window code never reads an accumulator.
@@ -16,6 +16,7 @@ mod delayed_ends;
 mod file;
 mod inline;
 mod joiner;
+mod keyed;
 mod operator;
 mod options;
 mod pairs;
@@ -38,6 +39,6 @@ pub use pairs::{Pair, Pairs};
 pub use query::{Recomputation, Search, StateEntry, StateQuery};
 pub use text::{group_key, sink_records};
 pub use types::{
-    Calls, Emit, KeyedRecord, LateRecord, Outcome, ProcessError, RecordPlace, Role, Row, SkipCause, TIME_MS_MAX,
-    WindowOptions, Windows,
+    Calls, Emission, Emit, KeyedRecord, LateRecord, Outcome, ProcessError, RecordPlace, Role, Row, SkipCause,
+    TIME_MS_MAX, WindowOptions, Windows,
 };

@@ -11,19 +11,20 @@ use crate::calls::{BatchSize, EntryCalls};
 use crate::change_log::{ChangeLog, Changes, CommitReader, RestoreError, StoredCommit};
 use crate::file::FileError;
 use crate::joiner::Joiner;
+use crate::keyed::KeyedRun;
 use crate::options::OperatorOptions;
 use crate::plan::{Plan, PlanRows};
 use crate::planner::{DeferredFolds, Planner, SinkChanges};
 use crate::state::{Phase, Progress};
 use crate::store::{KeyQueue, Store};
-use crate::types::{Calls, Emit, KeyedRecord, Outcome, ProcessError, TIME_MS_MAX, WindowOptions, Windows};
+use crate::types::{Calls, Emit, KeyedRecord, Outcome, ProcessError, TIME_MS_MAX, TIMER_BASE, WindowOptions, Windows};
 
 pub use migration::MigrationCursor;
 
 /// A time after the end of each part that ends. A record of a join ends at most one length after its time.
 const AFTER_ALL_ENDS: i64 = 2 * TIME_MS_MAX + 1;
 
-/// The aggregate, the join or the table of one partition.
+/// The aggregate, the join, the table or the stateful module of one partition.
 ///
 /// A task calls [`process`](Self::process) for its records, and writes the rows. To commit, it writes the
 /// [`changes`](Self::changes) in the same transaction. When it knows the outcome, it calls [`commit`](Self::commit) or
@@ -75,8 +76,14 @@ impl Operator {
 
     fn with(kind: OperatorOptions, options: WindowOptions, merges: bool, phase: Phase) -> Self {
         let overlap = matches!(options.windows, Windows::Hopping { size_ms, advance_ms } if advance_ms < size_ms);
-        let progress =
-            Progress { has_panes: merges && overlap && options.emit == Emit::Final, phase, ..Progress::default() };
+        let first_end = if matches!(kind, OperatorOptions::Stateful { .. }) { TIMER_BASE } else { 0 };
+        let progress = Progress {
+            open_from: first_end,
+            emitted_before: first_end,
+            has_panes: merges && overlap && options.emit == Emit::Final,
+            phase,
+            ..Progress::default()
+        };
         Self {
             kind,
             options,
@@ -93,7 +100,7 @@ impl Operator {
         }
     }
 
-    /// Changes the options that the state does not depend on: grace, history and `emit`. All others must be the same, and so must
+    /// Changes the options that the state does not depend on: grace, history, expiry and `emit`. All others must be the same, and so must
     /// `emit` for hopping windows that overlap.
     pub fn reconfigure(&mut self, options: impl Into<OperatorOptions>) {
         self.kind = options.into();
@@ -105,7 +112,7 @@ impl Operator {
         self.input_version = input_version;
     }
 
-    /// Sets the number of rows, pairs or parts at which a call of [`process`](Self::process) ends, which limits its memory. The
+    /// Sets the number of rows, pairs, events or parts at which a call of [`process`](Self::process) ends, which limits its memory. The
     /// records of one offset are never divided, so they can exceed it.
     pub fn set_plan_rows_max(&mut self, rows: usize) {
         self.plan_rows_max = rows.max(1);
@@ -127,11 +134,17 @@ impl Operator {
     /// possible after each call.
     ///
     /// When the aggregator fails, the operator uses fewer records until it has found the cause. So an outcome with failed
-    /// windows is that of one offset, or of one final row.
+    /// windows is that of one offset, of one final row, or of one timer.
     ///
     /// # Errors
     /// If the first record fails, or if the aggregator or the state file cannot be used now.
+    ///
+    /// # Panics
+    /// If the operator is stateful, and the aggregator is no stateful module.
     pub fn process(&mut self, calls: Calls<'_>, records: &[KeyedRecord<'_>]) -> Result<Outcome, ProcessError> {
+        if matches!(self.kind, OperatorOptions::Stateful { .. }) {
+            return self.run_keyed(calls, records);
+        }
         if !self.kind.is_aggregate() {
             self.begin_run();
             let joiner = Joiner::new(self.kind, &mut self.store, &mut self.progress, records, self.plan_rows_max);
@@ -217,16 +230,32 @@ impl Operator {
     pub fn advance_idle(&mut self, now: Timestamp) {
         if let Some(last) = self.progress.last_record {
             let time = last.stream_time.saturating_add(now.0.saturating_sub(last.wall_time));
-            self.progress.advance(time.min(TIME_MS_MAX), &self.options, &self.store);
+            self.advance_to(Timestamp(time));
         }
+    }
+
+    /// Moves stream time forward without a record. This may leave a [backlog](Self::has_backlog).
+    pub fn advance_to(&mut self, time: Timestamp) {
+        self.progress.advance(time.0.min(TIME_MS_MAX), &self.options, &self.store);
+    }
+
+    /// The stream time at which the next window closes, the next timer fires, or the next key in memory expires. It may be too early.
+    #[must_use]
+    pub fn next_close(&self) -> Option<Timestamp> {
+        let mut end = self.progress.next_end(i64::MAX, &self.options, &self.store);
+        if let Windows::Timers { ttl_ms: Some(_) } = self.options.windows {
+            let first = self.store.ending_from(self.progress.gone_before).next();
+            let expiry = first.map(|(bounds, _)| bounds.end + self.options.retention());
+            end = end.into_iter().chain(expiry).min();
+        }
+        Some(end? + self.options.close_delay()).filter(|time| *time <= TIME_MS_MAX).map(Timestamp)
     }
 
     /// The wall-clock time at which [`advance_idle`](Self::advance_idle) closes the next window.
     #[must_use]
     pub fn next_idle_close(&self) -> Option<Timestamp> {
-        let (last, end) = (self.progress.last_record?, self.progress.next_end(i64::MAX, &self.options, &self.store)?);
-        let closes_at = Some(end + self.options.close_delay()).filter(|time| *time <= TIME_MS_MAX)?;
-        Some(Timestamp(last.wall_time.saturating_add(closes_at - last.stream_time)))
+        let last = self.progress.last_record?;
+        Some(Timestamp(last.wall_time.saturating_add(self.next_close()?.0 - last.stream_time)))
     }
 
     fn begin_run(&mut self) {
@@ -236,6 +265,26 @@ impl Operator {
 
     fn check_file(&self) -> Result<(), ProcessError> {
         self.store.check_file().map_err(|error| ProcessError::Unavailable(error.into()))
+    }
+
+    fn run_keyed(&mut self, calls: Calls<'_>, records: &[KeyedRecord<'_>]) -> Result<Outcome, ProcessError> {
+        self.begin_run();
+        self.progress.state_version.get_or_insert(calls.aggregator.state_version());
+        let run = KeyedRun {
+            options: self.options,
+            input_version: self.input_version,
+            calls,
+            module: calls.aggregator.as_stateful().expect("the document has a stateful module"),
+            store: &mut self.store,
+            progress: &mut self.progress,
+            steps: &mut self.steps,
+            records,
+            events_max: self.plan_rows_max,
+            outcome: Outcome::default(),
+        };
+        let result = run.run();
+        self.check_file()?;
+        result.inspect_err(|_| self.undo())
     }
 
     /// The aggregator, if its calls get entries. Panes and sliding windows have none, because several windows use one accumulator.

@@ -2,7 +2,7 @@
 
 use levada_model::Timestamp;
 
-use crate::types::{Emit, KeyedRecord, Role, SkipCause, WindowOptions, Windows};
+use crate::types::{Emit, KeyedRecord, Role, SkipCause, TIMER_BASE, WindowOptions, Windows};
 
 /// What an operator does with its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +19,13 @@ pub enum OperatorOptions {
     Table {
         /// Whether a change has the old row too. Otherwise the state has only the keys.
         gives_old_rows: bool,
+    },
+    /// Gives the records and timers of each key to a stateful module.
+    Stateful {
+        /// How far stream time must be after a timer: 0 to [`TIME_MS_MAX`](crate::TIME_MS_MAX).
+        grace_ms: i64,
+        /// How long a key without a timer stays; none: without end.
+        ttl_ms: Option<i64>,
     },
 }
 
@@ -86,7 +93,7 @@ impl OperatorOptions {
                 JoinShape::Streams { .. } => true,
                 JoinShape::Tables | JoinShape::ForeignKey => false,
             },
-            Self::Table { .. } => false,
+            Self::Table { .. } | Self::Stateful { .. } => false,
         };
         // The first row of a table is also that of all times before 1970.
         let is_look_up =
@@ -97,7 +104,7 @@ impl OperatorOptions {
         cause.or((is_row_needed && record.value.is_none()).then_some(SkipCause::Tombstone))
     }
 
-    /// Whether it calls an aggregator, and gives rows instead of pairs.
+    /// Whether it calls an aggregator or a stateful module, and gives no pairs.
     pub(crate) fn is_aggregate(&self) -> bool {
         !matches!(self, Self::Join(_) | Self::Table { .. })
     }
@@ -110,13 +117,14 @@ impl OperatorOptions {
         }
     }
 
-    /// The most by which the time of a final row, or of an outer row, is before the end of its part.
+    /// The most by which the time of a final row, of an outer row, or of a timer is before the end of its part.
     pub(crate) fn part_length(&self) -> i64 {
         match (*self, self.windows().windows) {
             (Self::Join(JoinOptions { shape: JoinShape::Streams { before_ms, after_ms, .. }, .. }), _) => {
                 before_ms.max(after_ms)
             }
             (_, Windows::Hopping { size_ms: length, .. } | Windows::Sliding { difference_ms: length }) => length,
+            (_, Windows::Timers { .. }) => TIMER_BASE,
             (_, Windows::None | Windows::Session { .. }) => 0,
         }
     }
@@ -126,6 +134,14 @@ impl OperatorOptions {
         // A window closes when stream time reaches its end plus grace. A row stays until stream time has passed that time.
         let (grace_ms, emit) = match *self {
             Self::Windows(options) | Self::Query(options) => return options,
+            Self::Stateful { grace_ms, ttl_ms } => {
+                return WindowOptions {
+                    windows: Windows::Timers { ttl_ms },
+                    grace_ms,
+                    emit: Emit::Final,
+                    offset_ms: 0,
+                };
+            }
             Self::Join(JoinOptions { shape: JoinShape::StreamTable { history_ms }, .. }) => {
                 (history_ms + 1, Emit::Changes)
             }

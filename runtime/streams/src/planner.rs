@@ -108,7 +108,7 @@ impl Planner<'_> {
             Origin { newest: time, first: record.offset, last: record.offset, input_version: self.input_version };
         let next = &batch[index + 1..];
         let slot = slot.unwrap_or_else(|| self.store.open(record.group, next.iter().map(|record| record.group.into())));
-        let entry_bytes = self.entry_aggregator.map_or(0, |_| record_bytes(record));
+        let entry_bytes = self.entry_aggregator.map_or(0, |_| record.size_bytes());
         let input = Input { index, slot, time, origin, entry_bytes };
         let windows = match self.options.windows {
             Windows::None => {
@@ -122,8 +122,9 @@ impl Planner<'_> {
             Windows::Session { gap_ms } => {
                 self.add_to_session(input, gap_ms, next.first().is_none_or(|next| next.offset != record.offset))
             }
+            Windows::Timers { .. } => unreachable!("a stateful module has no plans"),
         };
-        self.plan.bytes += record_bytes(record) + size_of_val(&windows[..]);
+        self.plan.bytes += record.size_bytes() + size_of_val(&windows[..]);
         if !windows.is_empty() {
             let stream_time = Timestamp(self.progress.stream_time.unwrap_or(0));
             self.outcome.late.push(LateRecord { index, windows, stream_time });
@@ -252,9 +253,4 @@ impl Planner<'_> {
         };
         Some(KeyQueue::new(store, selection, progress.emitted_key.as_deref()))
     }
-}
-
-fn record_bytes(record: &KeyedRecord<'_>) -> usize {
-    let headers = record.headers.iter().flat_map(|header| [Some(header.name.as_bytes()), header.value.as_deref()]);
-    [record.key, record.value].into_iter().chain(headers).flatten().map(<[u8]>::len).sum()
 }

@@ -15,7 +15,7 @@ use crate::inline::GroupKey;
 use crate::operator::Operator;
 use crate::options::OperatorOptions;
 use crate::plan::{Plan, PlanRows};
-use crate::store::{Bounds, Group, Part, ScanPlace, Slot};
+use crate::store::{Bounds, Group, Origin, Part, ScanPlace, Slot};
 use crate::types::{Calls, KeyedRecord, ProcessError, TIME_MS_MAX, WindowOptions, Windows};
 
 /// The groups and windows of one step of a search: a few milliseconds.
@@ -66,6 +66,9 @@ pub struct StateEntry {
     pub open: bool,
     /// Those of its first and its last record; none if the task has changed to another topic since the first one.
     pub offsets: Option<RangeInclusive<Offset>>,
+    /// Only for a stateful module, whose value is the key's state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timer: Option<Timestamp>,
 }
 
 /// A query in progress. The operator may work between its steps, so its result is not a snapshot.
@@ -84,7 +87,9 @@ struct Found {
     groups: Vec<(GroupKey, Vec<Part>)>,
     /// The windows that can be in the result, each with the index of its group.
     windows: Vec<(usize, Bounds)>,
-    /// The size of the accumulators that were read from the file.
+    /// In place of windows, for a stateful module.
+    keys: Vec<StateEntry>,
+    /// The size of the accumulators that were read from the file, or copied.
     read_bytes: usize,
 }
 
@@ -159,6 +164,7 @@ impl Search {
             found.windows.sort_unstable_by_key(|(group, bounds)| (&found.groups[*group].0, bounds.window()));
             found.windows.truncate(self.query.limit);
         }
+        self.entries.append(&mut found.keys);
         self.evaluate(operator, calls, &found)?;
         self.place = match place {
             ScanPlace::File(key) if !self.needs_key(&key) => ScanPlace::End,
@@ -188,7 +194,7 @@ impl Search {
         operator.store.scan(&self.place, self.query.first_key(), |group, slot| {
             let is_needed = self.needs_key(&group.key);
             let is_full = visited + found.windows.len() >= STEP_ITEMS_MAX
-                || found.windows.len() >= windows_max
+                || found.windows.len() + found.keys.len() >= windows_max
                 || found.read_bytes >= WINDOW_PLAN_BYTES_MAX;
             if is_full || (is_ordered && !is_needed) {
                 return Break(());
@@ -204,6 +210,9 @@ impl Search {
     /// Adds the windows of a group that can be in the result. Only a group in memory has a slot.
     fn select(&self, operator: &Operator, group: &Group, slot: Option<Slot>, found: &mut Found) {
         let parts = slot.map_or_else(|| group.parts.iter().collect(), |slot| operator.store.committed_parts(slot));
+        if matches!(operator.kind, OperatorOptions::Stateful { .. }) {
+            return parts.into_iter().for_each(|part| self.select_key(operator, &group.key, part, found));
+        }
         if slot.is_none() {
             found.read_bytes += parts.iter().map(|part| part.size()).sum::<usize>();
         }
@@ -220,6 +229,25 @@ impl Search {
             found.windows.extend(windows.into_iter().map(|bounds| (found.groups.len(), bounds)));
             found.groups.push((group.key.clone(), parts.into_iter().cloned().collect()));
         }
+    }
+
+    /// Adds the key of a stateful module, unless it has expired.
+    fn select_key(&self, operator: &Operator, key: &str, part: &Part, found: &mut Found) {
+        let has_expired = part.bounds.end < operator.committed.open_from - operator.options.retention();
+        if has_expired || !self.query.matches_window(key, Bounds::ENDLESS, 0) {
+            return;
+        }
+        found.read_bytes += part.size();
+        found.keys.push(StateEntry {
+            key: key.into(),
+            window: None,
+            timestamp: Timestamp(part.origin.newest),
+            value: part.state().map(|state| Bytes::copy_from_slice(state)),
+            error: None,
+            open: true,
+            offsets: offsets(operator, part.origin),
+            timer: part.timer().map(Timestamp),
+        });
     }
 
     fn evaluate(&mut self, operator: &Operator, calls: Calls<'_>, found: &Found) -> Result<(), ModuleCallError> {
@@ -261,7 +289,8 @@ impl Search {
                 value: row.value.as_deref().map(Bytes::copy_from_slice),
                 error: errors.get(&index).map(ToString::to_string),
                 open: bounds.end >= operator.committed.open_from,
-                offsets: (origin.input_version == operator.input_version).then_some(origin.first..=origin.last),
+                offsets: offsets(operator, origin),
+                timer: None,
             });
         }
         self.query.keep_first(&mut self.entries);
@@ -333,6 +362,10 @@ impl Recomputation {
         Part::merge(&mut plan, &self.key, self.bounds, parts.into_iter()).add_row(&mut plan, &self.key);
         Ok(plan.execute(calls, None, &[], 0)?.rows.pop().and_then(|row| row.value))
     }
+}
+
+fn offsets(operator: &Operator, origin: Origin) -> Option<RangeInclusive<Offset>> {
+    (origin.input_version == operator.input_version).then_some(origin.first..=origin.last)
 }
 
 /// A key with the order of JSON numbers: that of doubles, and then that of the integers which round to the same double.

@@ -6,7 +6,7 @@ use levada_model::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::store::{Bounds, Slot, Store};
-use crate::types::{Emit, KeyedRecord, WindowOptions, Windows};
+use crate::types::{Emit, KeyedRecord, TIME_MS_MAX, TIMER_BASE, WindowOptions, Windows};
 
 /// It is committed with the parts. Its times never decrease: otherwise a longer grace would open windows again.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,10 +28,10 @@ pub(crate) struct Progress {
     pub(crate) has_panes: bool,
     /// The aggregator's version of the accumulators.
     pub(crate) state_version: Option<u32>,
-    /// In a join: the last sequence number of a part. In an aggregate: the number of the last set of entries.
+    /// In a join, and for timers: the last sequence number of a part. In an aggregate: the number of the last set of entries.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) sequence: i64,
-    /// In a join: the parts with the end `emitted_before` and a lower sequence number are closed.
+    /// In a join, and for timers: the parts with the end `emitted_before` and a lower sequence number are closed.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) emitted_sequence: i64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -101,13 +101,15 @@ impl WindowOptions {
             Windows::None | Windows::Hopping { .. } => self.grace_ms,
             Windows::Sliding { .. } => self.grace_ms + 1,
             Windows::Session { gap_ms } => self.grace_ms + gap_ms + 1,
+            Windows::Timers { .. } => self.grace_ms - TIMER_BASE,
         }
     }
 
     /// How long a part is kept after it has closed.
-    fn retention(&self) -> i64 {
+    pub(crate) fn retention(&self) -> i64 {
         match self.windows {
             Windows::None => 0,
+            Windows::Timers { ttl_ms } => TIMER_BASE + ttl_ms.unwrap_or(TIME_MS_MAX + 1),
             Windows::Hopping { size_ms: length, .. }
             | Windows::Sliding { difference_ms: length }
             | Windows::Session { gap_ms: length } => length,

@@ -1,7 +1,7 @@
 //! What goes into an operator, and what comes out.
 
 use bytes::Bytes;
-use levada_extension::{Aggregator, GroupWindow, ModuleCallError, Moment};
+use levada_extension::{Aggregator, EmittedRecord, GroupWindow, ModuleCallError, Moment};
 use levada_model::limits::GROUP_KEY_BYTES_MAX;
 use levada_model::{Header, Offset, PartitionIndex, Timestamp, TopicName};
 use thiserror::Error;
@@ -11,6 +11,8 @@ use crate::pairs::Pairs;
 
 /// The largest time of a record, and the largest length of a window: 2^53 − 1, which every JSON reader gets exactly.
 pub const TIME_MS_MAX: i64 = (1 << 53) - 1;
+/// The part of a key with a timer ends this much after that timer, so after all parts without one.
+pub(crate) const TIMER_BASE: i64 = 1 << 54;
 
 /// How records are put into windows. All lengths are between 1 and [`TIME_MS_MAX`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +35,11 @@ pub enum Windows {
     Session {
         /// The largest distance of two consecutive records in a session.
         gap_ms: i64,
+    },
+    /// Only for [stateful modules](crate::OperatorOptions::Stateful): a key closes at its timer.
+    Timers {
+        /// How long a key without a timer stays.
+        ttl_ms: Option<i64>,
     },
 }
 
@@ -65,7 +72,7 @@ pub enum SkipCause {
     Time,
     /// Its group key is too long.
     LongGroup,
-    /// As in Kafka Streams, only hopping and session windows count tombstones. In SQL, no stream has them.
+    /// As in Kafka Streams, only hopping and session windows count tombstones. A stateful module gets them. In SQL, no stream has them.
     Tombstone,
 }
 
@@ -79,14 +86,15 @@ impl WindowOptions {
         if record.group.len() > GROUP_KEY_BYTES_MAX {
             return Some(SkipCause::LongGroup);
         }
-        let counts_tombstones = matches!(self.windows, Windows::Hopping { .. } | Windows::Session { .. });
+        let counts_tombstones =
+            matches!(self.windows, Windows::Hopping { .. } | Windows::Session { .. } | Windows::Timers { .. });
         (record.value.is_none() && !counts_tombstones).then_some(SkipCause::Tombstone)
     }
 
     /// The end of the last window that can have a row with a record of this time.
     fn last_end(&self, time: i64) -> i64 {
         match self.windows {
-            Windows::None | Windows::Session { .. } => time,
+            Windows::None | Windows::Session { .. } | Windows::Timers { .. } => time,
             Windows::Hopping { size_ms, advance_ms } => time - (time - self.offset_ms) % advance_ms + size_ms,
             Windows::Sliding { difference_ms } => time + difference_ms,
         }
@@ -131,6 +139,14 @@ pub struct KeyedRecord<'a> {
     pub headers: &'a [Header],
 }
 
+impl KeyedRecord<'_> {
+    /// The size of what the aggregator gets.
+    pub(crate) fn size_bytes(&self) -> usize {
+        let headers = self.headers.iter().flat_map(|header| [Some(header.name.as_bytes()), header.value.as_deref()]);
+        [self.key, self.value].into_iter().chain(headers).flatten().map(<[u8]>::len).sum()
+    }
+}
+
 /// Where a record is stored.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordPlace<'a> {
@@ -169,13 +185,16 @@ pub enum Role<'a> {
 /// The result for the first records of a batch.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// The number of these records. It is 0 if the call only continued a backlog.
+    /// The number of these records. It is 0 if the call only continued a backlog, or only fired the timers before the first record.
     pub used: usize,
     /// Of an aggregate. Their order does not depend on where batches or commits end.
     pub rows: Vec<Row>,
     /// The same of a join or a table.
     pub pairs: Pairs,
-    /// Windows whose value the aggregator could not compute. Their rows have no value.
+    /// Of a stateful module. For each key, they do not depend on where batches or commits end.
+    pub emitted: Vec<Emission>,
+    /// Windows whose value the aggregator could not compute, or a timer on which a stateful module has failed. Their rows have no
+    /// value. That of a timer has its time, and the key's state.
     pub failed: Vec<(Row, ModuleCallError)>,
     /// Records that came too late for at least one window.
     pub late: Vec<LateRecord>,
@@ -196,6 +215,19 @@ pub struct Row {
     pub value: Option<Bytes>,
     /// The accumulator, for a dead letter. It is empty if the window has none.
     pub accumulator: Bytes,
+}
+
+/// A record that a stateful module has emitted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Emission {
+    /// The group key of its event.
+    pub key: GroupKey,
+    /// The index of the event's record in the batch; none for a timer.
+    pub input: Option<usize>,
+    /// The index of its output; none for the sink.
+    pub output: Option<usize>,
+    /// That of a timer has all its parts.
+    pub record: EmittedRecord,
 }
 
 /// A record that closed windows have rejected. In a join of streams, it has still joined the records that were left.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::Parts;
 use crate::inline::{GroupKey, InlineBytes};
 use crate::plan::{Handle, Plan};
+use crate::types::TIMER_BASE;
 
 /// The times of a part, which identify it in its group. Parts are ordered by their end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -24,7 +25,8 @@ pub(crate) struct Part {
     pub(crate) is_window: bool,
     /// Only in an SQL aggregate: whether its last row had a value.
     pub(crate) is_in_sink: bool,
-    /// Only in an aggregate that subtracts: the rows that the accumulator contains.
+    /// In an aggregate that subtracts: the rows that the accumulator contains. For a timer: how many before it were due when they
+    /// were set.
     pub(crate) row_count: u32,
     pub(crate) origin: Origin,
     /// None without records.
@@ -120,6 +122,16 @@ impl Part {
 
     pub(crate) fn has_row(&self) -> bool {
         self.is_window && (self.planned.is_some() || self.accumulator.is_some())
+    }
+
+    /// Only for a stateful module: the timer of its key.
+    pub(crate) fn timer(&self) -> Option<i64> {
+        Some(self.bounds.end - TIMER_BASE).filter(|timer| *timer >= 0)
+    }
+
+    /// Only for a stateful module: the state of its key.
+    pub(crate) fn state(&self) -> Option<&InlineBytes> {
+        self.accumulator.as_ref().filter(|state| !state.is_empty())
     }
 
     /// Its newest accumulator.

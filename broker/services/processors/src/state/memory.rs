@@ -121,7 +121,7 @@ impl MemoryShare {
     /// part, fewer tasks take turns at once.
     pub(crate) async fn reserve_turn(&self, windows: Windows) -> SemaphorePermit<'_> {
         let of_record = match windows {
-            Windows::None | Windows::Session { .. } => 1,
+            Windows::None | Windows::Session { .. } | Windows::Timers { .. } => 1,
             Windows::Hopping { size_ms, advance_ms } => usize::try_from(size_ms / advance_ms).unwrap_or(usize::MAX),
             Windows::Sliding { .. } => limits::WINDOWS_PER_RECORD_MAX,
         };

@@ -226,6 +226,7 @@ const ORDERS: &[Order] = &[
             "state",
             "planner",
             "joiner",
+            "keyed",
             "change_log",
             "operator",
             "query",

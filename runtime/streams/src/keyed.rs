@@ -1,0 +1,193 @@
+//! What records and timers do to the keys of a stateful module: which events are next, and what is stored of their results.
+//!
+//! A key is one part. With a timer, it ends at [`TIMER_BASE`] plus that time, and closes like a window. Without one, it ends where
+//! its span begins, and expires like a closed window. So nothing expires before its timer, and a new `ttl_ms` applies to all keys.
+//!
+//! A run is a row of *waves*. A wave has the next records, or the next due timers, and calls the module with copies of their keys.
+//! It is stored only if all its calls succeed. So a run can end after each wave. Not here: the rules for one key (`wave`).
+
+mod wave;
+
+use std::time::Duration;
+
+use levada_extension::StatefulAggregator;
+use levada_model::limits::{MODULE_CALL_RECORDS_MAX, MODULE_SLICE_MS, STATEFUL_CALL_EVENTS_MAX, WINDOW_PLAN_BYTES_MAX};
+
+use crate::calls::BatchSize;
+use crate::state::Progress;
+use crate::store::{Bounds, KEYS_AHEAD, Store};
+use crate::types::{Calls, KeyedRecord, Outcome, ProcessError, TIMER_BASE, WindowOptions};
+use wave::{Key, Stop, Wave};
+
+/// One call of the operator.
+pub(crate) struct KeyedRun<'a> {
+    pub(crate) options: WindowOptions,
+    pub(crate) input_version: u32,
+    pub(crate) calls: Calls<'a>,
+    pub(crate) module: &'a StatefulAggregator,
+    pub(crate) store: &'a mut Store,
+    pub(crate) progress: &'a mut Progress,
+    /// The steps of the next wave. A step cannot be divided: the records of one offset, or one timer.
+    pub(crate) steps: &'a mut BatchSize,
+    pub(crate) records: &'a [KeyedRecord<'a>],
+    /// The events at which the run ends.
+    pub(crate) events_max: usize,
+    pub(crate) outcome: Outcome,
+}
+
+impl KeyedRun<'_> {
+    /// Processes the backlog and the first records. The due timers of all keys come before the next wave of records.
+    pub(crate) fn run(mut self) -> Result<Outcome, ProcessError> {
+        let until_cpu = self.module.module.thread_cpu() + Duration::from_millis(MODULE_SLICE_MS);
+        let mut wave = Wave::new(self.calls, self.module, self.records, self.input_version);
+        let (mut events, mut bytes) = (0, 0);
+        while events < self.events_max && bytes < WINDOW_PLAN_BYTES_MAX && self.outcome.used < MODULE_CALL_RECORDS_MAX {
+            let steps_max = self.steps.max.min(self.events_max - events).min(STATEFUL_CALL_EVENTS_MAX);
+            if !self.fill(&mut wave, steps_max) {
+                break;
+            }
+            match wave.execute() {
+                Ok(()) => self.store_wave(&mut wave, true),
+                Err(stop) if wave.steps > 1 && !stop.is_unavailable() => {
+                    self.steps.fail(wave.steps);
+                    continue;
+                }
+                Err(stop) => return self.end_at(stop, &mut wave, events > 0),
+            }
+            self.steps.succeed(wave.steps);
+            events += wave.events.max(wave.steps).max(1);
+            bytes += wave.bytes;
+            if self.store.loaded_bytes() >= WINDOW_PLAN_BYTES_MAX || self.module.module.thread_cpu() >= until_cpu {
+                break;
+            }
+        }
+        Ok(self.outcome)
+    }
+
+    /// Ends the run at a step that is not complete. A failure is reported only by a run that has done nothing else. Otherwise the
+    /// next run finds it again.
+    fn end_at(mut self, stop: Stop, wave: &mut Wave<'_>, has_events: bool) -> Result<Outcome, ProcessError> {
+        match stop {
+            Stop::Call(_) if has_events => (),
+            Stop::Call(error) => return Err(error),
+            Stop::Timer(error) if !has_events && wave.events == 0 => {
+                let failed = wave.drop_timer();
+                self.outcome.failed.push((failed, error));
+                self.store_wave(wave, false);
+            }
+            Stop::Timer(_) | Stop::ManyTimers => self.store_wave(wave, false),
+        }
+        Ok(self.outcome)
+    }
+
+    /// Begins the next wave. False if there is nothing to do.
+    fn fill(&mut self, wave: &mut Wave<'_>, steps_max: usize) -> bool {
+        wave.clear(self.options, self.progress);
+        if self.progress.has_backlog() {
+            self.add_timers(wave, steps_max);
+        }
+        if !self.progress.has_backlog() {
+            self.add_records(wave, steps_max);
+        }
+        wave.steps > 0 || self.progress.has_backlog()
+    }
+
+    /// Adds the first due timers, in the order of their times. Without any, the backlog ends.
+    fn add_timers(&mut self, wave: &mut Wave<'_>, steps_max: usize) {
+        let (from, open) = (self.first_timer(), Bounds::first_with_end(self.progress.open_from));
+        let loaded_before = self.store.load_ending_in(from..open, |_| true);
+        for (_, slot) in self.store.parts_from(from).take_while(|(bounds, _)| *bounds < loaded_before).take(steps_max) {
+            wave.add_timer(self.store, slot);
+            if wave.is_full() {
+                break;
+            }
+        }
+        if wave.steps == 0 {
+            // The file may name timers that have moved since its last checkpoint.
+            self.skip_timers_before(loaded_before);
+        }
+    }
+
+    fn add_records(&mut self, wave: &mut Wave<'_>, steps_max: usize) {
+        let (records, first) = (self.records, self.outcome.used);
+        let mut slots = [None; KEYS_AHEAD];
+        for of_offset in records[first..].chunk_by(|one, next| one.offset == next.offset).take(steps_max) {
+            wave.steps += 1;
+            for record in of_offset {
+                let index = first + wave.used;
+                if wave.used.is_multiple_of(KEYS_AHEAD) {
+                    slots = self.store.find_ahead(records[index..].iter().map(|record| record.group));
+                }
+                if self.options.skip_cause(record).is_some() {
+                    wave.skipped += 1;
+                } else {
+                    let next = records[index + 1..].iter().map(|record| record.group.into());
+                    let slot = slots[wave.used % KEYS_AHEAD].unwrap_or_else(|| self.store.open(record.group, next));
+                    wave.add_record(self.store, slot, index);
+                }
+                wave.used += 1;
+            }
+            if wave.is_full() {
+                break;
+            }
+        }
+    }
+
+    /// Stores the keys and the emitted records of a wave. Only a complete wave has used its records.
+    fn store_wave(&mut self, wave: &mut Wave<'_>, is_complete: bool) {
+        if let Some(last) = wave.last_timer.filter(|_| is_complete) {
+            self.set_first_timer(Bounds { start: last.start + 1, ..last });
+        }
+        wave.changed_keys().for_each(|key| self.store_key(key));
+        self.outcome.emitted.extend(wave.take_emitted());
+        if is_complete {
+            for record in wave.records() {
+                self.progress.note_record(record, self.calls.moment.time, &self.options, self.store);
+            }
+            self.outcome.used += wave.used;
+            self.outcome.skipped += wave.skipped;
+        }
+        self.store.find_saved_end(self.progress.emitted_before);
+        if self.progress.next_end(self.progress.open_from, &self.options, self.store).is_none() {
+            self.progress.finish_before(self.progress.open_from, &self.options);
+        }
+    }
+
+    fn store_key(&mut self, key: &Key) {
+        let bounds = match key.timer.map(|timer| TIMER_BASE + timer) {
+            // The file's index is read in pages, which needs different bounds for all timers.
+            Some(end) => Some(
+                key.stored
+                    .filter(|stored| stored.end == end)
+                    .unwrap_or_else(|| Bounds { start: self.progress.next_sequence(), end }),
+            ),
+            None => key.state.as_ref().map(|_| Bounds { start: 0, end: key.span_start }),
+        };
+        if let Some(stored) = key.stored.filter(|stored| Some(*stored) != bounds) {
+            self.store.remove(key.slot, stored);
+        }
+        let Some(bounds) = bounds else { return };
+        self.store.insert(key.slot, key.part(bounds));
+        if key.timer.is_some() && bounds < self.first_timer() {
+            self.set_first_timer(bounds);
+        }
+    }
+
+    /// No timer is before these bounds.
+    fn first_timer(&self) -> Bounds {
+        Bounds { start: self.progress.emitted_sequence, end: self.progress.emitted_before }
+    }
+
+    fn set_first_timer(&mut self, bounds: Bounds) {
+        (self.progress.emitted_sequence, self.progress.emitted_before) = (bounds.start, bounds.end);
+    }
+
+    fn skip_timers_before(&mut self, bounds: Bounds) {
+        if bounds.end < self.progress.open_from {
+            self.set_first_timer(bounds);
+        } else {
+            self.progress.finish_before(self.progress.open_from, &self.options);
+        }
+        self.store.find_saved_end(self.progress.emitted_before);
+    }
+}

@@ -1,0 +1,449 @@
+//! The calls of a stateful module for some records or timers, on copies of their keys. Each call has the next event of each key.
+//!
+//! *Due* is the time up to which the timers of a key fire before its next event. For a record, it is the stream time after that
+//! record, minus the grace.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hashbrown::HashTable;
+use levada_extension::{
+    EmittedRecord, Event, EventRecord, Events, ModuleCallError, Part as Source, Reaction, StatefulAggregator, Update,
+};
+use levada_model::Timestamp;
+use levada_model::limits::{
+    MODULE_CALL_RECORDS_MS_MAX, MODULE_OUTPUT_BYTES_MAX, STATEFUL_CALL_EVENTS_MAX, TIMERS_BEHIND_FREE,
+    WINDOW_PLAN_BYTES_MAX, WINDOW_PLAN_ROWS_MAX,
+};
+
+use crate::inline::{GroupKey, InlineBytes};
+use crate::state::Progress;
+use crate::store::{Bounds, Origin, Part, Slot, Store};
+use crate::types::{Calls, Emission, KeyedRecord, ProcessError, Row, TIMER_BASE, WindowOptions};
+
+/// A wave ends when one key has so many records. Each needs a call of its own, and a call may take long.
+const KEY_RECORDS_MAX: usize = 16;
+/// The calls at which a wave is too long, which only timers can cause.
+const CALLS_MAX: usize = 4 * KEY_RECORDS_MAX;
+/// The same for its events.
+const EVENTS_MAX: usize = 4 * STATEFUL_CALL_EVENTS_MAX;
+/// The same for the bytes of its records, states and results.
+const BYTES_MAX: usize = 4 * WINDOW_PLAN_BYTES_MAX;
+/// An error names so much of a key.
+const NAMED_KEY_BYTES_MAX: usize = 200;
+
+pub(super) struct Wave<'a> {
+    calls: Calls<'a>,
+    module: &'a StatefulAggregator,
+    /// All of the run.
+    records: &'a [KeyedRecord<'a>],
+    input_version: u32,
+    times: Times,
+    keys: Vec<Key>,
+    /// The index of the key with each slot.
+    by_slot: HashTable<usize>,
+    inputs: Vec<Input>,
+    /// The keys that have a next event.
+    waiting: VecDeque<usize>,
+    /// Each with the index of the record that it belongs before or to.
+    emitted: Vec<(usize, Emission)>,
+    has_hot_key: bool,
+    call_count: usize,
+    /// Only in a wave of the backlog.
+    pub(super) last_timer: Option<Bounds>,
+    pub(super) steps: usize,
+    /// Its records, with the skipped ones.
+    pub(super) used: usize,
+    pub(super) skipped: u64,
+    /// Those that have a result.
+    pub(super) events: usize,
+    pub(super) bytes: usize,
+}
+
+/// Why a wave is not complete.
+pub(super) enum Stop {
+    /// The module cannot be called, or fails on a record.
+    Call(ProcessError),
+    /// The module fails on a timer before the records.
+    Timer(ModuleCallError),
+    /// So many timers come before the records that they need waves of their own.
+    ManyTimers,
+}
+
+impl Stop {
+    /// Whether a smaller wave would stop too.
+    pub(super) fn is_unavailable(&self) -> bool {
+        matches!(self, Self::Call(ProcessError::Unavailable(_)))
+    }
+}
+
+/// The copy of a key.
+pub(super) struct Key {
+    name: GroupKey,
+    pub(super) slot: Slot,
+    /// Those of its part in the store.
+    pub(super) stored: Option<Bounds>,
+    pub(super) state: Option<InlineBytes>,
+    pub(super) timer: Option<i64>,
+    /// Without a timer: from when `ttl_ms` counts.
+    pub(super) span_start: i64,
+    /// The number of its last timers that were due when a timer had set them.
+    timers_behind: u32,
+    origin: Origin,
+    is_changed: bool,
+    /// The index of its next input, and of its last one.
+    next: Option<usize>,
+    last: usize,
+    input_count: usize,
+}
+
+/// A record that waits for its event.
+struct Input {
+    index: usize,
+    due: i64,
+    /// The next input of its key.
+    next: Option<usize>,
+}
+
+/// Stream time as the wave sees it.
+#[derive(Clone, Copy, Default)]
+struct Times {
+    grace_ms: i64,
+    ttl_ms: i64,
+    /// After its last record that is not held.
+    due: i64,
+    /// Spans that began before this time have expired, even if `ttl_ms` has grown since.
+    gone_before: i64,
+}
+
+/// Filling.
+impl<'a> Wave<'a> {
+    pub(super) fn new(
+        calls: Calls<'a>,
+        module: &'a StatefulAggregator,
+        records: &'a [KeyedRecord<'a>],
+        input_version: u32,
+    ) -> Self {
+        Self {
+            calls,
+            module,
+            records,
+            input_version,
+            times: Times::default(),
+            keys: Vec::new(),
+            by_slot: HashTable::new(),
+            inputs: Vec::new(),
+            waiting: VecDeque::new(),
+            emitted: Vec::new(),
+            has_hot_key: false,
+            call_count: 0,
+            last_timer: None,
+            steps: 0,
+            used: 0,
+            skipped: 0,
+            events: 0,
+            bytes: 0,
+        }
+    }
+
+    /// Begins again, with the same buffers.
+    pub(super) fn clear(&mut self, options: WindowOptions, progress: &Progress) {
+        self.times = Times {
+            grace_ms: options.grace_ms,
+            ttl_ms: options.retention() - TIMER_BASE,
+            due: progress.open_from - 1 - TIMER_BASE,
+            gone_before: progress.gone_before,
+        };
+        self.keys.clear();
+        self.by_slot.clear();
+        self.inputs.clear();
+        self.emitted.clear();
+        (self.has_hot_key, self.last_timer) = (false, None);
+        (self.call_count, self.steps, self.used, self.skipped, self.events, self.bytes) = (0, 0, 0, 0, 0, 0);
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.has_hot_key || self.bytes >= WINDOW_PLAN_BYTES_MAX
+    }
+
+    /// Adds the timer of a key, as a step.
+    pub(super) fn add_timer(&mut self, store: &Store, slot: Slot) {
+        let key = self.add_key(store, slot);
+        self.last_timer = self.keys[key].stored;
+        self.steps += 1;
+    }
+
+    /// Adds the record of the run with this index.
+    pub(super) fn add_record(&mut self, store: &Store, slot: Slot, index: usize) {
+        let record = &self.records[index];
+        let due = self.times.due.max(record.advances_to.min(record.time).0 - self.times.grace_ms);
+        if !record.is_held {
+            self.times.due = due;
+        }
+        self.bytes += record.size_bytes();
+        let found = self.by_slot.find(hash(slot), |key| self.keys[*key].slot == slot).copied();
+        let key = found.unwrap_or_else(|| self.add_key(store, slot));
+        let (key, input) = (&mut self.keys[key], self.inputs.len());
+        match key.next {
+            Some(_) => self.inputs[key.last].next = Some(input),
+            None => key.next = Some(input),
+        }
+        key.last = input;
+        key.input_count += 1;
+        self.has_hot_key |= key.input_count >= KEY_RECORDS_MAX;
+        self.inputs.push(Input { index, due, next: None });
+    }
+
+    fn add_key(&mut self, store: &Store, slot: Slot) -> usize {
+        let (group, index) = (store.group(slot), self.keys.len());
+        let part = group.parts.last();
+        self.bytes += group.key.as_bytes().len() + part.map_or(0, Part::size);
+        self.keys.push(Key {
+            name: group.key.clone(),
+            slot,
+            stored: part.map(|part| part.bounds),
+            state: part.and_then(Part::state).cloned(),
+            timer: part.and_then(Part::timer),
+            span_start: part.map_or(0, |part| part.bounds.end),
+            timers_behind: part.map_or(0, |part| part.row_count),
+            origin: part.map_or(Origin::NONE, |part| part.origin),
+            is_changed: false,
+            next: None,
+            last: 0,
+            input_count: 0,
+        });
+        self.by_slot.insert_unique(hash(slot), index, |key| hash(self.keys[*key].slot));
+        index
+    }
+}
+
+/// Calling.
+impl Wave<'_> {
+    /// First fires the timers that come before the first record of their key. If the wave stops there, no record has had an effect.
+    pub(super) fn execute(&mut self) -> Result<(), Stop> {
+        self.waiting.clear();
+        for key in 0..self.keys.len() {
+            if self.due_timer(key).is_some() {
+                self.waiting.push_back(key);
+            }
+        }
+        while !self.waiting.is_empty() {
+            if self.is_long() && self.events > 0 {
+                return Err(Stop::ManyTimers);
+            }
+            self.call(|wave, key| wave.last_timer.is_none() && wave.due_timer(key).is_some()).map_err(|error| {
+                match ProcessError::from(error) {
+                    ProcessError::Record(error) => Stop::Timer(error),
+                    unavailable @ ProcessError::Unavailable(_) => Stop::Call(unavailable),
+                }
+            })?;
+        }
+        self.waiting.extend((0..self.keys.len()).filter(|key| self.keys[*key].next.is_some()));
+        let mut long_since = None;
+        while !self.waiting.is_empty() {
+            if self.is_long() && self.steps > 1 {
+                return Err(Stop::ManyTimers);
+            }
+            let checked = if self.is_long() { self.check_step(&mut long_since) } else { Ok(()) };
+            let called = checked.and_then(|()| self.call(|wave, key| wave.keys[key].next.is_some()));
+            called.map_err(|error| Stop::Call(self.name_key(error)))?;
+        }
+        Ok(())
+    }
+
+    fn is_long(&self) -> bool {
+        self.call_count >= CALLS_MAX || self.events >= EVENTS_MAX || self.bytes >= BYTES_MAX
+    }
+
+    /// Limits the work for the records of one offset, which cannot be divided.
+    fn check_step(&self, long_since: &mut Option<Duration>) -> Result<(), ModuleCallError> {
+        let cpu = self.module.module.thread_cpu();
+        let is_slow = cpu - *long_since.get_or_insert(cpu) > Duration::from_millis(MODULE_CALL_RECORDS_MS_MAX);
+        if is_slow || self.events > WINDOW_PLAN_ROWS_MAX || self.bytes > BYTES_MAX + MODULE_OUTPUT_BYTES_MAX {
+            let reason =
+                "the steps make so many records of it that they and their timers exceed the limits of one record";
+            return Err(ModuleCallError::Failed { reason: reason.to_owned() });
+        }
+        Ok(())
+    }
+
+    /// Calls the module with the next event of the first waiting keys. A key waits again if `has_more` says so. In a wave of one
+    /// step, a call has one event, so that the first waiting key is the one that fails.
+    fn call(&mut self, has_more: impl Fn(&Self, usize) -> bool) -> Result<(), ModuleCallError> {
+        let count = if self.steps == 1 { 1 } else { self.waiting.len().min(STATEFUL_CALL_EVENTS_MAX) };
+        for place in 0..count {
+            self.expire(self.waiting[place]);
+        }
+        let events: Vec<_> = self.waiting.iter().take(count).map(|key| self.next_event(*key)).collect();
+        let call = Events { moment: self.calls.moment, names: &self.module.names, events: &events };
+        let reactions = self.module.module.handle(&call)?;
+        self.bytes += events.iter().zip(&reactions).map(|(event, it)| it.output_bytes(event)).sum::<usize>();
+        self.call_count += 1;
+        self.events += count;
+        for reaction in reactions {
+            let key = self.waiting.pop_front().expect("each event has one reaction");
+            self.apply(key, reaction);
+            if has_more(self, key) {
+                self.waiting.push_back(key);
+            }
+        }
+        Ok(())
+    }
+
+    /// Due for the next event of a key.
+    fn due(&self, key: usize) -> i64 {
+        self.keys[key].next.map_or(self.times.due, |input| self.inputs[input].due)
+    }
+
+    /// The timer of a key, if that is its next event.
+    fn due_timer(&self, key: usize) -> Option<i64> {
+        self.keys[key].timer.filter(|timer| *timer <= self.due(key))
+    }
+
+    /// Removes the state of a key if it expires before its next record.
+    fn expire(&mut self, key: usize) {
+        let gone_before = self.times.gone_before.max(self.due(key) + 1 - self.times.ttl_ms);
+        let key = &mut self.keys[key];
+        if key.timer.is_none() && key.span_start < gone_before && key.state.take().is_some() {
+            (key.origin, key.is_changed) = (Origin::NONE, true);
+        }
+    }
+
+    fn next_event(&self, index: usize) -> Event<'_> {
+        let key = &self.keys[index];
+        let state = key.state.as_deref();
+        if let Some(timer) = self.due_timer(index) {
+            let must_reach = (key.timers_behind >= TIMERS_BEHIND_FREE).then(|| Timestamp(self.due(index)));
+            return Event { key: &key.name, time: Timestamp(timer), state, timer: None, record: None, must_reach };
+        }
+        let record = &self.records[self.inputs[key.next.expect("a waiting key has an event")].index];
+        let (topic, partition, offset) = match record.origin {
+            Some(place) => (place.topic, place.partition, place.offset),
+            None => (self.calls.topic.as_str(), self.calls.partition, record.offset),
+        };
+        let KeyedRecord { group, time, key: own_key, value, headers, .. } = *record;
+        let record = EventRecord { topic, partition, offset, key: own_key, value, headers };
+        Event { key: group, time, state, timer: key.timer.map(Timestamp), record: Some(record), must_reach: None }
+    }
+
+    /// Applies the reaction to the next event of a key.
+    fn apply(&mut self, index: usize, Reaction { state, timer, emit }: Reaction) {
+        let (due, fired) = (self.due(index), self.due_timer(index));
+        let key = &mut self.keys[index];
+        let input = key.next.map(|input| &self.inputs[input]);
+        let place = input.map_or(0, |input| input.index);
+        if let Update::Set(state) = &state {
+            self.bytes += state.len();
+        }
+        if let Some(fired) = fired {
+            key.end_timer(fired);
+            key.update(state, timer, fired, fired);
+            let is_behind = key.timer.is_some_and(|timer| timer <= due);
+            key.timers_behind = if is_behind { key.timers_behind.saturating_add(1) } else { 0 };
+        } else {
+            let record = &self.records[place];
+            if state != Update::Keep || timer != Update::Keep {
+                let (newest, offset, input_version) = (record.time.0, record.offset, self.input_version);
+                key.origin = key.origin.union(Origin { newest, first: offset, last: offset, input_version });
+                key.timers_behind = 0;
+            }
+            key.update(state, timer, record.time.0, due);
+            key.next = input.and_then(|input| input.next);
+        }
+        for (output, record) in emit {
+            let (input, record) = match fired {
+                Some(fired) => (None, with_timer_defaults(record, &key.name, fired)),
+                None => (Some(place), record),
+            };
+            self.emitted.push((place, Emission { key: key.name.clone(), input, output, record }));
+        }
+    }
+
+    /// The error for the record of the first waiting key.
+    fn name_key(&self, error: ModuleCallError) -> ProcessError {
+        let ProcessError::Record(error) = error.clone().into() else { return ProcessError::Unavailable(error) };
+        let key = &*self.keys[self.waiting[0]].name;
+        let key = &key[..key.floor_char_boundary(NAMED_KEY_BYTES_MAX)];
+        ProcessError::Record(ModuleCallError::Failed { reason: format!("key {key:?}: {error}") })
+    }
+}
+
+/// Results.
+impl<'a> Wave<'a> {
+    /// Removes the timer that has failed, and returns it as a row.
+    pub(super) fn drop_timer(&mut self) -> Row {
+        let key = &mut self.keys[self.waiting[0]];
+        let timer = key.timer.expect("it has failed");
+        key.end_timer(timer);
+        let accumulator = Bytes::copy_from_slice(key.state.as_deref().unwrap_or_default());
+        Row { key: key.name.clone(), window: None, timestamp: Timestamp(timer), value: None, accumulator }
+    }
+
+    pub(super) fn changed_keys(&self) -> impl Iterator<Item = &Key> {
+        self.keys.iter().filter(|key| key.is_changed)
+    }
+
+    /// The emitted records, in the order of the input.
+    pub(super) fn take_emitted(&mut self) -> impl Iterator<Item = Emission> {
+        if self.call_count > 1 {
+            self.emitted.sort_by_key(|(place, _)| *place);
+        }
+        self.emitted.drain(..).map(|(_, emission)| emission)
+    }
+
+    /// Its records without the skipped ones.
+    pub(super) fn records(&self) -> impl Iterator<Item = &'a KeyedRecord<'a>> {
+        self.inputs.iter().map(|input| &self.records[input.index])
+    }
+}
+
+impl Key {
+    pub(super) fn part(&self, bounds: Bounds) -> Part {
+        // The origin is stored only with an accumulator, so a key without state has an empty one.
+        let accumulator = Some(self.state.clone().unwrap_or_else(|| [].as_slice().into()));
+        let row_count = if self.timer.is_some() { self.timers_behind } else { 0 };
+        Part { origin: self.origin, accumulator, row_count, ..Part::empty(bounds) }
+    }
+
+    fn end_timer(&mut self, time: i64) {
+        (self.timer, self.span_start, self.is_changed) = (None, time, true);
+    }
+
+    fn update(&mut self, state: Update<Bytes>, timer: Update<Timestamp>, time: i64, due: i64) {
+        match state {
+            Update::Keep => (),
+            Update::Remove => self.is_changed |= self.state.take().is_some(),
+            Update::Set(state) => {
+                (self.state, self.span_start, self.is_changed) = (Some(state[..].into()), time.max(due), true);
+            }
+        }
+        match timer {
+            Update::Remove if self.timer.is_some() => self.end_timer(time.max(due)),
+            Update::Keep | Update::Remove => (),
+            Update::Set(timer) => (self.timer, self.is_changed) = (Some(timer.0.max(due).max(0)), true),
+        }
+        if self.state.is_none() && self.timer.is_none() {
+            self.origin = Origin::NONE;
+        }
+    }
+}
+
+/// A timer has no record from which the missing parts could be copied.
+fn with_timer_defaults(mut record: EmittedRecord, key: &GroupKey, timer: i64) -> EmittedRecord {
+    if record.key == Source::Input {
+        record.key = Source::Given(Some(Bytes::copy_from_slice(key.as_bytes())));
+    }
+    if record.headers == Source::Input {
+        record.headers = Source::Given(Vec::new());
+    }
+    if record.timestamp == Source::Input {
+        record.timestamp = Source::Given(Timestamp(timer));
+    }
+    record
+}
+
+/// Slots are small numbers that no user chooses.
+fn hash(slot: Slot) -> u64 {
+    (slot as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+}
