@@ -7,6 +7,7 @@ mod joins;
 mod queries;
 mod rows;
 mod state;
+mod stateful;
 
 pub use aggregation::{
     CountAggregate, EmitWord, GroupBy, HoppingWindow, JsonField, JsonKey, KeyWord, LateRecords, Pointers,
@@ -29,3 +30,4 @@ pub use state::{
     Processor, ProcessorFailure, ProcessorList, ProcessorQuery, ProcessorReset, ProcessorState, ProcessorTask,
     ResetProcessor, TaskStandby, TaskWaiting,
 };
+pub use stateful::{ClockWord, ProcessorOutput, ProcessorStateful};

@@ -137,7 +137,8 @@ impl ToSchema for ReadRecord {
 impl PartialSchema for ReadRecord {
     fn schema() -> RefOr<Schema> {
         let about = "A record: one of key and key_base64, and at least one of value, value_text and value_base64";
-        read_record(open(about)).into()
+        let topic = text("Only in the dry run of a processor: the topic that would get it");
+        read_record(open(about).property("topic", topic)).into()
     }
 }
 

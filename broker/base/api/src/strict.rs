@@ -170,6 +170,13 @@ pub(crate) fn objects<'de, T: Deserialize<'de>, D: Deserializer<'de>>(deserializ
     Ok(list.into_iter().map(|Object(item)| item).collect())
 }
 
+/// A map of objects, without repeated names.
+pub(crate) fn named_objects<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<String, T>, D::Error> {
+    Ok(unique_names(deserializer)?.into_iter().map(|(name, Object(item))| (name, item)).collect())
+}
+
 /// An integer that is read with [`whole`], for use as a type.
 pub(crate) struct Whole<T>(pub(crate) T);
 

@@ -1,11 +1,12 @@
-//! The part of a processor's document that needs state: groups, windows and the aggregate, or a join, or a table.
+//! The part of a processor's document that needs state: groups, windows and the aggregate, or a join, a table, or a stateful module.
 
 use levada_model::{ModuleRef, TopicName};
 use serde::{Deserialize, Serialize};
 
 use crate::ProcessorStep;
 
-/// How a processor turns records into rows. A join and a table have neither `group_by` nor `window`.
+/// How a processor turns records into rows. A join and a table have neither `group_by` nor `window`. A stateful module
+/// uses only `group_by` and `idle_ms`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AggregationSpec {
@@ -17,7 +18,7 @@ pub struct AggregationSpec {
     pub aggregate: AggregateSpec,
     /// When it writes rows. `Final` needs a window.
     pub emit: EmitSpec,
-    /// After this time without records, stream time follows the clock. Needs a window or a join.
+    /// After this time without records, stream time follows the clock. Needs a window, a join or a stateful module.
     pub idle_ms: Option<u64>,
     /// The topic for late records. Needs a window or a join.
     pub late: Option<TopicName>,
@@ -116,6 +117,37 @@ pub enum AggregateSpec {
     },
     /// The last row of each key. It has the object `table` as JSON text.
     Table(String),
+    /// A module of the world `stateful`.
+    Stateful(StatefulSpec),
+}
+
+/// A module with a state and a timer for each group key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StatefulSpec {
+    /// Which.
+    pub module: ModuleRef,
+    /// Its config as JSON text.
+    pub config: String,
+    /// The clock of its timers. The state depends on it.
+    pub clock: Clock,
+    /// How long a timer waits for earlier records, in stream time.
+    pub grace_ms: u64,
+    /// After this time, a key without a timer expires.
+    pub ttl_ms: Option<u64>,
+    /// The topics besides the sink, in the order of their names. A topic can have several names, or be the sink too.
+    pub outputs: Vec<(String, TopicName)>,
+}
+
+/// What moves the stream time of a stateful module.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Clock {
+    /// The times of the records.
+    #[default]
+    Event,
+    /// The times of the records up to the present, and the present when all stored records are read.
+    Wall,
 }
 
 /// When a processor writes rows.
@@ -185,6 +217,7 @@ impl AggregateSpec {
             Self::Sql { .. } => "sql",
             Self::Join { .. } => "join",
             Self::Table(_) => "table",
+            Self::Stateful(_) => "stateful",
         }
     }
 
@@ -194,17 +227,18 @@ impl AggregateSpec {
         match self {
             Self::Join { .. } => "/join",
             Self::Table(_) => "/table",
+            Self::Stateful(_) => "/stateful",
             _ => "/aggregate",
         }
     }
 
-    /// Its module of the world `aggregator`, with its config.
+    /// Its module of the world `aggregator` or `stateful`, with its config.
     #[must_use]
     pub fn module(&self) -> Option<(&ModuleRef, &str)> {
         match self {
-            Self::Module { module, config } | Self::Sql { module: Some((module, config)), .. } => {
-                Some((module, config))
-            }
+            Self::Module { module, config }
+            | Self::Stateful(StatefulSpec { module, config, .. })
+            | Self::Sql { module: Some((module, config)), .. } => Some((module, config)),
             _ => None,
         }
     }

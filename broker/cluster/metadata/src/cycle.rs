@@ -32,11 +32,13 @@ struct Hop {
 impl Cycle {
     /// The field of the processor's document with which the cycle begins, as a JSON pointer.
     #[must_use]
-    pub fn pointer(&self, spec: &ProcessorSpec) -> &'static str {
-        match self.hops.first() {
-            _ if self.by_dead_letters => "/on_error/topic",
-            Some(first) if first.to != spec.sink => "/late/topic",
-            _ => "/sink/topic",
+    pub fn pointer(&self, spec: &ProcessorSpec) -> String {
+        let to = self.hops.first().map_or(&spec.sink, |first| &first.to);
+        match spec.named_outputs().iter().find(|(_, topic)| topic == to) {
+            _ if self.by_dead_letters => "/on_error/topic".to_owned(),
+            _ if *to == spec.sink => "/sink/topic".to_owned(),
+            Some((name, _)) => format!("/stateful/outputs/{name}/topic"),
+            None => "/late/topic".to_owned(),
         }
     }
 
@@ -85,7 +87,7 @@ fn hops(name: &ProcessorName, spec: &ProcessorSpec) -> Vec<(Hop, bool)> {
     let mut hops = Vec::new();
     for source in &spec.sources {
         let letters = spec.dead_letter_topic(&source.topic);
-        let outputs = iter::once(&spec.sink).chain(spec.late_topic()).map(|topic| (topic.clone(), false));
+        let outputs = spec.sinks().chain(spec.late_topic()).map(|topic| (topic.clone(), false));
         let targets = outputs.chain(letters.map(|letters| (letters, true)));
         hops.extend(targets.map(|(to, by_dead_letters)| {
             (Hop { processor: name.clone(), from: source.topic.clone(), to }, by_dead_letters)

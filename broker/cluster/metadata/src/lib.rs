@@ -29,14 +29,19 @@ mod topics;
 mod upkeep;
 mod uses;
 
-pub use aggregation::{AggregateSpec, AggregationSpec, EmitSpec, KeyPointers, SinkKey, WindowShape, WindowSpec};
+pub use aggregation::{
+    AggregateSpec, AggregationSpec, Clock, EmitSpec, KeyPointers, SinkKey, StatefulSpec, WindowShape, WindowSpec,
+};
 pub use command::{Applied, Command, Refusal};
 pub use cycle::{Cycle, find_cycle};
 pub use image::{Image, ModuleImage, ModuleVersionImage, ProcessorImage, TopicImage};
 pub use levada_replication::{PartitionImage, Stage};
 pub use misfit::Misfit;
 pub use nodes::{NodeRefusal, Registration};
-pub use processor::{FieldSource, Guarantee, OnError, ProcessorSpec, ProcessorStep, SourceSpec, StartPosition, Then};
+pub use processor::{
+    FieldSource, Guarantee, OnError, ProcessorSpec, ProcessorStep, SourceKey, SourceSpec, SourceTime, StartPosition,
+    Then,
+};
 pub use rebalance::{Move, Rebalance, RebalanceChange, RebalanceProgress, RebalanceState};
 pub use rebalance_plan::{NodeLoad, PartitionSizes, RebalancePlan};
 pub use restored_topic::{RestoredPartition, RestoredTopicSpec};

@@ -86,12 +86,12 @@ impl Image {
         // A reader that has the rows of an empty sink in its state is right.
         let is_wrong =
             |name: &&ProcessorName| self.misfits_of(name).iter().any(|it| !matches!(it, Misfit::EmptySink(_)));
-        let mut wrong: Vec<_> = names.filter(is_wrong).map(|name| &processors[name].spec.sink).collect();
+        let mut wrong: Vec<_> = names.filter(is_wrong).flat_map(|name| processors[name].spec.sinks()).collect();
         while let Some(sink) = wrong.pop() {
             for (name, reader) in processors.iter().filter(|(_, it)| it.spec.sources.iter().any(|it| it.topic == *sink))
             {
                 if sink.is_internal() || self.add_misfit(name, Misfit::WrongSource(sink.clone())) {
-                    wrong.push(&reader.spec.sink);
+                    wrong.extend(reader.spec.sinks());
                 }
             }
         }
@@ -110,9 +110,9 @@ impl Image {
         if let Some(state) = states.last().filter(|state| state.restored.is_some())
             && state.spec.aggregation.as_ref().is_some_and(appends_rows)
             && let Some(last) = stages.last().and_then(|last| self.processors.get(last))
-            && self.topics.get(&last.spec.sink).is_some_and(|sink| self.has_tier(sink.id))
         {
-            misfits.insert(Misfit::RepeatsAllRows(last.spec.sink.clone()));
+            let kept = last.spec.sinks().filter(|sink| self.topics.get(sink).is_some_and(|it| self.has_tier(it.id)));
+            misfits.extend(kept.cloned().map(Misfit::RepeatsAllRows));
         }
         misfits
     }
@@ -139,19 +139,23 @@ impl Image {
 
     fn remedy(&self, name: &ProcessorName, misfits: &BTreeSet<Misfit>) -> Option<String> {
         let spec = &self.processors.get(name)?.spec;
-        let sink = &spec.sink;
+        let sinks = Vec::from_iter(spec.sinks().map(TopicName::as_str));
+        let truncate = Vec::from_iter(sinks.iter().map(|sink| format!("`levada topic truncate {sink}`"))).join(" and ");
+        let (emptied, has, it) =
+            if sinks.len() == 1 { ("the sink", "has", "it") } else { ("the sink and the outputs", "have", "them") };
+        let sink = sinks.join(" and ");
         let recompute = match spec.sql.query {
             Some(_) => {
                 "first drop the queries that read it, then DROP the result with DELETE TOPIC, and create them all again"
                     .to_owned()
             }
             None => format!(
-                "empty the sink with `levada topic truncate {sink}`, and run `levada processor reset {name} --to earliest` while \
+                "empty {emptied} with {truncate}, and run `levada processor reset {name} --to earliest` while \
                  it is paused; then do the same with the processors that read {sink}"
             ),
         };
         let keep = match misfits.contains(&Misfit::ForgetsRecords) {
-            true => format!("Only {sink} has the complete results: copy it before you resume. "),
+            true => format!("Only {sink} {has} the complete results: copy {it} before you resume. "),
             false => String::new(),
         };
         Some(format!("{keep}To compute the result again from the records that its sources have, {recompute}"))
@@ -164,6 +168,7 @@ fn appends_rows(aggregation: &AggregationSpec) -> bool {
         AggregateSpec::Join { text, .. } => {
             serde_json::from_str::<Value>(text).is_ok_and(|join| join["left"]["row"]["kind"] != "table")
         }
+        AggregateSpec::Stateful(_) => true,
         _ => aggregation.emit == EmitSpec::Final,
     }
 }

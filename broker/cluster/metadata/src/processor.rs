@@ -1,11 +1,12 @@
 //! A processor's document as the metadata store it. Not here: how documents are checked and run.
 
 use std::collections::BTreeSet;
+use std::iter;
 
 use levada_model::{JsonTest, ModuleName, ModuleRef, Offset, TimeUnit, Timestamp, TopicName, dead_letter};
 use serde::{Deserialize, Serialize};
 
-use crate::aggregation::{AggregateSpec, AggregationSpec, KeyPointers};
+use crate::aggregation::{AggregateSpec, AggregationSpec, KeyPointers, StatefulSpec};
 use crate::sql::SqlSpec;
 
 /// What a processor does. `document` is the JSON text that a user stored, word for word.
@@ -47,6 +48,40 @@ pub struct SourceSpec {
     pub topic: TopicName,
     /// Where it begins in partitions without a committed position.
     pub start: StartPosition,
+    /// The name by which a stateful module knows it; none: its topic.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// None: that of the document.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group_by: Option<SourceKey>,
+    /// None: that of the document.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timestamp: Option<SourceTime>,
+}
+
+/// Where the records of one source have their group key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SourceKey {
+    /// It is the key of the record.
+    Key,
+    /// At these pointers.
+    Json(KeyPointers),
+}
+
+/// Where the records of one source have their time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SourceTime {
+    /// It is the timestamp of the record.
+    Record,
+    /// In the value.
+    Json {
+        /// A JSON pointer.
+        pointer: String,
+        /// As [`ProcessorSpec::time_unit`].
+        unit: Option<TimeUnit>,
+    },
 }
 
 /// Where a read begins.
@@ -149,13 +184,81 @@ pub enum Guarantee {
     AtLeastOnce,
 }
 
+impl SourceSpec {
+    /// A source without its own name, group key and time.
+    #[must_use]
+    pub fn new(topic: TopicName, start: StartPosition) -> Self {
+        Self { topic, start, name: None, group_by: None, timestamp: None }
+    }
+
+    /// The name by which a stateful module knows it.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.name.as_deref().unwrap_or(self.topic.as_str())
+    }
+}
+
 impl ProcessorSpec {
+    /// The source that has this topic.
+    #[must_use]
+    pub fn source(&self, topic: &TopicName) -> Option<&SourceSpec> {
+        self.sources.iter().find(|source| source.topic == *topic)
+    }
+
+    /// Where the records of a source have their group key; none: it is their key.
+    #[must_use]
+    pub fn group_by_of(&self, topic: &TopicName) -> Option<&KeyPointers> {
+        match self.source(topic).and_then(|source| source.group_by.as_ref()) {
+            None => self.aggregation.as_ref()?.group_by.as_ref(),
+            Some(SourceKey::Key) => None,
+            Some(SourceKey::Json(pointers)) => Some(pointers),
+        }
+    }
+
+    /// The JSON pointer to the time of a source's records, with its unit; none: it is their timestamp.
+    #[must_use]
+    pub fn time_of(&self, topic: &TopicName) -> Option<(&str, Option<TimeUnit>)> {
+        match self.source(topic).and_then(|source| source.timestamp.as_ref()) {
+            None => Some((self.timestamp.as_deref()?, self.time_unit)),
+            Some(SourceTime::Record) => None,
+            Some(SourceTime::Json { pointer, unit }) => Some((pointer, *unit)),
+        }
+    }
+
+    /// Its stateful module.
+    #[must_use]
+    pub fn stateful(&self) -> Option<&StatefulSpec> {
+        match &self.aggregation.as_ref()?.aggregate {
+            AggregateSpec::Stateful(stateful) => Some(stateful),
+            _ => None,
+        }
+    }
+
+    /// The outputs of its stateful module, each with its name.
+    #[must_use]
+    pub fn named_outputs(&self) -> &[(String, TopicName)] {
+        self.stateful().map_or(&[], |stateful| &stateful.outputs)
+    }
+
+    /// The topics for its results, each once: its sink, and then the outputs of its stateful module.
+    pub fn sinks(&self) -> impl Iterator<Item = &TopicName> {
+        let outputs = self.named_outputs().iter().map(|(_, topic)| topic);
+        let others: BTreeSet<_> = outputs.filter(|topic| **topic != self.sink).collect();
+        iter::once(&self.sink).chain(others)
+    }
+
+    /// Whether a topic is one of its [sinks](Self::sinks).
+    #[must_use]
+    pub fn has_sink(&self, topic: &TopicName) -> bool {
+        self.sink == *topic || self.named_outputs().iter().any(|(_, output)| output == topic)
+    }
+
     /// The modules of its steps, in order, and then that of its aggregate.
     pub fn modules(&self) -> impl Iterator<Item = &ModuleRef> {
         self.transforms().chain(self.aggregator()).map(|(module, _)| module)
     }
 
-    /// The module of its aggregate, with its config.
+    /// The module of its aggregate, or its stateful module, with its config.
     #[must_use]
     pub fn aggregator(&self) -> Option<(&ModuleRef, &str)> {
         self.aggregation.as_ref()?.aggregate.module()
@@ -170,7 +273,7 @@ impl ProcessorSpec {
         }
     }
 
-    /// Whether it has an aggregate, a join or a table.
+    /// Whether it has an aggregate, a join, a table or a stateful module.
     #[must_use]
     pub fn has_state(&self) -> bool {
         self.aggregation.is_some()
@@ -191,11 +294,11 @@ impl ProcessorSpec {
         }
     }
 
-    /// Its sink, and the topics for its late records and its dead letters.
+    /// Its sinks, and the topics for its late records and its dead letters.
     #[must_use]
     pub fn outputs(&self) -> BTreeSet<TopicName> {
         let letters = self.sources.iter().filter_map(|source| self.dead_letter_topic(&source.topic));
-        letters.chain([self.sink.clone()]).chain(self.late_topic().cloned()).collect()
+        letters.chain(self.sinks().chain(self.late_topic()).cloned()).collect()
     }
 
     /// The configs of those steps that follow the active version of this module.
@@ -218,6 +321,24 @@ impl ProcessorSpec {
         let window = aggregation.and_then(|it| it.window).filter(|window| window.offset_ms > 0);
         let offset = window.map(|window| format!("/window/{}/offset_ms", window.shape.name()));
         self.time_unit.map(|_| "/timestamp/unit".to_owned()).or(key.map(|(at, _)| at)).or(offset)
+    }
+
+    /// A JSON pointer to the first field of the document that nodes below [`STATEFUL_LEVEL`](levada_replication::STATEFUL_LEVEL)
+    /// do not know.
+    #[must_use]
+    pub fn stateful_field(&self) -> Option<String> {
+        if self.stateful().is_some() {
+            return Some("/stateful".to_owned());
+        }
+        self.sources.iter().enumerate().find_map(|(index, source)| {
+            let field = match source {
+                SourceSpec { name: Some(_), .. } => "name",
+                SourceSpec { group_by: Some(_), .. } => "group_by",
+                SourceSpec { timestamp: Some(_), .. } => "timestamp",
+                _ => return None,
+            };
+            Some(format!("/sources/{index}/{field}"))
+        })
     }
 
     fn transforms(&self) -> impl Iterator<Item = (&ModuleRef, &str)> {

@@ -28,8 +28,10 @@ const UPKEEP_FORMAT: u32 = 9;
 const HEALTH_FORMAT: u32 = 10;
 /// It adds the restore of one topic.
 const RESTORE_TOPIC_FORMAT: u32 = 11;
+/// It adds stateful modules and the [own fields of a source](crate::ProcessorSpec::stateful_field) to a processor's document.
+const STATEFUL_FORMAT: u32 = 12;
 /// The newest format.
-const FORMAT: u32 = RESTORE_TOPIC_FORMAT;
+const FORMAT: u32 = STATEFUL_FORMAT;
 
 /// Bytes that are no command or result that this version knows.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -98,6 +100,7 @@ impl Command {
             Self::Rebalance(_) | Self::Spread(_) | Self::SetListeners { .. } => UPKEEP_FORMAT,
             Self::All(commands) => commands.iter().map(Self::format).fold(SQL_FORMAT, u32::max),
             Self::Declare { .. } | Self::DeclareFunction { .. } => SQL_FORMAT,
+            Self::PutProcessor { spec, .. } if spec.stateful_field().is_some() => STATEFUL_FORMAT,
             Self::PutProcessor { spec, .. } if spec.sql_field().is_some() => SQL_FORMAT,
             Self::PutProcessor { spec, .. } if spec.newer_field().is_some() => DOCUMENT_FORMAT,
             Self::ResetPositions { with: Some(command), .. } => command.format(),

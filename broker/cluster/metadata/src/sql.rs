@@ -87,6 +87,7 @@ impl ProcessorSpec {
         self.aggregation.as_ref().is_some_and(|aggregation| match aggregation.aggregate {
             AggregateSpec::Join { .. } => true,
             AggregateSpec::Sql { .. } => aggregation.window.is_some(),
+            AggregateSpec::Stateful(_) => self.sources.len() > 1,
             _ => false,
         })
     }

@@ -16,7 +16,7 @@ use crate::apply::check_count;
 use crate::replicas::NewReplicas;
 use crate::{AggregationSpec, Applied, Command, Image, ProcessorSpec, Refusal, TopicImage, WindowShape};
 
-/// The state of a processor with an aggregate, a join or a table.
+/// The state of a processor with an aggregate, a join, a table or a stateful module.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StateImage {
@@ -147,7 +147,8 @@ impl StateLayout {
 }
 
 impl StateImage {
-    /// A JSON pointer to the first field of a document that does not fit this state. The version of a module may differ.
+    /// A JSON pointer to the first field of a document that does not fit this state. The version of a module may differ, and
+    /// so may the config of a stateful module.
     #[must_use]
     pub fn conflict(&self, next: &ProcessorSpec) -> Option<String> {
         let (Some(old), Some(new)) = (&self.spec.aggregation, &next.aggregation) else {
@@ -156,16 +157,25 @@ impl StateImage {
         let [old_sources, new_sources] =
             [&*self.spec, next].map(|spec| spec.sources.iter().map(|source| &source.topic).collect::<BTreeSet<_>>());
         let is_same_module = match (self.spec.aggregator(), next.aggregator()) {
-            (Some((old, old_config)), Some((new, config))) => old.name == new.name && is_same_json(old_config, config),
+            (Some((old, old_config)), Some((new, config))) => {
+                old.name == new.name && (next.stateful().is_some() || is_same_json(old_config, config))
+            }
             (old, new) => old == new,
         };
         let [old_kind, new_kind] = [&old.aggregate, &new.aggregate].map(|it| (it.name(), it.pointer()));
+        if old_sources != new_sources {
+            return Some("/sources".to_owned());
+        }
+        if let Some(field) = (0..next.sources.len()).find_map(|index| source_conflict(&self.spec, next, index)) {
+            return Some(field);
+        }
+        let [old_clock, new_clock] = [&*self.spec, next].map(|spec| spec.stateful().map(|it| it.clock));
+        let module_field = if next.stateful().is_some() { "/stateful/module" } else { new.aggregate.field() };
         let fields = [
-            ("/sources", old_sources == new_sources),
-            ("/timestamp", self.spec.timestamp == next.timestamp),
-            ("/timestamp/unit", self.spec.time_unit.unwrap_or_default() == next.time_unit.unwrap_or_default()),
-            ("/group_by", old.group_by == new.group_by),
-            (new.aggregate.field(), old_kind == new_kind && is_same_module),
+            (new.aggregate.field(), old_kind == new_kind),
+            (module_field, is_same_module),
+            // Stored timers and stream time would be compared with the times of another clock.
+            ("/stateful/clock", old_clock == new_clock),
             ("/sink/topic", self.layout.rows.is_some() == StateLayout::is_rows(&next.sink)),
         ];
         let changed = fields.into_iter().find(|(_, is_same)| !is_same).map(|(field, _)| field);
@@ -180,9 +190,9 @@ impl Image {
         self.resets.get(name).map_or(0, |reset| reset.epoch)
     }
 
-    /// The processors whose sink is this topic.
+    /// The processors that have this topic as their sink, or as an output.
     pub fn writers_of<'a>(&'a self, topic: &TopicName) -> impl Iterator<Item = &'a ProcessorName> {
-        self.processors.iter().filter(move |(_, processor)| processor.spec.sink == *topic).map(|(name, _)| name)
+        self.processors.iter().filter(move |(_, processor)| processor.spec.has_sink(topic)).map(|(name, _)| name)
     }
 
     /// Notes which generations a restore has begun since the image of its backup. The election of the recovery before this call has
@@ -356,6 +366,28 @@ fn internal_name(processor: &ProcessorName, suffix: &str) -> TopicName {
 fn is_same_json(a: &str, b: &str) -> bool {
     let [a, b] = [a, b].map(|text| serde_json::from_str::<serde_json::Value>(text).map_err(|_| text));
     a == b
+}
+
+/// A JSON pointer to the field of `next` that gives the records of one of its sources another time, group key or name. A field may
+/// move between the document and its sources.
+fn source_conflict(old: &ProcessorSpec, next: &ProcessorSpec, index: usize) -> Option<String> {
+    let source = &next.sources[index];
+    let earlier = old.source(&source.topic)?;
+    let [old_time, new_time] = [old, next].map(|spec| spec.time_of(&source.topic));
+    let has_own_time = source.timestamp.is_some() || earlier.timestamp.is_some();
+    let (field, is_own) = if old_time.map(|(pointer, _)| pointer) != new_time.map(|(pointer, _)| pointer) {
+        ("timestamp", has_own_time)
+    } else if old_time.map(|(_, unit)| unit.unwrap_or_default()) != new_time.map(|(_, unit)| unit.unwrap_or_default()) {
+        ("timestamp/unit", has_own_time)
+    } else if old.group_by_of(&source.topic) != next.group_by_of(&source.topic) {
+        ("group_by", source.group_by.is_some() || earlier.group_by.is_some())
+    } else if old.stateful().is_some() && next.stateful().is_some() && earlier.name() != source.name() {
+        // A module may have stored the name in its states.
+        ("name", true)
+    } else {
+        return None;
+    };
+    Some(if is_own { format!("/sources/{index}/{field}") } else { format!("/{field}") })
 }
 
 fn window_conflict(old: &AggregationSpec, new: &AggregationSpec) -> Option<&'static str> {

@@ -5,15 +5,16 @@ mod aggregation;
 mod fields;
 pub(crate) mod permissions;
 mod sql;
+mod stateful;
 pub(crate) mod wording;
 
-use levada_api::{GuaranteeWord, ProcessorDocument, ProcessorTime, read_time};
+use levada_api::{GroupBy, GuaranteeWord, ProcessorDocument, ProcessorTime, read_time};
 use levada_extension::JsonPointer;
-use levada_metadata::{Guarantee, ProcessorSpec, SourceSpec, StartPosition};
+use levada_metadata::{Guarantee, ProcessorSpec, SourceKey, SourceSpec, SourceTime, StartPosition};
 use levada_model::limits::{JSON_INTEGER_MAX, PROCESSOR_COMMIT_INTERVAL_MS_DEFAULT};
 
 use aggregation::aggregation;
-use fields::Errors;
+use fields::{Errors, key_pointers};
 pub(crate) use sql::{from_text, has_sink_time, is_table, join_of};
 
 /// The rule for a start.
@@ -77,7 +78,16 @@ fn sources(document: &ProcessorDocument, errors: &mut Errors) -> Vec<SourceSpec>
     for (index, source) in document.sources.iter().enumerate() {
         let topic = errors.topic(&format!("/sources/{index}/topic"), &source.topic);
         let start = errors.value_of(&format!("/sources/{index}/start"), named_start(&source.start).ok_or(START_RULE));
-        sources.extend(topic.zip(start).map(|(topic, start)| SourceSpec { topic, start }));
+        let group_by = source.group_by.clone().map(|group_by| match group_by {
+            GroupBy::Key(_) => SourceKey::Key,
+            GroupBy::Json(key) => SourceKey::Json(key_pointers(key)),
+        });
+        let timestamp = source.timestamp.clone().map(|time| match time {
+            ProcessorTime::Record(_) => SourceTime::Record,
+            ProcessorTime::Json { json, unit } => SourceTime::Json { pointer: json, unit },
+        });
+        let name = source.name.clone();
+        sources.extend(topic.zip(start).map(|(topic, start)| SourceSpec { topic, start, name, group_by, timestamp }));
     }
     if document.join.as_ref().zip(sources.first()).is_some_and(|(join, first)| first.topic.as_str() != join.left.topic)
     {

@@ -49,8 +49,9 @@ pub use dry_runs::{
 pub use error::ProcessorError;
 pub use in_memory::{InputRole, MemoryRun, RunError, RunMode, RunStep, SinkRecord};
 pub use levada_metadata::{
-    AggregateSpec, AggregationSpec, EmitSpec, FieldSource, Guarantee, KeyPointers, OnError, ProcessorSpec,
-    ProcessorStep, QuerySpec, SinkKey, SourceSpec, SqlSpec, Then, WindowShape, WindowSpec,
+    AggregateSpec, AggregationSpec, Clock, EmitSpec, FieldSource, Guarantee, KeyPointers, OnError, ProcessorSpec,
+    ProcessorStep, QuerySpec, SinkKey, SourceKey, SourceSpec, SourceTime, SqlSpec, StatefulSpec, Then, WindowShape,
+    WindowSpec,
 };
 pub use levada_streams::{DelayedEnds, StateEntry, StateQuery};
 pub use service::ProcessorService;

@@ -37,7 +37,7 @@ pub fn failing(then: Then, spec: ProcessorSpec) -> ProcessorSpec {
 }
 
 pub fn from(topic: &str, start: StartPosition) -> SourceSpec {
-    SourceSpec { topic: name(topic), start }
+    SourceSpec::new(name(topic), start)
 }
 
 pub fn transform(module: &str) -> ProcessorStep {

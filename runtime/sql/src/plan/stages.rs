@@ -19,7 +19,8 @@ impl Stages {
 
     /// A user's topic. A table is always read from its start.
     pub(super) fn source(&self, topic: &str, is_table: bool) -> ProcessorSource {
-        ProcessorSource { topic: topic.to_owned(), start: if is_table { "earliest" } else { &self.start }.to_owned() }
+        let start = if is_table { "earliest" } else { &self.start };
+        ProcessorSource { topic: topic.to_owned(), start: start.to_owned(), ..ProcessorSource::default() }
     }
 
     /// The rows of the latest stage.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use levada_model::TimeUnit;
+use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -13,7 +14,9 @@ use utoipa::{PartialSchema, ToSchema};
 use super::aggregation::{EmitWord, GroupBy, JsonKey, LateRecords, ProcessorAggregate, ProcessorWindow, SinkKeyWord};
 use super::joins::ProcessorJoin;
 use super::rows::{CallStep, ProcessorRow, ProcessorTable, SelectStep, SinkRow};
+use super::stateful::ProcessorStateful;
 use crate::strict::{object, object_if_there, objects, unique_names, whole_if_there, word_or_object};
+use crate::time::read_time;
 
 /// A processor: it reads records of topics, applies steps, may aggregate them in windows, and writes the results to a topic.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -35,7 +38,7 @@ pub struct ProcessorDocument {
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub row: Option<ProcessorRow>,
-    /// Joins two sources, before the steps. A document has at most one of `join`, `table` and `aggregate`.
+    /// Joins two sources, before the steps. A document has at most one of `join`, `table`, `aggregate` and `stateful`.
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub join: Option<ProcessorJoin>,
@@ -46,7 +49,7 @@ pub struct ProcessorDocument {
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub table: Option<ProcessorTable>,
-    /// The group of a record: its key (the default), or fields of its value. Needs `aggregate`.
+    /// The group of a record: its key (the default), or fields of its value. Needs `aggregate` or `stateful`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub group_by: Option<GroupBy>,
@@ -58,12 +61,16 @@ pub struct ProcessorDocument {
     #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub aggregate: Option<ProcessorAggregate>,
+    /// A module with a state and a timer for each group key, after the steps.
+    #[serde(default, deserialize_with = "object_if_there", skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub stateful: Option<ProcessorStateful>,
     /// When to write rows; `changes` if it is absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub emit: Option<EmitWord>,
-    /// After this time without records, stream time follows the clock, so that windows close. Needs `window`, or a join of
-    /// two streams.
+    /// After this time without records, stream time follows the clock, so that windows close and timers fire. Needs `window`,
+    /// a join of two streams, or `stateful` with the clock `event`.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]
     pub idle_ms: Option<u64>,
@@ -97,10 +104,14 @@ pub struct ProcessorDocument {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(ignore, value_type = Option<Value>)]
     pub compare_with: Option<Box<RawValue>>,
+    /// Only in dry runs: the stream time at the end, in milliseconds since 1970.
+    #[serde(default, deserialize_with = "time", skip_serializing_if = "Option::is_none")]
+    #[schema(ignore)]
+    pub until: Option<i64>,
 }
 
 /// A topic to read.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ProcessorSource {
     /// The topic.
@@ -109,6 +120,18 @@ pub struct ProcessorSource {
     /// `time:DATE` or `tail:N`.
     #[serde(default = "earliest")]
     pub start: String,
+    /// The name by which a stateful module knows this source; its topic if it is absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub name: Option<String>,
+    /// Replaces the document's `group_by` for this source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub group_by: Option<GroupBy>,
+    /// Replaces the document's `timestamp` for this source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub timestamp: Option<ProcessorTime>,
 }
 
 /// The time of a record.
@@ -354,6 +377,13 @@ fn there<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Value>, D:
     Value::deserialize(deserializer).map(Some)
 }
 
+/// Milliseconds since 1970, or a date.
+fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<i64>, D::Error> {
+    let value = Value::deserialize(deserializer)?;
+    let time = read_time(&value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+    time.map(|time| Some(time.0)).map_err(|rule| D::Error::custom(format_args!("expected {rule}")))
+}
+
 fn flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<bool>, D::Error> {
     bool::deserialize(deserializer).map(Some)
 }
@@ -399,6 +429,13 @@ mod tests {
             (r#","aggregate":{"count":{"json":""}}"#, "/aggregate/count/json"),
             (r#","emit":"always""#, "/emit"),
             (r#","idle_ms":-1"#, "/idle_ms"),
+            (r#","stateful":{"config":{}}"#, "/stateful"),
+            (r#","stateful":{"module":"m","clock":"processing"}"#, "/stateful/clock"),
+            (r#","stateful":{"module":"m","grace_ms":-1}"#, "/stateful/grace_ms"),
+            (r#","stateful":{"module":"m","outputs":{"a":["t"]}}"#, "/stateful/outputs/a"),
+            (r#","stateful":{"module":"m","outputs":{"a":{"topic":"t"},"a":{"topic":"u"}}}"#, "/stateful/outputs"),
+            (r#","until":-1"#, "/until"),
+            (r#","until":"soon""#, "/until"),
             (r#","colour":1"#, "/colour"),
             (r#","timestamp":"now""#, "/timestamp"),
             (r#","timestamp":{"yaml":""}"#, "/timestamp/yaml"),

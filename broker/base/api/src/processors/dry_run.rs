@@ -22,6 +22,10 @@ pub struct DryRunProcessor {
     /// Another document, or `active` for that of the processor. Both run on the same records.
     #[schema(nullable = false, value_type = Option<Value>)]
     pub compare_with: Option<Box<RawValue>>,
+    /// After the last record, stream time moves to this time, so that windows close and timers fire: milliseconds since
+    /// 1970, or a date as text.
+    #[schema(nullable = false, value_type = Option<Value>)]
+    pub until: Option<Box<RawValue>>,
 }
 
 /// The result of a dry run of a processor.
@@ -29,8 +33,8 @@ pub struct DryRunProcessor {
 pub struct ProcessorDryRun {
     /// Number of records that were read.
     pub records_in: u64,
-    /// The records for the sink, each with the partition and offset of the one that it was made from. With
-    /// `compare_with`: only those that differ.
+    /// The records for the sink and the outputs. Each has the `topic` that would get it, and the partition and offset of the
+    /// record that it was made from. With `compare_with`: only those that differ.
     #[schema(value_type = Vec<ReadRecord>)]
     pub rows: Vec<Box<RawValue>>,
     /// Records that failed.

@@ -30,9 +30,13 @@ pub struct StateEntry {
     /// Its end; null without windows.
     #[schema(required = true)]
     pub window_end: Option<i64>,
-    /// The value of the aggregate.
+    /// The value of the aggregate. Of a stateful module: the state of the key, or null if it has only a timer.
     #[schema(value_type = Value)]
     pub value: Box<RawValue>,
+    /// Only of a stateful module: the timer of the key, in milliseconds since 1970; absent without one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub timer: Option<i64>,
     /// Whether records can still change it.
     pub open: bool,
     /// Why the module could not compute the value; absent if it could.

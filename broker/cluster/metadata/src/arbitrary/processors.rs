@@ -9,8 +9,9 @@ use levada_model::{
 
 use super::draw::Draw;
 use crate::{
-    AggregateSpec, AggregationSpec, EmitSpec, Guarantee, ModuleVersionImage, OnError, ProcessorSpec, ProcessorStep,
-    SinkKey, SourcePosition, SourceSpec, SqlSpec, StartPosition, StateLayout, Then,
+    AggregateSpec, AggregationSpec, Clock, EmitSpec, Guarantee, ModuleVersionImage, OnError, ProcessorSpec,
+    ProcessorStep, SinkKey, SourceKey, SourcePosition, SourceSpec, SourceTime, SqlSpec, StartPosition, StateLayout,
+    StatefulSpec, Then,
 };
 
 impl Draw<'_> {
@@ -42,15 +43,30 @@ impl Draw<'_> {
         let topics = self.pick(&[["a", "b"], ["b", "a"]]);
         let [source, sink] = topics.map(|name| TopicName::new(name).expect("within the rule"));
         let module = ModuleRef { name: self.module(), version: None };
+        let mut source = SourceSpec::new(source, StartPosition::Earliest);
+        let mut aggregate = AggregateSpec::Count;
+        if self.one_in(4) {
+            source.name = self.maybe(Draw::text);
+            source.group_by = self.maybe(|_| SourceKey::Key);
+            source.timestamp = self.maybe(|_| SourceTime::Record);
+            aggregate = AggregateSpec::Stateful(StatefulSpec {
+                module: module.clone(),
+                config: self.text(),
+                clock: Clock::Event,
+                grace_ms: 0,
+                ttl_ms: self.maybe(|_| 1),
+                outputs: vec![("more".to_owned(), sink.clone())],
+            });
+        }
         Arc::new(ProcessorSpec {
-            sources: vec![SourceSpec { topic: source, start: StartPosition::Earliest }],
+            sources: vec![source],
             timestamp: None,
             time_unit: None,
             steps: vec![ProcessorStep::Transform { module, config: "{}".to_owned() }],
             aggregation: self.one_in(2).then_some(AggregationSpec {
                 group_by: None,
                 window: None,
-                aggregate: AggregateSpec::Count,
+                aggregate,
                 emit: EmitSpec::Changes,
                 idle_ms: None,
                 late: None,

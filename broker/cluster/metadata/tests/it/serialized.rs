@@ -31,7 +31,7 @@ fn spec() -> ProcessorSpec {
     let filter = ProcessorStep::Filter { pointer: "/n".to_owned(), tests: vec![JsonTest::Less(json!(1.5))] };
     let module = ModuleRef { name: module(), version: Some(2) };
     let transform = ProcessorStep::Transform { module, config: "{}".to_owned() };
-    let start = |topic, start| SourceSpec { topic, start };
+    let start = SourceSpec::new;
     ProcessorSpec {
         sources: vec![
             start(topic("orders"), StartPosition::Earliest),
@@ -234,8 +234,8 @@ fn the_bytes_of_results_stay_as_they_are() {
 
 #[test]
 fn an_unknown_form_is_an_error() {
-    let newer = Command::from_bytes(br#"{"format":12,"anything":[]}"#);
-    assert_eq!(newer, Err(SerializedError::NewerFormat { format: 12 }));
+    let newer = Command::from_bytes(br#"{"format":13,"anything":[]}"#);
+    assert_eq!(newer, Err(SerializedError::NewerFormat { format: 13 }));
     for unknown in [
         r#"{"format":3,"command":{"rename_topic":{"name":"a"}}}"#,
         r#"{"format":3,"command":{"delete_topic":{"name":"a","force":true}}}"#,

@@ -59,7 +59,7 @@ async fn write_orders(node: &Node, ids: Range<u64>) {
 
 /// A processor that copies a topic to the one with its name.
 fn copy(source: &str, sink: &str) -> ProcessorSpec {
-    let sources = vec![SourceSpec { topic: name(source), start: levada_engine::StartPosition::Earliest }];
+    let sources = vec![SourceSpec::new(name(source), levada_engine::StartPosition::Earliest)];
     ProcessorSpec { sources, sink: name(sink), commit_interval_ms: 100, ..spec(Vec::new()) }
 }
 

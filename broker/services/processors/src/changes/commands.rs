@@ -265,8 +265,8 @@ impl Processors {
     ) -> Result<Option<Change>, ProcessorError> {
         self.engine.propose_if(who, command, &condition).await.map_err(|error| match error {
             CommandError::Refused(Refusal::ProcessorCycle(cycle)) => {
-                let at = spec.map_or("", |spec| cycle.pointer(spec));
-                ProcessorError::Document(vec![(at.to_owned(), describe_cycle(&self.engine, who, &cycle))])
+                let at = spec.map(|spec| cycle.pointer(spec)).unwrap_or_default();
+                ProcessorError::Document(vec![(at, describe_cycle(&self.engine, who, &cycle))])
             }
             CommandError::Refused(refusal) => refusal_error(refusal),
             CommandError::Cluster(error) => ProcessorError::Cluster(error),

@@ -1,10 +1,13 @@
-//! Converts the fields of a document that need state: groups, windows and aggregates, a join, or a table.
+//! Converts the fields of a document that need state: groups, windows and aggregates, a join, a table, or a stateful module.
 
 use levada_api::{EmitWord, GroupBy, ProcessorAggregate, ProcessorDocument, ProcessorWindow, SinkKeyWord};
 use levada_metadata::{AggregateSpec, AggregationSpec, EmitSpec, SinkKey, WindowShape, WindowSpec};
 
 use super::fields::{Errors, config_text, key_pointers};
 use super::sql::{join, sql_aggregate, to_text};
+use super::stateful::{check_source_names, stateful};
+
+const NEEDS_AGGREGATE: &str = r#"it needs an aggregate, such as "aggregate":{"count":{}}"#;
 
 /// The aggregation of a document; none if it has none, or if an error was added.
 pub(super) fn aggregation(document: &ProcessorDocument, errors: &mut Errors) -> Option<AggregationSpec> {
@@ -12,11 +15,12 @@ pub(super) fn aggregation(document: &ProcessorDocument, errors: &mut Errors) -> 
     if document.aggregate.is_some() && document.window.is_none() && document.sink.key == Some(SinkKeyWord::Window) {
         errors.push("/sink/key", "it needs a window");
     }
-    let aggregate = match (&document.aggregate, &document.join, &document.table) {
-        (Some(read), ..) => aggregate(read.clone(), errors),
-        (_, Some(read), _) => Some(join(document, read, errors)),
+    let aggregate = match (&document.stateful, &document.aggregate, &document.join, &document.table) {
+        (Some(read), ..) => stateful(document, read, errors),
+        (_, Some(read), ..) => aggregate(read.clone(), errors),
+        (.., Some(read), _) => Some(join(document, read, errors)),
         (.., Some(read)) => Some(AggregateSpec::Table(to_text(read))),
-        (None, None, None) => return None,
+        (None, None, None, None) => return None,
     };
     Some(AggregationSpec {
         group_by: match &document.group_by {
@@ -41,9 +45,27 @@ pub(super) fn aggregation(document: &ProcessorDocument, errors: &mut Errors) -> 
 /// Checks that a document has at most one kind of state, and no field that needs another one.
 fn check_combination(document: &ProcessorDocument, errors: &mut Errors) {
     let (has_aggregate, has_join) = (document.aggregate.is_some(), document.join.is_some());
-    let kinds = [("/aggregate", has_aggregate), ("/join", has_join), ("/table", document.table.is_some())];
+    let has_stateful = document.stateful.is_some();
+    let kinds = [
+        ("/stateful", has_stateful),
+        ("/aggregate", has_aggregate),
+        ("/join", has_join),
+        ("/table", document.table.is_some()),
+    ];
     for (pointer, _) in kinds.into_iter().filter(|(_, is_present)| *is_present).skip(1) {
-        errors.push(pointer, "a document has at most one of aggregate, join and table");
+        errors.push(pointer, "a document has at most one of aggregate, join, table and stateful");
+    }
+    if has_aggregate || has_stateful {
+        return check_source_names(document, errors);
+    }
+    for (index, source) in document.sources.iter().enumerate() {
+        if source.name.is_some() {
+            errors
+                .push(format!("/sources/{index}/name"), r#"it needs a module, such as "stateful":{"module":"dedupe"}"#);
+        }
+        if source.group_by.is_some() {
+            errors.push(format!("/sources/{index}/group_by"), NEEDS_AGGREGATE);
+        }
     }
     let dependent = [
         ("/group_by", document.group_by.is_some()),
@@ -53,8 +75,8 @@ fn check_combination(document: &ProcessorDocument, errors: &mut Errors) {
         ("/late", document.late.is_some() && !has_join),
         ("/sink/key", document.sink.key.is_some()),
     ];
-    for (pointer, _) in dependent.into_iter().filter(|(_, is_present)| *is_present && !has_aggregate) {
-        errors.push(pointer, r#"it needs an aggregate, such as "aggregate":{"count":{}}"#);
+    for (pointer, _) in dependent.into_iter().filter(|(_, is_present)| *is_present) {
+        errors.push(pointer, NEEDS_AGGREGATE);
     }
 }
 

@@ -24,10 +24,12 @@ pub(super) fn sql_spec(document: &ProcessorDocument, errors: &mut Errors) -> Sql
     if document.join.is_some() && document.row.is_some() {
         errors.push("/row", "each side of a join has its own row");
     }
-    if matches!(document.timestamp, Some(ProcessorTime::Json { .. }))
-        && (document.join.is_some() || document.row.is_some())
-    {
-        errors.push("/timestamp", "a row names its time itself: use the timestamp of the row");
+    let sources = document.sources.iter().enumerate();
+    let own_times = sources.map(|(index, source)| (format!("/sources/{index}/timestamp"), &source.timestamp));
+    for (pointer, time) in [("/timestamp".to_owned(), &document.timestamp)].into_iter().chain(own_times) {
+        if matches!(time, Some(ProcessorTime::Json { .. })) && (document.join.is_some() || document.row.is_some()) {
+            errors.push(pointer, "a row names its time itself: use the timestamp of the row");
+        }
     }
     SqlSpec {
         row: document.row.as_ref().map(to_text),
@@ -90,7 +92,7 @@ fn fixed_parts(document: &ProcessorDocument) -> Vec<(String, String)> {
             parts.push(("/steps", to_text(&document.steps.iter().filter_map(selected_columns).collect::<Vec<_>>())));
         }
     }
-    let has_state = document.aggregate.is_some() || document.table.is_some();
+    let has_state = document.aggregate.is_some() || document.table.is_some() || document.stateful.is_some();
     if let Some(row) = document.row.as_ref().filter(|row| has_state && row.timestamp.is_some()) {
         parts.push(("/row/timestamp", to_text(&[&row.timestamp, &row.timestamp_format])));
     }

@@ -23,7 +23,7 @@ pub(super) fn processor(name: &str) -> ProcessorName {
 pub(super) fn between(source: &str, sink: &str) -> Arc<ProcessorImage> {
     let [source, sink] = [source, sink].map(|name| TopicName::new(name).expect("a name"));
     let spec = ProcessorSpec {
-        sources: vec![SourceSpec { topic: source, start: StartPosition::Earliest }],
+        sources: vec![SourceSpec::new(source, StartPosition::Earliest)],
         timestamp: None,
         time_unit: None,
         steps: Vec::new(),

@@ -3,6 +3,7 @@
 use axum::extract::{FromRequest, Request};
 use levada_api::media::JSON;
 use levada_api::{ErrorCode, Problem, ProcessorDocument, strict};
+use levada_model::Timestamp;
 use levada_processors::{ProcessorSpec, to_spec};
 use serde_json::value::RawValue;
 
@@ -20,6 +21,7 @@ pub(super) struct Document {
     pub(super) from: Option<String>,
     pub(super) max_records: Option<u64>,
     pub(super) compare_with: Option<Box<RawValue>>,
+    pub(super) until: Option<Timestamp>,
 }
 
 impl Document {
@@ -29,6 +31,7 @@ impl Document {
             ("/from", self.from.is_some()),
             ("/max_records", self.max_records.is_some()),
             ("/compare_with", self.compare_with.is_some()),
+            ("/until", self.until.is_some()),
         ];
         match options.into_iter().find(|(_, is_present)| *is_present) {
             Some((pointer, _)) => {
@@ -54,7 +57,7 @@ impl FromRequest<AppState> for DocumentBody {
 /// Removes the options of a dry run from the expected fields in the error for an unknown field.
 pub(super) fn without_option_names(mut problem: Problem) -> Problem {
     for detail in problem.errors.iter_mut().map(|error| &mut error.detail).chain([&mut problem.detail]) {
-        *detail = detail.replace(", `from`, `max_records`, `compare_with`", "");
+        *detail = detail.replace(", `from`, `max_records`, `compare_with`, `until`", "");
     }
     problem
 }
@@ -68,5 +71,6 @@ pub(super) fn read(body: &[u8]) -> Result<Document, Problem> {
     let document = serde_json::from_slice::<&RawValue>(body);
     let document = document.map_err(|error| Problem::new(ErrorCode::InvalidJson, error.to_string()))?;
     let spec = to_spec(&read, document.get().to_owned()).map_err(problems::processors::document)?;
-    Ok(Document { spec, from: read.from, max_records: read.max_records, compare_with: read.compare_with })
+    let ProcessorDocument { from, max_records, compare_with, until, .. } = read;
+    Ok(Document { spec, from, max_records, compare_with, until: until.map(Timestamp) })
 }

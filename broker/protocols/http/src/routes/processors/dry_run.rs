@@ -49,7 +49,7 @@ pub(super) async fn dry_run(
     ReadQuota(throttle): ReadQuota,
     DocumentBody(document): DocumentBody,
 ) -> Result<Response, ProblemResponse> {
-    let Document { spec, from, max_records, compare_with } = document;
+    let Document { spec, from, max_records, compare_with, .. } = document;
     let compare_with = match compare_with {
         Some(json) => Some(run_cpu_work(CpuWork::Parse, json.get().len(), move || compared(&json, name)).await?),
         None => None,

@@ -79,7 +79,7 @@ pub(super) async fn explain(
     params.finish()?;
     let key = key.ok_or_else(|| Problem::new(ErrorCode::InvalidParameter, "the query parameter key is missing"))?;
     let explained = processors.explain_window(&who, &name, key, start).await.map_err(problem)?;
-    let StateEntry { key, window_start, window_end, value, open, error: _ } = entry(explained.entry);
+    let StateEntry { key, window_start, window_end, value, open, .. } = entry(explained.entry);
     let modules = explained.modules.iter();
     let modules =
         modules.map(|(name, digest)| ExplainedModule { module: name.to_string(), digest: digest.to_string() });
@@ -150,6 +150,7 @@ fn entry(entry: levada_processors::StateEntry) -> StateEntry {
         window_start: entry.window.map(|window| window.start.0),
         window_end: entry.window.map(|window| window.end.0),
         value: json_or_null(entry.value),
+        timer: None,
         open: entry.open,
         error: entry.error,
     }

@@ -33,7 +33,7 @@ async fn begin(engine: &Engine, topic: &str, text: &str) -> TransactionHandle {
 /// From the topic `in` to a topic with the processor's name.
 fn processor(sink: &str, aggregation: Option<AggregationSpec>) -> ProcessorSpec {
     ProcessorSpec {
-        sources: vec![SourceSpec { topic: name("in"), start: StartPosition::Earliest }],
+        sources: vec![SourceSpec::new(name("in"), StartPosition::Earliest)],
         timestamp: None,
         time_unit: None,
         steps: Vec::new(),

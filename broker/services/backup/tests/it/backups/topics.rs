@@ -210,7 +210,7 @@ fn a_sink_comes_back_without_the_open_transaction_before_its_rows_and_a_source_n
             create(&node, "in", 1, &[]).await;
             create(&node, "out", 1, &[("cleanup.policy", json!(policy))]).await;
             begin_with(&node, "out", "other", vec![record("k", "open")]).await;
-            let sources = vec![SourceSpec { topic: name("in"), start: StartPosition::Earliest }];
+            let sources = vec![SourceSpec::new(name("in"), StartPosition::Earliest)];
             let copy = ProcessorSpec { sources, sink: name("out"), commit_interval_ms: 100, ..spec(Vec::new()) };
             node.processors.put_processor(&me(), &called("p"), copy).await.expect("it is taken");
             fill(&node, "in", 0, 0..2).await;

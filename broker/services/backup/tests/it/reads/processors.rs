@@ -14,7 +14,7 @@ use crate::support::{Node, on_site};
 async fn copy(node: &Node, source: &str, sink: &str) -> ProcessorName {
     create(node, sink, 1, &[]).await;
     let spec = ProcessorSpec {
-        sources: vec![SourceSpec { topic: name(source), start: StartPosition::Earliest }],
+        sources: vec![SourceSpec::new(name(source), StartPosition::Earliest)],
         timestamp: None,
         time_unit: None,
         steps: Vec::new(),
