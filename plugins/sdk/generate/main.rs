@@ -16,12 +16,13 @@ fn main() -> anyhow::Result<()> {
         ..options()
     };
     generate("base", "include levada:plugin/base@0.1.0;", base)?;
-    for interface in ["aggregator", "assignor", "partitioner", "transform"] {
+    for interface in ["aggregator", "assignor", "partitioner", "stateful", "transform"] {
         let types = "crate::bindings::base::levada::plugin::types".to_owned();
         // A partitioner uses no shared types, and the generator rejects options that have no effect.
         let with = (interface != "partitioner").then(|| ("levada:plugin/types@0.1.0".to_owned(), WithOption::Path(types)));
         let options = Opts { with: with.into_iter().collect(), ..options() };
-        generate(interface, &format!("export levada:plugin/{interface}@0.1.0;"), options)?;
+        let package = if interface == "stateful" { "stateful" } else { "plugin" };
+        generate(interface, &format!("export levada:{package}/{interface}@0.1.0;"), options)?;
     }
     Ok(())
 }
@@ -40,6 +41,7 @@ fn generate(name: &str, items: &str, options: Opts) -> anyhow::Result<()> {
     let sdk = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut resolve = Resolve::default();
     resolve.push_dir(sdk.join("../wit/0.1.0"))?;
+    resolve.push_dir(sdk.join("../wit/stateful-0.1.0"))?;
     let package = resolve.push_str("sdk.wit", &format!("package levada:sdk; world {name}-alone {{ {items} }}"))?;
     let world = resolve.select_world(&[package], None)?;
     let mut files = Files::default();
