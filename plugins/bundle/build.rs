@@ -9,14 +9,17 @@ use levada_wasm_build as wasm;
 
 /// The directories in `plugins/examples` with modules in Rust, sorted by name.
 const EXAMPLES: &[&str] = &[
+    "dedupe",
     "flatten-array",
     "json-filter",
+    "order-saga",
     "partition-by-field",
     "quake-energy",
     "quake-region",
     "record-count",
     "redact-fields",
     "schema-validator",
+    "silence-alert",
     "sticky-tenant",
     "strong-quakes",
     "strongest-quake",

@@ -49,8 +49,8 @@ mod tests {
     #[cfg(feature = "modules")]
     #[test]
     fn every_world_has_an_example_and_examples_are_found_by_name() {
-        for world in ["transform", "partitioner", "assignor", "aggregator"] {
-            let export = format!("levada:plugin/{world}@0.1.0#");
+        for world in ["transform", "partitioner", "assignor", "aggregator", "stateful"] {
+            let export = format!("/{world}@0.1.0#");
             assert!(examples().iter().any(|example| contains(example.wasm, &export)), "{world}");
         }
         assert!(examples().is_sorted_by_key(|example| example.name));

@@ -17,4 +17,5 @@ pub mod aggregator;
 pub mod assignor;
 pub mod base;
 pub mod partitioner;
+pub mod stateful;
 pub mod transform;

@@ -1,7 +1,7 @@
 //! The macro that exports a module, and the code between the contract's functions and a module's traits.
 
 /// Exports a module: `export!(MyModule: filter)`. After the colon, name one or more extension points: `filter` or `transform`,
-/// `partitioner`, `assignor`, `aggregator`. The module must implement the traits of these names.
+/// `partitioner`, `assignor`, `aggregator`, `stateful`. The module must implement the traits of these names.
 #[macro_export]
 macro_rules! export {
     ($module:ty: $($world:ident),+ $(,)?) => {
@@ -114,19 +114,42 @@ macro_rules! __export_world {
         #[cfg(target_arch = "wasm32")]
         $crate::bindings::aggregator::export!($exported with_types_in $crate::bindings::aggregator);
     };
+    (stateful, $module:ty, $exported:ident) => {
+        impl $crate::bindings::stateful::exports::levada::stateful::stateful::Guest for $exported {
+            fn handle(events: ::std::string::String, time_ms: i64, seed: u64) -> $crate::glue::JsonAnswer {
+                let call = $crate::Call { time_ms, seed };
+                $crate::glue::with(|module: &$module| $crate::glue::handle(module, &events, call))
+            }
+
+            fn migrate(from_version: u32, states: ::std::string::String) -> $crate::glue::JsonAnswer {
+                $crate::glue::with(|module: &$module| $crate::glue::migrate_states(module, from_version, &states))
+            }
+        }
+
+        #[cfg(target_arch = "wasm32")]
+        $crate::bindings::stateful::export!($exported with_types_in $crate::bindings::stateful);
+    };
 }
 
 /// The functions that [`export!`](crate::export) calls. Not for authors: they may change in any version.
 pub mod glue {
     use std::cell::OnceCell;
 
+    use serde_json::value::RawValue;
+
     pub use crate::bindings::base::exports::levada::plugin::module::Description;
     pub use crate::bindings::transform::exports::levada::plugin::transform::Verdicts;
-    use crate::layout::{AnswerWriter, Batch, GroupRef, Groups, Keys, LAYOUT_VERSION, LayoutError, VerdictWriter};
-    use crate::{Aggregator, Fault, Filter, Module, Partitioner, Record, Transform};
+    use crate::layout::{
+        AnswerWriter, Batch, GroupRef, Groups, Keys, LAYOUT_VERSION, LayoutError, ResultWriter, VerdictWriter,
+        each_event,
+    };
+    use crate::{Aggregator, Call, Fault, Filter, Module, Partitioner, Record, Stateful, Transform};
 
     /// An answers layout.
     pub type Answer = Result<Vec<u8>, Fault>;
+
+    /// A JSON array.
+    pub type JsonAnswer = Result<String, Fault>;
 
     /// A module whose instance has its place.
     pub trait Installed: Module {
@@ -254,6 +277,22 @@ pub mod glue {
     /// An aggregator's `migrate`.
     pub fn migrate<M: Aggregator>(module: &M, from_version: u32, groups: &[u8]) -> Answer {
         accumulators(module, groups, |group| module.migrate(from_version, only_bytes(group)?))
+    }
+
+    /// A stateful module's `handle`.
+    pub fn handle<M: Stateful>(module: &M, events: &str, call: Call) -> JsonAnswer {
+        let mut results = ResultWriter::with_capacity(events.len());
+        each_event(events, call, |event| results.put_reaction(&module.handle(event)?))?;
+        Ok(results.finish())
+    }
+
+    /// A stateful module's `migrate`.
+    pub fn migrate_states<M: Stateful>(module: &M, from_version: u32, states: &str) -> JsonAnswer {
+        let mut results = ResultWriter::with_capacity(states.len());
+        for state in serde_json::from_str::<Vec<&RawValue>>(states)? {
+            results.put_state(&module.migrate(from_version, state.get())?)?;
+        }
+        Ok(results.finish())
     }
 
     fn accumulators<M: Aggregator>(

@@ -1,4 +1,4 @@
-//! Write modules for Levada: filters, transforms, partitioners, assignors and aggregators, as WebAssembly.
+//! Write modules for Levada: filters, transforms, partitioners, assignors, aggregators and stateful modules, as WebAssembly.
 //!
 //! A complete filter, which keeps strong earthquakes:
 //!
@@ -59,6 +59,7 @@ mod layout;
 mod module;
 mod partitioner;
 mod pointer;
+mod stateful;
 pub mod testing;
 mod transform;
 
@@ -71,4 +72,5 @@ pub use layout::{Headers, KeyRecord, LayoutError, Record};
 pub use module::{Call, Fault, Fields, Module, NoConfig};
 pub use partitioner::{Partitioner, default_partition, murmur2};
 pub use pointer::{Pointer, PointerError};
+pub use stateful::{Event, EventRecord, Reaction, Stateful};
 pub use transform::{Emitted, Filter, Transform, Verdict};

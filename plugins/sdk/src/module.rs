@@ -16,8 +16,8 @@ pub trait Module: Sized + 'static {
     /// A JSON Schema (2020-12) for the config. The broker checks every config against it, and reports errors to the user.
     const CONFIG_SCHEMA: Option<&'static str> = None;
 
-    /// The version of an aggregator's accumulators. Increase it when their form changes, and convert the old ones in
-    /// [`Aggregator::migrate`](crate::Aggregator::migrate).
+    /// The version of an aggregator's accumulators, or of a stateful module's states. Increase it when their form changes, and convert
+    /// the old ones in [`Aggregator::migrate`](crate::Aggregator::migrate) or [`Stateful::migrate`](crate::Stateful::migrate).
     const STATE_VERSION: u32 = 0;
 
     /// Creates the module from its config.

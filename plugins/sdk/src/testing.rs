@@ -29,7 +29,11 @@
 //! assert_eq!(outcomes[1], Err("nothing to shout".to_owned()));
 //! ```
 
+mod stateful;
+
 use std::collections::BTreeSet;
+
+pub use stateful::{TestKey, TestOutput, migrate_state};
 
 use crate::export::glue::{self, Verdicts};
 use crate::layout::{
