@@ -73,7 +73,9 @@ export function formatDate(time: number): string {
   return [date.getFullYear(), date.getMonth() + 1, date.getDate()].map(twoDigits).join('-');
 }
 
+/** A time beyond the range of `Date` stays a number. */
 export function formatDateTime(time: number): string {
+  if (Number.isNaN(new Date(time).getTime())) return String(time);
   return `${formatDate(time)} ${formatClock(time)}`;
 }
 

@@ -4,7 +4,10 @@
   import Scroller from './Scroller.svelte';
   import Time from './Time.svelte';
 
-  let { lines }: { lines: Schemas['ProcessorLogLine'][] } = $props();
+  /** The lines of a dry run have no time. */
+  type Line = Pick<Schemas['ProcessorLogLine'], 'level' | 'message'> & { timestamp?: number };
+
+  let { lines }: { lines: Line[] } = $props();
 
   const COLOURS = { debug: 'dim', info: 'mid', warn: 'wait', error: 'fail' };
 </script>
@@ -13,7 +16,9 @@
   <ol>
     {#each lines.toReversed() as line (line)}
       <li>
-        <span class="dim"><Time ms={line.timestamp} /></span>
+        <span class="dim">
+          {#if line.timestamp}<Time ms={line.timestamp} />{/if}
+        </span>
         <span class={COLOURS[line.level]}>{line.level}</span>
         <pre>{line.message}</pre>
       </li>

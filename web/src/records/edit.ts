@@ -1,13 +1,14 @@
 // Changes JSON as text. All parts that a change does not name keep their digits.
 
-import { readFields, tokenize } from './json';
+import { nameOfSegment, readFields, tokenize, type JsonField } from './json';
 
 /**
  * Puts JSON text at a pointer, and creates the objects on the way. `undefined` removes the member or element.
- * In an array, `-` appends. Names in the pointer must not need escapes.
+ * In an array, `-` appends.
  */
 export function setAt(text: string, pointer: string, value: string | undefined): string {
-  const [, name = '', ...deeper] = pointer.split('/');
+  const [, segment = '', ...deeper] = pointer.split('/');
+  const name = nameOfSegment(segment);
   const fields = readFields(text);
   const index = fields.findLastIndex((field) => field.name === name);
   if (index < 0 && value === undefined) return text;
@@ -17,7 +18,11 @@ export function setAt(text: string, pointer: string, value: string | undefined):
   else fields[index < 0 ? fields.length : index] = { name, text: changed };
   return text.trimStart().startsWith('[')
     ? `[${fields.map((field) => field.text).join(',')}]`
-    : `{${fields.map((field) => `${JSON.stringify(field.name)}:${field.text}`).join(',')}}`;
+    : objectOf(fields);
+}
+
+export function objectOf(fields: JsonField[]): string {
+  return `{${fields.map(({ name, text }) => `${JSON.stringify(name)}:${text}`).join(',')}}`;
 }
 
 /** The same tokens without white space. */

@@ -72,11 +72,19 @@ export function readFields(text: string): JsonField[] {
 /** The JSON text at a pointer (RFC 6901). Of repeated keys, the last one counts. */
 export function textAt(text: string, pointer: string): string | undefined {
   let found: string | undefined = text;
-  for (const segment of pointer.split('/').slice(1)) {
-    const name = segment.replaceAll('~1', '/').replaceAll('~0', '~');
+  for (const name of pointer.split('/').slice(1).map(nameOfSegment)) {
     found = readFields(found ?? '').findLast((field) => field.name === name)?.text;
   }
   return found;
+}
+
+/** The pointer to a member of an object. */
+export function pointerTo(name: string): string {
+  return `/${name.replaceAll('~', '~0').replaceAll('/', '~1')}`;
+}
+
+export function nameOfSegment(segment: string): string {
+  return segment.replaceAll('~1', '/').replaceAll('~0', '~');
 }
 
 /** The content of a JSON string; any other text unchanged. */

@@ -14,7 +14,10 @@ import {
   HOUR_MS,
   joinGroup,
   openTransaction,
+  prepareOrders,
+  SAGA,
   SECOND_VERSION,
+  START_MS,
   startByNetwork,
   type Quake,
 } from '../browser/harness/scenes';
@@ -67,6 +70,25 @@ test('a broker at work', async ({ page, broker }) => {
   }
   end.abort();
   await traffic;
+});
+
+test('a stateful processor and a trial', async ({ page, broker }) => {
+  await prepareOrders(broker);
+  await broker.produce(
+    'shop.orders',
+    [3, 4, 5, 6, 7, 8].map((n) => ({ value: { id: `A-${n}` }, timestamp: START_MS + n * 97_000 })),
+  );
+  for (const topic of ['paid', 'unpaid']) await broker.createTopic(topic);
+  await broker.request('PUT', '/v1/processors/saga', SAGA);
+  await page.goto('/ui/processors/saga');
+  await capture(page, 'stateful', 'after stream time');
+
+  await broker.feed('earthquakes');
+  for (const path of [FIRST_VERSION, SECOND_VERSION])
+    await broker.request('PUT', '/v1/modules/strong-quakes', readFileSync(path));
+  await broker.request('POST', '/v1/modules/strong-quakes/versions/2/activate?trial_ms=600000');
+  await page.goto('/ui/modules/strong-quakes?topic=earthquakes&config={"at_least":2}');
+  await capture(page, 'trial', 'newly dropped');
 });
 
 test('a cluster that has got a fourth node', async ({ page, broker }) => {

@@ -2,13 +2,14 @@ import { expect, test } from 'vitest';
 import {
   DURATION,
   inObject,
+  nameAt,
   ONE_OR_LIST,
   START,
   TEXT,
   VALUE,
 } from '../../src/pages/processors/editor/codecs';
 import type { Processor } from '../../src/pages/processors/requests';
-import { causesOf, sidesOf, stagesOf } from '../../src/pages/processors/stages';
+import { causesOf, describeDistance, sidesOf, stagesOf } from '../../src/pages/processors/stages';
 import { fromLate, fromSink, rowsOf } from '../../src/pages/processors/windows/rows';
 import { setAt } from '../../src/records/edit';
 import type { StoredRecord } from '../../src/records/payload';
@@ -35,6 +36,7 @@ test.each([
   ['{"a":[1,2,3]}', '/a/1', undefined, '{"a":[1,3]}'],
   ['{"a":"key"}', '/a/json', '"/b"', '{"a":{"json":"/b"}}'],
   ['{}', '/a/b', undefined, '{}'],
+  ['{"a/~":1}', '/a~1~0', '2', '{"a/~":2}'],
 ])('a change of %s at %s leaves the rest as it is', (text, pointer, value, expected) => {
   expect(setAt(text, pointer, value)).toBe(expected);
 });
@@ -83,6 +85,22 @@ test('the stages name the unit of the time, the source of a key, and the offset 
   ]);
 });
 
+test('an output keeps its topic while its name passes through that of another output', () => {
+  const before = '{"a":{"topic":"x"},"b":{"topic":"y"}}';
+  expect(nameAt(1).toJson('a', before)).toBe('{"a":{"topic":"x"},"a":{"topic":"y"}}');
+  expect(nameAt(1).toText(nameAt(1).toJson('a2', before) ?? '')).toBe('a2');
+});
+
+test.each([
+  [[], ''],
+  [[250_000], '5 min 50 s after stream time'],
+  [[630_000], '30 s before stream time'],
+  [[249_000, 250_000], '5 min 50 s after stream time'],
+  [[0, 630_000], 'between 30 s before and 10 min after stream time'],
+])('with the stream times %j, a timer is "%s"', (streamTimes, text) => {
+  expect(describeDistance(600_000, streamTimes)).toBe(text);
+});
+
 test('a cause of a warning stays together with its remedy', () => {
   expect(causesOf({ warning: '2 records skipped; set a unit; 1 record late' })).toEqual([
     '2 records skipped; set a unit',
@@ -124,6 +142,9 @@ test('a late record has the key and the time that the document names', () => {
     time: 99,
   });
   expect(fromLate(late, { group_by: { json: ['/a', '/b'] } }).key).toBe('["x",1]');
+  const sources = [{ topic: 'one' }, { topic: 'two', group_by: { json: '/b' } }];
+  const fromSecond: StoredRecord = { ...late, headers: [['original_topic', 'two']] };
+  expect(fromLate(fromSecond, { sources, group_by: { json: '/a' } }).key).toBe('1');
 });
 
 test('a join has the counts of each side, and its sink is the next stage', () => {

@@ -15,7 +15,7 @@
     // The defaults are read once, so that a dry run does not change while the user reads it.
     if (!usage?.topic) usage = await readUsage(module);
     return { module, usage };
-  }, 5000);
+  }, 2000);
 </script>
 
 {#if !resource.value}<PageTitle title={name} />{/if}

@@ -10,15 +10,18 @@
   import { jsonError } from '../../records/json';
   import { Action, Resource } from '../../state/resource.svelte';
   import { router } from '../../state/router.svelte';
+  import { session } from '../../state/session.svelte';
   import Activity from './Activity.svelte';
   import Columns from './Columns.svelte';
   import DryRunResult from './DryRunResult.svelte';
   import InputSentence from './InputSentence.svelte';
+  import Trial from './Trial.svelte';
+  import TrialDialog from './TrialDialog.svelte';
   import Upload from './Upload.svelte';
   import Users from './Users.svelte';
   import Versions from './Versions.svelte';
   import { cellsOf } from './comparison';
-  import { dryRun, emptyConfig, type DryRunInputs, type readUsage } from './inputs';
+  import { dryRun, emptyConfig, findFallback, type DryRunInputs, type readUsage } from './inputs';
 
   interface Props {
     name: string;
@@ -28,7 +31,13 @@
   }
   let { name, module, usage, onchange }: Props = $props();
 
-  const INPUT_NOUNS = { transform: 'record', partitioner: 'record', aggregator: 'key', assignor: 'member' };
+  const INPUT_NOUNS = {
+    transform: 'record',
+    partitioner: 'record',
+    aggregator: 'key',
+    assignor: 'member',
+    stateful: 'key',
+  };
 
   const active = $derived(module.active_version);
   const selected = $derived(
@@ -36,11 +45,11 @@
       module.versions.at(-1),
   );
   const version = $derived(selected?.version ?? active);
+  const worlds = $derived(selected?.worlds.filter((world) => world !== 'stateful') ?? []);
   const inputs: DryRunInputs = $derived({
     version,
     against: Number(router.query('against') ?? (version === active ? version - 1 : active)),
-    world:
-      selected?.worlds.find((world) => world === router.query('world')) ?? selected?.worlds[0] ?? 'transform',
+    world: worlds.find((world) => world === router.query('world')) ?? worlds[0] ?? 'transform',
     topic: router.query('topic') ?? usage.topic ?? '',
     from: router.query('from') ?? 'tail:1000',
     members: Math.min(1000, Number(router.query('members') ?? 3)),
@@ -49,7 +58,9 @@
   const configError = $derived(jsonError(inputs.config));
 
   // As text, equal inputs are equal, and do not start another dry run.
-  const request = $derived(inputs.topic && !configError ? JSON.stringify(inputs) : undefined);
+  const request = $derived(
+    worlds.length > 0 && inputs.topic && !configError ? JSON.stringify(inputs) : undefined,
+  );
   const run = new Resource(async (signal) =>
     request
       ? { request, report: await dryRun(name, JSON.parse(request) as DryRunInputs, signal) }
@@ -76,11 +87,14 @@
   const candidate = $derived(version === active ? inputs.against : version);
   const changesUsers = $derived(candidate > 0 && module.used_by.length > 0);
 
-  async function activate() {
+  const fallback = $derived(findFallback(module, version));
+  let asksForTrial = $state(false);
+
+  async function activate(trial_ms?: number) {
     const against = version === active ? candidate : active;
     await unwrap(
       api.POST('/v1/modules/{module}/versions/{version}/activate', {
-        params: { path: { module: name, version: candidate } },
+        params: { path: { module: name, version: candidate }, query: { trial_ms } },
       }),
     );
     router.setQuery({ version, against }, { replace: true });
@@ -89,10 +103,10 @@
 </script>
 
 <PageTitle {title}>
-  {#if inputs.topic}<InputSentence
+  {#if inputs.topic && worlds.length > 0}<InputSentence
       {inputs}
       {module}
-      worlds={selected?.worlds ?? []}
+      {worlds}
       topics={usage.topics}
     />{/if}
   {#if changesUsers}
@@ -101,7 +115,7 @@
     </p>
   {/if}
   {#snippet actions()}
-    {#if version === active && ['transform', 'aggregator'].includes(inputs.world) && !configError}
+    {#if version === active && worlds.includes(inputs.world) && ['transform', 'aggregator'].includes(inputs.world) && !configError}
       <a
         class="btn"
         href={href('processors', undefined, {
@@ -114,7 +128,11 @@
         Use in a processor
       </a>
     {/if}
+    {#if worlds.length > 0 && selected?.worlds.includes('stateful')}{@render useStateful()}{/if}
     {#if candidate > 0}
+      {#if fallback && session.may('alter', 'module', name)}
+        <button class="btn" onclick={() => (asksForTrial = true)}>Activate with a trial</button>
+      {/if}
       <button
         class={['btn', { go: candidate > active }]}
         aria-describedby={changesUsers ? 'activation' : undefined}
@@ -125,7 +143,8 @@
     {/if}
   {/snippet}
 </PageTitle>
-<Tabs label="Module" tabs={{ run: 'Dry run', activity: 'Calls and log' }} />
+{#if module.trial}<Trial trial={module.trial} />{/if}
+<Tabs label="Module" tabs={{ run: worlds.length > 0 ? 'Dry run' : 'Use', activity: 'Calls and log' }} />
 
 <Columns>
   {#snippet side()}
@@ -135,6 +154,14 @@
   <Problem error={activation.error} />
   {#if router.query('tab') === 'activity'}
     {#key version}<Activity {name} {version} />{/key}
+  {:else if worlds.length === 0}
+    <State
+      kind="empty"
+      title="A stateful module runs in a processor"
+      text="The processor names its sources, its clock and its outputs. The dry run of that form tries the module on real records, and stores nothing."
+    >
+      {@render useStateful()}
+    </State>
   {:else if configError}
     <State kind="error" title="The config is not JSON" text={configError} />
   {:else if run.error?.problem?.code === 'invalid-module-config'}
@@ -155,3 +182,17 @@
     <State kind="loading" title="Running version {version} on {inputs.topic}" />
   {/if}
 </Columns>
+
+{#if asksForTrial && fallback}<TrialDialog
+    {version}
+    {fallback}
+    {activate}
+    onclose={() => (asksForTrial = false)}
+  />{/if}
+
+{#snippet useStateful()}
+  {const stateful = $derived(version === active ? name : `${name}@${version}`)}
+  <a class="btn" href={href('processors', undefined, { new: 1, stateful, config: usage.config })}>
+    Create a stateful processor
+  </a>
+{/snippet}

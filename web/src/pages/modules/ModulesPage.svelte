@@ -13,6 +13,7 @@
   import { router } from '../../state/router.svelte';
   import Columns from './Columns.svelte';
   import Templates from './Templates.svelte';
+  import Trial from './Trial.svelte';
   import Upload from './Upload.svelte';
   import Users from './Users.svelte';
 
@@ -37,7 +38,7 @@
           <State
             kind="empty"
             title="No modules yet"
-            text="Drop a .wasm file, or build one in Rust, JavaScript or Python."
+            text="Drop a .wasm file, or build one in Rust, JavaScript, TypeScript or Python."
           />
         {:else}
           <Scroller label="Modules">
@@ -64,6 +65,7 @@
                       {#if module.versions.length > 1}<span class="dim">
                           of {module.versions.length}
                         </span>{/if}
+                      {#if module.trial}<Trial trial={module.trial} short />{/if}
                     </td>
                     <td class="opt"><Users {module} /></td>
                     <td class="num opt mid">{formatBytes(active?.size_bytes ?? 0)}</td>

@@ -7,7 +7,7 @@
   import { router } from '../../state/router.svelte';
   import { WORLDS } from './worlds';
 
-  const LANGUAGES = { rust: 'Rust', js: 'JavaScript', python: 'Python' };
+  const LANGUAGES = { rust: 'Rust', js: 'JavaScript', ts: 'TypeScript', python: 'Python' };
 
   const resource = new Resource(() => unwrap(api.GET('/v1/module-templates')));
   const world = $derived(router.query('world') ?? 'transform');

@@ -8,11 +8,14 @@ import { parseKeepingValues } from '../../records/response';
 import { readProcessor } from '../processors/requests';
 import { compactJson, setAt } from '../../records/edit';
 
+/** A stateful module has no dry run of its own: that of a processor tries it. */
+export type DryRunWorld = Exclude<Schemas['WorldWord'], 'stateful'>;
+
 export interface DryRunInputs {
   version: number;
   /** The version to compare with; 0 for none. */
   against: number;
-  world: Schemas['WorldWord'];
+  world: DryRunWorld;
   topic: string;
   from: string;
   /** The size of the group for an assignor. */
@@ -57,6 +60,18 @@ export function emptyConfig(version: Schemas['ModuleVersion'] | undefined): stri
   );
 }
 
+/**
+ * The version that would repeat the failed calls in a trial of `tried`; `undefined` if no trial is possible. The broker also
+ * compares their state versions.
+ */
+export function findFallback({ versions, active_version, trial }: Schemas['Module'], tried: number) {
+  const previous = trial?.state === 'running' ? trial.previous : active_version;
+  const canRepeat = versions
+    .filter(({ version }) => version === tried || version === previous)
+    .every(({ worlds }) => worlds.every((world) => world === 'transform' || world === 'stateful'));
+  return canRepeat && tried !== previous && tried !== active_version ? previous : undefined;
+}
+
 /** All topics, and the topic and config with which the module is used now. */
 export async function readUsage(
   module: Schemas['Module'],
@@ -75,7 +90,7 @@ export async function readUsage(
     `/steps/${index}/transform`,
     `/steps/${index}/call`,
   ]);
-  const place = [...steps, '/aggregate', '/aggregate/sql/module'].find(
+  const place = [...steps, '/aggregate', '/aggregate/sql/module', '/stateful'].find(
     (pointer) => unquote(textAt(text, `${pointer}/module`) ?? '').split('@')[0] === module.name,
   );
   const config = place && textAt(text, `${place}/config`);

@@ -3,6 +3,7 @@
 export const WORLDS: Record<string, string> = {
   transform: 'passes, drops, changes or rejects records',
   aggregator: 'computes the value of a key or window',
+  stateful: 'keeps a state and a timer for each key, and writes records',
   partitioner: 'chooses the partition of a record',
   assignor: 'assigns partitions to the members of a group',
 };

@@ -2,7 +2,7 @@
 <script lang="ts">
   import Channel from '../../components/Channel.svelte';
   import { channelWidth } from '../../components/shapes';
-  import FlowShape, { TOPIC_WIDTH } from './FlowShape.svelte';
+  import FlowShape, { shorten, TOPIC_WIDTH } from './FlowShape.svelte';
   import type { FlowEdge, PlacedNode } from './layout';
 
   let { nodes, edges, available }: { nodes: PlacedNode[]; edges: FlowEdge[]; available: number } = $props();
@@ -64,6 +64,19 @@
           rate={edge.rate}
           {rateMax}
         />{/if}
+    {/each}
+    {#each edges.filter(({ name }) => name) as { from, to, name = '' }, index (index)}
+      {const topic = $derived(nodes.find(({ id, kind }) => kind === 'topic' && (id === from || id === to)))}
+      {#if topic}
+        <text
+          class="t-small halo"
+          x={left(topic) + (topic.id === from ? TOPIC_WIDTH + 8 : -8)}
+          y={middle(topic) + (topic.id === from ? 24 : -16)}
+          text-anchor={topic.id === from ? 'start' : 'end'}
+        >
+          {shorten(name, 16)}
+        </text>
+      {/if}
     {/each}
     {#each nodes as node (node.id)}
       <g transform="translate({left(node)} {middle(node)})">

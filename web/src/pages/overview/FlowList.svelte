@@ -2,9 +2,15 @@
 <script lang="ts">
   import Icon from '../../components/Icon.svelte';
   import { formatRate } from '../../format';
-  import type { PlacedNode } from './layout';
+  import type { FlowEdge, PlacedNode } from './layout';
 
-  let { nodes }: { nodes: PlacedNode[] } = $props();
+  let { nodes, edges }: { nodes: PlacedNode[]; edges: FlowEdge[] } = $props();
+
+  /** What processors call a topic. */
+  function namesOf(id: string): string {
+    const names = new Set(edges.flatMap(({ from, to, name }) => ((from === id || to === id) && name) || []));
+    return id.startsWith('topic/') && names.size > 0 ? `as ${[...names].join(', ')}` : '';
+  }
 </script>
 
 {#snippet branch(parent?: string)}
@@ -16,7 +22,8 @@
             <Icon name={kind === 'reader' ? 'group' : kind} />
           </span>
           <span class="text clip">
-            <span class="hide">{kind}</span> <b>{name}</b> <small class={trouble ?? 'dim'}>{note}</small>
+            <span class="hide">{kind}</span> <b>{name}</b>
+            <small class={trouble ?? 'dim'}>{note || namesOf(id)}</small>
           </span>
           {#if rate !== undefined}<span class="num mid">{formatRate(rate)}/s</span>{/if}
         </a>

@@ -3,6 +3,11 @@
 
 <script lang="ts" module>
   export const TOPIC_WIDTH = 200;
+
+  /** Names often differ only at their end, so it removes the middle. */
+  export function shorten(name: string, length: number): string {
+    return name.length > length ? `${name.slice(0, length - 9)}…${name.slice(-8)}` : name;
+  }
 </script>
 
 <script lang="ts">
@@ -17,11 +22,6 @@
 
   const rate = $derived(`${formatRate(node.rate ?? 0)}/s`);
   const noteClass = $derived(`t-num t-${node.trouble ?? 'dim'}`);
-
-  /** Names often differ only at their end, so it removes the middle. */
-  function shorten(name: string, length: number): string {
-    return name.length > length ? `${name.slice(0, length - 9)}…${name.slice(-8)}` : name;
-  }
 </script>
 
 <!-- Without the group, Svelte would create an HTML link, which an SVG does not draw. -->

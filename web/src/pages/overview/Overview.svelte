@@ -57,7 +57,7 @@
       {nodes}
       edges={flow.edges}
       available={width}
-    />{:else if width}<FlowList {nodes} />{/if}
+    />{:else if width}<FlowList {nodes} edges={flow.edges} />{/if}
   {#if wholeFlow.nodes.length > nodes.length}
     <p class="dim">
       The flow leaves out {plural(wholeFlow.nodes.length - nodes.length, 'quieter node')}.

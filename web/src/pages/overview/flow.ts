@@ -7,6 +7,7 @@ import { groupBy, sum } from '../../collections';
 import { formatCount, plural } from '../../format';
 import { href } from '../../links';
 import { groupMetric, processorMetric, samples, topicMetric } from '../../state/samples.svelte';
+import { outputsOf } from '../processors/stages';
 import type { Inventory } from './inventory';
 import type { Flow, FlowEdge, FlowNode } from './layout';
 
@@ -86,19 +87,27 @@ function processorNode(name: string, stages: Processor[]): FlowNode {
 }
 
 function processorEdges({ name, document }: Processor, { id, rate = 0 }: FlowNode): FlowEdge[] {
-  const { sources, sink, on_error, late } = document;
+  const { sources, on_error, late } = document;
+  const outputs = outputsOf(document);
+  const written = samples.rate(processorMetric(name, 'records_out'));
   const deadLetters =
     on_error?.then === 'dead_letter'
       ? sources.map(({ topic }) => on_error.topic ?? `${topic}.dead-letter`)
       : [];
   return [
-    // The broker counts the input of a processor as one number. No source can give more than is read from it.
-    ...sources.map(({ topic }) => ({
+    // The broker counts the input and the output of a processor as one number each. The topic's own rate limits its share.
+    ...sources.map(({ topic, name }) => ({
+      name,
       from: `topic/${topic}`,
       to: id,
       rate: Math.min(rate, samples.rate(topicMetric(topic, 'records_out'))),
     })),
-    { from: id, to: `topic/${sink.topic}`, rate: samples.rate(processorMetric(name, 'records_out')) },
+    ...outputs.map(({ topic, name }) => ({
+      name,
+      from: id,
+      to: `topic/${topic}`,
+      rate: outputs.length > 1 ? Math.min(written, topicRate(topic)) : written,
+    })),
     ...deadLetters
       .concat(late?.topic ?? [])
       .map((topic) => ({ from: id, to: `topic/${topic}`, rate: 0, spillway: true })),

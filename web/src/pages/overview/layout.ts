@@ -15,6 +15,8 @@ export interface FlowEdge {
   from: string;
   to: string;
   rate: number;
+  /** The name of a source or an output. */
+  name?: string;
   /** It carries dead letters or late records. */
   spillway?: boolean;
 }

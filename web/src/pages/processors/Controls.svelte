@@ -13,13 +13,17 @@
   import { Action } from '../../state/resource.svelte';
   import { router } from '../../state/router.svelte';
   import { controlProcessor, readProcessor, resetProcessor, type Processor } from './requests';
-  import { sourceTasks } from './stages';
+  import { outputsOf, sourceTasks } from './stages';
 
   let { name, processor, onchange }: { name: string; processor: Processor; onchange: () => void } = $props();
 
   const control = new Action();
   const running = $derived(processor.state === 'running');
-  const output = $derived(processor.query?.writes ?? processor.document.sink.topic);
+  const output = $derived(
+    processor.query?.writes ??
+      formatList([...new Set(outputsOf(processor.document).map(({ topic }) => topic))]),
+  );
+  const entry = $derived(processor.document.stateful ? 'key' : 'value');
   const stages = $derived(processor.query?.stages ?? []);
   const others = $derived(stages.length > 1 ? ` This applies to all stages: ${formatList(stages)}.` : '');
   let dialog = $state<'resume' | 'reset' | 'delete'>();
@@ -51,7 +55,7 @@
     }));
     const state =
       result.discarded_entries > 0
-        ? `Its state with ${plural(result.discarded_entries, 'value')} will be lost. `
+        ? `Its state with ${plural(result.discarded_entries, entry)} will be lost. `
         : '';
     return {
       moves,
@@ -95,7 +99,7 @@
   {const values = $derived(
     plural(
       sum(processor.tasks, (task) => task.state_entries),
-      'value',
+      entry,
     ),
   )}
   <Confirm

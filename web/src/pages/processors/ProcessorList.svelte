@@ -15,7 +15,7 @@
   import { Resource } from '../../state/resource.svelte';
   import { processorMetric, samples } from '../../state/samples.svelte';
   import { session } from '../../state/session.svelte';
-  import { causesOf, nextStage, stageThatWrites, statusOf, summaryOf } from './stages';
+  import { causesOf, nextStage, outputsOf, stageThatWrites, statusOf, summaryOf, type End } from './stages';
 
   const resource = new Resource(listProcessors, 2000);
   const failed = $derived(resource.value?.find(({ failure }) => failure));
@@ -70,13 +70,15 @@
                     <a href={href('processors', name)}><b>{name}</b></a>
                     {#if processor.query}<span class="tag">SQL</span>{/if}
                   </td>
-                  <td class="mid opt">
-                    {document.sources.map(({ topic }) => stageThatWrites(topic) ?? topic).join(', ')}
-                  </td>
+                  <td class="mid opt">{@render ends(document.sources)}</td>
                   <td class="opt">
                     <div class="clip" title={summaryOf(document)}>{summaryOf(document)}</div>
                   </td>
-                  <td class="mid opt">{nextStage(processor) ?? document.sink.topic}</td>
+                  <td class="mid opt">
+                    {#if nextStage(processor)}{nextStage(processor)}{:else}{@render ends(
+                        outputsOf(document),
+                      )}{/if}
+                  </td>
                   {#if session.seesCluster}<td class="num opt">{formatRate(rates.at(-1) ?? 0)}</td>
                     <td class="opt"><Sparkline values={rates} /></td>{/if}
                   <td class="num">{formatCount(sum(tasks, ({ lag }) => lag))}</td>
@@ -101,7 +103,19 @@
   {/snippet}
 </Loaded>
 
+{#snippet ends(list: End[])}
+  {#each list as { topic, name }, index (index)}
+    <p>
+      {stageThatWrites(topic) ?? topic}
+      {#if name}<span class="dim">as {name}</span>{/if}
+    </p>
+  {/each}
+{/snippet}
+
 <style>
+  td {
+    padding-block: 6px;
+  }
   .clip {
     max-width: 260px;
   }

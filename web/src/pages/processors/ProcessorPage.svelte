@@ -17,6 +17,7 @@
   import { session } from '../../state/session.svelte';
   import Controls from './Controls.svelte';
   import Errors from './Errors.svelte';
+  import KeyStates from './KeyStates.svelte';
   import Output from './Output.svelte';
   import Owner from './Owner.svelte';
   import Statement from './Statement.svelte';
@@ -24,7 +25,7 @@
   import Topology from './Topology.svelte';
   import Editor from './editor/Editor.svelte';
   import { readProcessor } from './requests';
-  import { causesOf, nextStage, statusOf } from './stages';
+  import { causesOf, nextStage, outputsOf, statusOf } from './stages';
   import Windows from './windows/Windows.svelte';
 
   let { name }: { name: string } = $props();
@@ -88,11 +89,27 @@
       <div class="topology">
         <Topology {processor} rate={samples.rate(processorMetric(name, 'records_in'))} />
       </div>
-      <Tabs label="Processor" tabs={{ results, errors: 'Errors and log', tasks: 'Tasks' }} />
+      <Tabs
+        label="Processor"
+        tabs={{
+          ...(document.stateful && { keys: 'Keys' }),
+          results,
+          errors: 'Errors and log',
+          tasks: 'Tasks',
+        }}
+      />
       <div class="stack part">
         {#key processor.version}
           {#if tab === 'errors'}<Errors {name} {document} />
           {:else if tab === 'tasks'}<Tasks {processor} />
+          {:else if document.stateful && tab !== 'results'}<KeyStates {name} {processor} />
+          {:else if document.stateful}
+            {#each outputsOf(document) as { name, topic } (name)}
+              <h2>
+                {name ? `Output ${name}` : 'Sink'}: <a class="link" href={href('topics', topic)}>{topic}</a>
+              </h2>
+              <Output {topic} />
+            {/each}
           {:else if document.aggregate}<Windows {name} {processor} />
           {:else if next}
             <State

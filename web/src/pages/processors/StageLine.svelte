@@ -13,18 +13,23 @@
 </script>
 
 <ol aria-label={label}>
-  {#each stages as { name, note, link, isTopic, count, spills = [] }, index (index)}
+  {#each stages as stage, index (index)}
+    {const { count, spills = [], others = [] } = $derived(stage)}
     {const continues = $derived(endsInJoin || index < stages.length - 1)}
-    {const href = $derived(rate === undefined ? undefined : link)}
     <li class={{ last: !continues }}>
-      <svelte:element
-        this={href ? 'a' : 'div'}
-        class={['stage', { topic: isTopic }]}
-        {href}
-        title="{name}: {note}"
-      >
-        <b class="clip">{name}</b> <small class="dim clip">{note}</small>
-      </svelte:element>
+      <div class={{ basin: others.length > 0 }}>
+        {#each [stage, ...others] as { name, note, link, isTopic }, position (position)}
+          {const href = $derived(rate === undefined ? undefined : link)}
+          <svelte:element
+            this={href ? 'a' : 'div'}
+            class={['stage', { topic: isTopic }]}
+            {href}
+            title="{name}: {note}"
+          >
+            <b class="clip">{name}</b> <small class="dim clip">{note}</small>
+          </svelte:element>
+        {/each}
+      </div>
       {#if continues}
         <div class="passed">
           {#if count !== undefined}<small class="mid num">
@@ -84,6 +89,20 @@
     border-color: var(--bank);
     border-radius: 3px;
   }
+  .basin {
+    --stage-width: 260px;
+    display: grid;
+    gap: 4px;
+    width: max-content;
+    margin-top: -5px;
+    padding: 4px;
+    border: 1px solid var(--bank);
+    border-radius: 6px;
+    background: var(--water-fill);
+  }
+  .basin .stage {
+    width: auto;
+  }
   a:hover b {
     text-decoration: underline;
     text-underline-offset: 3px;
@@ -122,8 +141,10 @@
     ol {
       display: block;
     }
-    .stage {
+    .stage,
+    .basin {
       width: 200px;
+      margin: 0;
     }
     .passed {
       grid-area: 2 / 1;

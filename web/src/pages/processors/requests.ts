@@ -1,6 +1,7 @@
 // Requests about one processor. Documents and values travel as text, so that they keep their digits.
 
 import { api, rawBody, unwrap, type Schemas } from '../../api/client';
+import type { operations } from '../../api/schema';
 import { setAt } from '../../records/edit';
 import { textAt } from '../../records/json';
 import { parseKeepingValues } from '../../records/response';
@@ -30,9 +31,10 @@ export function resetProcessor(processor: string, body: Schemas['ResetProcessor'
   return unwrap(api.POST('/v1/processors/{processor}/reset', { params: { path: { processor } }, body }));
 }
 
-export async function dryRunProcessor(processor: string, document: string, compare: boolean) {
+export async function dryRunProcessor(processor: string, document: string, compare: boolean, until?: number) {
   const limited = setAt(setAt(document, '/from', '"tail:1000"'), '/max_records', '10000');
-  const request = setAt(limited, '/compare_with', compare ? '"active"' : undefined);
+  const compared = setAt(limited, '/compare_with', compare ? '"active"' : undefined);
+  const request = setAt(compared, '/until', until?.toString());
   const body = await unwrap(
     api.POST('/v1/processors/{processor}/dry-run', {
       params: { path: { processor } },
@@ -45,13 +47,14 @@ export async function dryRunProcessor(processor: string, document: string, compa
 
 export const STATE_ENTRIES_MAX = 1000;
 
-/** The entries with the largest values. */
-export async function readState(processor: string, prefix?: string): Promise<StateEntry[]> {
-  const query = { prefix, order: 'largest' as const, limit: STATE_ENTRIES_MAX };
+export async function readState(
+  processor: string,
+  query: operations['read_processor_state']['parameters']['query'],
+) {
   const body = await unwrap(
     api.GET('/v1/processors/{processor}/state', { params: { path: { processor }, query }, parseAs: 'text' }),
   );
-  return (parseKeepingValues(body) as Schemas['StatePage']).entries;
+  return parseKeepingValues(body) as { entries: StateEntry[]; next_cursor: string | null };
 }
 
 export async function explainWindow(processor: string, key: string, window_start?: number) {

@@ -2,7 +2,7 @@
 
 import type { Schemas } from '../../api/client';
 import { sum } from '../../collections';
-import { formatDuration, plural } from '../../format';
+import { formatDuration, formatSpan, plural } from '../../format';
 import { href } from '../../links';
 import { readFields, textAt, unquote } from '../../records/json';
 import type { Processor } from './requests';
@@ -16,12 +16,20 @@ export type Pipeline = Pick<Processor, 'name' | 'document' | 'text' | 'tasks'> &
   query?: { stages: string[] };
 };
 
+/** A topic that a processor reads or writes. A stateful module knows it by `name`. */
+export interface End {
+  topic: string;
+  name?: string;
+}
+
 export interface Stage {
   name: string;
   note: string;
   link?: string;
   /** It is a source or the sink. */
   isTopic?: boolean;
+  /** More sources or outputs, which stand beside this one. */
+  others?: Stage[];
   /** How many records it has passed on. */
   count?: number;
   /** Records that leave the stream here. */
@@ -55,10 +63,16 @@ export function sinkTasks({ tasks }: Pipeline) {
   return tasks.some(readsGroups) ? tasks.filter(readsGroups) : tasks;
 }
 
+/** The sink, and then the named outputs. */
+export function outputsOf({ sink, stateful }: Document): End[] {
+  const named = Object.entries(stateful?.outputs ?? {}).map(([name, { topic }]) => ({ name, topic }));
+  return [{ topic: sink.topic }, ...named];
+}
+
 /** From the sources to the sink. With a join they begin there, and `sidesOf` has what comes before. */
 export function stagesOf(processor: Pipeline): Stage[] {
   const { name, document, tasks } = processor;
-  const { join, window, aggregate, table } = document;
+  const { join, window, aggregate, table, stateful } = document;
   const errors = href('processors', name, { tab: 'errors' });
   // The broker counts these for the whole processor, not for each step.
   const spills = [
@@ -72,16 +86,16 @@ export function stagesOf(processor: Pipeline): Stage[] {
     link: document.late ? href('topics', document.late.topic) : errors,
   };
   const readers = join ? sinkTasks(processor) : sourceTasks(processor);
-  const topics = document.sources.map(({ topic }) => topic);
   const stages: Stage[] = [
     join
       ? { ...describeJoin(join), spills: [...spills, late] }
-      : { ...describeSource(topics, readers, describeTime(document)), spills },
+      : { ...describeSources(document, readers), spills },
     ...describeSteps(document.steps, textAt(processor.text, '/steps'), readers),
   ];
   const count = countIn(sinkTasks(processor), (task) => task.records_out);
   if (window) stages.push({ ...describeWindow(window), spills: [late] });
   if (aggregate) stages.push({ ...describeAggregate(aggregate), note: describeGroups(document), count });
+  if (stateful) stages.push({ ...describeModule(stateful.module), note: describeStateful(document), count });
   if (table)
     stages.push({ name: 'table', note: table.old_rows ? 'old and new rows' : 'last row of each key', count });
   return [...stages, describeSink(processor)];
@@ -101,7 +115,8 @@ export function nextStage({ name, query }: Pick<Pipeline, 'name' | 'query'>): st
 }
 
 /** What a processor computes, in a few words. */
-export function summaryOf({ aggregate, window, join, table, steps = [] }: Document): string {
+export function summaryOf({ aggregate, window, join, table, stateful, steps = [] }: Document): string {
+  if (stateful) return `${stateful.module}, stateful`;
   if (aggregate)
     return `${describeAggregate(aggregate).name}, ${window ? describeWindow(window).name : 'no window'}`;
   const names = [
@@ -127,6 +142,20 @@ export function causesOf({ warning, omissions = [] }: Pick<Processor, 'warning' 
   return [...(warning?.split(/; (?=\d)/) ?? []), ...omissions];
 }
 
+/** How far a timer is from the stream time of its task. The broker does not name the task, so that can be a range. */
+export function describeDistance(timer: number, streamTimes: number[]): string {
+  if (streamTimes.length === 0) return '';
+  const least = timer - Math.max(...streamTimes);
+  const most = timer - Math.min(...streamTimes);
+  const [from, to] = [least, most].map((ms) => describeOffset(ms, formatSpan));
+  if (from !== to) return `between ${from} and ${to} stream time`;
+  return `${describeOffset(least, formatDuration)} stream time`;
+}
+
+function describeOffset(ms: number, format: (ms: number) => string): string {
+  return `${format(Math.abs(ms))} ${ms < 0 ? 'before' : 'after'}`;
+}
+
 /** Without tasks, the count is not known. */
 function countIn(tasks: Task[], count: (task: Task) => number): number | undefined {
   return tasks.length > 0 ? sum(tasks, count) : undefined;
@@ -134,6 +163,27 @@ function countIn(tasks: Task[], count: (task: Task) => number): number | undefin
 
 function readsGroups({ topic }: Task): boolean {
   return topic.startsWith('__processor.') && !stageThatWrites(topic);
+}
+
+/** Sources share one box, unless one of them has a name, a key or a time of its own. */
+function describeSources(document: Document, readers: Task[]): Stage {
+  const { sources } = document;
+  const all = describeSource(
+    sources.map(({ topic }) => topic),
+    readers,
+    describeTime(document),
+  );
+  if (!sources.some(({ name, group_by, timestamp }) => name ?? group_by ?? timestamp)) return all;
+  const [first, ...others] = sources.map(
+    ({ topic, name, group_by = document.group_by, timestamp = document.timestamp }) => ({
+      ...describeSource([topic], [], ''),
+      note:
+        (name ? `as ${name}` : 'source') +
+        (typeof group_by === 'object' ? `, ${describeKey(group_by)}` : '') +
+        describeTime({ timestamp }),
+    }),
+  );
+  return { ...all, ...first, count: all.count, others };
 }
 
 function describeSource(topics: string[], readers: Task[], details: string): Stage {
@@ -161,6 +211,14 @@ function describeSink(processor: Pipeline): Stage {
     note: aggregate ? rows : 'sink',
     link: href('topics', sink.topic),
     isTopic: true,
+    others: outputsOf(processor.document)
+      .slice(1)
+      .map(({ name, topic }) => ({
+        name: topic,
+        note: `output ${name}`,
+        link: href('topics', topic),
+        isTopic: true,
+      })),
   };
 }
 
@@ -191,12 +249,24 @@ function describeSteps(steps: Document['steps'] = [], text = '', tasks: Task[]):
   }));
 }
 
-function describeGroups({ group_by, aggregate }: Document): string {
+function describeStateful(document: Document): string {
+  const { clock, grace_ms, ttl_ms } = document.stateful ?? {};
+  const facts = [
+    describeGroups(document),
+    clock === 'wall' ? 'wall clock' : 'event time',
+    grace_ms && `grace ${formatDuration(grace_ms)}`,
+    ttl_ms && `expiry ${formatDuration(ttl_ms)}`,
+  ];
+  return facts.filter(Boolean).join(', ');
+}
+
+function describeGroups({ sources, group_by, aggregate }: Document): string {
+  if (sources.some((source) => source.group_by)) return "by each source's key";
   const groups = typeof group_by === 'object' ? describeKey(group_by) : 'by key';
   return aggregate?.sql?.having ? `${groups}, having ${aggregate.sql.having}` : groups;
 }
 
-function describeTime({ timestamp, row }: Document): string {
+function describeTime({ timestamp, row }: Pick<Document, 'timestamp' | 'row'>): string {
   if (row?.timestamp) return `, time in ${row.timestamp}`;
   if (typeof timestamp !== 'object') return '';
   return `, time at ${timestamp.json}${timestamp.unit ? ` in ${timestamp.unit}` : ''}`;

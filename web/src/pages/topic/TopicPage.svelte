@@ -17,6 +17,7 @@
   import PartitionsTab from './PartitionsTab.svelte';
   import ReadersTab from './ReadersTab.svelte';
   import RecordsTab from './RecordsTab.svelte';
+  import Roles from './Roles.svelte';
   import SettingsTab from './SettingsTab.svelte';
   import StorageTab from './StorageTab.svelte';
 
@@ -57,6 +58,7 @@
           <b>{formatRate(samples.rate(topicMetric(name, 'records_in')))}</b> in/s
         </span>{/if}
       {#if readers.value}{@render fact(plural(readers.value.length, 'reader'))}{/if}
+      <Roles topic={name} />
     </div>
   {/if}
   {#snippet actions()}

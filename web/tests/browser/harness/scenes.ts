@@ -1,4 +1,5 @@
 // Modules, members and processors for the tests and the screenshots.
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readFeed, ROOT, type Broker } from './broker';
 
@@ -34,6 +35,42 @@ export async function startByNetwork(broker: Broker, changes = {}): Promise<void
   await broker.createTopic(BY_NETWORK.late.topic);
   await broker.createTopic(BY_NETWORK.sink.topic);
   await broker.request('PUT', '/v1/processors/by-network', { ...BY_NETWORK, ...changes });
+}
+
+/** Uploads an example that `npm run modules` builds. */
+export async function uploadExample(broker: Broker, example: string, name = example): Promise<void> {
+  const path = join(ROOT, `target/wasm32-unknown-unknown/module/${example.replaceAll('-', '_')}.wasm`);
+  await broker.request('PUT', `/v1/modules/${name}`, readFileSync(path));
+}
+
+export const START_MS = Date.parse('2026-01-01T12:00Z');
+
+/** Matches orders with their payments. */
+export const SAGA = {
+  sources: [
+    { topic: 'shop.orders', name: 'orders', group_by: { json: '/id' } },
+    { topic: 'bank', name: 'payments', group_by: { json: '/order' }, timestamp: { json: '/at' } },
+  ],
+  stateful: {
+    module: 'order-saga',
+    config: { timeout_ms: HOUR_MS / 2 },
+    ttl_ms: 24 * HOUR_MS,
+    outputs: { problems: { topic: 'unpaid' } },
+  },
+  sink: { topic: 'paid' },
+};
+
+/** The module and the sources of `SAGA`: A-1 is paid, A-2 is not, and B-7 is a payment without an order. */
+export async function prepareOrders(broker: Broker): Promise<void> {
+  await uploadExample(broker, 'order-saga');
+  await broker.produce(
+    'shop.orders',
+    ['A-1', 'A-2'].map((id) => ({ value: { id }, timestamp: START_MS })),
+  );
+  await broker.produce(
+    'bank',
+    ['A-1', 'B-7'].map((order) => ({ value: { order, at: START_MS + 60_000 } })),
+  );
 }
 
 /** Joins a group with a member that stays for the whole test, and returns the member's path. */

@@ -1,10 +1,10 @@
-<!-- @component The aggregate and the window of the document. -->
+<!-- @component What the document computes for each group: an aggregate with its window, or a stateful module. -->
 <script lang="ts">
   import Field from '../../../components/Field.svelte';
-  import { KEY_SOURCES } from '../stages';
   import DraftField from './DraftField.svelte';
   import FormPart from './FormPart.svelte';
-  import { DURATION, inObject, ONE_OR_LIST, REQUIRED_TEXT, TEXT, VALUE } from './codecs';
+  import GroupFields from './GroupFields.svelte';
+  import { DURATION, inObject, REQUIRED_TEXT, TEXT, VALUE } from './codecs';
   import type { Draft } from './draft.svelte';
 
   let { draft, lateHint }: { draft: Draft; lateHint?: string } = $props();
@@ -16,7 +16,8 @@
     min: 'minimum',
     max: 'maximum',
     avg: 'average',
-    module: 'with a module',
+    module: 'with an aggregator',
+    stateful: 'with state and timers',
   };
   const WINDOWS: Record<string, { hint: string; fields: [name: string, label: string, initial: number][] }> =
     {
@@ -34,14 +35,20 @@
 
   const WITH_OFFSET = ['tumbling', 'hopping'];
 
-  const aggregate = $derived(draft.names('/aggregate').find((name) => name !== 'config') ?? '');
+  const aggregate = $derived(
+    draft.get('/stateful') ? 'stateful' : (draft.names('/aggregate').find((name) => name !== 'config') ?? ''),
+  );
   const window = $derived(draft.names('/window')[0] ?? '');
 
   function setAggregate(kind: string) {
+    if (!kind || kind === 'stateful' || aggregate === 'stateful') setWindow('');
     const options = { count: {}, module: '' }[kind] ?? { json: draft.string(`/aggregate/${aggregate}/json`) };
-    if (kind) return draft.set('/aggregate', JSON.stringify({ [kind]: options }));
-    setWindow('');
-    for (const pointer of ['/aggregate', '/group_by']) draft.set(pointer, undefined);
+    draft.set('/aggregate', kind && kind !== 'stateful' ? JSON.stringify({ [kind]: options }) : undefined);
+    draft.set('/stateful', kind === 'stateful' ? '{"module":""}' : undefined);
+    if (kind) return;
+    draft.set('/group_by', undefined);
+    for (const source of draft.names('/sources'))
+      for (const field of ['name', 'group_by']) draft.set(`/sources/${source}/${field}`, undefined);
   }
 
   function setWindow(kind: string) {
@@ -59,14 +66,22 @@
   }
 </script>
 
-<FormPart title="Aggregate">
+<FormPart title={aggregate === 'stateful' ? 'Keep state' : 'Aggregate'}>
   <Field label="Compute">
     <select value={aggregate} onchange={(event) => setAggregate(event.currentTarget.value)}>
       {#each Object.entries(AGGREGATES) as [value, text] (value)}<option {value}>{text}</option>{/each}
       {#if aggregate === 'sql'}<option value="sql">in SQL</option>{/if}
     </select>
   </Field>
-  {#if aggregate === 'module'}
+  {#if aggregate === 'stateful'}
+    <DraftField
+      {draft}
+      pointer="/stateful/module"
+      label="Stateful module"
+      codec={REQUIRED_TEXT}
+      list="statefuls"
+    />
+  {:else if aggregate === 'module'}
     <DraftField
       {draft}
       pointer="/aggregate/module"
@@ -93,24 +108,10 @@
       placeholder="The whole value"
     />
   {/if}
-  {#if aggregate}<DraftField
-      {draft}
-      pointer="/group_by"
-      label="Group by"
-      codec={inObject('json', ONE_OR_LIST)}
-      list="pointers"
-      placeholder="The record's key"
-      hint="[] is one group for all records"
-    />{/if}
-  {#if aggregate && draft.get('/group_by/json')}<DraftField
-      {draft}
-      pointer="/group_by/of"
-      label="The field is in"
-      options={KEY_SOURCES}
-    />{/if}
+  {#if aggregate}<GroupFields {draft} />{/if}
 </FormPart>
 
-{#if aggregate}
+{#if aggregate && aggregate !== 'stateful'}
   <FormPart title="Windows">
     <Field label="Kind of window" hint={WINDOWS[window]?.hint ?? 'One running value per group'}>
       <select value={window} onchange={(event) => setWindow(event.currentTarget.value)}>

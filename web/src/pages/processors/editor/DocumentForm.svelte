@@ -1,39 +1,66 @@
 <!-- @component The document as a form, from the sources to the sink. It suggests topics, modules and fields that exist. -->
 <script lang="ts">
+  import type { Schemas } from '../../../api/client';
   import { listModules } from '../../../api/lists';
   import { RecentRecords } from '../../../api/reads';
-  import { readFields } from '../../../records/json';
+  import { objectOf } from '../../../records/edit';
+  import { pointerTo, readFields, type JsonField } from '../../../records/json';
   import { Resource } from '../../../state/resource.svelte';
+  import { session } from '../../../state/session.svelte';
   import AggregateFields from './AggregateFields.svelte';
   import DraftField from './DraftField.svelte';
   import FormPart from './FormPart.svelte';
+  import SourceFields from './SourceFields.svelte';
+  import StatefulFields from './StatefulFields.svelte';
   import StepFields from './StepFields.svelte';
-  import { inObject, START, TEXT } from './codecs';
-  import type { Draft } from './draft.svelte';
+  import { nameAt } from './codecs';
+  import { OUTPUTS, type Draft } from './draft.svelte';
 
   let { draft, topics }: { draft: Draft; topics: string[] } = $props();
 
-  const sources = $derived(draft.names('/sources'));
-  const source = $derived(topics.find((topic) => topic === draft.string('/sources/0/topic')));
+  /** As text, equal lists are equal, and are not read again. */
+  const sources = $derived(
+    draft
+      .names('/sources')
+      .map((name) => draft.string(`/sources/${name}/topic`))
+      .filter((topic) => topics.includes(topic) && session.may('read', 'topic', topic))
+      .join(),
+  );
   const modules = new Resource(listModules);
-  const sample = new Resource(async () => (source ? await new RecentRecords(source, 1).read() : []));
+  const samples = new Resource(async () =>
+    sources ? await Promise.all(sources.split(',').map((topic) => new RecentRecords(topic, 1).read())) : [],
+  );
+  const sampleFields = $derived(
+    samples.value?.flat().flatMap(({ value_text }) => readFields(value_text ?? '')),
+  );
 
   const suggestions = $derived({
     topics,
-    pointers: readFields(sample.value?.[0]?.value_text ?? '').map(
-      ({ name }) => `/${name.replaceAll('~', '~0').replaceAll('/', '~1')}`,
-    ),
+    pointers: [...new Set(sampleFields?.map(({ name }) => pointerTo(name)))],
     transforms: modulesOf('transform'),
     aggregators: modulesOf('aggregator'),
+    statefuls: modulesOf('stateful'),
     starts: ['earliest', 'latest', 'tail:1000'],
   });
 
-  function modulesOf(world: 'transform' | 'aggregator'): string[] {
+  function modulesOf(world: Schemas['WorldWord']): string[] {
     return (
       modules.value
         ?.filter(({ versions }) => versions.some(({ worlds }) => worlds.includes(world)))
         .map(({ name }) => name) ?? []
     );
+  }
+
+  const outputs = $derived(readFields(draft.get(OUTPUTS) ?? ''));
+
+  function setOutputs(fields: JsonField[]) {
+    draft.set(OUTPUTS, fields.length > 0 ? objectOf(fields) : undefined);
+  }
+
+  function addOutput() {
+    let number = outputs.length + 1;
+    while (draft.get(`${OUTPUTS}/output-${number}`)) number += 1;
+    setOutputs([...outputs, { name: `output-${number}`, text: '{}' }]);
   }
 
   function creationHint(pointer: string): string | undefined {
@@ -43,60 +70,16 @@
 </script>
 
 <fieldset disabled={Boolean(draft.syntaxError)}>
-  {#each sources as name, index (name)}
-    <FormPart title={index === 0 ? 'Read' : `Source ${index + 1}`}>
-      {#snippet actions()}
-        {#if index === 0}<button
-            class="btn small"
-            type="button"
-            onclick={() => draft.set('/sources/-', '{}')}
-          >
-            Add source
-          </button>
-        {:else}<button
-            class="btn small"
-            type="button"
-            onclick={() => draft.set(`/sources/${name}`, undefined)}
-          >
-            Remove
-          </button>{/if}
-      {/snippet}
-      <DraftField {draft} pointer="/sources/{name}/topic" label="Source topic" list="topics" />
-      <DraftField
-        {draft}
-        pointer="/sources/{name}/start"
-        label="Start at"
-        codec={START}
-        list="starts"
-        placeholder="earliest"
-        hint="Or a date; UTC without a zone"
-      />
-      {#if index === 0}<DraftField
-          {draft}
-          pointer="/timestamp"
-          label="Event time"
-          codec={inObject('json', TEXT)}
-          list="pointers"
-          placeholder="The record's timestamp"
-        />{/if}
-      {#if index === 0 && draft.get('/timestamp/json')}<DraftField
-          {draft}
-          pointer="/timestamp/unit"
-          label="Unit of the time"
-          options={{
-            '': 'not stated',
-            s: 'seconds',
-            ms: 'milliseconds',
-            us: 'microseconds',
-            ns: 'nanoseconds',
-          }}
-          hint="For a number; a date needs none"
-        />{/if}
-    </FormPart>
-  {/each}
+  <SourceFields {draft} />
   <StepFields {draft} />
   <AggregateFields {draft} lateHint={creationHint('/late/topic')} />
+  {#if draft.get('/stateful')}<StatefulFields {draft} modules={modules.value ?? []} />{/if}
   <FormPart title="Write">
+    {#snippet actions()}
+      {#if draft.get('/stateful')}<button class="btn small" type="button" onclick={addOutput}>
+          Add output
+        </button>{/if}
+    {/snippet}
     <DraftField
       {draft}
       pointer="/sink/topic"
@@ -117,6 +100,34 @@
       options={{ dead_letter: 'keep a dead letter', skip: 'skip it', pause: 'stop the processor' }}
     />
   </FormPart>
+  {#each outputs as { name }, index (index)}
+    {const output = $derived(OUTPUTS + pointerTo(name))}
+    {const isRepeated = $derived(outputs.filter((other) => other.name === name).length > 1)}
+    <FormPart title="Output {index + 1}">
+      {#snippet actions()}
+        <button class="btn small" type="button" onclick={() => setOutputs(outputs.toSpliced(index, 1))}>
+          Remove
+        </button>
+      {/snippet}
+      <DraftField
+        {draft}
+        pointer={OUTPUTS}
+        label="Output name"
+        codec={nameAt(index)}
+        hint="What the module calls it"
+        error={isRepeated
+          ? 'Another output has this name.'
+          : (draft.errorOnlyAt(output) ?? draft.errorOnlyAt(OUTPUTS) ?? false)}
+      />
+      {#if !isRepeated}<DraftField
+          {draft}
+          pointer="{output}/topic"
+          label="Output topic"
+          list="topics"
+          hint={creationHint(`${output}/topic`)}
+        />{/if}
+    </FormPart>
+  {/each}
 </fieldset>
 
 {#each Object.entries(suggestions) as [id, values] (id)}

@@ -15,8 +15,10 @@
     list?: string;
     placeholder?: string;
     hint?: string;
+    /** What is wrong, if that is not what the broker says about `pointer`. */
+    error?: string | false;
   }
-  let { draft, pointer, label, codec = TEXT, options, list, placeholder, hint }: Props = $props();
+  let { draft, pointer, label, codec = TEXT, options, list, placeholder, hint, error }: Props = $props();
 
   /** While the user types, the field keeps the text as it was typed. */
   let typed = $state<string>();
@@ -30,7 +32,7 @@
   }
 </script>
 
-<Field {label} {hint} error={draft.error?.at(pointer)}>
+<Field {label} {hint} error={(error ?? draft.error?.at(pointer)) || undefined}>
   {#if options}
     <select value={stored || Object.keys(options)[0]} {oninput}>
       {#each Object.entries(options) as [value, text] (value)}<option {value}>{text}</option>{/each}

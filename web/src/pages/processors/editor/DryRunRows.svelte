@@ -1,18 +1,21 @@
 <!-- @component The rows of a dry run, or those that differ from the rows of the active document. -->
 <script lang="ts">
   import type { Schemas } from '../../../api/client';
+  import LogLines from '../../../components/LogLines.svelte';
   import PageButtons from '../../../components/PageButtons.svelte';
   import PayloadText from '../../../components/PayloadText.svelte';
   import Scroller from '../../../components/Scroller.svelte';
-  import { formatCount, plural } from '../../../format';
-  import { keyOf, positionOf, valueOf, type StoredRecord } from '../../../records/payload';
+  import { formatCount, formatDateTime, plural } from '../../../format';
+  import { keyOf, positionOf, valueOf } from '../../../records/payload';
   import Warnings from '../../../components/Warnings.svelte';
+  import KeyTable from '../KeyTable.svelte';
   import { causesOf } from '../stages';
 
   let { run }: { run: Schemas['ProcessorDryRun'] } = $props();
 
   const PAGE_SIZE = 10;
   let page = $state(0);
+  let keyPage = $state(0);
   const rows: Schemas['RowDifference'][] = $derived(run.differences ?? run.rows.map((row) => ({ row })));
 </script>
 
@@ -35,7 +38,9 @@
   </div>
   <Warnings causes={causesOf(run)} />
   {#each run.failed.slice(0, 3) as failure, index (index)}<p class="fail">
-      Record {positionOf(failure)}: {failure.reason}
+      {typeof failure.timer === 'number'
+        ? `Timer at ${formatDateTime(failure.timer)}`
+        : `Record ${positionOf(failure)} of ${failure.topic}`}: {failure.reason}
     </p>{/each}
   {#if rows.length > 0}
     <Scroller label="Rows">
@@ -56,11 +61,22 @@
     </Scroller>
     <PageButtons bind:page size={PAGE_SIZE} total={rows.length} what="rows" />
   {/if}
+  {#if run.state?.length}
+    <h3>{plural(run.state.length, 'key')} would remain</h3>
+    <KeyTable entries={run.state.slice(keyPage * PAGE_SIZE, (keyPage + 1) * PAGE_SIZE)} />
+    <PageButtons bind:page={keyPage} size={PAGE_SIZE} total={run.state.length} what="keys" />
+  {/if}
+  {#if run.logs?.length}
+    <h3>Log</h3>
+    <LogLines lines={run.logs} />
+  {/if}
 </section>
 
-{#snippet cell(row?: StoredRecord)}
+{#snippet cell(row?: Schemas['RowDifference']['row'])}
   <td>
-    {#if row}<p class="dim clip">key <PayloadText payload={keyOf(row)} /></p>
+    {#if row}<p class="dim clip">
+        to <b class="mid">{row.topic}</b>, key <PayloadText payload={keyOf(row)} />
+      </p>
       <PayloadText payload={valueOf(row)} limit={600} />{:else}<span class="dim">No row</span>{/if}
   </td>
 {/snippet}
@@ -73,6 +89,9 @@
   h2 {
     font-size: 17px;
     line-height: 24px;
+  }
+  h3 {
+    margin: 20px 0 8px;
   }
   .facts {
     margin: 4px 0 12px;

@@ -11,6 +11,7 @@
   import Problem from '../../../components/Problem.svelte';
   import { href } from '../../../links';
   import { setAt } from '../../../records/edit';
+  import { pointerTo } from '../../../records/json';
   import { Action, Resource } from '../../../state/resource.svelte';
   import { router } from '../../../state/router.svelte';
   import {
@@ -24,9 +25,11 @@
   import DocumentForm from './DocumentForm.svelte';
   import DryRunRows from './DryRunRows.svelte';
   import { VALUE } from './codecs';
-  import { Draft } from './draft.svelte';
+  import { Draft, OUTPUTS } from './draft.svelte';
 
   let { existing, onchange }: { existing?: Processor; onchange?: () => void } = $props();
+
+  const MODULE_PLACES = { transform: '/steps/0/transform', aggregator: '/aggregate', stateful: '/stateful' };
 
   const draft = new Draft(untrack(() => existing?.text ?? documentFromAddress()));
   const topics = new Resource(async () =>
@@ -34,16 +37,19 @@
   );
   const action = new Action();
   let name = $state(untrack(() => existing?.name ?? ''));
-  let tried = $state.raw<{ text: string; run: Schemas['ProcessorDryRun'] }>();
+  let tried = $state.raw<{ text: string; until?: number; run: Schemas['ProcessorDryRun'] }>();
   let discarding = $state(false);
+  let untilText = $state('');
+  const hasDeadlines = $derived(Boolean(draft.get('/stateful') ?? draft.get('/window')));
+  const until = $derived(hasDeadlines && untilText ? new Date(untilText).getTime() : undefined);
 
   /** Other pages link to the form with a source, and with a module and its config. */
   function documentFromAddress(): string {
     const document = JSON.stringify({ sources: [{ topic: router.query('source') }] });
-    const module = router.query('transform') ?? router.query('aggregator');
-    const use =
-      module && setAt(JSON.stringify({ module }), '/config', VALUE.toJson(router.query('config') ?? ''));
-    return setAt(document, router.query('transform') ? '/steps/0/transform' : '/aggregate', use);
+    const [world, place] = Object.entries(MODULE_PLACES).find(([world]) => router.query(world)) ?? [];
+    if (!world || !place) return document;
+    const use = JSON.stringify({ module: router.query(world) });
+    return setAt(document, place, setAt(use, '/config', VALUE.toJson(router.query('config') ?? '')));
   }
 
   async function perform(work: () => Promise<void>) {
@@ -54,7 +60,11 @@
   /** Sends the document. If the broker rejects it because a topic for its results is missing, creates that topic. */
   async function withTopics<T>(
     send: () => Promise<T>,
-    pointers = ['/sink/topic', '/late/topic'],
+    pointers = [
+      '/sink/topic',
+      '/late/topic',
+      ...draft.names(OUTPUTS).map((name) => `${OUTPUTS}${pointerTo(name)}/topic`),
+    ],
   ): Promise<T> {
     try {
       return await send();
@@ -77,7 +87,9 @@
 
   async function dryRun() {
     const { text } = draft;
-    tried = { text, run: await withTopics(() => dryRunProcessor(name || 'new', text, Boolean(existing))) };
+    const inputs = { text, until };
+    const run = await withTopics(() => dryRunProcessor(name || 'new', text, Boolean(existing), inputs.until));
+    tried = { ...inputs, run };
   }
 
   async function save() {
@@ -119,6 +131,15 @@
   </div>
   <div class="stack">
     <CodeEditor label="Document" rows={16} error={draft.syntaxError} bind:value={draft.text} />
+    {#if hasDeadlines}
+      <Field
+        label="Dry run until"
+        hint="After the last record, stream time moves there, so that timers fire and windows close."
+        error={draft.error?.at('/until')}
+      >
+        <input type="datetime-local" step="1" bind:value={untilText} />
+      </Field>
+    {/if}
     <Problem error={draft.error} />
     <div class="actions" aria-busy={action.busy}>
       <button class="btn" type="button" disabled={Boolean(draft.syntaxError)} onclick={() => perform(dryRun)}>
@@ -140,7 +161,7 @@
   </div>
 </form>
 
-{#if tried?.text === draft.text}<DryRunRows run={tried.run} />{/if}
+{#if tried?.text === draft.text && tried.until === until}<DryRunRows run={tried.run} />{/if}
 {#if discarding}
   <Confirm
     title="Reset and replace {name}"
@@ -150,8 +171,8 @@
     onclose={() => (discarding = false)}
   >
     <p>
-      All windows and values in its state will be lost. It then reads its sources from the start, and writes
-      new rows after those that are in the sink.
+      All windows, values and timers in its state will be lost. It then reads its sources from the start, and
+      writes new rows after those that are in the sink.
     </p>
   </Confirm>
 {/if}

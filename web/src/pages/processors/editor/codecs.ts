@@ -1,7 +1,7 @@
 // How the text of a form field becomes JSON, and back. Text that cannot be converted becomes a JSON string, so the
 // document stays JSON, and the broker rejects it at this field.
 
-import { compactJson, setAt } from '../../../records/edit';
+import { compactJson, objectOf, setAt } from '../../../records/edit';
 import { jsonError, readFields, textAt, unquote } from '../../../records/json';
 
 export interface Codec {
@@ -34,7 +34,7 @@ export const REQUIRED_VALUE: Codec = { ...VALUE, toJson: (text) => VALUE.toJson(
 /** Milliseconds, written as "90 s", "1.5 h" or "-1 h". */
 export const DURATION: Codec = {
   toText(json) {
-    const unit = UNITS.find(([, ms]) => Number(json) !== 0 && Number(json) % ms === 0);
+    const unit = UNITS.find(([, ms]) => /^-?[1-9]\d{0,14}$/.test(json) && Number(json) % ms === 0);
     return unit ? `${Number(json) / unit[1]} ${unit[0]}` : unquote(json);
   },
   toJson(text) {
@@ -74,6 +74,15 @@ export const START: Codec = {
   toText: unquote,
   toJson: (text) => TEXT.toJson(/^(?![a-z]+:|\d+$).*\d/.test(text) ? `time:${text}` : text),
 };
+
+/** The name of an object's member. The member keeps its place, also while another one has the same name. */
+export function nameAt(index: number): Codec {
+  return {
+    toText: (json) => readFields(json)[index]?.name ?? '',
+    toJson: (name, before = '') =>
+      objectOf(readFields(before).map((field, at) => (at === index ? { ...field, name } : field))),
+  };
+}
 
 /** The main member of an object. Its other members stay; an empty field removes the whole object. */
 export function inObject(name: string, codec: Codec): Codec {

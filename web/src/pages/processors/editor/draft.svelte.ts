@@ -5,6 +5,8 @@ import type { ApiError } from '../../../api/client';
 import { setAt } from '../../../records/edit';
 import { indentJson, jsonError, readFields, textAt, unquote } from '../../../records/json';
 
+export const OUTPUTS = '/stateful/outputs';
+
 export class Draft {
   text = $state('');
   /** The broker's last rejection. */
@@ -27,6 +29,11 @@ export class Draft {
   /** The names of an object's members, or the indexes of an array. */
   names(pointer: string): string[] {
     return [...new Set(readFields(this.get(pointer) ?? '').map(({ name }) => name))];
+  }
+
+  /** What the broker says about this place, and not about a part of it. */
+  errorOnlyAt(pointer: string): string | undefined {
+    return this.error?.problem?.errors?.find((error) => error.pointer === pointer)?.detail;
   }
 
   /** `undefined` removes the part. */

@@ -3,7 +3,7 @@
 import type { Schemas } from '../../../api/client';
 import { RecentRecords } from '../../../api/reads';
 import type { StoredRecord } from '../../../records/payload';
-import { readState } from '../requests';
+import { readState, STATE_ENTRIES_MAX } from '../requests';
 import { fromLate, fromSink, fromState } from './rows';
 
 const SINK_ROWS_MAX = 6000;
@@ -21,8 +21,8 @@ export function windowReader(name: string, document: Schemas['ProcessorDocument'
   return async (prefix?: string) => {
     const [written = [], late = []] = await Promise.all([readSink?.(), readLate?.()]);
     // The state is read last, so it has every window that is new in the sink.
-    const state = (await readState(name, prefix)).map(fromState);
-    return { written: written.filter((window) => window !== undefined), late, state };
+    const { entries } = await readState(name, { prefix, order: 'largest', limit: STATE_ENTRIES_MAX });
+    return { written: written.filter((window) => window !== undefined), late, state: entries.map(fromState) };
   };
 }
 

@@ -4,7 +4,7 @@
 import type { Schemas } from '../../../api/client';
 import { groupBy, sum } from '../../../collections';
 import { isNumber, readFields, textAt, unquote } from '../../../records/json';
-import type { StoredRecord } from '../../../records/payload';
+import { headersOf, type StoredRecord } from '../../../records/payload';
 import type { StateEntry } from '../requests';
 
 /** The value of one key in one window. Without windows, `start` and `end` are 0. */
@@ -64,10 +64,9 @@ export function fromSink(row: StoredRecord, isSql = false): WindowValue | undefi
 }
 
 /** Finds the group and the time of a late record as its processor did. */
-export function fromLate(
-  record: StoredRecord,
-  { group_by, timestamp }: Pick<Schemas['ProcessorDocument'], 'group_by' | 'timestamp'>,
-): LateRecord {
+export function fromLate(record: StoredRecord, document: Partial<Schemas['ProcessorDocument']>): LateRecord {
+  const origin = headersOf(record).findLast(([name]) => name === 'original_topic')?.[1];
+  const { group_by, timestamp } = { ...document, ...document.sources?.find(({ topic }) => topic === origin) };
   const value = record.value_text ?? '';
   const field =
     typeof timestamp === 'object' && (timestamp.unit ?? 'ms') === 'ms' && textAt(value, timestamp.json);

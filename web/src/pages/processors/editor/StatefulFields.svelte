@@ -1,0 +1,78 @@
+<!-- @component The config of a stateful module, with a field for each member of its schema, and the rules of time. -->
+<script lang="ts">
+  import type { Schemas } from '../../../api/client';
+  import { pointerTo } from '../../../records/json';
+  import { configFields, type ConfigField } from '../../modules/inputs';
+  import DraftField from './DraftField.svelte';
+  import FormPart from './FormPart.svelte';
+  import { DURATION, TEXT, VALUE } from './codecs';
+  import type { Draft } from './draft.svelte';
+
+  let { draft, modules }: { draft: Draft; modules: Schemas['Module'][] } = $props();
+
+  const CONFIG = '/stateful/config';
+
+  const fields = $derived.by(() => {
+    const [name, pinned] = draft.string('/stateful/module').split('@');
+    const module = modules.find((module) => module.name === name);
+    const wanted = Number(pinned ?? module?.active_version);
+    return configFields(module?.versions.find(({ version }) => version === wanted));
+  });
+
+  function codecOf({ name, type }: ConfigField) {
+    if (type === 'string') return TEXT;
+    return type === 'integer' && name.endsWith('_ms') ? DURATION : VALUE;
+  }
+</script>
+
+<FormPart title="Module's settings">
+  {#each fields as field (field.name)}
+    <DraftField
+      {draft}
+      pointer={CONFIG + pointerTo(field.name)}
+      label={field.name}
+      codec={codecOf(field)}
+      placeholder={field.required ? 'Required' : 'Optional'}
+      hint={field.description}
+    />
+  {/each}
+  <DraftField
+    {draft}
+    pointer={CONFIG}
+    label={fields.length > 0 ? 'Whole config' : 'Config'}
+    codec={VALUE}
+    placeholder="JSON"
+  />
+</FormPart>
+
+<FormPart title="Timers and expiry">
+  <DraftField
+    {draft}
+    pointer="/stateful/clock"
+    label="Timers follow"
+    options={{ event: 'event time', wall: 'the wall clock' }}
+  />
+  <DraftField
+    {draft}
+    pointer="/stateful/grace_ms"
+    label="Grace"
+    codec={DURATION}
+    placeholder="0 s"
+    hint="How long a timer waits for records"
+  />
+  <DraftField
+    {draft}
+    pointer="/stateful/ttl_ms"
+    label="A key expires after"
+    codec={DURATION}
+    placeholder="Never"
+    hint="Only a key without a timer"
+  />
+  {#if draft.string('/stateful/clock') !== 'wall' || draft.get('/idle_ms')}<DraftField
+      {draft}
+      pointer="/idle_ms"
+      label="Follow the clock if idle for"
+      codec={DURATION}
+      placeholder="Never"
+    />{/if}
+</FormPart>
