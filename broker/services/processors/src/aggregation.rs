@@ -1,7 +1,8 @@
-//! The part of a document that has state, in the form for the operator: an aggregate, a join or a table. Not here: its aggregator
-//! (`aggregator`), and the form of its results (`results`).
+//! The part of a document that has state, in the form for the operator: an aggregate, a join, a table or a stateful module. Not
+//! here: its aggregator (`aggregator`), and the form of its results (`results`, `emitted`).
 
 pub(crate) mod aggregator;
+pub(crate) mod emitted;
 pub(crate) mod merge;
 mod results;
 
@@ -11,7 +12,9 @@ use std::time::Duration;
 use levada_api::{JoinKindWord, ProcessorJoin, ProcessorTable, RowKindWord, SqlAggregate};
 use levada_engine::{EngineHandle, ModuleUser};
 use levada_extension::{CallBatch, ModuleDigest, is_json_number};
-use levada_metadata::{AggregateSpec, AggregationSpec, EmitSpec, ProcessorSpec, SinkKey, WindowShape};
+use levada_metadata::{
+    AggregateSpec, AggregationSpec, Clock, EmitSpec, ProcessorSpec, SinkKey, StatefulSpec, WindowShape,
+};
 use levada_model::{ModuleRef, Timestamp, span_text};
 use levada_sql::{AggregatePlan, Columns, RowJoin};
 use levada_streams::{
@@ -32,10 +35,10 @@ const JOIN_MS_DEFAULT: u64 = 60_000;
 /// The longest time between two reads of the clock while an operator may be idle. The clock can be set at any time.
 const IDLE_CHECK_MS_MAX: i64 = 1_000;
 
-/// The aggregate, the join or the table of a document.
+/// The aggregate, the join, the table or the stateful module of a document.
 pub(crate) struct Aggregation {
     pub(crate) spec: AggregationSpec,
-    /// Without windows for a join or a table.
+    /// Without windows for a join, a table or a stateful module.
     pub(crate) options: WindowOptions,
     pub(crate) operator: OperatorOptions,
     /// For the [results](Self::results): the steps after a join, and the sink's row.
@@ -93,6 +96,11 @@ impl OperatorPlan {
                 let gives_old_rows = read_part::<ProcessorTable>(text)?.old_rows;
                 (OperatorOptions::Table { gives_old_rows }, Pipeline::columns_after_steps(document)?, ResultForm::Table)
             }
+            AggregateSpec::Stateful(StatefulSpec { grace_ms, ttl_ms, .. }) => {
+                let options =
+                    OperatorOptions::Stateful { grace_ms: length_ms(*grace_ms), ttl_ms: ttl_ms.map(length_ms) };
+                (options, Columns::open(), ResultForm::Window { has_plain_key })
+            }
             _ => {
                 (OperatorOptions::Windows(window_options(spec)), Columns::open(), ResultForm::Window { has_plain_key })
             }
@@ -110,7 +118,7 @@ impl Aggregation {
     pub(crate) fn new(document: &ProcessorSpec, user: ModuleUser) -> Result<Option<Self>, InvalidDocument> {
         let Some(spec) = &document.aggregation else { return Ok(None) };
         let OperatorPlan { options: operator, form, after, aggregate, join } = OperatorPlan::new(document, spec)?;
-        let (aggregator, after) = (AggregatorSource::new(spec, aggregate), Arc::new(after));
+        let (aggregator, after) = (AggregatorSource::new(document, spec, aggregate), Arc::new(after));
         Ok(Some(Self {
             spec: spec.clone(),
             options: window_options(spec),
@@ -147,20 +155,40 @@ impl Aggregation {
         !matches!(self.operator, OperatorOptions::Join(_) | OperatorOptions::Table { .. })
     }
 
-    /// Whether its results are those of SQL, and not the rows of a built-in aggregate or a module.
+    /// Whether its results are those of SQL, and not those of a built-in aggregate or a module.
     pub(crate) fn is_sql(&self) -> bool {
-        !matches!(self.operator, OperatorOptions::Windows(_))
+        !matches!(self.operator, OperatorOptions::Windows(_) | OperatorOptions::Stateful { .. })
+    }
+
+    /// Whether it is a stateful module. Its results are [emitted](emitted) records, and no rows.
+    pub(crate) fn is_stateful(&self) -> bool {
+        matches!(self.operator, OperatorOptions::Stateful { .. })
+    }
+
+    /// Whether its stream time is that of the wall clock, when all stored records are read.
+    pub(crate) fn has_wall_clock(&self) -> bool {
+        matches!(self.spec.aggregate, AggregateSpec::Stateful(StatefulSpec { clock: Clock::Wall, .. }))
+    }
+
+    /// With the wall clock, lets no record advance stream time beyond the present.
+    pub(crate) fn limit_to_present(&self, records: &mut [KeyedRecord<'_>], now: Timestamp) {
+        if self.has_wall_clock() {
+            records.iter_mut().for_each(|record| record.advances_to = record.advances_to.min(now));
+        }
     }
 
     /// Whether stream time has an effect on its results.
     pub(crate) fn has_stream_time(&self) -> bool {
-        self.spec.window.is_some() || self.join.as_ref().is_some_and(|join| join.left.row.kind == RowKindWord::Stream)
+        self.spec.window.is_some()
+            || self.is_stateful()
+            || self.join.as_ref().is_some_and(|join| join.left.row.kind == RowKindWord::Stream)
     }
 
     /// Whether it has rows that only the advance of stream time gives.
     pub(crate) fn waits_for_time(&self) -> bool {
         match self.operator {
             OperatorOptions::Join(JoinOptions { shape: JoinShape::Streams { .. }, kind }) => kind != JoinKind::Inner,
+            OperatorOptions::Stateful { .. } => true,
             _ => self.options.emit == Emit::Final,
         }
     }

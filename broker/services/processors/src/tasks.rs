@@ -8,4 +8,5 @@ pub(crate) mod forward;
 pub(crate) mod mixed_sources;
 pub(crate) mod regroup;
 pub(crate) mod task;
+mod wall_clock;
 pub(crate) mod window;

@@ -1,10 +1,15 @@
-//! The aggregator of a document: a built-in one, a module, or the aggregates of an SQL query, which may call a module.
+//! The aggregator of a document: a built-in one, a module, or the aggregates of an SQL query, which may call a module. A stateful
+//! module stands in the same place.
 
 use std::sync::{Arc, OnceLock};
 
 use levada_engine::{EngineHandle, Extension, ModuleUser, RecordLocation};
-use levada_extension::{Aggregator, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, NativeAggregator};
-use levada_metadata::{AggregateSpec, AggregationSpec, EmitSpec, WindowShape};
+use levada_extension::{
+    Aggregator, ModuleConfigError, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, NativeAggregator,
+    Stateful, StatefulAggregator, TopicAliases,
+};
+use levada_metadata::{AggregateSpec, AggregationSpec, EmitSpec, ProcessorSpec, WindowShape};
+use levada_model::ModuleRef;
 use levada_replication::EXACT_SUM_LEVEL;
 use levada_sql::{AggregatePlan, Fault, SqlAggregator};
 use levada_threads::run_blocking;
@@ -21,8 +26,14 @@ pub(crate) struct AggregatorSource {
     native: Arc<dyn Aggregator>,
     /// For final rows of sliding windows: the one that replaces it when all nodes can read its accumulators.
     exact: Option<Arc<dyn Aggregator>>,
-    module: Option<Arc<Extension<dyn Aggregator>>>,
+    module: Option<Arc<OperatorModule>>,
     plan: Option<AggregatePlan>,
+}
+
+/// The module that an operator calls, with its config.
+enum OperatorModule {
+    Aggregator(Extension<dyn Aggregator>),
+    Stateful(Extension<dyn Stateful>, TopicAliases),
 }
 
 /// An aggregator that can be called. A module has one version.
@@ -35,7 +46,7 @@ pub(crate) struct LoadedAggregator {
 }
 
 impl AggregatorSource {
-    pub(crate) fn new(aggregation: &AggregationSpec, plan: Option<AggregatePlan>) -> Self {
+    pub(crate) fn new(document: &ProcessorSpec, aggregation: &AggregationSpec, plan: Option<AggregatePlan>) -> Self {
         let spec = &aggregation.aggregate;
         // The scan of the steps finds the number, and a built-in aggregator gets only that.
         let number = "".parse().expect("the empty pointer is valid");
@@ -46,7 +57,7 @@ impl AggregatorSource {
             AggregateSpec::Avg(_) => NativeAggregator::Avg(number),
             _ => NativeAggregator::Count,
         };
-        let module = spec.module().map(|(module, config)| Arc::new(Extension::new(module.clone(), config)));
+        let module = spec.module().map(|(module, config)| Arc::new(OperatorModule::new(document, module, config)));
         let is_sliding = aggregation.window.is_some_and(|window| matches!(window.shape, WindowShape::Sliding { .. }));
         let exact = (is_sliding && aggregation.emit == EmitSpec::Final).then(|| native.clone().build_exact());
         Self { native: native.build(), exact, module, plan }
@@ -62,7 +73,7 @@ impl AggregatorSource {
         if let Some(exact) = self.exact.as_ref().filter(|_| engine.image().nodes.feature_level() >= EXACT_SUM_LEVEL) {
             loaded.source.native = exact.clone();
         }
-        if let Some(mut module) = self.module.as_ref().map(|extension| extension.module().clone()) {
+        if let Some(mut module) = self.module.as_ref().map(|module| module.name().clone()) {
             let number = digest.and_then(|digest| engine.image().modules.get(&module.name)?.number_of(digest));
             module.version = number.or(module.version);
             let version = engine.load_module(&module).await.map_err(|error| format!("module {module}: {error}"))?;
@@ -71,11 +82,54 @@ impl AggregatorSource {
         Ok(loaded)
     }
 
-    /// The aggregator with this instance of its module.
-    pub(crate) fn around(&self, module: Arc<dyn Aggregator>) -> Arc<dyn Aggregator> {
-        match &self.plan {
+    /// The aggregator with a new instance of this version of its module. Blocks.
+    pub(crate) fn with_version(
+        &self,
+        version: &dyn ModuleVersion,
+        config: &str,
+    ) -> Result<Arc<dyn Aggregator>, ModuleConfigError> {
+        if let Some(OperatorModule::Stateful(_, names)) = self.module.as_deref() {
+            return Ok(Arc::new(StatefulAggregator { module: version.stateful(config)?, names: names.clone() }));
+        }
+        let module = version.aggregator(config)?;
+        Ok(match &self.plan {
             Some(plan) => plan.aggregator(Some(module)),
             None => module,
+        })
+    }
+
+    /// Prepares it for queries of the state. Those of a stateful module make no call, so they need not wait for the host.
+    pub(crate) fn keep_only_for_queries(&mut self) {
+        self.module.take_if(|module| matches!(**module, OperatorModule::Stateful(..)));
+    }
+}
+
+impl OperatorModule {
+    fn new(document: &ProcessorSpec, module: &ModuleRef, config: &str) -> Self {
+        let Some(stateful) = document.stateful() else {
+            return Self::Aggregator(Extension::new(module.clone(), config));
+        };
+        let names = TopicAliases {
+            sources: document.sources.iter().filter_map(|it| Some((it.topic.clone(), it.name.clone()?))).collect(),
+            outputs: stateful.outputs.iter().map(|(name, _)| name.clone()).collect(),
+        };
+        Self::Stateful(Extension::new(module.clone(), config), names)
+    }
+
+    fn name(&self) -> &ModuleRef {
+        match self {
+            Self::Aggregator(extension) => extension.module(),
+            Self::Stateful(extension, _) => extension.module(),
+        }
+    }
+
+    /// Blocks.
+    fn create(&self, version: &dyn ModuleVersion) -> Result<Arc<dyn Aggregator>, ModuleConfigError> {
+        match self {
+            Self::Aggregator(extension) => extension.create(version),
+            Self::Stateful(extension, names) => {
+                Ok(Arc::new(StatefulAggregator { module: extension.create(version)?, names: names.clone() }))
+            }
         }
     }
 }
@@ -102,8 +156,8 @@ impl LoadedAggregator {
     /// # Errors
     /// Why the module cannot be used now.
     pub(crate) fn create(&self) -> Result<Arc<dyn Aggregator>, String> {
-        let module = self.source.module.as_ref().zip(self.version()).map(|(extension, version)| {
-            extension.create(&**version).map_err(|error| format!("module {}: {error}", extension.module()))
+        let module = self.source.module.as_ref().zip(self.version()).map(|(module, version)| {
+            module.create(&**version).map_err(|error| format!("module {}: {error}", module.name()))
         });
         Ok(match (&self.source.plan, module.transpose()?) {
             (Some(plan), module) => self.sql.get_or_init(|| plan.aggregator(module)).clone(),

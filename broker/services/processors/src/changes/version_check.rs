@@ -25,7 +25,8 @@ impl Processors {
         spec: &ProcessorSpec,
     ) -> Result<(), ProcessorError> {
         let Some((module, _)) = spec.aggregator() else { return Ok(()) };
-        self.check_takeover(name, self.engine.resolve_module(module).map_err(ProcessorError::busy)?.1).await
+        let (_, version) = self.engine.resolve_module(module).map_err(ProcessorError::busy)?;
+        self.check_takeover(name, version, spec.stateful().map(|stateful| stateful.config.clone())).await
     }
 
     /// Migrates all accumulators of all tasks and back again, and stores nothing.
@@ -33,9 +34,14 @@ impl Processors {
         &self,
         name: &ProcessorName,
         version: Arc<ModuleVersionImage>,
+        new_config: Option<String>,
     ) -> Result<(), ProcessorError> {
         if self.definition(name).is_ok_and(|it| it.aggregator.is_some_and(|digest| digest != version.digest)) {
-            self.read_windows(name, &Purpose::Takeover(version)).await?;
+            let purpose = match new_config {
+                Some(config) => Purpose::TakeoverWithConfig(version, config),
+                None => Purpose::Takeover(version),
+            };
+            self.read_windows(name, &purpose).await?;
         }
         Ok(())
     }
@@ -46,15 +52,16 @@ impl Processors {
         stores: &[&Store],
         aggregation: &Aggregation,
         version: &Arc<ModuleVersionImage>,
+        new_config: Option<&str>,
     ) -> Result<(), ProcessorError> {
         let Some((_, config)) = aggregation.spec.aggregate.module() else { return Ok(()) };
         let version = self.engine.load_version(version).await.map_err(ProcessorError::busy)?;
         for store in stores {
-            let (version, config) = (version.clone(), config.to_owned());
+            let (version, config) = (version.clone(), new_config.unwrap_or(config).to_owned());
             let (user, source) = (aggregation.user.clone(), aggregation.aggregator.clone());
             let tested = store.read(&self.engine, aggregation, move |state, old| {
                 let _trace = user.trace(&version);
-                let new = source.around(version.aggregator(&config)?);
+                let new = source.with_version(&*version, &config)?;
                 find_obstacle(&state.operator, old, Calls { aggregator: &*new, ..old })
             });
             let reason = match tested.await?.map_err(ProcessError::from) {
@@ -65,7 +72,10 @@ impl Processors {
                     format!("the test of migrate failed: {error}; correct the module, or reset the processor")
                 }
             };
-            return Err(ProcessorError::StateConflict { field: "/aggregate/module".to_owned(), reason });
+            return Err(ProcessorError::StateConflict {
+                field: format!("{}/module", aggregation.spec.aggregate.field()),
+                reason,
+            });
         }
         Ok(())
     }
@@ -76,7 +86,7 @@ impl Processors {
         name: &ProcessorName,
         version: Arc<ModuleVersionImage>,
     ) -> Result<(), ModuleError> {
-        self.check_takeover(name, version).await.map_err(|error| match error {
+        self.check_takeover(name, version, None).await.map_err(|error| match error {
             ProcessorError::StateConflict { reason, .. } => {
                 ModuleError::StateConflict { processor: name.clone(), reason }
             }

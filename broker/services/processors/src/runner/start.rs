@@ -236,12 +236,15 @@ impl Runner {
 
     fn plan(&mut self, processors: &Processors, definition: &Definition) -> Result<Arc<Plan>, Halt> {
         let image = &definition.image;
+        let outputs = image.spec.sinks().skip(1).map(|output| self.watch_topic(processors, "output", output));
+        let outputs = outputs.collect::<Result<_, _>>()?;
         Ok(Arc::new(Plan {
             definition: definition.clone(),
             group: GroupName::of_processor(&self.name),
             user: module_user(&processors.engine, image),
             spec: image.spec.clone(),
             sink: self.watch_topic(processors, "sink", &image.spec.sink)?,
+            outputs,
             late: image.spec.late_topic().map(|late| self.watch_topic(processors, "late", late)).transpose()?,
             permits: Arc::new(Semaphore::new(limits::PROCESSOR_BATCHES_EACH_MAX)),
             control: self.control.clone(),

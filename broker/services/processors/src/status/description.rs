@@ -137,15 +137,14 @@ impl Processors {
         let groups = definition.state.as_ref().and_then(|it| it.layout.groups);
         // A regrouped record is read twice, so the sources and the internal topic each have their totals.
         let (mut totals, mut warnings) = ([Counts::default(), Counts::default()], Vec::new());
+        let effect = if definition.image.spec.stateful().is_some() { "delay timers" } else { "keep windows open" };
         for (topic, partition, report) in reported {
             let mut counts = report.counts.clone();
             counts.findings.move_to(definition.image.version);
             totals[usize::from(Some(topic.id()) == groups)].add(&counts);
             warnings.extend(report.behind_ms.map(|ms| {
                 let (topic, partition, span) = (topic.name(), partition.index(), span_text(ms.unsigned_abs()));
-                format!(
-                    "the times of {topic} partition {partition} are {span} behind the others, and keep windows open"
-                )
+                format!("the times of {topic} partition {partition} are {span} behind the others, and {effect}")
             }));
         }
         totals.iter().filter_map(|counts| counts.warning(self.engine.now())).chain(warnings).collect()

@@ -44,7 +44,10 @@ pub(super) fn unclean_warning(image: &Image, Definition { name, .. }: &Definitio
 /// Whether an aggregate takes each record as a new one. A module, and the other functions of SQL, may be made for updates.
 fn adds_records(spec: &ProcessorSpec, aggregate: &AggregateSpec) -> bool {
     match aggregate {
-        AggregateSpec::Module { .. } | AggregateSpec::Join { .. } | AggregateSpec::Table(_) => false,
+        AggregateSpec::Module { .. }
+        | AggregateSpec::Stateful(_)
+        | AggregateSpec::Join { .. }
+        | AggregateSpec::Table(_) => false,
         AggregateSpec::Sql { text, .. } => {
             let row = spec.sql.row.as_deref().and_then(from_text::<ProcessorRow>);
             let calls = from_text::<SqlAggregate>(text).map(|sql| sql.calls).unwrap_or_default();
@@ -68,7 +71,10 @@ fn earlier_aggregates<'a>(image: &'a Image, topic: &'a TopicName) -> Vec<(&'a Pr
             let spec = &*image.processors[writer].spec;
             match &spec.aggregation {
                 None => topics.extend(spec.sources.iter().map(|source| &source.topic)),
-                Some(AggregationSpec { aggregate: AggregateSpec::Join { .. } | AggregateSpec::Table(_), .. }) => (),
+                Some(AggregationSpec {
+                    aggregate: AggregateSpec::Join { .. } | AggregateSpec::Table(_) | AggregateSpec::Stateful(_),
+                    ..
+                }) => (),
                 Some(aggregation) => found.push((spec, aggregation)),
             }
         }

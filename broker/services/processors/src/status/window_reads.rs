@@ -47,6 +47,8 @@ pub(crate) enum Purpose {
     Query(StateQuery),
     /// Tests whether this version of the aggregator can take them over.
     Takeover(Arc<ModuleVersionImage>),
+    /// The same for a stateful module, which gets this config together with the version.
+    TakeoverWithConfig(Arc<ModuleVersionImage>, String),
 }
 
 /// The result of a query.
@@ -118,16 +120,22 @@ impl Processors {
         let is_here = definition.change_log() == call.change_log
             && call.tasks.iter().all(|task| definition.node_of(TaskId::Window(*task)) == node);
         let aggregation = Aggregation::new(&definition.image.spec, module_user(&self.engine, &definition.image))?;
-        let aggregation = aggregation.filter(|_| is_here).ok_or_else(|| ProcessorError::busy(RESTORING))?;
+        let mut aggregation = aggregation.filter(|_| is_here).ok_or_else(|| ProcessorError::busy(RESTORING))?;
         if !aggregation.is_aggregate() {
             return Err(ProcessorError::Stateless(call.name));
         }
         let stores = self.stores(&definition).await?;
         let stores: Vec<_> = call.tasks.iter().map(|task| &*stores.all[task.0 as usize]).collect();
         match &call.purpose {
-            Purpose::Query(query) => self.search(&stores, &aggregation, query).await,
+            Purpose::Query(query) => {
+                aggregation.aggregator.keep_only_for_queries();
+                self.search(&stores, &aggregation, query).await
+            }
             Purpose::Takeover(version) => {
-                self.test_version(&stores, &aggregation, version).await.map(|()| FoundWindows::default())
+                self.test_version(&stores, &aggregation, version, None).await.map(|()| FoundWindows::default())
+            }
+            Purpose::TakeoverWithConfig(version, config) => {
+                self.test_version(&stores, &aggregation, version, Some(config)).await.map(|()| FoundWindows::default())
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The wait for the *writers* of topics: the processors whose sink they are. After it, the topics show the effect of everything
+//! The wait for the *writers* of topics: the processors whose sink or output they are. After it, the topics show the effect of everything
 //! that was stored before it began, however many processors are in between.
 //!
 //! A writer's tasks can be on any node, and they move. So the wait asks for their committed positions again and again.
@@ -36,8 +36,8 @@ pub struct WriterLag {
     pub is_stopped: bool,
 }
 
-/// The rows that writers give only when their stream time advances: final rows of windows, and outer rows of joins. They are older
-/// than the rows before them.
+/// The rows that writers give only when their stream time advances: final rows of windows, outer rows of joins, and the records
+/// of timers. They are older than the rows before them.
 #[derive(Clone, Debug, Default)]
 pub struct PendingRows {
     /// For each task that has some: its stream time, and the earliest time that they can have.
@@ -102,6 +102,11 @@ impl WriterWait {
         Self { writers, phase: Phase::Sources, ends: BTreeMap::new(), pending: PendingRows::default() }
     }
 
+    /// Whether no writer is left to wait for.
+    pub(crate) fn is_done(&self) -> bool {
+        self.writers.is_empty()
+    }
+
     /// Continues as far as it can without a wait. Returns the writer that is not done, if there is one.
     pub(crate) async fn check(&mut self, processors: &Processors) -> Option<WriterLag> {
         while let Some(name) = self.writers.last().cloned() {
@@ -152,12 +157,16 @@ impl WriterWait {
         true
     }
 
-    /// Whether the transactions have ended that were open in the writer's sink at the first call.
+    /// Whether the transactions have ended that were open in the writer's sinks at the first call.
     async fn is_readable(&mut self, processors: &Processors, writer: &Definition) -> Result<bool, ProcessorError> {
-        let Some(sink) = processors.engine.topic(&writer.image.spec.sink) else { return Ok(true) };
-        let (state, mut is_readable) = (sink.state_full(), true);
-        refresh_marks(state.partitions()).await?;
-        for partition in state.partitions() {
+        let sinks = writer.image.spec.sinks().filter_map(|sink| processors.engine.topic(sink));
+        let mut partitions = Vec::new();
+        for sink in sinks {
+            partitions.extend(sink.state().partitions().cloned());
+        }
+        refresh_marks(partitions.iter()).await?;
+        let mut is_readable = true;
+        for partition in &partitions {
             let end = *self.ends.entry(key_of(partition)).or_insert_with(|| partition.high_watermark());
             is_readable &= partition.last_stable_offset() >= end.min(partition.high_watermark());
         }

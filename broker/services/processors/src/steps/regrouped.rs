@@ -136,6 +136,11 @@ pub(crate) fn release_record(ReleasedTime { limit, is_last }: ReleasedTime) -> R
     Record { value: Some(value.into()), ..Record::default() }
 }
 
+/// Whether it says up to which time the regroup task has read all records.
+pub(crate) fn is_time_record(record: &CallRecord<'_>) -> bool {
+    record.key.is_none() && record.value.is_none()
+}
+
 /// What a record without a key releases; none if it is a time record.
 pub(super) fn released_time(record: &CallRecord<'_>) -> Option<ReleasedTime> {
     let (limit, rest) = record.value?.split_first_chunk()?;

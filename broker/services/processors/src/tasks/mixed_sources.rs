@@ -32,7 +32,7 @@ impl MixingWatch {
 /// Whether a document has stream time, and reads a stream that is mixed.
 pub(crate) fn has_mixed_source(image: &Image, spec: &ProcessorSpec) -> bool {
     let has_windows = spec.aggregation.as_ref().is_some_and(|aggregation| aggregation.window.is_some());
-    if !has_windows && !spec.waits_for_writers() {
+    if !has_windows && spec.stateful().is_none() && !spec.waits_for_writers() {
         return false;
     }
     let (mut readers, mut seen) = (vec![spec], BTreeSet::new());
@@ -73,7 +73,7 @@ fn keeps_order(image: &Image, name: &ProcessorName) -> bool {
         let topics = spec.sources.iter().filter_map(|source| image.topics.get(&source.topic));
         return topics.map(|topic| topic.partitions.len()).sum::<usize>() <= 1;
     };
-    // A window gives its final row when it closes, and so does a record of an outer join of streams.
+    // A window gives its final row when it closes, and so do a timer and a record of an outer join of streams.
     let is_prompt =
         join_of(spec).is_some_and(|it| it.kind == JoinKindWord::Inner || it.right.row.kind == RowKindWord::Table);
     is_prompt && (state.layout.task_count == 1 || StateLayout::is_rows(&spec.sink))

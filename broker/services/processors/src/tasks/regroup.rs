@@ -30,6 +30,7 @@ use super::mixed_sources::MixingWatch;
 use super::task::commit_session::CommitSession;
 use super::task::source::{Batch, Source};
 use super::task::{Task, Turn, Work};
+use super::wall_clock::{CHECK_INTERVAL, WallClock};
 use crate::aggregation::Aggregation;
 use crate::aggregation::merge::{Queue, RoundBounds, merge_by_time};
 use crate::definition::TaskId;
@@ -70,8 +71,9 @@ pub(crate) struct RegroupTask {
     mixing: MixingWatch,
     /// From when a source is mixed. It stays, because the records of a deleted writer stay too.
     writer_hold: Option<WriterHold>,
-    /// Only for joins and SQL windows.
+    /// Only for joins, SQL windows, and stateful modules with several sources.
     rounds: Option<Rounds>,
+    wall_clock: Option<WallClock>,
 }
 
 /// Where the outputs of a queue come from.
@@ -113,6 +115,7 @@ impl RegroupTask {
             mixing: MixingWatch::default(),
             writer_hold: None,
             rounds: None,
+            wall_clock: None,
         }
     }
 
@@ -177,11 +180,18 @@ impl RegroupTask {
             task.refresh_sources().await?;
             self.release_time(task, processors).await?;
             if let Some(lag) = self.writer_hold.as_ref().and_then(WriterHold::stopped_writer) {
-                return Err(Halt::Backoff(format!("{lag}, so the windows of this processor stay open")));
+                return Err(Halt::Backoff(match self.aggregation.is_stateful() {
+                    true => format!("{lag}, so the timers of this processor wait"),
+                    false => format!("{lag}, so the windows of this processor stay open"),
+                }));
             }
         }
         let next_step = self.hold.as_ref().is_some_and(TimeHold::holds_any).then_some(time_hold::STEP);
-        let next_time_records = self.write_time_records(task, processors).await?;
+        let next_time_records = match &self.wall_clock {
+            Some(clock) if clock.is_waiting() => clock.check_writers().map(|()| Some(CHECK_INTERVAL))?,
+            Some(_) => Some(self.time_records_at.saturating_duration_since(Instant::now())),
+            None => self.write_time_records(task, processors).await?,
+        };
         Ok(Turn::Nothing(next_step.into_iter().chain(next_time_records).min()))
     }
 
@@ -294,6 +304,18 @@ impl RegroupTask {
         failure.map(|()| is_blocked)
     }
 
+    /// With the wall clock, reports to all window tasks up to which time it has regrouped all records.
+    async fn follow_wall_clock(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
+        let Some(clock) = &mut self.wall_clock else { return Ok(()) };
+        if self.time_records_at > Instant::now() {
+            return Ok(());
+        }
+        let Some(present) = clock.follow(task, processors).await? else { return Ok(()) };
+        self.time_records_at = Instant::now() + TIME_RECORD_INTERVAL;
+        let all = (0..self.layout.task_count).map(|index| (PartitionIndex(index), vec![(present, Record::default())]));
+        append(&self.groups, task, processors, all.collect()).await
+    }
+
     /// With `idle_ms`, reports to the window tasks that got no record up to which time there was none. Returns the time until the
     /// next report.
     async fn write_time_records(&mut self, task: &mut Task, processors: &Processors) -> Result<Option<Duration>, Halt> {
@@ -329,6 +351,7 @@ impl Work for RegroupTask {
                 (0..self.source_count).map(|index| !has_stream || !self.copied.contains(&index)).collect(),
             )
         });
+        self.wall_clock = self.aggregation.has_wall_clock().then(WallClock::new);
         task.sources.iter().for_each(|source| source.progress.lock().behind_ms = None);
         self.named = vec![Vec::new(); self.layout.task_count as usize];
         let plan = task.plan.clone();
@@ -365,6 +388,7 @@ impl Work for RegroupTask {
             hold.note_ends();
             return Ok(if hold.is_starting() { Turn::Pause(time_hold::STEP) } else { Turn::Done });
         }
+        self.follow_wall_clock(task, processors).await?;
         if !task.sources.iter().any(Source::has_news) {
             return self.take_quiet_turn(task, processors).await;
         }

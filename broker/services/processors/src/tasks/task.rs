@@ -56,6 +56,8 @@ pub(crate) struct Plan {
     pub(crate) user: ModuleUser,
     pub(crate) spec: Arc<ProcessorSpec>,
     pub(crate) sink: Arc<Topic>,
+    /// The other topics that its stateful module writes, each once.
+    pub(crate) outputs: Vec<Arc<Topic>>,
     /// The topic for late records.
     pub(crate) late: Option<Arc<Topic>>,
     /// For the batches of this processor that are processed at the same time.
@@ -292,7 +294,9 @@ impl Task {
     async fn take_turn(&mut self, work: &mut impl Work, processors: &Processors) -> Result<Turn, Halt> {
         let checked = self.check_topics().and_then(|()| self.check_quota());
         // Before the turn: then the task keeps its state while it waits, and the rows between two stages stop too.
-        let turn = match checked.and_then(|()| Ok(processors.engine.check_disks(&self.plan.sink)?)) {
+        let turn = match checked
+            .and_then(|()| Ok(self.plan.sinks().try_for_each(|sink| processors.engine.check_disks(sink))?))
+        {
             Ok(()) => work.take_turn(self, processors).await,
             Err(halt) => Err(halt),
         };
@@ -387,10 +391,13 @@ impl Task {
         self.sources.iter().for_each(|source| source.progress.lock().waiting.clone_from(&waiting));
     }
 
-    /// Checks that sources and sink exist.
+    /// Checks that sources, sink and outputs exist.
     fn check_topics(&self) -> Result<(), Halt> {
         if self.plan.sink.is_deleted() {
             return Err(Halt::failed(format!("the sink topic {} was deleted", self.plan.sink.name())));
+        }
+        if let Some(output) = self.plan.outputs.iter().find(|output| output.is_deleted()) {
+            return Err(Halt::failed(format!("the output topic {} was deleted", output.name())));
         }
         self.sources.iter().try_for_each(Source::check)
     }
@@ -409,7 +416,10 @@ impl Task {
     /// Waits for records, for the next commit, or until it is stopped.
     async fn wait(&self, wait_max: Option<Duration>) {
         let woken = Arc::new(Notify::new());
-        let mut waiters = vec![self.plan.sink.watchers().register(Isolation::ReadUncommitted, Offset(0), &woken)];
+        let mut waiters = Vec::new();
+        for sink in self.plan.sinks() {
+            waiters.push(sink.watchers().register(Isolation::ReadUncommitted, Offset(0), &woken));
+        }
         for Source { topic, partition, position, .. } in &self.sources {
             waiters.push(partition.waiters().register(Isolation::ReadCommitted, position.next, &woken));
             waiters.push(topic.watchers().register(Isolation::ReadUncommitted, Offset(0), &woken));
@@ -434,6 +444,11 @@ impl Task {
 }
 
 impl Plan {
+    /// The sink and the outputs.
+    pub(crate) fn sinks(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        std::iter::once(&self.sink).chain(&self.outputs)
+    }
+
     /// Returns when the tasks must stop.
     pub(crate) async fn stopped(&self) {
         self.stop.wait_for(|stops| stops.then_some(())).await;

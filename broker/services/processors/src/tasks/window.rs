@@ -1,8 +1,10 @@
-//! The task that gives one partition to an operator, which has windows, a join or a table: that of the source, or of the regrouped
-//! records. Not here: what the operator does (`levada_streams`), its commits (`change_log`), its start (`restore`), and its
-//! rows (`output`).
+//! The task that gives one partition to an operator, which has windows, a join, a table or a stateful module: that of the source, or
+//! of the regrouped records. Not here: what the operator does (`levada_streams`), its commits (`change_log`), its start
+//! (`restore`), its rows (`output`), and how its stream time advances without records (`clocks`).
 
 mod change_log;
+mod clocks;
+mod emitted_output;
 pub(crate) mod output;
 mod restore;
 mod result_output;
@@ -28,8 +30,9 @@ use super::task::commit_session::CommitSession;
 use super::task::source::{Batch, Source};
 use super::task::stage_rows::delete_before;
 use super::task::{Task, Turn, Work};
+use super::wall_clock::WallClock;
+use crate::aggregation::Aggregation;
 use crate::aggregation::aggregator::LoadedAggregator;
-use crate::aggregation::{Aggregation, idle_wait};
 use crate::definition::TaskId;
 use crate::registry::processors::Processors;
 use crate::registry::runner_notices::{Notice, NotifyRunner};
@@ -41,7 +44,8 @@ use crate::steps::regrouped::partition_of;
 use crate::steps::slices::{BATCH_TIME, SliceSize, Slices, work_clock};
 use crate::task_error::Halt;
 use crate::types::ProcessorWaiting;
-use output::{FailedWindows, WindowOutput, describe_window, source_location};
+use emitted_output::store_emitted;
+use output::{FailedWindows, WindowOutput, describe_timer, describe_window, source_location};
 use result_output::ResultOutput;
 
 /// The longest time until an idle task notices that its state file has failed in a query, or has garbage.
@@ -67,8 +71,10 @@ pub(crate) struct WindowTask {
     batch: Option<Batch>,
     /// If the last regrouped record was a time record: its time.
     quiet_at: Option<Timestamp>,
+    /// Only if it reads the source itself. Otherwise the regroup task has it.
+    wall_clock: Option<WallClock>,
     failed_windows: FailedWindows,
-    /// The failed attempts for the next rows.
+    /// The failed attempts for the next rows, or for the next timer.
     attempts: u32,
     /// Most rows of the next call of the operator. It halves when the steps after it make too much of them.
     rows_max: usize,
@@ -84,7 +90,7 @@ enum FoldOutcome {
     Outputs(usize),
     /// The first record fails.
     RecordFailed(Rejection),
-    /// The value of a window cannot be computed now.
+    /// The value of a window cannot be computed now, or a timer fails.
     Retry(ProcessorWaiting),
 }
 
@@ -92,6 +98,8 @@ impl Work for WindowTask {
     async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         task.session = CommitSession::open(processors, &task.plan.definition, TaskId::Window(self.store.index)).await?;
         self.store.restore(processors, &self.aggregation).await?;
+        let reads_source = self.store.shared.layout.groups.is_none();
+        self.wall_clock = (reads_source && self.aggregation.has_wall_clock()).then(WallClock::new);
         let committed = self.state().await.position();
         task.begin_at(0, committed).await?;
         let mut state = self.state().await;
@@ -124,6 +132,7 @@ impl Work for WindowTask {
             task.note_change();
             return Ok(Turn::Commit);
         }
+        self.follow_wall_clock(task, processors).await?;
         let mut state = self.state().await;
         if let Some(reason) = state.oversized_key.take() {
             return Err(Halt::failed(reason));
@@ -140,7 +149,7 @@ impl Work for WindowTask {
                 task.refresh_sources().await?;
             }
             self.store.tidy(&processors.engine, Load::Idle).await?;
-            self.follow_clock(&task.sources[0], processors).await
+            self.take_idle_turn(&task.sources[0], processors).await?
         };
         let state = self.state().await;
         self.store.count_memory(&state);
@@ -193,6 +202,7 @@ impl WindowTask {
             modules,
             batch: None,
             quiet_at: None,
+            wall_clock: None,
             failed_windows,
             attempts: 0,
             mixing: MixingWatch::default(),
@@ -272,7 +282,7 @@ impl WindowTask {
         turn
     }
 
-    /// Writes final rows that wait, or else processes the next records.
+    /// Writes final rows that wait, fires due timers, or else processes the next records.
     async fn process(&mut self, task: &mut Task, processors: &Processors, has_backlog: bool) -> Result<Turn, Halt> {
         let Some(_permits) = task.permits(processors).await else { return Ok(Turn::Done) };
         let shared = self.store.shared.clone();
@@ -317,7 +327,11 @@ impl WindowTask {
             }
             FoldOutcome::Retry(waiting) => Turn::Retry(0, waiting),
         };
-        self.batch = (task.sources[0].position.next < batch.input.next).then_some(batch);
+        if task.sources[0].position.next < batch.input.next {
+            self.batch = Some(batch);
+        } else {
+            self.follow_time_records(&batch).await;
+        }
         Ok(turn)
     }
 
@@ -363,10 +377,14 @@ impl WindowTask {
         let (aggregator, inputs, first_input) = (self.load(processors).await?, outputs.clone(), range.start);
         let (counted, position) = (aggregator.clone(), task.sources[0].position.next);
         let rows_max = self.rows_max.min(self.store.shared.node.memory.turn_windows_max());
+        // A stateful module must not get the same random numbers for the next records of a batch, or for the next timers.
+        let moment = if aggregation.is_stateful() { new_moment(processors) } else { moment };
         let output = self.store.run(self.state().await, &aggregator, moment, move |state, calls| {
             let (outputs, began) = (&outputs[range], work_clock());
             state.operator.set_plan_rows_max(rows_max);
-            let outcome = state.operator.process(calls, &aggregation.keyed(outputs, ahead_ms))?;
+            let mut records = aggregation.keyed(outputs, ahead_ms);
+            aggregation.limit_to_present(&mut records, calls.moment.time);
+            let outcome = state.operator.process(calls, &records)?;
             let results = aggregation.is_sql().then(|| aggregation.results(&outcome, calls));
             let mut output = WindowOutput::new(&plan, &aggregation, calls, outputs, outcome);
             let (used, last) = (&outputs[..output.outcome.used], (calls.topic.clone(), calls.partition, position));
@@ -391,14 +409,15 @@ impl WindowTask {
             let retries = self.attempts < on_error.attempts;
             if retries || on_error.then == Then::Pause {
                 self.state().await.operator.undo();
-                let reason = format!("{} failed: {error}", describe_window(row));
+                let what = if self.aggregation.is_stateful() { describe_timer(row) } else { describe_window(row) };
+                let reason = format!("{what} failed: {error}");
                 let waiting = ProcessorWaiting { reason, offset: None, attempts: Some(self.attempts) };
                 return if retries { Ok(FoldOutcome::Retry(waiting)) } else { Err(Halt::failed(waiting.reason)) };
             }
         }
         let results = match results {
             Some(batch) => match self.run_after(task, processors, &batch).await? {
-                Some(judged) => Some(ResultOutput { batch, judged, inputs, first_input }),
+                Some(judged) => Some(ResultOutput { batch, judged, inputs: inputs.clone(), first_input }),
                 None => return Ok(FoldOutcome::Outputs(0)),
             },
             None => None,
@@ -407,7 +426,9 @@ impl WindowTask {
         self.store.count_memory(&*self.state().await);
         task.sources[0].is_whole = false;
         let used = output.outcome.used;
-        output.store(task, processors, self.store.log_partition(), &mut self.failed_windows, results).await?;
+        let change_log = self.store.log_partition();
+        store_emitted(task, processors, change_log, &output.outcome.emitted, &inputs[first_input..]).await?;
+        output.store(task, processors, change_log, &mut self.failed_windows, results).await?;
         Ok(FoldOutcome::Outputs(used))
     }
 
@@ -434,27 +455,6 @@ impl WindowTask {
             self.rows_max = (self.rows_max.min(batch.record_count()) / 2).max(1);
         }
         judged.map_err(Halt::Backoff)
-    }
-
-    /// A turn without records: with `idle_ms`, stream time follows the clock after a silence.
-    async fn follow_clock(&self, source: &Source, processors: &Processors) -> Turn {
-        let mut state = self.state().await;
-        let operator = &mut state.operator;
-        let Some(idle_at) = self.aggregation.idle_at(operator) else { return Turn::Nothing(None) };
-        let now = processors.engine.now();
-        let is_regrouped = self.store.shared.layout.groups.is_some();
-        let silent_until = if is_regrouped { self.quiet_at } else { source.is_at_end().then_some(now) };
-        if let Some(until) = silent_until.filter(|until| *until >= idle_at) {
-            operator.advance_idle(until);
-            if operator.has_backlog() {
-                return Turn::Done;
-            }
-            // This time follows from the last commit, so it needs no commit of its own.
-            if !operator.has_changes() && !source.has_moved() {
-                source.progress.lock().position = Some(state.position());
-            }
-        }
-        Turn::Nothing((!is_regrouped).then_some(idle_wait(&state.operator, idle_at, now)))
     }
 
     /// Deletes regrouped records before the position, which is committed. About one segment of them stays, so that the newest
@@ -489,4 +489,9 @@ impl WindowTask {
     async fn load(&self, processors: &Processors) -> Result<LoadedAggregator, Halt> {
         self.aggregation.load(&processors.engine, self.digest).await.map_err(Halt::Backoff)
     }
+}
+
+/// The present, with a seed that has no relation to any other one.
+fn new_moment(processors: &Processors) -> Moment {
+    processors.engine.moment(Some(&processors.engine.moment(None).seed.to_be_bytes()))
 }

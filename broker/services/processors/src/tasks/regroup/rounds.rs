@@ -1,4 +1,5 @@
-//! The *rounds* in which the regroup task of a join or of an SQL window reads, so that its order does not depend on timing.
+//! The *rounds* in which the regroup task of a join, of an SQL window, or of a stateful module with several sources reads, so that
+//! its order does not depend on timing.
 //!
 //! A round notes the ends of all sources, and waits for their writers. Then the task merges by time, until the earliest record
 //! is beyond its noted end. So each record finds all records that the writers make of earlier input. Not here: the merge

@@ -1,8 +1,10 @@
-//! What a window task writes to the topics of users: rows, late records, and dead letters of windows.
+//! What a window task writes to the topics of users: rows, late records, and dead letters of windows and timers.
+//! Not here: the results of SQL (`result_output`), and the records of a stateful module (`emitted_output`).
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use levada_engine::{ProduceRecord, RecordLocation, Topic, TopicState};
 use levada_extension::{GroupWindow, LogLevel, TopicPartition};
 use levada_metadata::{Guarantee, SinkKey, StateLayout};
@@ -13,6 +15,7 @@ use super::result_output::ResultOutput;
 use crate::aggregation::Aggregation;
 use crate::registry::processors::Processors;
 use crate::steps::counts::Counts;
+use crate::steps::findings::excerpt;
 use crate::steps::outcome::{Output, Rejection};
 use crate::steps::regrouped::partition_of;
 use crate::task_error::Halt;
@@ -87,23 +90,19 @@ impl FailedWindows {
         task: &mut Task,
         processors: &Processors,
         row: &Row,
-        mut rejection: Rejection,
+        rejection: Rejection,
     ) -> Result<(), Halt> {
         let what = describe_window(row);
-        task.count_error(0, &what, &rejection);
         if self.0.len() >= FAILED_WINDOWS_MAX {
             self.0.clear();
         }
         if !self.0.insert((row.key.clone(), row.window)) {
+            task.count_error(0, &what, &rejection);
             return Ok(());
         }
-        rejection.reason = format!("{what} failed: {}", rejection.reason);
         let letter =
             Record { value: Some(row.accumulator.clone()), ..sink_records(std::slice::from_ref(row), false).remove(0) };
-        // It is no record of the source, so a redrive must not send it there.
-        let topic = StateLayout::change_log_name(&task.plan.definition.name);
-        let failed = FailedRecord { topic, record: Some((row.timestamp, letter)), ..task.at_position(0) };
-        task.apply_rule(processors, 0, &failed, &rejection).await
+        task.reject_result(processors, &what, Some((row.timestamp, letter)), rejection).await
     }
 }
 
@@ -169,7 +168,11 @@ impl WindowOutput {
         for (row, error) in &outcome.failed {
             let module = plan.spec.aggregator().map(|(module, _)| module.clone());
             let rejection = Rejection { module, attempts: plan.spec.on_error.attempts, ..Rejection::new(error) };
-            failed_windows.reject(task, processors, row, rejection).await?;
+            if plan.spec.stateful().is_some() {
+                task.reject_result(processors, &describe_timer(row), Some(timer_letter(row)), rejection).await?;
+            } else {
+                failed_windows.reject(task, processors, row, rejection).await?;
+            }
         }
         let Some(topic) = &plan.late else { return Ok(()) };
         let stored = store_all(
@@ -192,6 +195,22 @@ impl WindowOutput {
 }
 
 impl Task {
+    /// Counts something that has failed and is no record of a source, and applies the document's rule. Its dead letter names the
+    /// change log as its origin, so that a redrive does not send it to a source.
+    pub(super) async fn reject_result(
+        &mut self,
+        processors: &Processors,
+        what: &str,
+        record: Option<(Timestamp, Record)>,
+        rejection: Rejection,
+    ) -> Result<(), Halt> {
+        self.count_error(0, what, &rejection);
+        let topic = StateLayout::change_log_name(&self.plan.definition.name);
+        let failed = FailedRecord { topic, record, ..self.at_position(0) };
+        let rejection = Rejection { reason: format!("{what} failed: {}", rejection.reason), ..rejection };
+        self.apply_rule(processors, 0, &failed, &rejection).await
+    }
+
     /// Adds the partitions of the next rows and late records to the transaction, in one call with that of the change log.
     pub(super) async fn add_sink_partitions(
         &mut self,
@@ -222,6 +241,17 @@ pub(crate) fn describe_window(row: &Row) -> String {
     }
 }
 
+/// Names a timer that has failed in a message.
+pub(crate) fn describe_timer(row: &Row) -> String {
+    format!("the timer at {} of key {:?}", row.timestamp.0, excerpt(&row.key))
+}
+
+/// The dead letter of a timer has its group key and the state. Without a state, it has no value.
+fn timer_letter(Row { key, timestamp, accumulator, .. }: &Row) -> (Timestamp, Record) {
+    let value = (!accumulator.is_empty()).then(|| accumulator.clone());
+    (*timestamp, Record { key: Some(Bytes::copy_from_slice(key.as_bytes())), value, headers: Vec::new() })
+}
+
 /// Stores records in order. Returns those that the topic refuses, or on which its validator fails, by index. `build` creates the
 /// records of the items with some indexes.
 pub(super) async fn store_all<T>(
@@ -229,12 +259,12 @@ pub(super) async fn store_all<T>(
     processors: &Processors,
     topic: &Arc<Topic>,
     items: &[T],
-    size_bytes: fn(&T) -> usize,
+    size_bytes: impl Fn(&T) -> usize,
     build: impl Fn(&[usize]) -> Vec<ProduceRecord>,
 ) -> Result<Vec<(usize, Rejection)>, Halt> {
     let (mut rejected, mut next) = (Vec::new(), 0);
     while next < items.len() {
-        let end = next + portion_len(items[next..].iter().take(PORTION_ROWS_MAX).map(size_bytes));
+        let end = next + portion_len(items[next..].iter().take(PORTION_ROWS_MAX).map(&size_bytes));
         // The next part is the last one.
         let mut parts = vec![Vec::from_iter(next..end)];
         next = end;

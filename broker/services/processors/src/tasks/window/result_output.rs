@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use levada_engine::{ProduceRecord, RecordLocation};
 use levada_extension::{CallBatch, TopicPartition};
-use levada_metadata::StateLayout;
 use levada_model::{Offset, PartitionIndex, Timestamp};
 use levada_streams::Outcome;
 
@@ -64,12 +63,7 @@ impl ResultOutput {
             let record = result.to_record().ok().map(|record| (result.timestamp, record));
             let what =
                 format!("the row of key {:?}", excerpt(&String::from_utf8_lossy(result.key.unwrap_or_default())));
-            task.count_error(0, &what, &rejection);
-            // It is no record of a source, so a redrive must not send it there.
-            let topic = StateLayout::change_log_name(&task.plan.definition.name);
-            let failed = FailedRecord { topic, record, ..task.at_position(0) };
-            let rejection = Rejection { reason: format!("{what} failed: {}", rejection.reason), ..rejection };
-            task.apply_rule(processors, 0, &failed, &rejection).await?;
+            task.reject_result(processors, &what, record, rejection).await?;
         }
         Ok(())
     }

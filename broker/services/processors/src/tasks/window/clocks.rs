@@ -1,0 +1,84 @@
+//! How the stream time of a window task advances without records: after `idle_ms`, or with the wall clock. Behind a regroup task,
+//! both follow its time records.
+
+use std::time::Duration;
+
+use levada_model::Timestamp;
+
+use super::WindowTask;
+use crate::aggregation::idle_wait;
+use crate::registry::processors::Processors;
+use crate::state::window_stores::WindowState;
+use crate::steps::regrouped::is_time_record;
+use crate::task_error::Halt;
+use crate::tasks::task::source::{Batch, Source};
+use crate::tasks::task::{Task, Turn};
+use crate::tasks::wall_clock::CHECK_INTERVAL;
+
+/// The shortest wait for a timer, so that timers which follow each other closely share a turn.
+const TIMER_WAIT_MS_MIN: i64 = 10;
+/// The longest one. The clock can be set at any time.
+const TIMER_WAIT_MS_MAX: i64 = 1_000;
+
+impl WindowTask {
+    /// Comes before each turn. With the wall clock, stream time jumps to the present if the task has read all stored records.
+    pub(super) async fn follow_wall_clock(&mut self, task: &Task, processors: &Processors) -> Result<(), Halt> {
+        let Some(clock) = &mut self.wall_clock else { return Ok(()) };
+        if let Some(present) = clock.follow(task, processors).await? {
+            self.state().await.operator.advance_to(present);
+        }
+        Ok(())
+    }
+
+    /// The same behind a regroup task, after a batch is done.
+    pub(super) async fn follow_time_records(&self, batch: &Batch) {
+        let has_time_records = batch.input.batch.record_count() > batch.outputs.len() + batch.judged.releases.len();
+        if self.wall_clock.is_none()
+            && self.aggregation.has_wall_clock()
+            && has_time_records
+            && let Some(last) = batch.input.records().filter(is_time_record).last()
+        {
+            let present = last.timestamp;
+            self.state().await.operator.advance_to(present);
+        }
+    }
+
+    /// A turn without records and without a backlog.
+    pub(super) async fn take_idle_turn(&self, source: &Source, processors: &Processors) -> Result<Turn, Halt> {
+        let mut state = self.state().await;
+        let now = processors.engine.now();
+        let Some(clock) = &self.wall_clock else { return Ok(self.follow_idle_time(&mut state, source, now)) };
+        clock.check_writers()?;
+        report_stream_time(&state, source);
+        let wait = if clock.is_waiting() { CHECK_INTERVAL } else { timer_wait(state.operator.next_close(), now) };
+        Ok(Turn::Nothing(Some(wait)))
+    }
+
+    /// With `idle_ms`, stream time follows the clock after a silence.
+    fn follow_idle_time(&self, state: &mut WindowState, source: &Source, now: Timestamp) -> Turn {
+        let Some(idle_at) = self.aggregation.idle_at(&state.operator) else { return Turn::Nothing(None) };
+        let is_regrouped = self.store.shared.layout.groups.is_some();
+        let silent_until = if is_regrouped { self.quiet_at } else { source.is_at_end().then_some(now) };
+        if let Some(until) = silent_until.filter(|until| *until >= idle_at) {
+            state.operator.advance_idle(until);
+            if state.operator.has_backlog() {
+                return Turn::Done;
+            }
+            report_stream_time(state, source);
+        }
+        Turn::Nothing((!is_regrouped).then_some(idle_wait(&state.operator, idle_at, now)))
+    }
+}
+
+/// Reports a stream time that has changed nothing. It follows from the last commit and the clock, so it needs no commit of its own.
+fn report_stream_time(state: &WindowState, source: &Source) {
+    if !state.operator.has_changes() && !source.has_moved() {
+        source.progress.lock().position = Some(state.position());
+    }
+}
+
+/// The time until the next timer fires or the next key expires.
+fn timer_wait(next: Option<Timestamp>, now: Timestamp) -> Duration {
+    let wait_ms = next.map_or(TIMER_WAIT_MS_MAX, |next| next.0.saturating_sub(now.0));
+    Duration::from_millis(wait_ms.clamp(TIMER_WAIT_MS_MIN, TIMER_WAIT_MS_MAX).cast_unsigned())
+}
