@@ -105,8 +105,7 @@ struct Change {
 struct Follower {
     by: ModuleUse,
     config: String,
-    /// Whether it is the aggregate of a processor.
-    aggregates: bool,
+    world: ModuleWorld,
 }
 
 impl ModuleChanges {
@@ -408,23 +407,26 @@ fn stored_version<'a>(image: &'a Image, change: &Change) -> Option<&'a Arc<Modul
     module.version(module.number_of(change.version.digest)?).filter(|version| !version.chunks.is_empty())
 }
 
-/// The processor, if the use is its aggregate.
+/// The processor, if the use has its state.
 fn aggregating(follower: &Follower) -> Option<ProcessorName> {
     match &follower.by {
-        ModuleUse::Processor(name) if follower.aggregates => Some(name.clone()),
+        ModuleUse::Processor(name) if matches!(follower.world, ModuleWorld::Aggregator | ModuleWorld::Stateful) => {
+            Some(name.clone())
+        }
         _ => None,
     }
 }
 
 fn check_follower(
-    Follower { by, config, aggregates }: &Follower,
+    Follower { config, world, .. }: &Follower,
     version: &dyn ModuleVersion,
 ) -> Result<(), ModuleConfigError> {
-    match by {
-        ModuleUse::Partitioner(_) => version.partitioner(config).map(drop),
-        ModuleUse::Processor(_) if *aggregates => version.aggregator(config).map(drop),
-        ModuleUse::Validator(_) | ModuleUse::Processor(_) => version.transform(config).map(drop),
-        ModuleUse::Assignor(_) => version.assignor("module", config).map(drop),
+    match world {
+        ModuleWorld::Partitioner => version.partitioner(config).map(drop),
+        ModuleWorld::Aggregator => version.aggregator(config).map(drop),
+        ModuleWorld::Stateful => version.stateful(config).map(drop),
+        ModuleWorld::Transform => version.transform(config).map(drop),
+        ModuleWorld::Assignor => version.assignor("module", config).map(drop),
     }
 }
 
@@ -453,19 +455,22 @@ fn followers(image: &Image, votes: &[AssignorVote], name: &ModuleName) -> BTreeS
         }
         // The settings were checked when they were stored.
         let Ok(config) = TopicConfig::new(&image.config) else { continue };
-        let partitioner = config.partitioner.map(|named| (ModuleUse::Partitioner(topic.clone()), named));
-        let validator = config.validator.map(|named| (ModuleUse::Validator(topic.clone()), named));
-        let named = partitioner.into_iter().chain(validator).filter(|(_, named)| follows(&named.module, name));
-        followers.extend(named.map(|(by, named)| Follower { by, config: named.config, aggregates: false }));
+        let partitioner =
+            config.partitioner.map(|named| (ModuleUse::Partitioner(topic.clone()), ModuleWorld::Partitioner, named));
+        let validator =
+            config.validator.map(|named| (ModuleUse::Validator(topic.clone()), ModuleWorld::Transform, named));
+        let named = partitioner.into_iter().chain(validator).filter(|(.., named)| follows(&named.module, name));
+        followers.extend(named.map(|(by, world, named)| Follower { by, config: named.config, world }));
     }
     for (processor, image) in &image.processors {
-        let steps = image.spec.configs_of(name).map(|config| (config, false));
+        let steps = image.spec.configs_of(name).map(|config| (config, ModuleWorld::Transform));
+        let world = if image.spec.stateful().is_some() { ModuleWorld::Stateful } else { ModuleWorld::Aggregator };
         let aggregator = image.spec.aggregator().filter(|(module, _)| follows(module, name));
-        for (config, aggregates) in steps.chain(aggregator.map(|(_, config)| (config, true))) {
+        for (config, world) in steps.chain(aggregator.map(|(_, config)| (config, world))) {
             followers.insert(Follower {
                 by: ModuleUse::Processor(processor.clone()),
                 config: config.to_owned(),
-                aggregates,
+                world,
             });
         }
     }
@@ -473,7 +478,7 @@ fn followers(image: &Image, votes: &[AssignorVote], name: &ModuleName) -> BTreeS
     followers.extend(votes.map(|AssignorVote { group, config, .. }| Follower {
         by: ModuleUse::Assignor(group.clone()),
         config: config.clone(),
-        aggregates: false,
+        world: ModuleWorld::Assignor,
     }));
     followers
 }

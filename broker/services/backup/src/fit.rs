@@ -86,7 +86,7 @@ impl Fit<'_> {
             let Some(topic) = image.topics.get(&output) else { continue };
             for (partition, _) in topic.rows() {
                 if !image.has_tier(topic.id) {
-                    if output == spec.sink && !self.marked(topic, partition).is_empty() {
+                    if spec.has_sink(&output) && !self.marked(topic, partition).is_empty() {
                         misfits.insert(Misfit::EmptySink(output.clone()));
                     }
                 } else if self.backup.positions.behind.contains(&(topic.id, partition)) {

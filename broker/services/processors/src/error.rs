@@ -40,12 +40,15 @@ pub enum ProcessorError {
         /// Its query.
         query: ProcessorName,
     },
-    /// A node does not know the statements of SQL.
+    /// A node does not know the statements of SQL, stateful modules, or the own fields of a source.
     #[error("node {0} runs an older version; upgrade all nodes first")]
     OlderNode(NodeId),
     /// The call needs a processor with an aggregate.
     #[error("processor {0} has no aggregate, so it has no state that can be queried")]
     Stateless(ProcessorName),
+    /// Only the value of an aggregate can be computed again from its records.
+    #[error("processor {0} has a stateful module, whose state cannot be explained: query its state, or try a dry run")]
+    NoExplanation(ProcessorName),
     /// The state does not have the window.
     #[error(
         "key {key:?} has no window with this window_start: the state lists its windows; a closed one stays for one more length"

@@ -20,7 +20,9 @@ pub(crate) fn problem(error: ProcessorError) -> Problem {
         }
         ProcessorError::PartOfQuery { .. } => Problem::new(ErrorCode::SqlNameConflict, detail),
         ProcessorError::OlderNode(_) => Problem::new(ErrorCode::UpgradePending, detail),
-        ProcessorError::Stateless(_) => Problem::new(ErrorCode::ProcessorStateless, detail),
+        ProcessorError::Stateless(_) | ProcessorError::NoExplanation(_) => {
+            Problem::new(ErrorCode::ProcessorStateless, detail)
+        }
         ProcessorError::NoWindow { .. } => Problem::new(ErrorCode::WindowNotFound, detail),
         ProcessorError::TooMany { limit } => {
             Problem::new(ErrorCode::ProcessorsFull, detail).with(|m| m.limit_value = Some(limit as u64))

@@ -26,7 +26,7 @@ pub(super) async fn find(
         if spec.sources.iter().any(|it| it.topic == *topic) && has_results(engine, &image, name, spec).await {
             misfits.push((name.clone(), Misfit::RestoredSource(topic.clone())));
         }
-        if spec.sink == *topic && !(is_whole && is_as_in_backup(engine, name, source, &request.source).await) {
+        if spec.has_sink(topic) && !(is_whole && is_as_in_backup(engine, name, source, &request.source).await) {
             misfits.push((name.clone(), Misfit::RestoredSink(topic.clone())));
         }
     }
@@ -59,7 +59,7 @@ async fn is_as_in_backup(engine: &EngineHandle, name: &ProcessorName, source: &S
     let (backup, group) = (&source.backup, GroupName::of_processor(name));
     let saved = backup.positions.groups.iter().filter(|it| it.name == group).flat_map(|it| it.offsets.iter().cloned());
     let saved: BTreeMap<_, _> = saved.collect();
-    backup.image.processors.get(name).is_some_and(|it| it.spec.sink == *sink)
+    backup.image.processors.get(name).is_some_and(|it| it.spec.has_sink(sink))
         && backup.image.reset_epoch(name) == engine.image().reset_epoch(name)
         && engine.positions(&group).await.is_ok_and(|now| now == saved)
 }

@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use levada_engine::{EngineHandle, Extension, FromModule, ModuleError};
 use levada_extension::{
-    Aggregator, JsonPointer, ModuleCallError, ModuleConfigError, ModuleDigest, ModuleWork, Transform,
+    Aggregator, JsonPointer, ModuleCallError, ModuleConfigError, ModuleDigest, ModuleWork, Stateful, Transform,
 };
 use levada_metadata::{
-    AggregateSpec, AggregationSpec, EmitSpec, FieldSource, KeyPointers, ProcessorSpec, ProcessorStep, Then,
-    WindowShape, WindowSpec,
+    AggregateSpec, AggregationSpec, EmitSpec, FieldSource, KeyPointers, ProcessorSpec, ProcessorStep, SourceKey,
+    SourceTime, StatefulSpec, Then, WindowShape, WindowSpec,
 };
 use levada_model::{ModuleRef, Operation, Principal, Resource, TopicName, dead_letter, limits};
-use levada_replication::{PAYLOAD_LEVEL, SINK_TIME_LEVEL, SQL_LEVEL, STREAM_TIME_LEVEL};
+use levada_replication::{PAYLOAD_LEVEL, SINK_TIME_LEVEL, SQL_LEVEL, STATEFUL_LEVEL, STREAM_TIME_LEVEL};
 use levada_streams::supports_merge;
 use levada_threads::run_blocking;
 
@@ -43,6 +43,9 @@ pub(crate) async fn check(
     if names_unknown_topic(engine, spec) {
         engine.catch_up().await?;
     }
+    if spec.stateful_field().is_some() {
+        check_stateful_level(engine)?;
+    }
     let mut wrong = check_values(spec);
     if wrong.is_empty() && spec.sql_field().is_some() {
         let spec = spec.clone();
@@ -62,8 +65,14 @@ pub(crate) async fn check(
     if wrong.is_empty() { Ok(checked) } else { Err(ProcessorError::Document(wrong)) }
 }
 
+fn check_stateful_level(engine: &EngineHandle) -> Result<(), ProcessorError> {
+    let image = engine.image();
+    let older = image.nodes.members().find(|(_, node)| node.details.feature_level < STATEFUL_LEVEL);
+    older.map_or(Ok(()), |(node, _)| Err(ProcessorError::OlderNode(node)))
+}
+
 fn names_unknown_topic(engine: &EngineHandle, spec: &ProcessorSpec) -> bool {
-    let mut topics = spec.sources.iter().map(|source| &source.topic).chain([&spec.sink]).chain(spec.late_topic());
+    let mut topics = spec.sources.iter().map(|source| &source.topic).chain(spec.sinks()).chain(spec.late_topic());
     topics.any(|topic| engine.topic(topic).is_none())
 }
 
@@ -88,6 +97,10 @@ fn check_topics(
     }
     if new_topic != Some(&spec.sink) && !is_between_stages(spec, &spec.sink) {
         wrong.extend(unusable_output(engine, who, &spec.sink, &named).map(|detail| ("/sink/topic".to_owned(), detail)));
+    }
+    for (name, topic) in spec.named_outputs() {
+        let unusable = unusable_output(engine, who, topic, &named);
+        wrong.extend(unusable.map(|detail| (format!("/stateful/outputs/{name}/topic"), detail)));
     }
     let late = spec.late_topic().and_then(|late| match *late == spec.sink {
         true => Some("it is also the sink, so late records would be mixed with the rows".to_owned()),
@@ -135,6 +148,11 @@ async fn check_modules(
         let at = format!("{at}/{}", if matches!(step, ProcessorStep::Call { .. }) { "call" } else { "transform" });
         let usable = check_module::<dyn Transform>(engine, module, config, &at, wrong).await?;
         checked.extend(usable.map(|(_, digest)| (module.clone(), digest)));
+    }
+    if let Some(StatefulSpec { module, config, .. }) = spec.stateful() {
+        let usable = check_module::<dyn Stateful>(engine, module, config, "/stateful", wrong).await?;
+        checked.extend(usable.map(|(_, digest)| (module.clone(), digest)));
+        return Ok(checked);
     }
     let Some(aggregation) = &spec.aggregation else { return Ok(checked) };
     let is_sql = matches!(aggregation.aggregate, AggregateSpec::Sql { .. });
@@ -242,6 +260,14 @@ fn check_values(spec: &ProcessorSpec) -> WrongFields {
     if let Some(pointer) = &spec.timestamp {
         check_pointer("/timestamp/json", pointer, &mut wrong);
     }
+    for (index, source) in spec.sources.iter().enumerate() {
+        if let Some(SourceKey::Json(key)) = &source.group_by {
+            check_key(&format!("/sources/{index}/group_by/json"), key, &mut wrong);
+        }
+        if let Some(SourceTime::Json { pointer, .. }) = &source.timestamp {
+            check_pointer(&format!("/sources/{index}/timestamp/json"), pointer, &mut wrong);
+        }
+    }
     for (at, _) in step_lists(spec).into_iter().filter(|(_, steps)| steps.len() > steps_max) {
         wrong.push((at.to_owned(), format!("a processor has at most {steps_max} steps")));
     }
@@ -294,8 +320,10 @@ fn check_aggregation(aggregation: &AggregationSpec, wrong: &mut WrongFields) {
     if let Some(window) = aggregation.window {
         return check_window(window, wrong);
     }
-    if matches!(aggregation.aggregate, AggregateSpec::Join { .. }) {
-        return;
+    match &aggregation.aggregate {
+        AggregateSpec::Join { .. } => return,
+        AggregateSpec::Stateful(stateful) => return check_stateful(stateful, wrong),
+        _ => (),
     }
     let dependent = [
         ("/emit", aggregation.emit == EmitSpec::Final),
@@ -304,6 +332,18 @@ fn check_aggregation(aggregation: &AggregationSpec, wrong: &mut WrongFields) {
     ];
     for (at, _) in dependent.into_iter().filter(|(_, is_present)| *is_present) {
         wrong.push((at.to_owned(), "it needs a window: a running aggregate never closes".to_owned()));
+    }
+}
+
+fn check_stateful(stateful: &StatefulSpec, wrong: &mut WrongFields) {
+    check_ms("/stateful/grace_ms", stateful.grace_ms, 0..=limits::JSON_INTEGER_MAX, wrong);
+    if let Some(ttl_ms) = stateful.ttl_ms {
+        check_ms("/stateful/ttl_ms", ttl_ms, 1..=limits::JSON_INTEGER_MAX, wrong);
+    }
+    let (count, count_max) = (stateful.outputs.len(), limits::STATEFUL_OUTPUTS_MAX);
+    if count > count_max {
+        let detail = format!("it has {count} outputs: a processor has at most {count_max}, besides its sink");
+        wrong.push(("/stateful/outputs".to_owned(), detail));
     }
 }
 

@@ -229,7 +229,7 @@ fn reads_directly(spec: &ProcessorSpec, task_count: u32) -> bool {
         _ if spec.sql_field().is_some() => task_count == 1,
         _ => {
             let has_rekey = spec.steps.iter().any(|step| matches!(step, ProcessorStep::Rekey(_)));
-            task_count == 1 || (aggregation.group_by.is_none() && !has_rekey)
+            task_count == 1 || (spec.group_by_of(&spec.sources[0].topic).is_none() && !has_rekey)
         }
     }
 }

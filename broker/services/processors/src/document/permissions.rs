@@ -84,8 +84,8 @@ pub(crate) fn is_between_stages(spec: &ProcessorSpec, topic: &TopicName) -> bool
 
 fn check_all(spec: &ProcessorSpec, check: Check<'_>) -> Result<(), Denied> {
     check_inputs(spec, check)?;
-    let sink = Some(&spec.sink).filter(|sink| !is_between_stages(spec, sink));
-    sink.into_iter().chain(spec.late_topic()).try_for_each(|topic| check(Operation::Write, Resource::Topic(topic)))?;
+    let sinks = spec.sinks().filter(|sink| !is_between_stages(spec, sink));
+    sinks.chain(spec.late_topic()).try_for_each(|topic| check(Operation::Write, Resource::Topic(topic)))?;
     match &spec.on_error.then {
         Then::DeadLetter(Some(topic)) => check(Operation::Write, Resource::Topic(topic)),
         Then::DeadLetter(None) => check_default_dead_letters(spec, check),

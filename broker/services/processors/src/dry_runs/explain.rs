@@ -42,6 +42,9 @@ pub(crate) async fn explain_window(
     window_start: Option<Timestamp>,
 ) -> Result<Explanation, ProcessorError> {
     let image = processors.image(name)?;
+    if image.spec.stateful().is_some() {
+        return Err(ProcessorError::NoExplanation(name.clone()));
+    }
     let user = engine.dry_run_user(who);
     if image.spec.modules().next().is_some() {
         user.check_quota()?;

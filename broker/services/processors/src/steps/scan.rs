@@ -10,8 +10,8 @@ use bytes::Bytes;
 use levada_extension::{
     CallBatch, CallRecord, JsonFilter, JsonMap, JsonPointer, JsonPointerError, JsonPointers, MalformedRecord,
 };
-use levada_metadata::{AggregationSpec, KeyPointers, ProcessorSpec, ProcessorStep};
-use levada_model::{JsonTest, TimeUnit, Timestamp, json, limits};
+use levada_metadata::{AggregateSpec, AggregationSpec, KeyPointers, ProcessorSpec, ProcessorStep};
+use levada_model::{JsonTest, TimeUnit, Timestamp, TopicName, json, limits};
 use levada_streams::group_key;
 
 use super::keys::TimeUse;
@@ -29,6 +29,8 @@ pub(super) struct Scan {
     time_unit: Option<TimeUnit>,
     /// Whether a tombstone keeps its own timestamp, although the time of other records is in their value.
     keeps_tombstones: bool,
+    /// Whether a value that is not JSON fails if it should have the time or the group key. Otherwise it is skipped.
+    needs_json: bool,
     /// With their indexes in the document.
     steps: Vec<(usize, Step)>,
     end: End,
@@ -69,13 +71,15 @@ impl Scan {
         Self { is_first: true, ..Self::default() }
     }
 
-    /// The scan of the sources' records, with the times that the document names.
-    pub(super) fn of_sources(spec: &ProcessorSpec) -> Result<Self, JsonPointerError> {
+    /// The scan of a source's records, with the times that the document names for it.
+    pub(super) fn of_source(spec: &ProcessorSpec, topic: &TopicName) -> Result<Self, JsonPointerError> {
         // In a window, the timestamp of a tombstone would be a time of another clock.
         let keeps_tombstones = spec.aggregation.is_none()
             && spec.steps.iter().any(|step| matches!(step, ProcessorStep::Rekey(key) if key.is_of_key()));
-        let mut scan = Self { time_unit: spec.time_unit, keeps_tombstones, ..Self::first() };
-        scan.time = spec.timestamp.as_ref().map(|pointer| scan.add(pointer)).transpose()?;
+        let mut scan = Self { keeps_tombstones, needs_json: spec.stateful().is_some(), ..Self::first() };
+        if let Some((pointer, unit)) = spec.time_of(topic) {
+            (scan.time, scan.time_unit) = (Some(scan.add(pointer)?), unit);
+        }
         Ok(scan)
     }
 
@@ -100,19 +104,22 @@ impl Scan {
         Self { end: End::Map(step, map), ..self }
     }
 
-    /// Ends it with what the aggregate needs.
+    /// Ends it with the group key at these pointers, or else the record's key, and with what the aggregate needs.
     pub(super) fn end_with_group(
         mut self,
         spec: &AggregationSpec,
-        is_regrouped: bool,
+        group_by: Option<&KeyPointers>,
     ) -> Result<Self, JsonPointerError> {
         self.number = spec.aggregate.pointer().map(|pointer| self.add(pointer)).transpose()?;
         self.time_use = TimeUse::of_aggregate(spec);
-        self.end = match is_regrouped {
-            true => End::Regrouped,
-            false => End::Group(spec.group_by.as_ref().map(|key| self.add_key(key)).transpose()?),
-        };
+        self.needs_json = matches!(spec.aggregate, AggregateSpec::Stateful(_));
+        self.end = End::Group(group_by.map(|key| self.add_key(key)).transpose()?);
         Ok(self)
+    }
+
+    /// The scan of regrouped records, which have their group key.
+    pub(super) fn of_regrouped(spec: &AggregationSpec) -> Result<Self, JsonPointerError> {
+        Ok(Self { end: End::Regrouped, ..Self::first().end_with_group(spec, None)? })
     }
 
     /// Whether it gets the stored records.
@@ -168,6 +175,7 @@ impl Scan {
         match (time, found[at]) {
             (Some(time), _) if time.is_usual() => (),
             (Some(_), Some(json)) => self.check_unit(record, at, json, judged),
+            _ if self.reject_non_json(record, "timestamp", judged) => (),
             _ => self.skip_time(record, at, found[at], judged),
         }
         time
@@ -196,10 +204,11 @@ impl Scan {
                 }
                 Step::Rekey(fields) => {
                     let old_key = key.as_deref().map(str::as_bytes).or(record.key);
-                    key = fields.find(Some(*index), record, old_key, found, judged);
-                    if key.is_none() {
+                    let Some(new_key) = fields.find(old_key, found) else {
+                        fields.skip(Some(*index), record, old_key, judged);
                         return Ok(None);
-                    }
+                    };
+                    key = Some(new_key);
                 }
             }
             judged.passed[*index].push(record.offset);
@@ -226,7 +235,14 @@ impl Scan {
             End::Map(step, map) => return apply_map(*step, map, record, output, judged),
             End::Group(None) => output.record.key.clone(),
             End::Group(Some(fields)) => {
-                Some(shared(fields.find(None, record, output.record.key.as_deref(), found, judged)?, &output))
+                let key = output.record.key.as_deref();
+                let Some(group) = fields.find(key, found) else {
+                    if fields.is_of_key || !self.reject_non_json(record, "group_by", judged) {
+                        fields.skip(None, record, key, judged);
+                    }
+                    return None;
+                };
+                Some(shared(group, &output))
             }
             End::Regrouped => regrouped::unwrap(&mut output),
         };
@@ -253,27 +269,16 @@ impl Scan {
 }
 
 impl KeyFields {
-    /// The new key of a record that has `key` now. Without one, the record is skipped. `step` is the index of a rekey.
-    fn find<'a>(
-        &self,
-        step: Option<usize>,
-        record: &CallRecord<'_>,
-        key: Option<&[u8]>,
-        found: &[Option<&'a str>],
-        judged: &mut BatchOutcome,
-    ) -> Option<Cow<'a, str>> {
-        let new_key = match self.indexes[..] {
+    /// The new key of a record that has `key` now.
+    fn find<'a>(&self, key: Option<&[u8]>, found: &[Option<&'a str>]) -> Option<Cow<'a, str>> {
+        match self.indexes[..] {
             _ if self.is_of_key => {
                 let found: Vec<_> = self.pointers.iter().map(|pointer| pointer.find(key?)).collect();
                 group_key(&found).map(|key| Cow::Owned(key.into_owned()))
             }
             [at] => group_key(&[found[at]]),
             _ => group_key(&self.indexes.iter().map(|at| found[*at]).collect::<Vec<_>>()),
-        };
-        if new_key.is_none() {
-            self.skip(step, record, if self.is_of_key { key } else { record.value }, judged);
         }
-        new_key
     }
 }
 

@@ -45,8 +45,8 @@ impl Pipeline {
     /// When a pointer or an expression is invalid.
     pub(crate) fn new(spec: &ProcessorSpec, topic: &TopicName) -> Result<Self, InvalidDocument> {
         let branches = match spec.aggregation.as_ref().map(|it| (it, &it.aggregate)) {
-            None => vec![Builder::of_sources(spec)?.end_with_sink(spec)?],
-            Some((_, AggregateSpec::Table(_))) => vec![Builder::of_sources(spec)?.end_with_key()?],
+            None => vec![Builder::of_source(spec, topic)?.end_with_sink(spec)?],
+            Some((_, AggregateSpec::Table(_))) => vec![Builder::of_source(spec, topic)?.end_with_key()?],
             Some((_, AggregateSpec::Join { text, steps })) => {
                 let join: ProcessorJoin = read_part(text)?;
                 let mut branches = Vec::new();
@@ -60,7 +60,9 @@ impl Pipeline {
                 }
                 branches
             }
-            Some((aggregation, _)) => vec![Builder::of_sources(spec)?.end_with_group(aggregation)?],
+            Some((aggregation, _)) => {
+                vec![Builder::of_source(spec, topic)?.end_with_group(aggregation, spec.group_by_of(topic))?]
+            }
         };
         match branches.is_empty() {
             true => Err(InvalidDocument::new(format!("no side of the join reads {topic}")).at("/sources")),
@@ -73,7 +75,7 @@ impl Pipeline {
     /// # Errors
     /// When a pointer is invalid.
     pub(crate) fn regrouped(spec: &AggregationSpec) -> Result<Self, InvalidDocument> {
-        let stages = vec![Stage::Scan(Scan::first().end_with_group(spec, true)?)];
+        let stages = vec![Stage::Scan(Scan::of_regrouped(spec)?)];
         Ok(Self::of_branches(vec![Branch { stages, step_count: 0 }]))
     }
 
@@ -89,14 +91,14 @@ impl Pipeline {
 
     /// The columns of the rows after the steps of a document without a join.
     pub(crate) fn columns_after_steps(spec: &ProcessorSpec) -> Result<Columns, InvalidDocument> {
-        Ok(Builder::of_sources(spec)?.take_chain().columns())
+        Ok(Builder::of_source(spec, &spec.sources[0].topic)?.take_chain().columns())
     }
 }
 
 impl Builder {
-    /// With all steps of a document that has no join.
-    fn of_sources(spec: &ProcessorSpec) -> Result<Self, InvalidDocument> {
-        let scan = Scan::of_sources(spec)?;
+    /// For one source, with all steps of a document that has no join.
+    fn of_source(spec: &ProcessorSpec, topic: &TopicName) -> Result<Self, InvalidDocument> {
+        let scan = Scan::of_source(spec, topic)?;
         let is_table = matches!(spec.aggregation.as_ref().map(|it| &it.aggregate), Some(AggregateSpec::Table(_)));
         let begins_with_sql = matches!(spec.steps.first(), Some(ProcessorStep::Select(_) | ProcessorStep::Call { .. }));
         let builder = match &spec.sql.row {
@@ -174,8 +176,11 @@ impl Builder {
         Ok(self.end())
     }
 
-    fn end_with_group(mut self, aggregation: &AggregationSpec) -> Result<Branch, InvalidDocument> {
-        let group_by = aggregation.group_by.as_ref();
+    fn end_with_group(
+        mut self,
+        aggregation: &AggregationSpec,
+        group_by: Option<&KeyPointers>,
+    ) -> Result<Branch, InvalidDocument> {
         let sql = match &aggregation.aggregate {
             AggregateSpec::Sql { text, .. } => Some(read_part::<levada_api::SqlAggregate>(text)?),
             _ => None,
@@ -198,7 +203,7 @@ impl Builder {
                 let time = TimeUse::of_aggregate(aggregation);
                 self.stages.push(Stage::Keyed(Box::new(program), Keying::Group(time)));
             }
-            None => self.scan = mem::take(self.scan()).end_with_group(aggregation, false)?,
+            None => self.scan = mem::take(self.scan()).end_with_group(aggregation, group_by)?,
         }
         Ok(self.end())
     }

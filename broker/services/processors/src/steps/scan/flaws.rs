@@ -8,9 +8,21 @@ use serde::de::IgnoredAny;
 
 use super::{KeyFields, Scan};
 use crate::steps::findings::{WarningRule, excerpt};
-use crate::steps::outcome::{BatchOutcome, Flaw, FlawKind};
+use crate::steps::outcome::{BatchOutcome, Flaw, FlawKind, Rejection};
 
 impl Scan {
+    /// Rejects a record in which a field of the document finds nothing because its value is not JSON, if the scan needs JSON.
+    /// Returns whether it has.
+    pub(super) fn reject_non_json(&self, record: &CallRecord<'_>, field: &str, judged: &mut BatchOutcome) -> bool {
+        if !self.needs_json {
+            return false;
+        }
+        let Some(Err(error)) = record.value.map(json::check) else { return false };
+        let reason = format!("{field} cannot read the value, which is not JSON: {error}");
+        judged.rejected.entry(record.offset).or_insert(Rejection::new(reason));
+        true
+    }
+
     /// Skips a record without a time.
     pub(super) fn skip_time(&self, record: &CallRecord<'_>, at: usize, found: Option<&str>, judged: &mut BatchOutcome) {
         let pointer = self.pointers.get(at);
@@ -63,14 +75,15 @@ impl Scan {
 }
 
 impl KeyFields {
-    /// Skips a record for which a rekey with this index, or else the group, finds no key in `document`.
+    /// Skips a record for which a rekey with this index, or else the group, finds no key. `key` is its key so far.
     pub(super) fn skip(
         &self,
         step: Option<usize>,
         record: &CallRecord<'_>,
-        document: Option<&[u8]>,
+        key: Option<&[u8]>,
         judged: &mut BatchOutcome,
     ) {
+        let document = if self.is_of_key { key } else { record.value };
         let is_tombstone = document.is_none() && !self.is_of_key;
         judged.skip(FlawKind::NoKey { step, is_tombstone }, record.offset, || {
             let reader = step.map_or("group_by".to_owned(), |step| format!("the rekey of step {step}"));
