@@ -4,7 +4,7 @@ use levada_extension::{ModuleConfigError, ModuleLoadError};
 use levada_log::StorageError;
 use levada_membership::MetadataError;
 use levada_metadata::{ModuleUse, Refusal};
-use levada_model::{ClusterError, Denied, ModuleName, ModuleRef, ProcessorName, ShareUsed, limits};
+use levada_model::{ClusterError, Denied, ModuleName, ModuleRef, NodeId, ProcessorName, ShareUsed, limits};
 use levada_partition::{FenceError, PartitionError};
 use thiserror::Error;
 
@@ -82,6 +82,14 @@ pub enum ModuleError {
         processor: ProcessorName,
         /// Why, and what to do.
         reason: String,
+    },
+    /// A node does not know a feature of the request.
+    #[error("node {node} runs an older version, which has no {feature}; upgrade all nodes first")]
+    OlderNode {
+        /// The first such node.
+        node: NodeId,
+        /// In the plural.
+        feature: &'static str,
     },
     /// The host has no room now; try again.
     #[error("{0}")]

@@ -41,6 +41,7 @@ pub(crate) fn problem(error: ModuleError) -> Problem {
         ModuleError::Fetch(error) => fetch::problem(&error),
         ModuleError::Busy(_) => Problem::new(ErrorCode::Overloaded, detail),
         ModuleError::StateConflict { .. } => Problem::new(ErrorCode::ProcessorStateConflict, detail),
+        ModuleError::OlderNode { .. } => Problem::new(ErrorCode::UpgradePending, detail),
         ModuleError::NoHost => Problem::new(ErrorCode::ModulesOff, detail),
         ModuleError::Closing => Problem::new(ErrorCode::ShuttingDown, detail),
         ModuleError::Storage(_) => Problem::new(ErrorCode::StorageFailed, detail),
