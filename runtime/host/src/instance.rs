@@ -40,7 +40,8 @@ pub(crate) struct InstanceTemplate {
 /// An instance.
 pub(crate) struct Instance {
     store: Store<State>,
-    exports: Exports,
+    /// Boxed, because each call moves the instance out of the idle ones and back.
+    exports: Box<Exports>,
     meter: Meter,
     ticker: Arc<EpochTicker>,
     /// The last field, so that the store has released its part of wasmtime's pool before the slot is free.
@@ -115,7 +116,7 @@ impl Instance {
         let usage = run.end(&mut store);
         template.telemetry.add_lines(store.data_mut().take_lines());
         let instance = instance.map_err(|error| StartError::Call(error, usage))?;
-        let exports = Exports::find(&mut store, &instance).map_err(StartError::Refused)?;
+        let exports = Box::new(Exports::find(&mut store, &instance).map_err(StartError::Refused)?);
         Ok((Self { store, exports, meter: *meter, ticker: Arc::clone(ticker), _slot: slot }, usage))
     }
 

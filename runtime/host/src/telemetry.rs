@@ -67,7 +67,9 @@ impl Telemetry {
     /// Adds the lines of a call.
     pub(crate) fn add_lines(&self, LogLines { lines, dropped }: LogLines) {
         lines.into_iter().for_each(|(level, line)| self.add_line(level, line));
-        self.log.lock().dropped += dropped;
+        if dropped > 0 {
+            self.log.lock().dropped += dropped;
+        }
     }
 
     pub(crate) fn log_page(&self, from: u64, lines_max: usize) -> LogPage {

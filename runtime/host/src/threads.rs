@@ -82,6 +82,11 @@ struct Queue {
     is_ready: bool,
 }
 
+/// Whether the calling thread belongs to a host, and so may run modules.
+pub(crate) fn is_host_thread() -> bool {
+    WORK.get().is_some()
+}
+
 impl ThreadPools {
     pub(crate) fn new() -> Self {
         Self(KINDS.map(Pool::new))
@@ -111,7 +116,7 @@ impl ModuleQueues {
 
     /// Runs a job and waits for its result; on the calling thread if that belongs to a host.
     pub(crate) fn call<R: Send + 'static>(&self, job: impl FnOnce() -> R + Send + 'static) -> Result<R, ModuleBusy> {
-        if WORK.get().is_some() {
+        if is_host_thread() {
             return Ok(job());
         }
         let (sender, receiver) = sync_channel(1);

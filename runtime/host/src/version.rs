@@ -29,7 +29,7 @@ use crate::pool::InstanceKey;
 use crate::schema::Schema;
 use crate::state::{LogLines, State};
 use crate::telemetry::CallEnd;
-use crate::threads::ModuleQueues;
+use crate::threads::{ModuleQueues, is_host_thread};
 
 /// A module version.
 pub(crate) struct Version {
@@ -195,8 +195,13 @@ impl Extension {
         function: impl FnOnce(&mut Store<State>, &Exports) -> wasmtime::Result<A> + Send + 'static,
         decode: impl FnOnce(A) -> Result<R, ModuleCallError>,
     ) -> Result<R, ModuleCallError> {
-        let extension = self.clone();
-        let (result, lines) = self.version.queues.call(move || extension.call_here(call, function))?;
+        // Without the clone if possible: all threads that call this version share its reference counts.
+        let (result, lines) = if is_host_thread() {
+            self.call_here(call, function)
+        } else {
+            let extension = self.clone();
+            self.version.queues.call(move || extension.call_here(call, function))?
+        };
         let telemetry = &self.version.template.telemetry;
         let result = result.and_then(|result| decode(result).inspect_err(|fault| telemetry.count_error(fault)));
         match &result {
