@@ -10,4 +10,7 @@ mod bare;
 mod everything;
 #[path = "../../../../runtime/fixtures/guests/examples/rewrite.rs"]
 mod rewrite;
+#[path = "../../../../runtime/fixtures/guests/examples/scripted.rs"]
+mod scripted;
+mod stateful;
 mod traits;

@@ -6,5 +6,6 @@ mod failures;
 mod hostile;
 mod published;
 mod script;
+mod stateful;
 mod support;
 mod volume;

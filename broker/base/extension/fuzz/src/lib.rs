@@ -3,9 +3,10 @@
 
 use bytes::Bytes;
 use levada_extension::{
-    AssignorInput, AssignorMember, AssignorPartition, AssignorTopic, CallBatch, CallSection, Fields,
-    ModuleResultLimits, Moment, Verdict, Verdicts, check_assignment, check_partitions, check_verdicts,
-    decode_accumulators, decode_json_verdicts, decode_values, decode_verdicts, read_assignment,
+    AssignorInput, AssignorMember, AssignorPartition, AssignorTopic, CallBatch, CallSection, Event, EventRecord,
+    Events, Fields, ModuleResultLimits, Moment, Part, TopicAliases, Update, Verdict, Verdicts, check_assignment,
+    check_partitions, check_verdicts, decode_accumulators, decode_json_verdicts, decode_reactions, decode_states,
+    decode_values, decode_verdicts, encode_states, read_assignment,
 };
 use levada_model::{MemberId, Offset, PartitionIndex, Record, Timestamp, TimestampType, TopicId, TopicName};
 use uuid::Uuid;
@@ -21,9 +22,10 @@ const LIMITS: ModuleResultLimits = ModuleResultLimits {
 };
 
 /// Decodes the bytes as each kind of result. The first byte is the expected number of items. Returns whether they were
-/// accepted as verdicts, as JSON verdicts, as the indexes of kept records, as accumulators and as values.
-pub fn answer(bytes: &[u8]) -> [bool; 5] {
-    let Some((expected, rest)) = bytes.split_first() else { return [false; 5] };
+/// accepted as verdicts, as JSON verdicts, as the indexes of kept records, as accumulators, as values, and as
+/// the reactions and the states of a stateful module.
+pub fn answer(bytes: &[u8]) -> [bool; 7] {
+    let Some((expected, rest)) = bytes.split_first() else { return [false; 7] };
     let expected = usize::from(*expected);
     let shared = Bytes::copy_from_slice(rest);
     let verdicts = decode_verdicts(shared.clone(), expected, &LIMITS);
@@ -52,7 +54,39 @@ pub fn answer(bytes: &[u8]) -> [bool; 5] {
     }
     assignment(&places);
     section(rest, *bytes.first().expect("there is one"));
-    [verdicts.is_ok(), json.is_some(), kept, accumulators.is_ok(), values.is_ok()]
+    let text = String::from_utf8_lossy(rest);
+    let (reacted, migrated) = (reactions(&text, expected), states(&text, expected));
+    [verdicts.is_ok(), json.is_some(), kept, accumulators.is_ok(), values.is_ok(), reacted, migrated]
+}
+
+/// Uses the text as the reactions to events, of which every second one is a timer.
+fn reactions(text: &str, expected: usize) -> bool {
+    let (partition, offset, time) = (PartitionIndex(0), Offset(0), Timestamp(10));
+    let record = EventRecord { topic: "fuzz", partition, offset, key: None, value: None, headers: &[] };
+    let timer = Event { key: "k", time, state: None, timer: None, record: None, must_reach: Some(Timestamp(1000)) };
+    let events: Vec<_> = [Event { record: Some(record), ..timer }, timer].into_iter().cycle().take(expected).collect();
+    let names = TopicAliases { sources: Vec::new(), outputs: vec!["out".to_owned()] };
+    let call = Events { moment: Moment { time, seed: 0 }, names: &names, events: &events };
+    let Ok(reactions) = decode_reactions(text.to_owned(), &call) else { return false };
+    assert_eq!(reactions.len(), expected);
+    for (event, reaction) in events.iter().zip(reactions) {
+        assert!(reaction.emit.iter().all(|(output, _)| output.is_none_or(|index| index == 0)));
+        if let Update::Set(state) = &reaction.state {
+            assert!(states(&encode_states(&[state]), 1), "a state can be sent again");
+        }
+        if event.record.is_none() {
+            assert!(!matches!(reaction.timer, Update::Set(next) if next <= time));
+            assert!(reaction.emit.iter().all(|(_, record)| record.value != Part::Input));
+        }
+    }
+    true
+}
+
+fn states(text: &str, expected: usize) -> bool {
+    let Ok(states) = decode_states(text.to_owned(), expected) else { return false };
+    assert_eq!(states.len(), expected);
+    assert!(states.iter().all(|state| !state.is_empty() && state != "null"));
+    true
 }
 
 fn judged(verdicts: &[Verdict], expected: usize) {

@@ -1,12 +1,17 @@
 //! The JSON form of the calls of a stateful module. `plugins/wit/stateful-0.1.0` describes it.
 
+use std::fmt;
+use std::marker::PhantomData;
+
 use bytes::Bytes;
 use levada_model::limits::{
     MODULE_ACCUMULATOR_BYTES_MAX, MODULE_ANSWER_BYTES_MAX, MODULE_EMITTED_RECORDS_MAX, RECORD_HEADERS_MAX,
     STATEFUL_CALL_EVENTS_MAX,
 };
 use levada_model::{Timestamp, json};
-use serde::{Deserialize, Serialize};
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
 use super::json::{Few, JsonFormError, RecordParts, Written, emitted, json_error, present, raw, show};
@@ -15,20 +20,26 @@ use crate::{Events, Fields, Part, Reaction, Update, check_reactions};
 
 /// A reaction as the module writes it.
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields, expecting = "an object with state, timer or emit")]
+#[serde(deny_unknown_fields)]
 struct Reacted<'a> {
     #[serde(borrow, default, deserialize_with = "raw")]
     state: Option<&'a RawValue>,
     #[serde(default, deserialize_with = "present")]
     timer: Option<Option<i64>>,
     #[serde(borrow)]
-    emit: Option<Few<Written<'a>, MODULE_EMITTED_RECORDS_MAX>>,
+    emit: Option<Few<Object<Written<'a>>, MODULE_EMITTED_RECORDS_MAX>>,
 }
+
+/// A struct that must be written as an object. Serde would also read its fields from an array.
+struct Object<T>(T);
+
+struct ObjectVisitor<T>(PhantomData<T>);
 
 /// Encodes events for a module that reads `fields` of their records.
 ///
 /// # Errors
-/// The first record without a JSON form.
+/// The first record without a JSON form. A value must be JSON even if the module does not read it, so that a processor treats
+/// its input alike with every version of its module.
 pub fn encode_events(events: &Events<'_>, fields: Fields) -> Result<String, JsonFormError> {
     let mut text = Vec::with_capacity(256 * events.events.len());
     text.push(b'[');
@@ -44,6 +55,9 @@ pub fn encode_events(events: &Events<'_>, fields: Fields) -> Result<String, Json
             put_member(&mut text, b",\"timer\":", timer.0);
         }
         if let Some(record) = event.record {
+            if !fields.contains(Fields::VALUE) && record.value.is_some_and(|value| json::check(value).is_err()) {
+                return Err(JsonFormError::Record { place, part: "value", wanted: "JSON" });
+            }
             text.extend_from_slice(b",\"source\":");
             json::write_string(events.names.source_of(record.topic), &mut text);
             let headers = if fields.contains(Fields::HEADERS) { record.headers } else { &[] };
@@ -69,7 +83,7 @@ pub fn encode_events(events: &Events<'_>, fields: Fields) -> Result<String, Json
 pub fn decode_reactions(answer: String, events: &Events<'_>) -> Result<Vec<Reaction>, ModuleResultError> {
     let answer = Bytes::from(answer);
     let mut reactions = Vec::with_capacity(events.events.len());
-    for (item, reacted) in read_array::<Reacted<'_>>(&answer)?.into_iter().enumerate() {
+    for (item, Object(reacted)) in read_array::<Object<Reacted<'_>>>(&answer)?.into_iter().enumerate() {
         let state = match reacted.state.map(RawValue::get) {
             None => Update::Keep,
             Some("null") => Update::Remove,
@@ -83,7 +97,7 @@ pub fn decode_reactions(answer: String, events: &Events<'_>) -> Result<Vec<React
         let written = reacted.emit.map_or_else(Vec::new, |few| few.0);
         at_most(item, "records", written.len(), MODULE_EMITTED_RECORDS_MAX)?;
         let mut emit = Vec::with_capacity(written.len());
-        for mut written in written {
+        for Object(mut written) in written {
             let output = written.to.take().map(|name| output_index(events, &name)).transpose()?;
             let record = emitted(written).map_err(|detail| ModuleResultError::json(detail.to_owned()))?;
             if let Part::Given(headers) = &record.headers {
@@ -124,7 +138,9 @@ fn read_array<'a, T: Deserialize<'a>>(answer: &'a [u8]) -> Result<Vec<T>, Module
     if answer.len() > MODULE_ANSWER_BYTES_MAX {
         return Err(ModuleResultError::TooLarge { bytes: answer.len(), bytes_max: MODULE_ANSWER_BYTES_MAX });
     }
-    serde_json::from_slice::<Few<T, STATEFUL_CALL_EVENTS_MAX>>(answer).map(|few| few.0).map_err(json_error)
+    // Checked once for all, and not again for each text in it.
+    let answer = str::from_utf8(answer).expect("it was a string");
+    serde_json::from_str::<Few<T, STATEFUL_CALL_EVENTS_MAX>>(answer).map(|few| few.0).map_err(json_error)
 }
 
 fn output_index(events: &Events<'_>, name: &str) -> Result<usize, ModuleResultError> {
@@ -141,4 +157,22 @@ fn output_index(events: &Events<'_>, name: &str) -> Result<usize, ModuleResultEr
 fn put_member(text: &mut Vec<u8>, name: &[u8], value: impl Serialize) {
     text.extend_from_slice(name);
     serde_json::to_writer(text, &value).expect("texts and numbers can be JSON");
+}
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Object<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(ObjectVisitor(PhantomData))
+    }
+}
+
+impl<'de, T: Deserialize<'de>> Visitor<'de> for ObjectVisitor<T> {
+    type Value = Object<T>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, members: A) -> Result<Self::Value, A::Error> {
+        T::deserialize(MapAccessDeserializer::new(members)).map(Object)
+    }
 }

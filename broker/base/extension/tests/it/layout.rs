@@ -1,6 +1,7 @@
 //! The data formats, from the broker's side: the test vectors of the specification, hostile results, and the JSON form.
 
 mod corpus;
+mod events;
 mod hostile;
 mod json_form;
 mod vectors;

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use proptest::prelude::*;
 
-const KINDS: [&str; 5] = ["verdicts", "json", "keep", "accumulators", "values"];
+const KINDS: [&str; 7] = ["verdicts", "json", "keep", "accumulators", "values", "reactions", "states"];
 
 fn corpus() -> Vec<(String, Vec<u8>)> {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus/answer");

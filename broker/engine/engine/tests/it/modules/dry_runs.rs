@@ -211,6 +211,8 @@ async fn an_invalid_dry_run_is_rejected() {
         dry_run_error(&engine, dry_run(ModuleWorld::Assignor, one_record())).await,
         ModuleError::DryRun(_)
     ));
+    let stateful = dry_run_error(&engine, dry_run(ModuleWorld::Stateful, one_record())).await;
+    assert!(matches!(&stateful, ModuleError::DryRun(text) if text.contains("dry run of a processor")), "{stateful}");
     let none = DryRun { partition_count: Some(0), ..dry_run(ModuleWorld::Partitioner, one_record()) };
     assert!(matches!(dry_run_error(&engine, none).await, ModuleError::DryRun(_)));
     let config = DryRun { config: "[".to_owned(), ..dry_run(ModuleWorld::Transform, one_record()) };

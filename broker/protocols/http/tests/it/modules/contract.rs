@@ -20,7 +20,8 @@ async fn the_interface_is_a_text_file_or_a_list_of_files() {
         serde_json::from_value(harness.send(request).await.expect(200).json()).expect("a package");
     assert_eq!(package.package, "levada:plugin@0.1.0");
     assert!(package.files.iter().any(|file| file.name == "layouts.md" && file.text.contains("varint")));
-    for file in package.files {
+    assert!(package.stateful_files.iter().any(|file| file.text.contains("package levada:stateful@0.1.0;")));
+    for file in package.files.into_iter().chain(package.stateful_files) {
         let alone = harness.get(&file.path).await.expect(200);
         assert_eq!(alone.body, file.text.as_bytes(), "{}", file.name);
     }
