@@ -18,12 +18,15 @@ All functions have these options:
 
 import contextlib
 import encodings
+import glob
 import importlib
 import json
 import os
 import pkgutil
 import struct
+import sys
 import traceback
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -32,6 +35,8 @@ LAYOUT_VERSION = 1
 
 # The folder of Python's own modules.
 _LIBRARY = os.path.dirname(os.path.dirname(json.__file__))
+# The folders into which pip has installed packages. They can be read only while the module is built.
+_PACKAGES = tuple(os.path.join(folder, "") for folder in sys.path if folder and glob.glob("*.dist-info", root_dir=folder))
 
 
 def _import_hidden_modules() -> None:
@@ -49,6 +54,15 @@ _import_hidden_modules()
 
 class Unsupported(Exception):
     """Raised when a module does not support a call."""
+
+
+class _InvalidResult(Exception):
+    """A function of the module has returned a result that the broker would reject. The message names that function."""
+
+    def __init__(self, function: Callable[..., Any], fault: str) -> None:
+        code = getattr(function, "__code__", None)
+        place = f" ({os.path.basename(code.co_filename)}:{code.co_firstlineno})" if code else ""
+        super().__init__(f"{getattr(function, '__name__', 'the module')} returns {fault}{place}")
 
 
 class Call(NamedTuple):
@@ -118,7 +132,7 @@ def transform(judge, **options):
     copy the parts that they do not have from it."""
 
     def judged(verdicts, records, config, call):
-        return verdicts.JsonVerdicts_Each(json.dumps([judge(record, config, call) for record in records]))
+        return verdicts.JsonVerdicts_Each(_to_json([judge(record, config, call) for record in records], judge))
 
     return _transform_module(judged, **options)
 
@@ -210,6 +224,55 @@ def aggregator(zero, add, value, merge=None, remove=None, migrate=None, state_ve
     return Module, Aggregator
 
 
+def stateful(
+    handle: Callable[[dict[str, Any], Any, Call], dict[str, Any] | None],
+    migrate: Callable[[int, Any, Any], Any] | None = None,
+    state_version: int = 0,
+    **options: Any,
+) -> tuple[type, type]:
+    """Keeps a state and a timer for each key. `handle(event, config, call)` gets one event of a key, and returns what changes.
+
+    An event is a dict with "key" and "time", and with "state" and "timer" if the key has them. The event of a record also has
+    "source", and "record" with the parts that `fields` names. An event without "record" is that of the key's timer.
+
+    The result is None, or a dict with any of these. Without "state" or "timer", the key keeps it. None removes it.
+    - "state": any JSON, up to 64 KiB. It is stored only if you return it, also after a change in place.
+    - "timer": a time in milliseconds since 1970, as an int. The event of a timer may only set a later one.
+    - "emit": a list of records, as in `transform`, so {} passes the event's record. "to" names an output other than the sink.
+
+    Optional: `migrate(from_version, state, config)` returns the state in the form of `state_version`."""
+    Module, run = _create_module(state_version=state_version, **options)
+
+    def handled(events: str, config: Any, call: Call) -> str:
+        results = []
+        for event in json.loads(events):
+            result = handle(event, config, call)
+            if result is None:
+                result = {}
+            elif type(result) is not dict or type(result.get("timer", 0)) is not int or "emit" in result:
+                _check_result(result, handle)
+            results.append(result)
+        return _to_json(results, handle)
+
+    def migrated(from_version: int, states: str, config: Any) -> str:
+        if from_version == state_version:
+            return states
+        convert = _offered(migrate)
+        results = [convert(from_version, state, config) for state in json.loads(states)]
+        if None in results:
+            raise _InvalidResult(convert, "None, but a migration cannot remove a state")
+        return _to_json(results, convert)
+
+    class Stateful:
+        def handle(self, events: str, time_ms: int, seed: int) -> str:
+            return run(lambda config: handled(events, config, Call(time_ms, seed)))
+
+        def migrate(self, from_version: int, states: str) -> str:
+            return run(lambda config: migrated(from_version, states, config))
+
+    return Module, Stateful
+
+
 def log(level, message):
     """Writes to the module's log. The level is "debug", "info", "warn" or "error"."""
     from wit_world.imports import host
@@ -274,7 +337,7 @@ def _create_module(fields=("value",), config_schema=None, state_version=0, init=
             except Exception as error:
                 from componentize_py_types import Err
 
-                raise Err(_said(error)) from error
+                raise Err(_failure(error)) from error
 
     def run(call):
         try:
@@ -292,7 +355,7 @@ def _create_module(fields=("value",), config_schema=None, state_version=0, init=
 
 
 def _said(error):
-    return str(error) if type(error) in (Exception, ValueError) else f"{type(error).__name__}: {error}"
+    return str(error) if type(error) in (Exception, ValueError, _InvalidResult) else f"{type(error).__name__}: {error}"
 
 
 def _failure(error):
@@ -300,10 +363,34 @@ def _failure(error):
     text = _said(error)
     if isinstance(error, ModuleNotFoundError):
         text += "; import it at the top of your file, because only those imports are built into the module"
-    for frame in reversed(traceback.extract_tb(error.__traceback__)):
-        if frame.filename != __file__ and not frame.filename.startswith(_LIBRARY):
-            return f"{text} ({os.path.basename(frame.filename)}:{frame.lineno})"
-    return text
+    frames = [(frame.f_code.co_filename, line) for frame, line in traceback.walk_tb(error.__traceback__)]
+    # Generated and built-in code has names such as <string>.
+    frames = [(file, line) for file, line in frames if file != __file__ and not file.startswith((_LIBRARY, "<"))]
+    # If packages are installed beside the module's own files, only the first call is known to be the module's.
+    frames = [(file, line) for file, line in frames if not file.startswith(_PACKAGES)] or frames[:1]
+    if not frames:
+        return text
+    file, line = frames[-1]
+    return f"{text} ({os.path.basename(file)}:{line})"
+
+
+def _check_result(result: Any, handle: Callable[..., Any]) -> None:
+    """Finds the mistakes that are easy to make in Python. The broker checks all the rest."""
+    if not isinstance(result, dict):
+        raise _InvalidResult(handle, f"{result!r:.100}: expected None, or a dict with state, timer or emit")
+    emit = result.get("emit")
+    if emit is not None and not (isinstance(emit, (list, tuple)) and all(isinstance(record, dict) for record in emit)):
+        raise _InvalidResult(handle, f"{emit!r:.100} as emit: expected a list of dicts, such as [{{'value': 1}}]")
+    for name, time in [("timer", result.get("timer"))] + [("timestamp", record.get("timestamp")) for record in emit or ()]:
+        if time is not None and type(time) is not int:
+            raise _InvalidResult(handle, f"{time!r:.100} as a {name}: expected an int, in milliseconds since 1970")
+
+
+def _to_json(results: list[Any], function: Callable[..., Any]) -> str:
+    try:
+        return json.dumps(results, separators=(",", ":"), allow_nan=False)
+    except (TypeError, ValueError) as error:
+        raise _InvalidResult(function, f"a value that JSON does not have: {error}") from error
 
 
 def _offered(function):

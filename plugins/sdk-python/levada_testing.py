@@ -5,6 +5,7 @@ import json
 import struct
 import sys
 import types
+from typing import Any
 
 TIME_MS, SEED = 1_700_000_000_000, 42
 
@@ -83,6 +84,17 @@ def answers(data):
         read.append(None if length < 0 else json.loads(data[at : at + length]))
         at += max(length, 0)
     return read
+
+
+def handled(stateful: Any, event: dict[str, Any]) -> Any:
+    """Returns the result of a stateful module for one event. Both pass through JSON, as in the broker. No timer fires by itself:
+    give its event, which has no "record". `levada module test --processor` tests a module with the broker's rules of time."""
+    return json.loads(stateful.handle(json.dumps([event]), TIME_MS, SEED))[0]
+
+
+def migrated(stateful: Any, from_version: int, state: Any) -> Any:
+    """Returns what a stateful module makes of a state of another state version."""
+    return json.loads(stateful.migrate(from_version, json.dumps([state])))[0]
 
 
 def _sized(data):

@@ -1,17 +1,21 @@
 """Tests the SDK with the contract's vectors."""
 
 import json
+import math
 import pathlib
 import re
+import subprocess
+import sys
+import tempfile
 import unittest
 
 import levada_testing
-from levada_testing import answers, batch, groups
+from levada_testing import answers, batch, groups, handled, migrated
 
 levada_testing.without_bindings()
 
 from componentize_py_types import Err  # noqa: E402
-from levada import aggregator, filter, murmur2, partitioner, transform  # noqa: E402
+from levada import aggregator, filter, murmur2, partitioner, stateful, transform  # noqa: E402
 
 
 def vectors(name):
@@ -124,7 +128,7 @@ class Test(unittest.TestCase):
         Module, _ = filter(lambda *_: True, init=lambda config: config["missing"])
         with self.assertRaises(Err) as raised:
             Module().init("{}")
-        self.assertEqual(raised.exception.value, "KeyError: 'missing'")
+        self.assertRegex(raised.exception.value, r"^KeyError: 'missing' \(test_levada.py:\d+\)$")
 
     def test_an_error_names_the_line_where_it_was_raised(self):
         def judge(record, config, call):
@@ -154,6 +158,89 @@ class Test(unittest.TestCase):
         shown[1]["Module"]().init("{}")
         keys = levada_testing.keys(["wu", "wu:1", "", None])
         self.assertEqual(shown[1]["Partitioner"]().partition(keys, 10), [0, 0, 1, 2])
+
+
+def started(handle, **options):
+    Module, Stateful = stateful(handle, **options)
+    Module().init('{"step":5}')
+    return Stateful()
+
+
+class StatefulTest(unittest.TestCase):
+    def fault(self, call, *arguments):
+        with self.assertRaises(Err) as raised:
+            call(*arguments)
+        return getattr(raised.exception.value, "value", "unsupported")
+
+    def test_each_event_gets_its_result_and_none_changes_nothing(self):
+        def handle(event, config, call):
+            if "record" in event:
+                return {"state": [event, call.time_ms, call.seed], "timer": event["time"] + config["step"]}
+            return {"state": None, "timer": None, "emit": [{"to": "other", "value": "\u00e4"}]} if "state" in event else None
+
+        record = {"key": "a", "time": 1, "timer": 3, "source": "orders", "record": {"value": 2**63 + 1}}
+        events = [record, {"key": "b", "time": 2}, {"key": "c", "time": 3, "state": 0}]
+        expected = [{"state": [record, 7, 2**63], "timer": 6}, {}, {"state": None, "timer": None, "emit": [{"to": "other", "value": "\u00e4"}]}]
+        self.assertEqual(json.loads(started(handle).handle(json.dumps(events), 7, 2**63)), expected)
+
+    def test_an_invalid_result_names_the_fault_and_the_function(self):
+        def handle(event, config, call):
+            return result
+
+        place = f"(test_levada.py:{handle.__code__.co_firstlineno})"
+        for result, expected in [
+            ({"timer": 1500.0}, "1500.0 as a timer: expected an int"),
+            ({"timer": math.nan}, "nan as a timer"),
+            ({"timer": True}, "True as a timer"),
+            ({"timer": "soon"}, "'soon' as a timer"),
+            ({"emit": [{}, {"timestamp": 0.5}]}, "0.5 as a timestamp"),
+            ({"emit": {"value": 1}}, "{'value': 1} as emit: expected a list"),
+            ({"emit": [1]}, "[1] as emit"),
+            ({"state": {"mean": math.inf}}, "a value that JSON does not have: Out of range float"),
+            ({"state": {1, 2}}, "a value that JSON does not have: Object of type set"),
+            (0, "0: expected None, or a dict"),
+            ("pass", "'pass': expected None, or a dict"),
+        ]:
+            with self.subTest(result):
+                reason = self.fault(handled, started(handle), {"key": "a", "time": 0})
+                self.assertRegex(reason, f"^handle returns {re.escape(expected)}.* {re.escape(place)}$")
+
+    def test_states_are_migrated_only_by_a_module_that_can(self):
+        def migrate(from_version, state, config):
+            return {"sum": state / from_version * config["step"]} if state else None
+
+        made, line = started(None, migrate=migrate, state_version=3), migrate.__code__.co_firstlineno
+        self.assertEqual(migrated(made, 2, 4), {"sum": 10})
+        self.assertEqual(migrated(made, 3, 4), 4)
+        self.assertRegex(self.fault(migrated, made, 0, 4), rf"^ZeroDivisionError: .* \(test_levada.py:{line + 1}\)$")
+        self.assertRegex(self.fault(migrated, made, 1, 0), rf"^migrate returns None, .* \(test_levada.py:{line}\)$")
+        self.assertEqual(self.fault(started(None).migrate, 1, "[]"), "unsupported")
+
+    def test_an_error_in_a_package_or_in_generated_code_names_the_line_of_the_module(self):
+        app = """import levada_testing, package
+levada_testing.without_bindings()
+from levada import stateful
+def fail(event):
+    package.fail() if event["key"] == "package" else eval("1 / 0")
+def handle(event, config, call):
+    fail(event)
+Module, Stateful = stateful(handle)
+Module().init("{}")
+for key in ["package", "generated"]:
+    try:
+        levada_testing.handled(Stateful(), {"key": key})
+    except Exception as error:
+        print(error.value.value)
+"""
+        for packages, line in [("packages", 5), (".", 7)]:
+            with tempfile.TemporaryDirectory() as folder:
+                folder = pathlib.Path(folder)
+                (folder / packages / "package-1.dist-info").mkdir(parents=True)
+                (folder / packages / "package.py").write_text("def fail(): raise ValueError('no')")
+                (folder / "app.py").write_text(app)
+                env = {"PYTHONPATH": f"{pathlib.Path(__file__).resolve().parent}:{folder / packages}"}
+                printed = subprocess.check_output([sys.executable, "-B", folder / "app.py"], env=env, text=True)
+                self.assertEqual(printed, f"no (app.py:{line})\nZeroDivisionError: division by zero (app.py:{line})\n")
 
 
 if __name__ == "__main__":
