@@ -23,6 +23,7 @@ use levada_model::{
 };
 use levada_module_registry::{ModuleSource, config_error, host_error};
 use levada_partition::FenceError;
+use levada_replication::STATEFUL_LEVEL;
 use levada_threads::run_blocking;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -217,9 +218,15 @@ impl ModuleChanges {
         let (this, named, bytes) = (self.clone(), name.clone(), wasm.clone());
         let version = run_blocking(move || this.compile(&named, &bytes, digest)).await?;
         let new = version_image(version.describe(), self.context.directory.now())?;
+        let image = self.context.metadata.image();
+        // An older node cannot read metadata with this world.
+        if new.worlds.contains(&ModuleWorld::Stateful)
+            && let Some((node, _)) = image.nodes.members().find(|(_, node)| node.details.feature_level < STATEFUL_LEVEL)
+        {
+            return Err(ModuleError::OlderNode { node, feature: "stateful modules" });
+        }
         // Before the metadata name it, so that it is not loaded again.
         self.context.modules.add_loaded(digest, version.clone());
-        let image = self.context.metadata.image();
         let existing = image.modules.get(&name);
         let known = existing.and_then(|module| module.number_of(digest));
         let number = known.unwrap_or_else(|| existing.map_or(0, |module| module.versions.len() as u32) + 1);

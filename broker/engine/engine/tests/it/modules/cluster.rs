@@ -1,5 +1,7 @@
 //! Modules in a simulated cluster.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,14 +10,15 @@ use levada_engine::{
     ProduceRequest, Produced, StartPosition,
 };
 use levada_extension::ModuleWorld;
-use levada_fake_host::module;
+use levada_fake_host::{HostHandle, module};
 use levada_harness::modules::{named, of, put, start_cluster};
 use levada_harness::{
     Calls, Cluster, Effect, START, create, eventually, me, name, p, pass, produce, read_from, record, request,
     simulate, values,
 };
 use levada_log::Storage;
-use levada_model::{Offset, ProducerEpoch, ProducerId, Sequence};
+use levada_model::{NodeId, Offset, ProducerEpoch, ProducerId, Sequence};
+use levada_replication::{FEATURE_LEVEL, STATEFUL_LEVEL};
 use serde_json::{Value, json};
 
 use super::assigning::{group, joining};
@@ -58,6 +61,29 @@ fn a_module_works_at_every_node_right_after_its_upload() {
             let stats = cluster.node(node).processors.module_stats(&me(), &of("m")).await.expect("statistics");
             assert_eq!(stats.calls, 16, "two requests with two calls at each node");
         }
+    });
+}
+
+#[test]
+fn a_stateful_module_is_accepted_only_when_all_nodes_know_its_world() {
+    simulate(1, async {
+        let level = Arc::new(AtomicU32::new(STATEFUL_LEVEL - 1));
+        let own_level = level.clone();
+        let cluster = Cluster::start_with(3, move |node, options| {
+            options.cluster.feature_level = if node == 1 { own_level.load(Ordering::Relaxed) } else { FEATURE_LEVEL };
+            options.modules = Some(Arc::new(HostHandle::default()));
+        });
+        let cluster = cluster.await;
+        let both = module(&["transform", "stateful"], json!({}));
+        let refused = cluster.node(2).put_module(&me(), &named("m"), both.clone(), false).await;
+        assert!(matches!(refused, Err(ModuleError::OlderNode { node: NodeId(1), .. })), "{refused:?}");
+        assert_eq!(file_count(&cluster, 2), 0);
+        assert_eq!(put(&cluster.node(2), "m", module(&["transform"], json!({}))).await.version, 1);
+
+        level.store(FEATURE_LEVEL, Ordering::Relaxed);
+        cluster.stop(1).await;
+        cluster.restart(1).await;
+        assert_eq!(put(&cluster.node(1), "m", both).await.version, 2);
     });
 }
 
