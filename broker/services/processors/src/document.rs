@@ -172,13 +172,107 @@ mod tests {
     }
 
     #[test]
+    fn fields_without_an_effect_and_invalid_names_are_named() {
+        let [plain, wall] = ["event", "wall"].map(|clock| json!({"module": "m", "clock": clock}));
+        let window = json!({"tumbling": {"size_ms": 1}});
+        let outputs = json!({"a/b": {"topic": "t"}, "c": {"topic": "t t"}});
+        let own_time = json!([{"topic": "a", "timestamp": {"json": "/t"}}]);
+        for (more, pointers) in [
+            (json!({"stateful": plain, "group_by": "key", "idle_ms": 1}), &[][..]),
+            (json!({"stateful": plain, "aggregate": {"count": {}}, "table": {}}), &["/aggregate", "/table"]),
+            (json!({"stateful": plain, "join": self_join()}), &["/join"]),
+            (json!({"stateful": plain, "window": window, "emit": "changes"}), &["/window", "/emit"]),
+            (json!({"stateful": wall, "late": {"topic": "l"}, "idle_ms": 1}), &["/late", "/idle_ms"]),
+            (
+                json!({"stateful": plain, "sink": {"topic": "c", "key": "group", "row": {}}}),
+                &["/sink/key", "/sink/row"],
+            ),
+            (
+                json!({"stateful": {"module": "m@0", "outputs": outputs}}),
+                &["/stateful/module", "/stateful/outputs/a~1b", "/stateful/outputs/c/topic"],
+            ),
+            (json!({"stateful": plain, "sources": [{"topic": "a", "name": ""}]}), &["/sources/0/name"]),
+            (
+                json!({"stateful": plain, "sources": [{"topic": "a", "name": "b"}, {"topic": "b"}]}),
+                &["/sources/0/name"],
+            ),
+            (json!({"stateful": plain, "sources": [{"topic": "a", "name": "b"}, {"topic": "b", "name": "a"}]}), &[]),
+            (
+                json!({"stateful": plain, "sources": [{"topic": "a", "name": "n"}, {"topic": "b", "name": "n"}]}),
+                &["/sources/1/name"],
+            ),
+            (
+                json!({"sources": [{"topic": "a", "name": "n", "group_by": "key"}]}),
+                &["/sources/0/name", "/sources/0/group_by"],
+            ),
+            (json!({"join": self_join(), "sources": [{"topic": "a", "group_by": "key"}]}), &["/sources/0/group_by"]),
+            (json!({"sources": own_time}), &[]),
+            (json!({"sources": own_time, "row": {}}), &["/sources/0/timestamp"]),
+        ] {
+            assert_eq!(convert(&with(&more).to_string()).err().unwrap_or_default(), pointers, "{more}");
+        }
+    }
+
+    /// The field for which the state of one document does not fit another one.
+    fn conflict(old: &Value, new: &Value) -> Option<String> {
+        let [old, new] = [old, new].map(|document| convert(&document.to_string()).expect("valid"));
+        let change_log = TopicId(uuid::Uuid::nil());
+        let layout = StateLayout { task_count: 1, change_log, groups: None, rows: None, positions: Vec::new() };
+        let state = StateImage {
+            generation: 1,
+            layout,
+            is_empty: false,
+            is_regrouping: false,
+            restored: None,
+            spec: old.into(),
+        };
+        state.conflict(&new)
+    }
+
+    #[test]
+    fn the_state_of_a_stateful_module_depends_on_its_clock_and_on_the_names_keys_and_times_of_its_sources() {
+        let first = json!({"topic": "a", "name": "n", "group_by": {"json": "/k"}, "timestamp": {"json": "/t"}});
+        let stateful =
+            json!({"module": "m", "config": {}, "clock": "event", "grace_ms": 0, "ttl_ms": 1, "outputs": {}});
+        let sources = json!([first, {"topic": "b"}]);
+        let old = with(&json!({"sources": sources, "group_by": "key", "timestamp": "record", "stateful": stateful}));
+        for (pointer, value, expected) in [
+            ("/stateful/config", json!({"a": 1}), None),
+            ("/stateful/outputs", json!({"o": {"topic": "d"}}), None),
+            ("/stateful/grace_ms", json!(5), None),
+            ("/stateful/ttl_ms", json!(5), None),
+            ("/stateful/module", json!("m@2"), None),
+            ("/sources", json!([{"topic": "b"}, first]), None),
+            ("/sources/1", json!({"topic": "b", "name": "b", "group_by": "key", "timestamp": "record"}), None),
+            ("/sources/0/timestamp", json!({"json": "/t", "unit": "ms"}), None),
+            ("/stateful/module", json!("other"), Some("/stateful/module")),
+            ("/stateful/clock", json!("wall"), Some("/stateful/clock")),
+            ("/sources/0/name", json!("o"), Some("/sources/0/name")),
+            ("/sources/0/group_by", json!("key"), Some("/sources/0/group_by")),
+            ("/sources/0/timestamp", json!({"json": "/u"}), Some("/sources/0/timestamp")),
+            ("/sources/0/timestamp", json!({"json": "/t", "unit": "s"}), Some("/sources/0/timestamp/unit")),
+            ("/sources/1/topic", json!("d"), Some("/sources")),
+            ("/group_by", json!({"json": "/k"}), Some("/group_by")),
+            ("/timestamp", json!({"json": "/t"}), Some("/timestamp")),
+        ] {
+            let mut new = old.clone();
+            *new.pointer_mut(pointer).expect("a field") = value;
+            assert_eq!(conflict(&old, &new).as_deref(), expected, "{new}");
+        }
+        let [aggregator, stateful] = ["aggregate", "stateful"].map(|field| with(&json!({field: {"module": "m"}})));
+        assert_eq!(conflict(&aggregator, &stateful).as_deref(), Some("/stateful"));
+        assert_eq!(conflict(&stateful, &aggregator).as_deref(), Some("/aggregate"));
+        assert_eq!(conflict(&stateful, &with(&json!({}))).as_deref(), Some("/stateful"));
+    }
+
+    #[test]
     fn a_state_depends_on_what_made_its_rows() {
         let steps = json!([{"select": {"where": "x", "columns": "x"}}]);
         let sql = json!({"input": "x INT", "calls": "SUM(x) AS s", "having": "s > 1", "columns": "s"});
         let sum = with(&json!({"row": {"timestamp": "t"}, "steps": steps, "aggregate": {"sql": sql}}));
         let join = with(&json!({"join": self_join(), "steps": steps}));
         let [last, changes] = [false, true].map(|it| with(&json!({"steps": steps, "table": {"old_rows": it}})));
-        for (old, pointer, value, conflict) in [
+        for (old, pointer, value, expected) in [
             (&sum, "/steps/0/select/where", json!("y"), None),
             (&sum, "/aggregate/sql/having", json!("s > 2"), None),
             (&sum, "/aggregate/sql/columns", json!("s + 1 AS t"), None),
@@ -197,18 +291,7 @@ mod tests {
         ] {
             let mut new = old.clone();
             *new.pointer_mut(pointer).expect("a field") = value;
-            let [old, new] = [old, &new].map(|document| convert(&document.to_string()).expect("valid"));
-            let change_log = TopicId(uuid::Uuid::nil());
-            let layout = StateLayout { task_count: 1, change_log, groups: None, rows: None, positions: Vec::new() };
-            let state = StateImage {
-                generation: 1,
-                layout,
-                is_empty: false,
-                is_regrouping: false,
-                restored: None,
-                spec: old.into(),
-            };
-            assert_eq!(state.conflict(&new).as_deref(), conflict, "{pointer}");
+            assert_eq!(conflict(old, &new).as_deref(), expected, "{pointer}");
         }
     }
 }

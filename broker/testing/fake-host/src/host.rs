@@ -23,7 +23,7 @@ use levada_model::{PartitionIndex, Timestamp};
 use parking_lot::{Condvar, Mutex};
 use serde_json::{Value, json};
 
-pub use stateful::{stateful_fn, stateful_module};
+pub use stateful::{stateful_counter, stateful_fn, stateful_module};
 
 /// The name of the threads that run modules.
 const THREAD: &str = "module";

@@ -2,4 +2,4 @@
 
 mod host;
 
-pub use host::{Host, HostHandle, module, stateful_fn, stateful_module};
+pub use host::{Host, HostHandle, module, stateful_counter, stateful_fn, stateful_module};

@@ -2,7 +2,8 @@
 
 use levada_engine::StartPosition;
 use levada_model::ProcessorName;
-use levada_processors::{Guarantee, OnError, ProcessorInfo, ProcessorSpec, ProcessorStep, SourceSpec, Then};
+use levada_processors::{Guarantee, OnError, ProcessorInfo, ProcessorSpec, ProcessorStep, SourceSpec, Then, to_spec};
+use serde_json::{Value, json};
 
 use crate::calls::{me, name};
 use crate::modules::of;
@@ -30,6 +31,14 @@ pub fn spec(steps: Vec<ProcessorStep>) -> ProcessorSpec {
         sql: levada_processors::SqlSpec::default(),
         document: r#"{"a":  "document"}"#.to_owned(),
     }
+}
+
+/// A document from topic `in` to topic `out`, with more fields or other ones.
+pub fn parsed(more: &Value) -> ProcessorSpec {
+    let mut document = json!({"sources": [{"topic": "in"}], "sink": {"topic": "out"}, "commit_interval_ms": 2});
+    document.as_object_mut().expect("an object").extend(more.as_object().expect("an object").clone());
+    let text = document.to_string();
+    to_spec(&serde_json::from_str(&text).expect("a document"), text).expect("it is valid")
 }
 
 pub fn failing(then: Then, spec: ProcessorSpec) -> ProcessorSpec {

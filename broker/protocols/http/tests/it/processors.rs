@@ -2,6 +2,7 @@
 
 mod bad_input;
 mod replays;
+mod stateful_documents;
 pub(crate) mod windows;
 
 use http::Method;

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_extension::{
-    Event, Events, Fields, ModuleCallError, Moment, Reaction, Stateful, StopCause, check_reactions, decode_states,
-    encode_events, encode_states,
+    EmittedRecord, Event, Events, Fields, ModuleCallError, Moment, Part, Reaction, Stateful, StopCause, Update,
+    check_reactions, decode_states, encode_events, encode_states,
 };
+use levada_model::Timestamp;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -50,6 +51,29 @@ pub fn stateful_fn(
 ) -> Bytes {
     let handle = Arc::new(handle);
     stateful_module(more, move |config| Arc::new(EachEvent { config: config.clone(), handle: handle.clone() }))
+}
+
+/// A stateful module that counts the records of each key, and writes `KEY=COUNT` for each. 10 ms after the key's last record, a
+/// timer writes the same to the first output. A record adds the config's `step`, or 1; it fails if its value is the config's `fails_on`.
+#[must_use]
+pub fn stateful_counter(more: Value) -> Bytes {
+    stateful_fn(more, |config, event| {
+        let mut count: u64 = event.state.map_or(0, |state| serde_json::from_slice(state).expect("a number"));
+        let (mut reaction, mut output) = (Reaction::default(), Some(0));
+        if let Some(record) = event.record {
+            if config["fails_on"].as_str().is_some_and(|text| record.value == Some(text.as_bytes())) {
+                return Err(stopped(StopCause::Trap, "it trapped"));
+            }
+            count += config["step"].as_u64().unwrap_or(1);
+            reaction.state = Update::Set(count.to_string().into());
+            reaction.timer = Update::Set(Timestamp(event.time.0 + 10));
+            output = None;
+        }
+        let value = Part::Given(Some(format!("{}={count}", event.key).into()));
+        let emitted = EmittedRecord { key: Part::Input, value, headers: Part::Input, timestamp: Part::Input };
+        reaction.emit.push((output, emitted));
+        Ok(reaction)
+    })
 }
 
 /// A module without a behaviour of its own does nothing.

@@ -7,12 +7,12 @@ use tokio::time::Instant;
 
 use super::*;
 
-fn unfit<'a>(report: &'a RestoreReport, processor: &str) -> &'a str {
+pub(super) fn unfit<'a>(report: &'a RestoreReport, processor: &str) -> &'a str {
     report.unfit_processors.iter().find(|it| it.name.as_str() == processor).map_or("", |it| &it.warning)
 }
 
 /// Gives the newest backup the form that versions without the cut wrote.
-async fn remove_cut(site: &Site) {
+pub(super) async fn remove_cut(site: &Site) {
     let path = paths(site, ".json.zst").into_iter().max().expect("a backup");
     let text = zstd::decode_all(&site.bucket.object(&path).expect("it is listed")[..]).expect("frames");
     let lines: Vec<_> = str::from_utf8(&text).expect("text").lines().collect();
@@ -74,7 +74,7 @@ fn a_backup_without_states_is_restored_and_the_report_and_resume_say_what_will_b
 }
 
 /// Deletes a topic, and restores it under its name. Returns the warnings.
-async fn replace_topic(node: &Node, topic: &str) -> Vec<String> {
+pub(super) async fn replace_topic(node: &Node, topic: &str) -> Vec<String> {
     node.delete_topic(&me(), &name(topic)).await.expect("it is deleted");
     pass(SECOND).await;
     let request = RestoreTopic {
