@@ -49,6 +49,14 @@ pub enum ProcessorError {
     /// Only the value of an aggregate can be computed again from its records.
     #[error("processor {0} has a stateful module, whose state cannot be explained: query its state, or try a dry run")]
     NoExplanation(ProcessorName),
+    /// A query of the state has a condition for windows.
+    #[error("processor {name} has a stateful module, whose keys have no windows: leave out the parameter {parameter}")]
+    WindowParameter {
+        /// The processor.
+        name: ProcessorName,
+        /// The name of the condition.
+        parameter: String,
+    },
     /// The state does not have the window.
     #[error(
         "key {key:?} has no window with this window_start: the state lists its windows; a closed one stays for one more length"

@@ -23,6 +23,7 @@ pub(crate) fn problem(error: ProcessorError) -> Problem {
         ProcessorError::Stateless(_) | ProcessorError::NoExplanation(_) => {
             Problem::new(ErrorCode::ProcessorStateless, detail)
         }
+        ProcessorError::WindowParameter { .. } => Problem::new(ErrorCode::InvalidParameter, detail),
         ProcessorError::NoWindow { .. } => Problem::new(ErrorCode::WindowNotFound, detail),
         ProcessorError::TooMany { limit } => {
             Problem::new(ErrorCode::ProcessorsFull, detail).with(|m| m.limit_value = Some(limit as u64))

@@ -71,6 +71,13 @@ impl Processors {
         name: &ProcessorName,
         query: StateQuery,
     ) -> Result<(Vec<StateEntry>, bool), ProcessorError> {
+        if self.image(name)?.spec.stateful().is_some() {
+            let parameters =
+                [("from", query.from.is_some()), ("to", query.to.is_some()), ("open", query.open.is_some())];
+            if let Some((parameter, _)) = parameters.into_iter().find(|(_, is_set)| *is_set) {
+                return Err(ProcessorError::WindowParameter { name: name.clone(), parameter: parameter.to_owned() });
+            }
+        }
         let limit = query.limit;
         let mut entries =
             self.find_windows(name, StateQuery { limit: limit.saturating_add(1), ..query }).await?.entries;

@@ -14,6 +14,7 @@ mod operation;
 mod regrouping;
 mod resets;
 mod standbys;
+mod stateful;
 mod time;
 mod unclean;
 mod warnings;

@@ -1,7 +1,10 @@
 //! Processors with state: their rows, queries, logs and dry runs.
 
 use http::Method;
+use levada_extension::{Reaction, Update};
+use levada_fake_host::stateful_fn;
 use levada_harness::Wait;
+use levada_model::Timestamp;
 use serde_json::{Value, json};
 
 use super::{document, put};
@@ -200,4 +203,29 @@ async fn the_log_stream_continues_after_its_last_event_and_ends_with_the_process
     assert!(!text.contains("offset 1"), "{text}");
     harness.delete("/v1/processors/p").await.expect(204);
     assert!(stream.text().await.expect("it ends").contains("event: problem"));
+}
+
+#[tokio::test]
+async fn the_state_of_a_stateful_module_has_values_and_timers_and_no_windows() {
+    let harness = start().await;
+    // The value of a record is its state. The key `b` gets no timer, and `ab` only a timer.
+    let module = stateful_fn(json!({}), |_, event| {
+        let value = event.record.and_then(|record| record.value).filter(|_| event.key != "ab");
+        let state = value.map_or(Update::Keep, |value| Update::Set(value.to_vec().into()));
+        let timer = if event.key == "b" { Update::Keep } else { Update::Set(Timestamp(event.time.0 + 100)) };
+        Ok(Reaction { state, timer, emit: Vec::new() })
+    });
+    crate::modules::put(&harness, "m", module).await.expect(201);
+    produce(&harness, "in", r#"b@1=9007199254740993 ab@2 a@3={"n":1}"#).await;
+    put(&harness, "p", &counting(json!({ "window": null, "aggregate": null, "stateful": { "module": "m" } })))
+        .await
+        .expect(201);
+    task_at(&harness, "p", 3).await;
+    assert_eq!(state(&harness, "limit=1").await, r#"a@null={"n":1} ab@null=null b@null=9007199254740993"#);
+    let page = harness.get("/v1/processors/p/state").await.json();
+    assert_eq!(column(&page["entries"], "/timer"), json!([103, 102, null]));
+    for (query, parameter) in [("from=1", "from"), ("to=1", "to"), ("open=true", "open")] {
+        let refused = harness.get(&format!("/v1/processors/p/state?{query}")).await.expect(400).json();
+        assert!(refused["detail"].as_str().is_some_and(|detail| detail.ends_with(parameter)), "{refused}");
+    }
 }

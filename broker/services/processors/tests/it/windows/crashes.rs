@@ -5,6 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use levada_engine::Health;
 use levada_harness::{Gate, Wait};
 
+use super::stateful::{counting, keys, put_modules, with_state};
 use super::*;
 
 /// A number below `limit` that depends only on the seed.
@@ -76,6 +77,29 @@ async fn random_kills_power_cuts_and_aborts_leave_the_same_sink_record_for_recor
         assert!(results[0].0.len() > 50 && results[0].3 > 0, "{shape:?} has rows and late records");
         assert_eq!(results[0], results[1], "{shape:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn random_kills_power_cuts_and_aborts_leave_each_key_of_a_stateful_module_the_same_records() {
+    let mut results = Vec::new();
+    for is_disturbed in [false, true] {
+        let mut broker = Broker::new(1).await;
+        put_modules(&broker).await;
+        put(&broker, aggregating(with_state(counting(Some(8))))).await;
+        for round in 0..12 * soak() {
+            produce(&broker, "in", random_records(round, 25)).await;
+            if is_disturbed {
+                disturb(&mut broker, (0, round)).await;
+            }
+        }
+        broker.catch_up().await;
+        let mut records = broker.read("out").await;
+        // The sort is stable, and the order between keys is open.
+        records.sort_by_key(|(_, record)| record.key.clone());
+        results.push((records, keys(&broker).await));
+    }
+    assert!(results[0].0.len() > 12 * 20 + 20, "timers have fired");
+    assert_eq!(results[0], results[1]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

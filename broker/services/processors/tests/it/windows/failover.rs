@@ -6,6 +6,7 @@ use levada_harness::{Cluster, Node, eventually, pass, request, simulate};
 use levada_history::Dice;
 
 use super::cluster::{catch_up, start};
+use super::stateful::{counting, put_modules, with_state};
 use super::*;
 
 /// Each round has one fault.
@@ -31,10 +32,18 @@ fn the_change_to_regrouped_records_counts_each_record_once() {
     compare(400, &aggregating(windowed(TUMBLING, 1_000, EmitSpec::Changes)), true);
 }
 
+#[test]
+fn a_stateful_module_handles_each_record_and_each_timer_once() {
+    compare(500, &aggregating(with_state(counting(Some(1)))), false);
+    compare(600, &aggregating(by_pointer(with_state(counting(Some(1))))), false);
+}
+
 #[expect(clippy::print_stdout, reason = "the output of a failed test names its seed")]
 fn compare(first_seed: u64, spec: &ProcessorSpec, grows: bool) {
     let wanted = simulate(0, run(1, 0, spec, grows));
-    assert_eq!(wanted.len() as i64, ROUNDS * 3 * 6);
+    // Each record of a key fires the timer of the one before.
+    let timers = if spec.stateful().is_some() { ROUNDS * 3 - 1 } else { 0 };
+    assert_eq!(wanted.len() as i64, (ROUNDS * 3 + timers) * 6);
     for seed in (first_seed..).take(soak() as usize) {
         println!("seed {seed}");
         assert_eq!(simulate(seed, run(3 + seed as u32 % 2, seed, spec, grows)), wanted);
@@ -44,6 +53,9 @@ fn compare(first_seed: u64, spec: &ProcessorSpec, grows: bool) {
 /// Returns the outputs by key. A single node gets no faults. With `grows`, the source gets another partition before a fault.
 async fn run(nodes: u32, seed: u64, spec: &ProcessorSpec, grows: bool) -> Vec<String> {
     let (cluster, mut dice) = (start(nodes, 3).await, Dice::new(seed));
+    if spec.stateful().is_some() {
+        put_modules(&cluster.node(1)).await;
+    }
     put(&cluster.node(1), spec.clone()).await;
     for round in 0..ROUNDS {
         let victim = cluster.leader("in", dice.below(3) as u32).await;

@@ -6,6 +6,7 @@ use levada_harness::{Calls, Cluster, Effect, Node, eventually, pass, simulate};
 use tokio::time::Instant;
 
 use super::cluster::{catch_up, process, reset, start, values};
+use super::stateful::{counting, put_modules, with_state};
 use super::*;
 
 const KEYS: usize = 100;
@@ -21,6 +22,9 @@ async fn with_standbys(memory_bytes: u64, aggregation: AggregationSpec) -> (Clus
     let worker = cluster.leader("in", 0).await;
     let engine = cluster.node(cluster.other_than(&[worker]));
     modules::put(&engine, "m", module(&["aggregator"], json!({"state_version": 1}))).await;
+    if matches!(aggregation.aggregate, AggregateSpec::Stateful(_)) {
+        put_modules(&engine).await;
+    }
     put(&engine, aggregating(aggregation)).await;
     add(&engine, 1).await;
     pass(Duration::from_secs(3)).await;
@@ -215,5 +219,15 @@ fn a_node_removes_its_file_when_its_replica_moves_away_and_after_a_reset() {
         add(&engine, 1).await;
         until_standbys(&engine).await;
         assert_eq!(values(&engine).await, ["3"; KEYS]);
+    });
+}
+
+#[test]
+fn a_standby_has_the_states_and_the_timers_of_a_stateful_module() {
+    simulate(1, async {
+        let (cluster, worker, engine) = with_standbys(1 << 30, with_state(counting(Some(100)))).await;
+        fail_over(&cluster, worker, &engine, 2).await;
+        process(&engine, records("z@101")).await;
+        assert_eq!(out(&engine, "out", 0).await.iter().filter(|value| value.contains("silent")).count(), KEYS);
     });
 }
