@@ -62,9 +62,9 @@ pub use modules::{
 };
 pub use problem::{FieldError, Members, Problem, echo};
 pub use processors::{
-    CallStep, ClockWord, CountAggregate, DryRunFailure, DryRunProcessor, EmitWord, ExplainedModule, ExplainedRecord,
-    FilterStep, GroupBy, GuaranteeWord, HoppingWindow, JoinKindWord, JoinSide, JsonField, JsonKey, KeyFormatWord,
-    KeyWord, LateRecords, MapStep, OnError, Pointers, Processor, ProcessorAggregate, ProcessorDocument,
+    CallStep, ClockWord, CountAggregate, DryRunFailure, DryRunLogLine, DryRunProcessor, EmitWord, ExplainedModule,
+    ExplainedRecord, FilterStep, GroupBy, GuaranteeWord, HoppingWindow, JoinKindWord, JoinSide, JsonField, JsonKey,
+    KeyFormatWord, KeyWord, LateRecords, MapStep, OnError, Pointers, Processor, ProcessorAggregate, ProcessorDocument,
     ProcessorDryRun, ProcessorFailure, ProcessorJoin, ProcessorList, ProcessorLog, ProcessorLogLine, ProcessorOutput,
     ProcessorQuery, ProcessorReset, ProcessorRow, ProcessorSink, ProcessorSource, ProcessorState, ProcessorStateful,
     ProcessorStep, ProcessorTable, ProcessorTask, ProcessorTime, ProcessorWindow, RecordPartWord, RecordWord,

@@ -17,7 +17,7 @@ pub use document::{
     FilterStep, GuaranteeWord, MapStep, OnError, ProcessorDocument, ProcessorSink, ProcessorSource, ProcessorStep,
     ProcessorTime, RecordWord, ThenWord, TransformStep,
 };
-pub use dry_run::{DryRunFailure, DryRunProcessor, ProcessorDryRun, RowDifference};
+pub use dry_run::{DryRunFailure, DryRunLogLine, DryRunProcessor, ProcessorDryRun, RowDifference};
 pub use joins::{JoinKindWord, JoinSide, ProcessorJoin};
 pub use queries::{
     ExplainedModule, ExplainedRecord, ProcessorLog, ProcessorLogLine, StateEntry, StatePage, WindowExplanation,

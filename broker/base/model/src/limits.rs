@@ -272,6 +272,8 @@ pub const DRY_RUNS_AT_ONCE_MAX: usize = 2;
 pub const DRY_RUNS_WAITING_MAX: usize = 64;
 /// How long one of them waits; then it is rejected.
 pub const DRY_RUN_WAIT_MS_MAX: u64 = 30_000;
+/// Most records and timers that a stateful module gets in a dry run. Above it, the dry run ends and reports this.
+pub const DRY_RUN_EVENTS_MAX: u64 = 100_000;
 /// Most memory of the windows of a processor's dry run. Above it, the dry run ends and reports this.
 pub const DRY_RUN_STATE_BYTES_MAX: usize = 64 << 20;
 /// Most records that the explanation of a window lists.

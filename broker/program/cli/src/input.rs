@@ -15,7 +15,7 @@ use levada_input_formats::{explain_json, read_document};
 use levada_model::{Clock as _, SystemClock, TimeCause, Unmarked as _, parse_date, parse_time};
 use serde::de::DeserializeOwned;
 
-pub(crate) use records::{Item, RecordArgs};
+pub(crate) use records::{Item, LineRecord, RecordArgs};
 
 /// The name of standard input where a file is expected.
 pub(crate) const STDIN: &str = "-";
@@ -84,9 +84,9 @@ fn open(path: &Path) -> anyhow::Result<Box<dyn Read + Send>> {
 }
 
 fn cannot_read(path: &Path) -> String {
-    if path == Path::new(STDIN) {
-        "cannot read standard input".to_owned()
-    } else {
-        format!("cannot read {}", path.display())
-    }
+    format!("cannot read {}", name_of(path))
+}
+
+fn name_of(path: &Path) -> String {
+    if path == Path::new(STDIN) { "standard input".to_owned() } else { path.display().to_string() }
 }

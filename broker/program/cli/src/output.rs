@@ -2,6 +2,7 @@
 //!
 //! A terminal gets no control characters from any of these calls. A file or a pipe gets records and JSON unchanged.
 
+pub(crate) mod dry_run;
 mod escape;
 pub(crate) mod stderr;
 
@@ -61,6 +62,10 @@ impl Printer {
 
     pub(crate) fn format(&self) -> Format {
         self.format
+    }
+
+    pub(crate) fn is_terminal(&self) -> bool {
+        self.is_terminal
     }
 
     /// Prints one line of text in any format. Line breaks in it are escaped.

@@ -6,14 +6,14 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use levada_api::{Processor, ProcessorDryRun, ProcessorTask, ResetProcessor, RowDifference};
+use levada_api::{Processor, ProcessorDryRun, ProcessorTask, ResetProcessor};
 use levada_client::Client;
 use serde_json::json;
 use serde_json::value::RawValue;
 
 use crate::failure::Usage;
-use crate::input::{parse_json, position, read_text};
-use crate::output::{Printer, counted, json_line, note, one_line, quoted_lines, table, time_text};
+use crate::input::{parse_json, position, read_text, time};
+use crate::output::{self, Printer, note, one_line, quoted_lines, table, time_text};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ProcessorCommand {
@@ -23,7 +23,7 @@ pub(crate) enum ProcessorCommand {
     List,
     /// Show whether a processor runs, with its positions and counts.
     Describe(ProcessorName),
-    /// Show the values of a processor's windows.
+    /// Show the values of a processor's windows, or the state and the timer of each key of a stateful module.
     State(queries::State),
     /// Show the records and modules that made the value of a window, and compute it again.
     Explain(queries::Explain),
@@ -69,6 +69,9 @@ pub(crate) struct DryRun {
     /// Most records to read.
     #[arg(long, value_name = "RECORDS")]
     max: Option<u64>,
+    /// After the last record, move stream time to a date, or to milliseconds since 1970. Timers fire, and windows close.
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    until: Option<u64>,
     /// Show only the rows that differ from those of this processor: `-` is its row, `+` the new one.
     #[arg(long, value_name = "PROCESSOR")]
     compare_with: Option<String>,
@@ -161,32 +164,14 @@ async fn dry_run(command: &DryRun, client: &Client, printer: &mut Printer) -> an
     let definition = definition.map_err(|error| Usage(format!("{}: {error}", command.file.display())))?;
     let name = command.compare_with.as_deref().unwrap_or("dry-run");
     let report: ProcessorDryRun = client.dry_run_processor(name, definition).await?;
-    let (rows, outputs): (Vec<_>, _) = match &report.differences {
-        Some(differences) => {
-            (differences.iter().flat_map(difference_lines).collect(), format!("{} rows differ", differences.len()))
-        }
-        None => (report.rows.iter().map(ToString::to_string).collect(), format!("{} out", report.rows.len())),
-    };
-    let rows: Vec<_> = rows.iter().map(|row| json_line(row)).collect();
-    printer.result(&report, rows.join("\n"))?;
-    for failed in &report.failed {
-        let reason = one_line(failed.reason.as_bytes());
-        note(format!("partition {} offset {}: {reason}", failed.partition, failed.offset));
-    }
-    note(format!("{} in, {outputs}, {} failed", counted(report.records_in, "record"), report.failed.len()));
-    if report.dropped_late + report.skipped > 0 {
-        note(format!("{} late, {} skipped", report.dropped_late, report.skipped));
-    }
-    report.warning.iter().for_each(|warning| note(format!("warning: {}", one_line(warning.as_bytes()))));
+    output::dry_run::print(&report, &output::dry_run::lines(&report), printer, &|failed| {
+        format!("{} partition {} offset {}", failed.topic, failed.partition, failed.offset).trim_start().to_owned()
+    })?;
     if report.truncated {
-        note("the output is not complete, because it is too large; try fewer records with --max");
+        let or_earlier = if command.until.is_some() { ", or an earlier --until" } else { "" };
+        note(format!("the output is not complete, because it is too large; try fewer records with --max{or_earlier}"));
     }
     Ok(())
-}
-
-fn difference_lines(difference: &RowDifference) -> impl Iterator<Item = String> {
-    let before = difference.compared.iter().map(|row| format!("- {row}"));
-    before.chain(difference.row.iter().map(|row| format!("+ {row}")))
 }
 
 /// Adds the options of a dry run to a definition. The rest of the JSON text is unchanged.
@@ -196,6 +181,7 @@ fn with_options(definition: &str, compare_with: Option<&str>, command: &DryRun) 
     let fields = fields.ok_or("expected a JSON object")?;
     let mut text = format!("{{\"from\":{}", json!(command.from));
     text.extend(command.max.map(|max| format!(",\"max_records\":{max}")));
+    text.extend(command.until.map(|until| format!(",\"until\":{until}")));
     text.extend(compare_with.map(|other| format!(",\"compare_with\":{other}")));
     text.extend((!fields.trim().is_empty()).then(|| format!(",{fields}")));
     text.push('}');

@@ -12,7 +12,7 @@ mod types;
 
 pub(crate) use explain::explain_window;
 pub(crate) use module::dry_run_module;
-pub(crate) use processor::dry_run_processor;
+pub(crate) use processor::{Span, dry_run_processor};
 pub(crate) use slots::DryRunSlots;
 pub use types::{
     CompareWith, DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunRecord, DryRunReport, DryRunRow, DryRunSide,

@@ -13,10 +13,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use levada_engine::{EngineHandle, ModuleUser};
-use levada_extension::{Aggregator, CallBatch, ModuleWork, Moment};
+use levada_extension::{Aggregator, CallBatch, ModuleStats, ModuleVersion, ModuleWork, Moment};
 use levada_metadata::ProcessorSpec;
-use levada_model::{ModuleDigest, Offset, Record, Timestamp, TopicName};
-use levada_streams::supports_merge;
+use levada_model::{ModuleDigest, ModuleRef, Offset, PartitionIndex, Record, Timestamp, TopicName};
+use levada_streams::{Calls, StateEntry, supports_merge};
 use levada_threads::{boxed, run_blocking};
 use parking_lot::{Mutex, MutexGuard};
 use thiserror::Error;
@@ -34,7 +34,7 @@ use crate::tasks::mixed_sources::has_mixed_source;
 use state::{Mixed, State};
 pub(crate) use steps::Steps;
 use tally::Place;
-pub(crate) use tally::{Cause, Tally};
+pub(crate) use tally::{Cause, Failure, Subject, Tally};
 
 /// The moment of all calls of a dry run, so that the same one has the same result.
 pub(crate) const DRY_RUN_MOMENT: Moment = Moment { time: Timestamp(0), seed: 0 };
@@ -55,6 +55,10 @@ pub enum RunMode {
     DryRun {
         /// The number of that processor's tasks, each of which has its own stream time.
         tasks: u32,
+        /// Stream time moves there after the last record.
+        until: Option<Timestamp>,
+        /// With the wall clock, no record advances stream time beyond it.
+        present: Timestamp,
     },
 }
 
@@ -130,6 +134,7 @@ struct Input {
 /// What a document with state has besides its steps.
 struct OperatorPart {
     aggregator: LoadedAggregator,
+    module: Option<ModuleRef>,
     /// Shared with the job that works on it, which a busy host may drop.
     state: Arc<Mutex<State>>,
     after: Steps,
@@ -167,10 +172,12 @@ impl MemoryRun {
             let after = Steps::new(engine, user, aggregation.after.clone(), is_dry_run).await?;
             let aggregator = load_aggregator(engine, &aggregation, None, is_dry_run).await?;
             let merges = aggregator.run(ModuleWork::Read, |it| supports_merge(it, DRY_RUN_MOMENT) == Ok(true)).await;
+            let module = aggregation.module().cloned();
             let mut state = State::new(aggregation, aggregator.clone(), merges.map_err(ProcessorError::busy)?, mode);
             state.mixed = has_mixed_source(&engine.image(), spec).then(Mixed::default);
             let state = Arc::new(Mutex::new(state));
-            operator = Some(OperatorPart { aggregator, state, after, results: VecDeque::new(), causes: Vec::new() });
+            operator =
+                Some(OperatorPart { aggregator, module, state, after, results: VecDeque::new(), causes: Vec::new() });
         }
         Ok(Self {
             engine: engine.clone(),
@@ -226,6 +233,17 @@ impl MemoryRun {
                 batch.moment.time = self.moment().time;
             }
             self.inputs[input].batches.push_back(batch);
+        }
+    }
+
+    /// Ends all inputs of a dry run, when one of them is [needed](RunStep::Needs). The records that wait for the merge are lost.
+    pub(crate) fn end_inputs(&mut self) {
+        for input in &mut self.inputs {
+            input.has_more = false;
+            input.batches.clear();
+        }
+        if let Some(operator) = &self.operator {
+            operator.state.lock().clear_queues();
         }
     }
 
@@ -288,7 +306,7 @@ impl MemoryRun {
         }
         drop(tally);
         let Some(operator) = &self.operator else {
-            return Ok(self.give(judged, &|offset| Cause { place: Place { input: index, offset }, window: None }));
+            return Ok(self.give(judged, &|offset| Cause::of_record(Place { input: index, offset })));
         };
         judged.outputs.retain_mut(|output| role.takes(output, self.mode));
         operator.state.lock().add_outputs(index, judged.outputs, role == InputRole::Copy);
@@ -403,9 +421,32 @@ impl MemoryRun {
         self.tally.lock()
     }
 
-    /// The instructions that the module of a dry run's aggregator has run.
-    pub(crate) fn aggregator_instructions(&self) -> Option<u64> {
-        self.operator.as_ref()?.aggregator.version()?.stats().instructions
+    /// Whether stream time has an effect on its results.
+    pub(crate) fn has_stream_time(&self) -> bool {
+        self.operator.as_ref().is_some_and(|operator| operator.state.lock().aggregation.has_stream_time())
+    }
+
+    /// What the aggregator or the stateful module of a dry run has used.
+    pub(crate) fn aggregator_stats(&self) -> Option<ModuleStats> {
+        Some(self.operator.as_ref()?.aggregator.version()?.stats())
+    }
+
+    /// Its modules, in the order in which a record passes them. In a dry run, each has its own log.
+    pub(crate) fn modules(&self) -> impl Iterator<Item = (&ModuleRef, &Arc<dyn ModuleVersion>)> {
+        let of_operator = self.operator.iter().flat_map(|operator| {
+            operator.module.as_ref().zip(operator.aggregator.version()).into_iter().chain(operator.after.modules())
+        });
+        self.steps.iter().flat_map(|(_, steps)| steps.modules()).chain(of_operator)
+    }
+
+    /// The keys of a stateful module, in order.
+    pub(crate) async fn keys(&self) -> Result<Vec<StateEntry>, ProcessorError> {
+        let Some(operator) = &self.operator else { return Ok(Vec::new()) };
+        let (state, topic) = (operator.state.clone(), self.steps[0].0.clone());
+        let keys = operator.aggregator.run(ModuleWork::Read, move |aggregator| {
+            state.lock().keys(Calls { aggregator, moment: DRY_RUN_MOMENT, topic: &topic, partition: PartitionIndex(0) })
+        });
+        keys.await.map_err(ProcessorError::busy)?.map_err(ProcessorError::busy)
     }
 }
 

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::ProcessorDocument;
+use super::{ProcessorDocument, StateEntry};
+use crate::ModuleLogLevel;
 use crate::record_schema::ReadRecord;
 
 /// A document for a dry run.
@@ -37,7 +38,7 @@ pub struct ProcessorDryRun {
     /// record that it was made from. With `compare_with`: only those that differ.
     #[schema(value_type = Vec<ReadRecord>)]
     pub rows: Vec<Box<RawValue>>,
-    /// Records that failed.
+    /// Records and timers that failed.
     pub failed: Vec<DryRunFailure>,
     /// How often a record came too late for a window.
     pub dropped_late: u64,
@@ -51,8 +52,27 @@ pub struct ProcessorDryRun {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub differences: Option<Vec<RowDifference>>,
-    /// True if the results exceeded 32 MiB, so that the dry run ended early.
+    /// True if the dry run ended early at a limit, such as 32 MiB of results or 100000 events of a stateful module.
     pub truncated: bool,
+    /// Only of a stateful module: the state and the timer of each key at the end. Absent in a comparison, and if the dry run
+    /// ended early.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub state: Option<Vec<StateEntry>>,
+    /// The last lines that each module has logged; absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub logs: Vec<DryRunLogLine>,
+}
+
+/// A line that a module has logged in the dry run of a processor.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DryRunLogLine {
+    /// The name of the module.
+    pub module: String,
+    /// How much it matters.
+    pub level: ModuleLogLevel,
+    /// The text, cut after 1 KiB.
+    pub message: String,
 }
 
 /// A row that two documents write differently.
@@ -68,13 +88,24 @@ pub struct RowDifference {
     pub compared: Option<Box<RawValue>>,
 }
 
-/// A record that failed in a dry run.
+/// A record or a timer that failed in a dry run. A timer has the place of the last record that was read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DryRunFailure {
+    /// Its topic; absent at a node of an older version.
+    #[serde(default)]
+    pub topic: String,
     /// Its partition.
     pub partition: u32,
     /// Its offset.
     pub offset: u64,
+    /// Its group key; absent if it failed in a step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub key: Option<String>,
+    /// Only if a timer failed: its time, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub timer: Option<i64>,
     /// The error.
     pub reason: String,
 }

@@ -1,5 +1,7 @@
 //! The flags that say how a file becomes records, and the records. `produce`, `module test` and `module dry-run` have them.
 
+mod with_topics;
+
 use std::io::{self, Cursor, Read};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
@@ -19,8 +21,9 @@ use levada_model::json::JsonPointer;
 use levada_model::limits::MESSAGE_BYTES_CEILING;
 use levada_model::{TimeUnit, Timestamp};
 
-use super::{STDIN, cannot_read, open, separator};
+use super::{STDIN, cannot_read, name_of, open, separator};
 use crate::failure::Usage;
+pub(crate) use with_topics::LineRecord;
 
 const HEADING: &str = "Input";
 const CSV_HEADING: &str = "CSV (what the file does not show by itself)";
@@ -33,9 +36,9 @@ pub(crate) struct RecordArgs {
     /// Read this file instead of standard input. It can be packed with gzip or zstd.
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     file: Option<PathBuf>,
-    /// What the input contains.
-    #[arg(long, value_enum, default_value_t, help_heading = HEADING)]
-    format: InputFormat,
+    /// What the input contains. [default: json]
+    #[arg(long, value_enum, help_heading = HEADING)]
+    format: Option<InputFormat>,
     /// The encoding, if it is not UTF-8 or UTF-16 (e.g. `windows-1252`).
     #[arg(long, value_name = "NAME", help_heading = HEADING)]
     encoding: Option<Encoding>,
@@ -115,6 +118,11 @@ impl RecordArgs {
         self.file.as_deref().unwrap_or(Path::new(STDIN))
     }
 
+    /// The input in a message.
+    pub(crate) fn name(&self) -> String {
+        name_of(self.path())
+    }
+
     pub(crate) fn is_stdin(&self) -> bool {
         self.path() == Path::new(STDIN)
     }
@@ -123,7 +131,7 @@ impl RecordArgs {
     pub(crate) fn open(&self) -> anyhow::Result<Box<dyn Read + Send>> {
         self.check()?;
         let input = open(self.path())?;
-        let can_pause = self.format == InputFormat::Csv && (self.is_stdin() || !self.path().is_file());
+        let can_pause = self.format() == InputFormat::Csv && (self.is_stdin() || !self.path().is_file());
         Ok(if can_pause { Box::new(LiveInput::start(input)) } else { input })
     }
 
@@ -132,7 +140,7 @@ impl RecordArgs {
     /// # Errors
     /// If the rest of the input cannot be read.
     pub(crate) fn read(&self, input: impl Read + Send, mut take: impl FnMut(Item) -> bool) -> anyhow::Result<()> {
-        if self.format == InputFormat::Whole {
+        if self.format() == InputFormat::Whole {
             take(Item::Line(1, self.record(self.read_whole(input)?)));
             return Ok(());
         }
@@ -151,12 +159,12 @@ impl RecordArgs {
                 }
                 Err(error) => return Err(self.failure(&error)),
             };
-            if let (None, Item::Line(line, Ok(record)), InputFormat::Records) = (&doubt, &item, self.format) {
+            if let (None, Item::Line(line, Ok(record)), InputFormat::Records) = (&doubt, &item, self.format()) {
                 let note = record.timestamp.map(Timestamp).and_then(timestamp_note);
                 doubt = note.map(|note| format!("line {line}: {note}"));
             }
             // The notes are about values, not about records.
-            let notes = reader.take_notes().into_iter().filter(|_| self.format != InputFormat::Records);
+            let notes = reader.take_notes().into_iter().filter(|_| self.format() != InputFormat::Records);
             if !notes.map(Item::Note).chain([item]).all(&mut take) {
                 return Ok(());
             }
@@ -168,6 +176,24 @@ impl RecordArgs {
             take(Item::Note(format!("hint: {hint}")));
         }
         Ok(())
+    }
+
+    /// All records with the numbers of their lines, and the notes. An invalid line is an error.
+    pub(crate) fn read_all(&self, input: impl Read + Send) -> anyhow::Result<(Vec<(u64, NewRecord)>, Vec<String>)> {
+        let (mut records, mut notes, mut invalid) = (Vec::new(), Vec::new(), None);
+        self.read(input, |item| {
+            match item {
+                Item::Line(line, Ok(record)) => records.push((line, record)),
+                Item::Line(line, Err(reason)) => invalid = Some(anyhow!("line {line}: {reason}")),
+                Item::Note(text) => notes.push(text),
+            }
+            invalid.is_none()
+        })?;
+        invalid.map_or(Ok((records, notes)), |error| Err(error.context(cannot_read(self.path()))))
+    }
+
+    fn format(&self) -> InputFormat {
+        self.format.unwrap_or_default()
     }
 
     /// Rejects a flag that would have no effect.
@@ -189,11 +215,11 @@ impl RecordArgs {
             ("columns", !self.columns.is_empty(), &[Csv]),
             ("text-columns", !self.text_columns.is_empty(), &[Csv]),
         ];
-        if let Some((flag, _, formats)) = flags.iter().find(|(_, is_set, of)| *is_set && !of.contains(&self.format)) {
+        if let Some((flag, _, formats)) = flags.iter().find(|(_, is_set, of)| *is_set && !of.contains(&self.format())) {
             let formats: Vec<_> = formats.iter().map(|format| format!("{format:?}").to_lowercase()).collect();
             return Err(Usage(format!("--{flag} needs --format {}", formats.join(" or "))));
         }
-        if self.tombstones && self.key_separator.is_none() && (self.key.is_none() || self.format == Json) {
+        if self.tombstones && self.key_separator.is_none() && (self.key.is_none() || self.format() == Json) {
             return Err(Usage("--tombstones needs --key-separator, or --key with --format text or whole".to_owned()));
         }
         Ok(())
@@ -201,7 +227,7 @@ impl RecordArgs {
 
     fn options(&self) -> Options {
         Options {
-            format: match self.format {
+            format: match self.format() {
                 InputFormat::Json => Format::Json,
                 InputFormat::Array | InputFormat::Records => Format::Array,
                 InputFormat::Csv => Format::Csv,
@@ -239,7 +265,7 @@ impl RecordArgs {
     }
 
     fn record(&self, entry: Entry) -> Result<NewRecord, String> {
-        if self.format == InputFormat::Records {
+        if self.format() == InputFormat::Records {
             return copied_record(entry.value);
         }
         Ok(NewRecord {
@@ -253,7 +279,7 @@ impl RecordArgs {
     /// Another format that the first value suggests.
     fn hint(&self, first: &Value) -> Option<&'static str> {
         let Value::Json(json) = first else { return None };
-        match self.format {
+        match self.format() {
             InputFormat::Records => None,
             _ if Record::from_wire(json.get()).is_ok() => Some(RECORDS_HINT),
             InputFormat::Json if json.get().starts_with('[') && self.key_separator.is_none() => Some(ARRAY_HINT),

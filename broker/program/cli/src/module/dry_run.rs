@@ -1,15 +1,17 @@
 //! `levada module test` runs a local module file on local records. It starts a broker in a temporary directory, so that the module
 //! runs in the real host. `levada module dry-run` does the same with an uploaded version on a broker.
 
+mod with_processor;
+
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::Context as _;
 use clap::Args;
 use levada_api::{
     DryRunFault, DryRunMember, DryRunModule, DryRunOutput, DryRunTopic, ModuleDryRun, VerdictWord, WorldWord,
 };
-use levada_client::{Client, NewRecord};
+use levada_client::Client;
 use levada_node::{NodeOptions, ServerOptions};
 use serde::Deserialize;
 use serde_json::value::{RawValue, to_raw_value};
@@ -17,21 +19,27 @@ use serde_json::value::{RawValue, to_raw_value};
 use super::{read, upload};
 use crate::failure::Usage;
 use crate::host;
-use crate::input::{Item, RecordArgs, json_argument, parse_json, position, read_text};
+use crate::input::{RecordArgs, json_argument, parse_json, position, read_text, time};
 use crate::output::{Printer, counted, json_line, note, one_line};
 
 /// The name of the module in the temporary broker.
 const NAME: &str = "module";
+const NEEDS_PROCESSOR: &str = "a stateful module runs only in a processor, which has its keys and its clock; use \
+                               `levada module test MODULE.wasm --processor DOCUMENT.json`, or `levada processor dry-run`";
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   levada module test module.wasm --world transform --file records.ndjson
   levada module test module.wasm --world transform --file records.ndjson --compare old.wasm
   levada module test module.wasm --world assignor --file group.json
+  levada module test module.wasm --processor processor.json --file records.ndjson --until 2026-01-01T12:30:00Z
   echo '{\"n\":1}' | levada module test module.wasm --world transform --config '{\"field\":\"/n\"}'
 
 Prints the outputs of the module. Its log and its use of memory and time go to standard error. The exit code is 1 if the module \
-fails, or (with --compare) if the outputs differ.")]
+fails, or (with --compare) if the outputs differ.
+
+With --processor, a line can be a whole record: {\"topic\":\"bank\",\"key\":\"o1\",\"timestamp\":1000,\"value\":{}}. Its topic \
+selects its source.")]
 pub(crate) struct Test {
     /// The `.wasm` file: a component or a core module.
     module: PathBuf,
@@ -40,6 +48,15 @@ pub(crate) struct Test {
     /// Also run this `.wasm` file on the same records, and compare the outputs.
     #[arg(long, value_name = "FILE")]
     compare: Option<PathBuf>,
+    /// Run the processor in this file, with the `.wasm` file as its module. A stateful module and windows need this.
+    #[arg(long, value_name = "FILE", conflicts_with = "partitions")]
+    processor: Option<PathBuf>,
+    /// After the last record, move stream time to a date, or to milliseconds since 1970. Timers fire, and windows close.
+    #[arg(long, value_name = "TIME", requires = "processor", value_parser = time)]
+    until: Option<u64>,
+    /// The `.wasm` file of another module that the processor uses. Can be repeated.
+    #[arg(long = "module", value_name = "NAME=FILE", requires = "processor", value_parser = with_processor::module_file)]
+    others: Vec<(String, PathBuf)>,
 }
 
 #[derive(Debug, Args)]
@@ -77,11 +94,12 @@ pub(crate) struct DryRun {
 struct InputArgs {
     /// Purpose of the module: transform, partitioner, assignor or aggregator. The input is records, as in `levada produce`. An
     /// assignor needs one JSON object instead: `{"members":[{"member_id":"a"}],"topics":[{"topic":"orders","partitions":3}]}`.
-    #[arg(long, default_value = "transform", value_parser = world)]
-    world: WorldWord,
-    /// Config of the module, as JSON or `@FILE`.
-    #[arg(long, value_name = "JSON", default_value = "{}", value_parser = json_argument::<Box<RawValue>>)]
-    config: Box<RawValue>,
+    /// [default: transform]
+    #[arg(long, value_parser = world)]
+    world: Option<WorldWord>,
+    /// Config of the module, as JSON or `@FILE`. It replaces the one in a processor's document. [default: {}]
+    #[arg(long, value_name = "JSON", value_parser = json_argument::<Box<RawValue>>)]
+    config: Option<Box<RawValue>>,
     #[command(flatten)]
     records: RecordArgs,
     /// For a partitioner: the number of partitions.
@@ -91,9 +109,29 @@ struct InputArgs {
 
 /// Runs a local file in a temporary broker.
 pub(super) async fn test(command: Test, printer: &mut Printer) -> anyhow::Result<ExitCode> {
+    if let Some(path) = &command.processor {
+        return with_processor::test(&command, path, printer).await;
+    }
     let wasm = read(&command.module)?;
     let other = command.compare.as_deref().map(read).transpose()?;
     let request = command.input.with_lines()?;
+    let report = in_temporary_broker(async |client| {
+        let compare_with = match other {
+            Some(other) => Some(upload(client, NAME, other, true).await?.0.version),
+            None => None,
+        };
+        let (put, _) = upload(client, NAME, wasm, true).await?;
+        if put.worlds == [WorldWord::Stateful] {
+            return Err(Usage(NEEDS_PROCESSOR.to_owned()).into());
+        }
+        let version = Some(put.version);
+        Ok(client.dry_run_module(NAME, &DryRunModule { version, compare_with, ..request }).await?)
+    });
+    print(&report.await?, printer)
+}
+
+/// Starts a broker for some requests, and deletes it.
+async fn in_temporary_broker<T>(requests: impl AsyncFnOnce(&Client) -> anyhow::Result<T>) -> anyhow::Result<T> {
     let dir = tempfile::tempdir().context("cannot create a temporary directory")?;
     let listen = "127.0.0.1:0".parse().expect("an address");
     let server = ServerOptions { listen, ..ServerOptions::default() };
@@ -102,19 +140,13 @@ pub(super) async fn test(command: Test, printer: &mut Printer) -> anyhow::Result
     options.engine.watermarks = levada_node::Watermarks::OFF;
     let limits = host::Limits { is_for_dry_runs: true, ..host::Limits::default() };
     let mut server = levada_node::start_with_modules(options, move |data_dir| host::open(data_dir, &limits)).await?;
-    let report = async {
+    let result = async {
         server.opened().await?;
-        let client = Client::new(&format!("http://{}", server.address()))?;
-        let compare_with = match other {
-            Some(other) => Some(upload(&client, NAME, other, true).await?.0.version),
-            None => None,
-        };
-        let version = Some(upload(&client, NAME, wasm, true).await?.0.version);
-        anyhow::Ok(client.dry_run_module(NAME, &DryRunModule { version, compare_with, ..request }).await?)
+        requests(&Client::new(&format!("http://{}", server.address()))?).await
     };
-    let report = report.await;
+    let result = result.await;
     server.shutdown().await?;
-    print(&report?, printer)
+    result
 }
 
 /// Runs an uploaded version on a broker.
@@ -124,7 +156,7 @@ pub(super) async fn run(command: DryRun, client: &Client, printer: &mut Printer)
             topic: Some(topic),
             from: Some(command.from),
             max_records: command.max,
-            ..command.input.without_lines()
+            ..command.input.without_lines()?
         },
         None => command.input.with_lines()?,
     };
@@ -134,11 +166,14 @@ pub(super) async fn run(command: DryRun, client: &Client, printer: &mut Printer)
 
 impl InputArgs {
     /// The request without records.
-    fn without_lines(self) -> DryRunModule {
-        DryRunModule {
-            world: self.world,
+    fn without_lines(&self) -> Result<DryRunModule, Usage> {
+        if self.world == Some(WorldWord::Stateful) {
+            return Err(Usage(NEEDS_PROCESSOR.to_owned()));
+        }
+        Ok(DryRunModule {
+            world: self.world.unwrap_or(WorldWord::Transform),
             version: None,
-            config: Some(self.config),
+            config: self.config.clone(),
             records: None,
             members: None,
             topics: None,
@@ -147,13 +182,14 @@ impl InputArgs {
             max_records: None,
             partition_count: self.partitions,
             compare_with: None,
-        }
+        })
     }
 
     /// The request with the input lines.
-    fn with_lines(self) -> anyhow::Result<DryRunModule> {
-        let Input { records, members, topics } = read_input(&self)?;
-        Ok(DryRunModule { records, members, topics, ..self.without_lines() })
+    fn with_lines(&self) -> anyhow::Result<DryRunModule> {
+        let request = self.without_lines()?;
+        let Input { records, members, topics } = read_input(self)?;
+        Ok(DryRunModule { records, members, topics, ..request })
     }
 }
 
@@ -168,31 +204,19 @@ struct Input {
 }
 
 fn read_input(args: &InputArgs) -> anyhow::Result<Input> {
-    if args.world == WorldWord::Assignor {
+    if args.world == Some(WorldWord::Assignor) {
         return parse_json(&read_text(args.records.path())?).map_err(|error| {
             let expected = "an assignor needs the input {\"members\":[…],\"topics\":[…]}";
             Usage(format!("{expected}: {error}")).into()
         });
     }
-    let records = read_records(&args.records)?;
+    let (lines, notes) = args.records.read_all(args.records.open()?)?;
+    notes.into_iter().for_each(note);
+    let records: Vec<_> = lines.into_iter().map(|(_, record)| record).collect();
     if records.is_empty() {
         return Err(Usage("no records in the input".to_owned()).into());
     }
     Ok(Input { records: Some(to_raw_value(&records)?), ..Input::default() })
-}
-
-/// All records of the input. An invalid line is an error.
-fn read_records(args: &RecordArgs) -> anyhow::Result<Vec<NewRecord>> {
-    let (mut records, mut invalid) = (Vec::new(), None);
-    args.read(args.open()?, |item| {
-        match item {
-            Item::Line(_, Ok(record)) => records.push(record),
-            Item::Line(number, Err(reason)) => invalid = Some(anyhow!("line {number}: {reason}")),
-            Item::Note(text) => note(text),
-        }
-        invalid.is_none()
-    })?;
-    invalid.map_or(Ok(records), Err)
 }
 
 /// Prints a report, and returns the exit code.
@@ -265,11 +289,6 @@ fn output_text(output: &DryRunOutput) -> String {
 }
 
 fn world(text: &str) -> Result<WorldWord, String> {
-    match WorldWord::ALL.into_iter().find(|world| world.as_str() == text) {
-        Some(WorldWord::Stateful) => Err("a stateful module runs only in a processor, which has its keys and its clock; use \
-                                          `levada module test MODULE.wasm --processor DOCUMENT.json`, or `levada processor dry-run`"
-            .to_owned()),
-        Some(world) => Ok(world),
-        None => Err("expected transform, partitioner, assignor or aggregator".to_owned()),
-    }
+    let found = WorldWord::ALL.into_iter().find(|world| world.as_str() == text);
+    found.ok_or_else(|| "expected transform, partitioner, assignor, aggregator or stateful".to_owned())
 }

@@ -1,7 +1,7 @@
 //! `levada processor state`, `explain` and `logs`.
 
 use clap::Args;
-use levada_api::WindowExplanation;
+use levada_api::{ProcessorDocument, StateEntry, WindowExplanation};
 use levada_client::{Client, StateQuery};
 use tokio::time::interval;
 
@@ -86,13 +86,8 @@ pub(super) async fn state(command: State, client: &Client, printer: &mut Printer
     if entries.is_empty() {
         return Ok(printer.list(&entries, "no entries")?);
     }
-    let rows = entries.iter().map(|entry| {
-        let start = entry.window_start.map_or_else(|| "-".to_owned(), |start| start.to_string());
-        let [from, to] = [entry.window_start, entry.window_end].map(|ms| ms.map_or_else(|| "-".to_owned(), time_text));
-        let value = one_line(entry.error.as_deref().unwrap_or(entry.value.get()).as_bytes());
-        [one_line(entry.key.as_bytes()), start, from, to, open_text(entry.open).to_owned(), value]
-    });
-    printer.list(&entries, table(["KEY", "WINDOW START", "FROM", "TO", "STATE", "VALUE"], rows))?;
+    let has_timers = printer.format() == Format::Text && is_stateful(&name, &entries, client).await;
+    printer.list(&entries, if has_timers { keys_table(&entries) } else { windows_table(&entries) })?;
     if query.cursor.is_some() {
         note(format!("there are more than {max} entries; select fewer, or raise --max"));
     }
@@ -144,6 +139,32 @@ pub(super) async fn logs(command: Logs, client: &Client, printer: &mut Printer) 
         }
         printer.flush()?;
     }
+}
+
+/// Whether these are the entries of a stateful module. Without timers, they look like those of a running aggregate.
+async fn is_stateful(name: &str, entries: &[StateEntry], client: &Client) -> bool {
+    if entries.iter().any(|entry| entry.timer.is_some()) {
+        return true;
+    }
+    let Ok(processor) = client.processor(name).await else { return false };
+    serde_json::from_str::<ProcessorDocument>(processor.document.get()).is_ok_and(|it| it.stateful.is_some())
+}
+
+fn keys_table(entries: &[StateEntry]) -> String {
+    let rows = entries.iter().map(|entry| {
+        [entry.key.clone(), entry.timer.map_or_else(|| "-".to_owned(), time_text), entry.value.get().to_owned()]
+    });
+    table(["KEY", "TIMER", "VALUE"], rows)
+}
+
+fn windows_table(entries: &[StateEntry]) -> String {
+    let rows = entries.iter().map(|entry| {
+        let start = entry.window_start.map_or_else(|| "-".to_owned(), |start| start.to_string());
+        let [from, to] = [entry.window_start, entry.window_end].map(|ms| ms.map_or_else(|| "-".to_owned(), time_text));
+        let value = one_line(entry.error.as_deref().unwrap_or(entry.value.get()).as_bytes());
+        [one_line(entry.key.as_bytes()), start, from, to, open_text(entry.open).to_owned(), value]
+    });
+    table(["KEY", "WINDOW START", "FROM", "TO", "STATE", "VALUE"], rows)
 }
 
 fn explanation_text(explained: &WindowExplanation) -> String {

@@ -1,5 +1,7 @@
 //! `levada module` and `levada processor` with the examples in Rust.
 
+mod with_processor;
+
 use std::path::PathBuf;
 
 use levada_examples::example;

@@ -16,7 +16,7 @@ use levada_threads::boxed;
 use crate::changes::statements::StatementChange;
 use crate::document::permissions::{authorize_put, check_inputs, check_sources, why_denied};
 use crate::document::wording::in_words_of;
-use crate::dry_runs::{CompareWith, Explanation, ProcessorDryRun, dry_run_processor, explain_window};
+use crate::dry_runs::{CompareWith, Explanation, ProcessorDryRun, Span, dry_run_processor, explain_window};
 use crate::error::ProcessorError;
 use crate::node_reports::LogName;
 use crate::service::ProcessorService;
@@ -273,7 +273,8 @@ impl ProcessorService {
         Ok(self.reports.log(who, LogName::Processor(name.clone()), from, lines_max).await?)
     }
 
-    /// Runs a document on stored records, and stores nothing. So `who` needs only to read its sources and modules.
+    /// Runs a document on stored records, and stores nothing. So `who` needs only to read its sources and modules. After
+    /// the last record, stream time moves to `until`.
     #[boxed]
     pub async fn dry_run_processor(
         &self,
@@ -281,6 +282,7 @@ impl ProcessorService {
         spec: ProcessorSpec,
         from: StartPosition,
         max_records: usize,
+        until: Option<Timestamp>,
         compare_with: Option<CompareWith>,
     ) -> Result<ProcessorDryRun, ProcessorError> {
         self.engine.check_login(who)?;
@@ -307,8 +309,15 @@ impl ProcessorService {
             })?;
         }
         let _slot = self.dry_runs.acquire(who).await.map_err(ProcessorError::busy)?;
-        let run =
-            dry_run_processor(&self.engine, self.slices(), who, &spec, from, max_records, compared.as_ref()).await?;
+        let run = dry_run_processor(
+            &self.engine,
+            self.slices(),
+            who,
+            &spec,
+            Span { from, max_records, until },
+            compared.as_ref(),
+        )
+        .await?;
         Ok(ProcessorDryRun {
             warning: join_warnings(self.updates_warning(&spec).into_iter().chain(run.warning)),
             ..run

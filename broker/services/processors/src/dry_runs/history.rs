@@ -20,15 +20,21 @@ pub(super) struct History {
     pub(super) batches: VecDeque<CallBatch>,
     /// The offset after them.
     pub(super) next: Offset,
+    /// Whether the last read has ended at a limit.
+    pub(super) is_cut: bool,
 }
 
 impl History {
     pub(super) fn new(topic: Arc<Topic>, partition: PartitionIndex, from: Offset) -> Self {
-        Self { topic, partition, batches: VecDeque::new(), next: from }
+        Self { topic, partition, batches: VecDeque::new(), next: from, is_cut: false }
     }
 
     pub(super) fn record_count(&self) -> usize {
         self.batches.iter().map(CallBatch::record_count).sum()
+    }
+
+    pub(super) fn size_bytes(&self) -> usize {
+        self.batches.iter().flat_map(|batch| &batch.sections).map(|section| section.records.len()).sum()
     }
 
     /// Reads committed records up to an offset, the end of the log, or one of the limits.
@@ -59,6 +65,7 @@ impl History {
             max_bytes = max_bytes.saturating_sub(batch.sections.iter().map(|section| section.records.len()).sum());
             self.batches.extend((!batch.sections.is_empty()).then_some(batch));
         }
+        self.is_cut = max_records == 0 || max_bytes == 0;
         Ok(())
     }
 }

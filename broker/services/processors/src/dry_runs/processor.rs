@@ -1,10 +1,13 @@
 //! Dry runs of processors' documents on stored records. They run [in memory](MemoryRun), as queries do. There are as many operators
 //! as a new processor has tasks, and they get the records in the order in which a regroup task writes them. So the same records are
-//! late. `idle_ms` closes no window here.
+//! late. `idle_ms` has no effect here, and the wall clock does not jump to the present: only records and `until` move stream time.
 
 use levada_engine::{EngineHandle, FetchError, ModuleUser};
 use levada_metadata::{ProcessorSpec, StartPosition};
-use levada_model::{Principal, limits};
+use levada_model::limits::{
+    DRY_RUN_BYTES_MAX, DRY_RUN_EVENTS_MAX, DRY_RUN_INSTRUCTIONS_MAX, DRY_RUN_RECORDS_MAX, DRY_RUN_STATE_BYTES_MAX,
+};
+use levada_model::{Principal, Timestamp};
 use levada_threads::run_blocking;
 
 use super::history::History;
@@ -12,17 +15,28 @@ use super::report::Report;
 use super::types::ProcessorDryRun;
 use crate::error::ProcessorError;
 use crate::in_memory::{DRY_RUN_MOMENT, MemoryRun, RunError, RunMode, RunStep};
+use crate::steps::findings::join_warnings;
 use crate::steps::slices::Slices;
 
-/// Runs a document that was checked, on the same number of records from each partition of its sources. A document to compare
-/// with gets the same records.
+const UNTIL_WITHOUT_EFFECT: &str = "stream time has no effect on this processor; remove until, which needs stateful, a window or a join \
+                                    of a stream";
+
+/// The part of the history that a dry run has.
+#[derive(Clone, Copy)]
+pub(crate) struct Span {
+    pub(crate) from: StartPosition,
+    pub(crate) max_records: usize,
+    /// The stream time at the end, unless the records are later.
+    pub(crate) until: Option<Timestamp>,
+}
+
+/// Runs a document that was checked. A document to compare with gets the same records.
 pub(crate) async fn dry_run_processor(
     engine: &EngineHandle,
     slices: &Slices,
     who: &Principal,
     spec: &ProcessorSpec,
-    from: StartPosition,
-    max_records: usize,
+    Span { from, max_records, until }: Span,
     compared: Option<&ProcessorSpec>,
 ) -> Result<ProcessorDryRun, ProcessorError> {
     let specs: Vec<_> = [spec].into_iter().chain(compared).collect();
@@ -30,14 +44,23 @@ pub(crate) async fn dry_run_processor(
     if specs.iter().any(|spec| spec.modules().next().is_some()) {
         user.check_quota()?;
     }
-    let (mut max_records, mut truncated) = (max_records.min(limits::DRY_RUN_RECORDS_MAX), false);
+    let (mut max_records, mut truncated) = (max_records.min(DRY_RUN_RECORDS_MAX), false);
     loop {
         let histories = read_sources(engine, who, &specs, from, max_records).await.map_err(fetch_error)?;
-        let report = run_document((engine, slices), user, spec, &histories).await?;
-        let Some(compared) = compared else { return Ok(report.result) };
-        let other = run_document((engine, slices), user, compared, &histories).await?;
+        let report = run_document((engine, slices), user, spec, &histories, until).await?;
+        let Some(compared) = compared else { return check_until(until, &[&report]).map(|()| report.result) };
+        let other = run_document((engine, slices), user, compared, &histories, until).await?;
+        check_until(until, &[&report, &other])?;
         if !report.result.truncated && !other.result.truncated {
             return Ok(ProcessorDryRun { truncated, ..run_blocking(move || report.compare(other)).await });
+        }
+        // Fewer records may cause as many timers, and each try would take as long.
+        if report.has_many_events || other.has_many_events {
+            let reason = format!(
+                "a comparison has at most {DRY_RUN_EVENTS_MAX} records and timers for each document; use an earlier until, or \
+                 fewer records"
+            );
+            return Err(ProcessorError::Document(vec![("/compare_with".to_owned(), reason)]));
         }
         // Runs that ended at different records would have differences that the documents do not have.
         (max_records, truncated) =
@@ -45,6 +68,14 @@ pub(crate) async fn dry_run_processor(
     }
 }
 
+fn check_until(until: Option<Timestamp>, reports: &[&Report]) -> Result<(), ProcessorError> {
+    if until.is_some() && !reports.iter().any(|report| report.has_stream_time) {
+        return Err(ProcessorError::Document(vec![("/until".to_owned(), UNTIL_WITHOUT_EFFECT.to_owned())]));
+    }
+    Ok(())
+}
+
+/// Reads all records if they are at most `max_records`, and otherwise the same number from each partition.
 async fn read_sources(
     engine: &EngineHandle,
     who: &Principal,
@@ -52,7 +83,7 @@ async fn read_sources(
     from: StartPosition,
     max_records: usize,
 ) -> Result<Vec<History>, FetchError> {
-    let mut histories: Vec<History> = Vec::new();
+    let (mut histories, mut ends): (Vec<History>, _) = (Vec::new(), Vec::new());
     for source in specs.iter().flat_map(|spec| &spec.sources) {
         if histories.iter().any(|history| *history.topic.name() == source.topic) {
             continue;
@@ -61,12 +92,23 @@ async fn read_sources(
         for partition in topic.state_full().partitions() {
             let from = engine.resolve_position(&topic, partition, from).await?;
             histories.push(History::new(topic.clone(), partition.index(), from));
+            ends.push(engine.resolve_position(&topic, partition, StartPosition::Latest).await?);
         }
     }
     let (count, mut left) = (histories.len(), max_records);
     for history in &mut histories {
-        history.read(engine, None, left.min(max_records.div_ceil(count)), limits::DRY_RUN_BYTES_MAX / count).await?;
+        history.read(engine, None, left.min(max_records.div_ceil(count)), DRY_RUN_BYTES_MAX / count).await?;
         left = left.saturating_sub(history.record_count());
+    }
+    let unread: u64 = histories.iter().zip(&ends).map(|(history, end)| end.0.saturating_sub(history.next.0)).sum();
+    let mut bytes_left = DRY_RUN_BYTES_MAX.saturating_sub(histories.iter().map(History::size_bytes).sum());
+    for (history, end) in histories.iter_mut().zip(ends) {
+        if history.next < end && unread <= left as u64 {
+            let bytes_before = history.size_bytes();
+            history.read(engine, Some(end), left, bytes_left).await?;
+            bytes_left = bytes_left.saturating_sub(history.size_bytes() - bytes_before);
+        }
+        history.is_cut &= history.next < end;
     }
     Ok(histories)
 }
@@ -76,11 +118,12 @@ async fn run_document(
     user: &ModuleUser,
     spec: &ProcessorSpec,
     histories: &[History],
+    until: Option<Timestamp>,
 ) -> Result<Report, ProcessorError> {
-    let own =
-        histories.iter().filter(|history| spec.sources.iter().any(|source| source.topic == *history.topic.name()));
-    let tasks = own.map(|history| history.topic.state().active_count).max().unwrap_or(1);
-    let mut run = MemoryRun::new(engine, slices, user, spec, RunMode::DryRun { tasks }).await?;
+    let own: Vec<_> = histories.iter().filter(|history| spec.source(history.topic.name()).is_some()).collect();
+    let tasks = own.iter().map(|history| history.topic.state().active_count).max().unwrap_or(1);
+    let present = until.map_or(engine.now(), |until| until.max(engine.now()));
+    let mut run = MemoryRun::new(engine, slices, user, spec, RunMode::DryRun { tasks, until, present }).await?;
     // For each input: the index of its history, and the records that the run has not taken.
     let mut inputs = Vec::new();
     for source in &spec.sources {
@@ -94,24 +137,55 @@ async fn run_document(
         }
     }
     run.begin_round(&|_| true);
-    let mut report = Report::default();
+    let (mut report, is_stateful) = (Report::new(spec, run.has_stream_time()), spec.stateful().is_some());
+    let mut ends_with = None;
     while !report.result.truncated {
         match run.advance().await {
-            Ok(RunStep::Needs { input, .. }) => run.push(input, inputs[input].1.pop_front()),
+            Ok(RunStep::Needs { input, .. }) => {
+                let (history, batch) = (&histories[inputs[input].0], inputs[input].1.pop_front());
+                // Later records of other partitions would fire timers that the unread records of this one may remove.
+                if is_stateful && own.len() > 1 && batch.is_none() && history.is_cut && !history.batches.is_empty() {
+                    ends_with = Some(history);
+                    run.end_inputs();
+                } else {
+                    run.push(input, batch);
+                }
+            }
             Ok(RunStep::Gave(records)) => {
-                report.add(records, &mut run.tally(), &|input| (inputs[input].0, histories[inputs[input].0].partition));
-                report.result.truncated |= run.state_bytes() > limits::DRY_RUN_STATE_BYTES_MAX
-                    || run.aggregator_instructions() > Some(limits::DRY_RUN_INSTRUCTIONS_MAX);
+                report.add(records, &mut run.tally(), &|input| (inputs[input].0, &histories[inputs[input].0]));
+                let stats = run.aggregator_stats().unwrap_or_default();
+                report.has_many_events = is_stateful && stats.records > DRY_RUN_EVENTS_MAX;
+                report.result.truncated |= report.has_many_events
+                    || run.state_bytes() > DRY_RUN_STATE_BYTES_MAX
+                    || stats.instructions > Some(DRY_RUN_INSTRUCTIONS_MAX);
             }
             Ok(RunStep::Ended) => break,
             Err(RunError::Processor(error)) => return Err(error),
             Err(RunError::TooLarge(_)) => unreachable!("a dry run lists such a record among those that failed"),
         }
     }
+    if is_stateful && !report.result.truncated {
+        report.result.state = Some(run.keys().await?);
+    }
+    run.modules().for_each(|(module, version)| report.add_log(&module.name, &**version));
     let counts = &run.tally().counts;
     (report.result.skipped, report.result.dropped_late) = (counts.skipped, counts.dropped_late);
-    report.result.warning = counts.warning(DRY_RUN_MOMENT.time);
+    let cut_warning = cut_warning(ends_with, own.iter().any(|history| history.is_cut) && until.is_some());
+    report.result.warning = join_warnings(cut_warning.into_iter().chain(counts.warning(DRY_RUN_MOMENT.time)));
     Ok(report)
+}
+
+/// What the records that a dry run has not read mean for its stream time.
+fn cut_warning(ends_with: Option<&History>, skips_to_until: bool) -> Option<String> {
+    let effect = if skips_to_until {
+        "until may fire timers or close windows that lack later records".to_owned()
+    } else {
+        let History { topic, partition, next, .. } = ends_with?;
+        format!("all partitions end at the time of offset {next} of {} partition {partition}", topic.name())
+    };
+    Some(format!(
+        "the sources have more records than the dry run reads, so {effect}: read more records, or begin later"
+    ))
 }
 
 fn fetch_error(error: FetchError) -> ProcessorError {

@@ -4,82 +4,127 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_api::DryRunFailure;
-use levada_extension::GroupWindow;
-use levada_model::{Offset, PartitionIndex, limits};
+use levada_extension::{GroupWindow, LogLevel, ModuleVersion};
+use levada_metadata::ProcessorSpec;
+use levada_model::{ModuleName, Offset, Timestamp, limits};
 
+use super::history::History;
 use super::types::{DryRunRow, ProcessorDryRun};
-use crate::in_memory::{Cause, SinkRecord, Tally};
+use crate::aggregation::emitted::output_topic;
+use crate::in_memory::{Cause, Failure, SinkRecord, Subject, Tally};
 
-/// The memory of a row or a failure without its bytes. Its other fields in a response are smaller.
+/// The memory of a row or a failure without its bytes.
 const ENTRY_BYTES: usize = size_of::<DryRunRow>() + size_of::<RowId>();
 
 /// The result of one document so far.
-#[derive(Default)]
 pub(super) struct Report {
     pub(super) result: ProcessorDryRun,
+    /// Whether stream time has an effect on the document.
+    pub(super) has_stream_time: bool,
+    /// Whether it has ended at [`limits::DRY_RUN_EVENTS_MAX`].
+    pub(super) has_many_events: bool,
+    spec: ProcessorSpec,
     /// One for each row.
     ids: Vec<RowId>,
     bytes: usize,
 }
 
-/// What makes the rows of two documents a pair.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+/// What makes the rows of two documents a pair. Rows of one record or timer are paired in their order.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum RowId {
-    /// The index of the history, the offset of the input, and the index among its outputs.
-    Output(usize, Offset, usize),
+    /// The index of the history, and the offset of the input.
+    Output(usize, Offset),
+    /// The time of the row, and the key of its timer.
+    Timer(Timestamp, Arc<str>),
     Window(Arc<str>, Option<GroupWindow>),
 }
 
 impl Report {
-    /// Adds what a run has given last. `source_of` returns the index of an input's history, and its partition.
-    pub(super) fn add(
+    pub(super) fn new(spec: &ProcessorSpec, has_stream_time: bool) -> Self {
+        Self {
+            result: ProcessorDryRun::default(),
+            has_stream_time,
+            has_many_events: false,
+            spec: spec.clone(),
+            ids: Vec::new(),
+            bytes: 0,
+        }
+    }
+
+    /// Adds what a run has given last. `history_of` returns the history of an input, after its index.
+    pub(super) fn add<'a>(
         &mut self,
         records: Vec<SinkRecord>,
         tally: &mut Tally,
-        source_of: &dyn Fn(usize) -> (usize, PartitionIndex),
+        history_of: &dyn Fn(usize) -> (usize, &'a History),
     ) {
         let trace = tally.trace.as_mut().expect("a dry run has a trace");
-        for (place, reason) in trace.failures.drain(..) {
-            if self.fits(reason.len()) {
-                let (_, partition) = source_of(place.input);
-                self.result.failed.push(DryRunFailure { partition: partition.0, offset: place.offset.0, reason });
+        for Failure { place, key, timer, reason } in trace.failures.drain(..) {
+            if self.fits(reason.len() + key.as_ref().map_or(0, String::len)) {
+                let (_, History { topic, partition, .. }) = history_of(place.input);
+                let (topic, partition, offset) = (topic.name().to_string(), partition.0, place.offset.0);
+                let timer = timer.map(|timer| timer.0);
+                self.result.failed.push(DryRunFailure { topic, partition, offset, key, timer, reason });
             }
         }
-        for ((_, timestamp, record), Cause { place, window }) in records.into_iter().zip(trace.causes.drain(..)) {
-            let (history, partition) = source_of(place.input);
-            let id = match (window, self.ids.last()) {
-                (Some((key, window)), _) => RowId::Window(key, window),
-                (None, Some(RowId::Output(last, offset, number))) if (*last, *offset) == (history, place.offset) => {
-                    RowId::Output(history, place.offset, number + 1)
-                }
-                (None, _) => RowId::Output(history, place.offset, 0),
+        for ((_, timestamp, record), Cause { place, subject, output }) in
+            records.into_iter().zip(trace.causes.drain(..))
+        {
+            let (index, history) = history_of(place.input);
+            let (id, key_bytes) = match subject {
+                Subject::Record => (RowId::Output(index, place.offset), 0),
+                Subject::Timer(key) => (RowId::Timer(timestamp, key.clone()), key.len()),
+                Subject::Window(key, window) => (RowId::Window(key, window), 0),
             };
-            if self.fits(record.size_bytes()) {
+            if self.fits(record.size_bytes() + key_bytes) {
+                let topic = output_topic(&self.spec, output).clone();
                 self.ids.push(id);
-                self.result.rows.push((partition, place.offset, timestamp, record));
+                let (partition, offset) = (history.partition, place.offset);
+                self.result.rows.push(DryRunRow { topic, partition, offset, timestamp, record });
             }
         }
         self.result.records_in = trace.records_in;
         self.result.truncated |= trace.output_bytes > limits::DRY_RUN_OUTPUT_BYTES_MAX;
     }
 
-    /// The result with only the rows whose timestamp or record differs in `other`.
+    /// Adds the log of a module. It is kept also after a limit, because it may show why the limit was reached.
+    pub(super) fn add_log(&mut self, module: &ModuleName, version: &dyn ModuleVersion) {
+        let logs = &mut self.result.logs;
+        let page = version.logs(0, limits::MODULE_LOG_LINES_MAX);
+        if page.dropped > 0 {
+            let missing = format!("{} lines are missing, because a dry run keeps only the last ones", page.dropped);
+            logs.push((module.clone(), LogLevel::Warn, missing));
+        }
+        logs.extend(page.lines.into_iter().map(|line| (module.clone(), line.level, line.message)));
+    }
+
+    /// The result with only the rows whose timestamp, record or output differs in `other`. The sinks may be different topics.
     pub(super) fn compare(mut self, mut other: Self) -> ProcessorDryRun {
-        let mut pairs: BTreeMap<RowId, [Option<DryRunRow>; 2]> = BTreeMap::new();
+        let mut pairs: BTreeMap<(RowId, usize), [Option<DryRunRow>; 2]> = BTreeMap::new();
         for (side, report) in [&mut self, &mut other].into_iter().enumerate() {
+            let mut counts: BTreeMap<RowId, usize> = BTreeMap::new();
             for (id, row) in report.ids.drain(..).zip(report.result.rows.drain(..)) {
-                // The last row of a window counts. After a tombstone, the window does not exist.
-                let exists = row.3.value.is_some() || matches!(id, RowId::Output(..));
-                pairs.entry(id).or_default()[side] = exists.then_some(row);
+                if matches!(id, RowId::Window(..)) {
+                    // The last row of a window counts. After a tombstone, the window does not exist.
+                    pairs.entry((id, 0)).or_default()[side] = row.record.value.is_some().then_some(row);
+                } else {
+                    let count = counts.entry(id.clone()).or_default();
+                    pairs.entry((id, *count)).or_default()[side] = Some(row);
+                    *count += 1;
+                }
             }
         }
-        pairs.retain(|_, pair| {
-            let [own, other] =
-                pair.each_ref().map(|row| row.as_ref().map(|(_, _, timestamp, record)| (timestamp, record)));
-            own != other
+        pairs.retain(|_, pair| match pair {
+            [Some(own), Some(theirs)] => {
+                let is_same_topic =
+                    own.topic == theirs.topic || (own.topic == self.spec.sink && theirs.topic == other.spec.sink);
+                !is_same_topic || own.timestamp != theirs.timestamp || own.record != theirs.record
+            }
+            [own, theirs] => own.is_some() || theirs.is_some(),
         });
         let rows = pairs.values().filter_map(|[own, _]| own.clone()).collect();
-        ProcessorDryRun { rows, differences: Some(pairs.into_values().map(Into::into).collect()), ..self.result }
+        let differences = Some(pairs.into_values().map(Into::into).collect());
+        ProcessorDryRun { rows, differences, state: None, ..self.result }
     }
 
     fn fits(&mut self, bytes: usize) -> bool {

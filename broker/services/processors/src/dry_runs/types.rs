@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_api::{DryRunFailure, ExplainedRecord};
-use levada_extension::{LogLine, ModuleCallError, ModuleWorld, Verdict};
+use levada_extension::{LogLevel, LogLine, ModuleCallError, ModuleWorld, Verdict};
 use levada_metadata::{ProcessorSpec, StartPosition};
 use levada_model::{
     InstanceId, MemberId, ModuleDigest, ModuleName, Offset, PartitionIndex, ProcessorName, Record, Timestamp, TopicName,
@@ -146,9 +146,9 @@ pub enum DryRunOutput {
 /// The result of a dry run of a processor.
 #[derive(Clone, Debug, Default)]
 pub struct ProcessorDryRun {
-    /// The records that the sink would get. In a comparison, only those that differ.
+    /// The records that the sink and the outputs would get. In a comparison, only those that differ.
     pub rows: Vec<DryRunRow>,
-    /// Records that failed.
+    /// Records and timers that failed.
     pub failed: Vec<DryRunFailure>,
     /// Records that were read.
     pub records_in: u64,
@@ -162,10 +162,26 @@ pub struct ProcessorDryRun {
     pub differences: Option<Vec<(Option<DryRunRow>, Option<DryRunRow>)>>,
     /// Whether the dry run ended at a limit.
     pub truncated: bool,
+    /// The keys of a stateful module at the end; none in a comparison, and after a limit.
+    pub state: Option<Vec<StateEntry>>,
+    /// The last lines of each module.
+    pub logs: Vec<(ModuleName, LogLevel, String)>,
 }
 
-/// A record for the sink, after the partition and offset of the input that caused it.
-pub type DryRunRow = (PartitionIndex, Offset, Timestamp, Record);
+/// A record that a processor would write.
+#[derive(Clone, Debug, PartialEq)]
+pub struct DryRunRow {
+    /// The sink, or an output.
+    pub topic: TopicName,
+    /// That of the input that caused it. A timer and a closed window have the last input that was read.
+    pub partition: PartitionIndex,
+    /// The offset of that input.
+    pub offset: Offset,
+    /// Its own time.
+    pub timestamp: Timestamp,
+    /// The record.
+    pub record: Record,
+}
 
 /// The other document in a dry run of a processor.
 #[derive(Clone, Debug)]

@@ -4,16 +4,20 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use levada_extension::{Aggregator, CallBatch, ModuleCallError, Moment};
+use levada_extension::{Aggregator, CallBatch, ModuleCallError, Moment, SectionWriter};
 use levada_model::{Offset, PartitionIndex, Timestamp, limits};
 use levada_sql::{Faults, SqlAggregator};
-use levada_streams::{Calls, JoinOptions, JoinShape, Operator, OperatorOptions, Outcome, ProcessError, Row, Windows};
+use levada_streams::{
+    Calls, JoinOptions, JoinShape, Operator, OperatorOptions, Outcome, ProcessError, Row, Search, StateEntry,
+    StateQuery, Windows,
+};
 use tokio::time::Instant;
 
 use super::groups::Groups;
-use super::tally::{Cause, Place, Tally};
+use super::tally::{Cause, Place, Subject, Tally};
 use super::{RunError, RunMode};
 use crate::aggregation::aggregator::LoadedAggregator;
+use crate::aggregation::emitted::complete_record;
 use crate::aggregation::merge::{Queue, merge_by_time};
 use crate::aggregation::{Aggregation, idle_wait};
 use crate::error::ProcessorError;
@@ -23,7 +27,7 @@ use crate::steps::outcome::{BatchOutcome, Output, Rejection};
 use crate::steps::regrouped::partition_of;
 use crate::steps::slices::{SLICE, SliceSize};
 use crate::tasks::regroup::time_hold::{HOLD, STEP};
-use crate::tasks::window::output::describe_window;
+use crate::tasks::window::output::{describe_timer, describe_window};
 
 /// All that the jobs of an operator work on.
 pub(super) struct State {
@@ -148,6 +152,10 @@ impl State {
         (queue.outputs, queue.next) = (Arc::new(outputs), 0);
     }
 
+    pub(super) fn clear_queues(&mut self) {
+        (0..self.queues.len()).for_each(|input| self.add_outputs(input, Vec::new(), false));
+    }
+
     /// Whether a job has something to do without a merge.
     pub(super) fn has_work(&self) -> bool {
         self.merged.used < self.merged.outputs.len()
@@ -197,6 +205,9 @@ impl State {
             let pending = self.mixed.iter().flat_map(|mixed| [&mixed.of_writers, &mixed.of_stage]);
             let limit = pending.map(|rows| rows.limit(time)).fold(time, Timestamp::min);
             self.operators.values_mut().for_each(|operator| operator.release_time(limit));
+        }
+        if let RunMode::DryRun { until: Some(until), .. } = self.mode {
+            self.operators.values_mut().for_each(|operator| operator.advance_to(until));
         }
         let Some(operator) = self.operators.values_mut().next() else { return };
         if finishes {
@@ -266,6 +277,20 @@ impl State {
         Ok(results)
     }
 
+    /// The keys of a stateful module in all tasks, in order.
+    pub(super) fn keys(&mut self, calls: Calls<'_>) -> Result<Vec<StateEntry>, ModuleCallError> {
+        let (query, mut keys) = (StateQuery { limit: usize::MAX, ..StateQuery::default() }, Vec::new());
+        for operator in self.operators.values_mut() {
+            // Keys may have expired since the last event.
+            operator.commit_in_memory();
+            let mut search = Search::new(query.clone());
+            while !search.step(operator, calls)? {}
+            keys.extend(search.finish());
+        }
+        query.keep_first(&mut keys);
+        Ok(keys)
+    }
+
     fn merge(&mut self) {
         let aheads: Vec<_> = self.queues.iter().map(|queue| queue.ahead_ms).collect();
         merge_by_time(&mut self.queues, &mut |input, outputs| self.merged.add(input, outputs, aheads[input]));
@@ -289,10 +314,14 @@ impl State {
         Ok(outcome)
     }
 
-    fn process(&mut self, calls: Calls<'_>, rows_max: usize, tally: &mut Tally) -> Result<Outcome, RunError> {
+    fn process(&mut self, mut calls: Calls<'_>, rows_max: usize, tally: &mut Tally) -> Result<Outcome, RunError> {
         let (merged, is_bounded) = (&self.merged, self.is_bounded());
-        let (count, rows_max) =
-            if tally.trace.is_some() { (1, limits::WINDOWS_PER_RECORD_MAX) } else { (self.size.0, rows_max) };
+        let (count, rows_max) = match tally.trace {
+            // With several timers in a call, their order would depend on the CPU time of the module.
+            Some(_) if self.aggregation.is_stateful() => (1, 1),
+            Some(_) => (1, limits::WINDOWS_PER_RECORD_MAX),
+            None => (self.size.0, rows_max),
+        };
         let with_backlog = self.task_with_backlog();
         let count = if with_backlog.is_some() { 0 } else { count.min(merged.outputs.len() - merged.used) };
         let outputs = &merged.outputs[merged.used..][..count];
@@ -305,6 +334,9 @@ impl State {
             // A module that is no function of SQL may read where its record is stored.
             record.offset = if self.aggregation.is_sql() { record.offset } else { place.offset };
         }
+        if let RunMode::DryRun { present, .. } = self.mode {
+            self.aggregation.limit_to_present(&mut records, present);
+        }
         let task = with_backlog.unwrap_or_else(|| self.task_of(&outputs[0]));
         let operator = self.operators.entry(task).or_insert_with(|| match is_bounded {
             true => Operator::bounded(self.aggregation.operator, self.merges),
@@ -313,11 +345,18 @@ impl State {
         operator.set_plan_rows_max(rows_max);
         // It has no change log that an older node could read.
         operator.allow_entries();
+        // A module that sets its timers by its own clock must see the time of the history.
+        if self.aggregation.is_stateful() {
+            let times = records.iter().map(|record| record.advances_to).chain(operator.stream_time());
+            calls.moment.time = times.fold(calls.moment.time, Timestamp::max);
+        }
         let outcome = match operator.process(calls, &records) {
             Ok(outcome) => outcome,
             Err(ProcessError::Unavailable(error)) => return Err(ProcessorError::busy(error).into()),
             Err(ProcessError::Record(error)) => {
-                tally.reject(merged.last, &rejection(&self.aggregation, &error, error.to_string()))?;
+                let (key, rejection) =
+                    (records.first().map(|it| it.group), rejection(&self.aggregation, &error, error.to_string()));
+                tally.reject_of_key(merged.last, key, None, &rejection)?;
                 // A record can be skipped, but a backlog cannot.
                 if with_backlog.is_some() {
                     let reason = format!("closed windows cannot give their rows: {error}");
@@ -347,7 +386,7 @@ impl State {
             OperatorOptions::Join(JoinOptions { shape: JoinShape::ForeignKey, .. })
         );
         match self.mode {
-            RunMode::DryRun { tasks } if !has_one_task => partition_of(&output.group, tasks),
+            RunMode::DryRun { tasks, .. } if !has_one_task => partition_of(&output.group, tasks),
             _ => PartitionIndex(0),
         }
     }
@@ -405,23 +444,36 @@ impl State {
         tally: &mut Tally,
         (batch, causes): &mut Results,
     ) -> Result<(), RunError> {
-        for mut section in self.aggregation.results(outcome, calls).sections {
-            section.base_offset = section.base_offset.advance(causes.len() as u64);
-            batch.sections.push(section);
-        }
-        let last = self.merged.last;
+        let (last, mut sections) = (self.merged.last, self.aggregation.results(outcome, calls).sections);
+        let first_cause = causes.len() as u64;
         for row in &outcome.rows {
-            causes
-                .push(Cause { place: last, window: tally.trace.as_ref().map(|_| (Arc::from(&*row.key), row.window)) });
+            let subject =
+                if tally.trace.is_some() { Subject::Window(Arc::from(&*row.key), row.window) } else { Subject::Record };
+            causes.push(Cause { subject, ..Cause::of_record(last) });
         }
         let places =
             outcome.pairs.iter().map(|pair| pair.record.map_or(last, |index| self.merged.origins[first + index].0));
-        causes.extend(places.map(|place| Cause { place, window: None }));
+        causes.extend(places.map(Cause::of_record));
+        let mut emitted = SectionWriter::default();
+        for (index, emission) in (0..).zip(&outcome.emitted) {
+            let (timestamp, record) = complete_record(emission, &self.merged.outputs[first..]);
+            emitted.push(Offset(index), timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
+            let subject =
+                if emission.input.is_some() { Subject::Record } else { Subject::Timer(Arc::from(&*emission.key)) };
+            causes.push(Cause { place: last, subject, output: emission.output });
+        }
+        if !outcome.emitted.is_empty() {
+            sections.push(emitted.finish(calls.topic.clone(), calls.partition));
+        }
+        for mut section in sections {
+            section.base_offset = section.base_offset.advance(first_cause);
+            batch.sections.push(section);
+        }
         for (row, error) in &outcome.failed {
-            tally.reject(
-                last,
-                &rejection(&self.aggregation, error, format!("{} failed: {error}", describe_window(row))),
-            )?;
+            let timer = self.aggregation.is_stateful().then_some(row.timestamp);
+            let subject = if timer.is_some() { describe_timer(row) } else { describe_window(row) };
+            let rejection = rejection(&self.aggregation, error, format!("{subject} failed: {error}"));
+            tally.reject_of_key(last, Some(&row.key), timer, &rejection)?;
         }
         Ok(())
     }

@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use levada_engine::{EngineHandle, ModuleUser};
-use levada_extension::CallBatch;
+use levada_extension::{CallBatch, ModuleVersion};
+use levada_model::ModuleRef;
 use levada_threads::run_blocking;
 
 use crate::error::ProcessorError;
@@ -38,6 +39,10 @@ impl Steps {
         let has_modules = pipeline.digests(&versions).next().is_some();
         let size = if has_modules { SliceSize::MAX } else { SliceSize::FIRST };
         Ok(Self { pipeline, versions, size, payer: (has_modules && !is_dry_run).then(|| user.clone()) })
+    }
+
+    pub(super) fn modules(&self) -> impl Iterator<Item = (&ModuleRef, &Arc<dyn ModuleVersion>)> {
+        self.pipeline.loaded(&self.versions)
     }
 
     pub(super) fn slice_records(&self) -> usize {

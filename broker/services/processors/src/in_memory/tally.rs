@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use levada_engine::RecordLocation;
 use levada_extension::GroupWindow;
-use levada_model::{Offset, PartitionIndex, TopicName};
+use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
 
 use super::RunError;
 use crate::steps::counts::Counts;
@@ -28,7 +28,7 @@ pub(crate) struct Tally {
 pub(crate) struct Trace {
     /// Of the records that the run gave last.
     pub(crate) causes: Vec<Cause>,
-    pub(crate) failures: Vec<(Place, String)>,
+    pub(crate) failures: Vec<Failure>,
     pub(crate) records_in: u64,
     /// The memory of all outputs of the steps.
     pub(crate) output_bytes: usize,
@@ -41,12 +41,38 @@ pub(crate) struct Place {
     pub(crate) offset: Offset,
 }
 
+/// A record or a timer that has failed. A timer has the place of the last record.
+pub(crate) struct Failure {
+    pub(crate) place: Place,
+    /// None for a failure in the steps.
+    pub(crate) key: Option<String>,
+    pub(crate) timer: Option<Timestamp>,
+    pub(crate) reason: String,
+}
+
 /// The record that has caused a result.
 #[derive(Clone)]
 pub(crate) struct Cause {
     pub(crate) place: Place,
-    /// In a dry run, the group and the window of an aggregate's row.
-    pub(crate) window: Option<(Arc<str>, Option<GroupWindow>)>,
+    pub(crate) subject: Subject,
+    /// The index of a stateful module's output; none for the sink.
+    pub(crate) output: Option<usize>,
+}
+
+/// What a result of a dry run is about. A query does not need to know.
+#[derive(Clone)]
+pub(crate) enum Subject {
+    Record,
+    /// The timer of this key.
+    Timer(Arc<str>),
+    /// The group and the window of an aggregate's row.
+    Window(Arc<str>, Option<GroupWindow>),
+}
+
+impl Cause {
+    pub(super) fn of_record(place: Place) -> Self {
+        Self { place, subject: Subject::Record, output: None }
+    }
 }
 
 impl Tally {
@@ -94,8 +120,24 @@ impl Tally {
     /// # Errors
     /// If a query is beyond a limit.
     pub(super) fn reject(&mut self, place: Place, rejection: &Rejection) -> Result<(), RunError> {
+        self.reject_of_key(place, None, None, rejection)
+    }
+
+    /// The same for a record, a window or a timer of a group key.
+    pub(super) fn reject_of_key(
+        &mut self,
+        place: Place,
+        key: Option<&str>,
+        timer: Option<Timestamp>,
+        rejection: &Rejection,
+    ) -> Result<(), RunError> {
         if let Some(trace) = &mut self.trace {
-            trace.failures.push((place, rejection.reason.clone()));
+            trace.failures.push(Failure {
+                place,
+                key: key.map(str::to_owned),
+                timer,
+                reason: rejection.reason.clone(),
+            });
             return Ok(());
         }
         let location = self.locate(place);

@@ -98,6 +98,14 @@ impl Pipeline {
         steps.map(|(step, version)| (step.index, step.extension.module(), version.describe().digest))
     }
 
+    /// The modules of the steps, each with its version.
+    pub(crate) fn loaded<'a>(
+        &'a self,
+        versions: &'a Versions,
+    ) -> impl Iterator<Item = (&'a ModuleRef, &'a Arc<dyn ModuleVersion>)> {
+        self.modules().map(|step| step.extension.module()).zip(&versions.steps)
+    }
+
     /// The active versions of the modules.
     ///
     /// # Errors

@@ -1,5 +1,7 @@
 //! Dry runs of processors.
 
+mod stateful;
+
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -18,7 +20,7 @@ fn rows(tried: &ProcessorDryRun) -> Vec<(u32, u64, String)> {
     let text = |record: &levada_model::Record| {
         String::from_utf8_lossy(record.value.as_deref().unwrap_or_default()).into_owned()
     };
-    tried.rows.iter().map(|(partition, offset, _, record)| (partition.0, offset.0, text(record))).collect()
+    tried.rows.iter().map(|row| (row.partition.0, row.offset.0, text(&row.record))).collect()
 }
 
 #[tokio::test]
@@ -31,7 +33,11 @@ async fn a_dry_run_returns_the_output_and_stores_nothing() {
     produce(&engine, "in", values.map(|value| to(0, value)).into()).await;
     produce(&engine, "in", vec![to(1, "c")]).await;
     let trial = async |start, max| {
-        engine.processors.dry_run_processor(&me(), spec(vec![transform("f")]), start, max, None).await.expect("tried")
+        engine
+            .processors
+            .dry_run_processor(&me(), spec(vec![transform("f")]), start, max, None, None)
+            .await
+            .expect("tried")
     };
     let tried = trial(StartPosition::Earliest, 100).await;
     let wanted = [(0, 0, "A"), (0, 2, "twice/1"), (0, 2, "twice/2"), (0, 5, "B"), (1, 0, "C")];
@@ -63,15 +69,15 @@ async fn a_dry_run_with_too_much_output_stops_and_reports_it() {
     let twice = vec![transform("f"); 3];
     let tried = engine
         .processors
-        .dry_run_processor(&me(), spec(twice), StartPosition::Earliest, 100, None)
+        .dry_run_processor(&me(), spec(twice), StartPosition::Earliest, 100, None, None)
         .await
         .expect("tried");
-    let bytes: usize = tried.rows.iter().map(|(.., record)| record.size_bytes()).sum();
+    let bytes: usize = tried.rows.iter().map(|row| row.record.size_bytes()).sum();
     assert!(tried.truncated);
     assert!(bytes > 16 << 20 && bytes <= levada_model::limits::DRY_RUN_OUTPUT_BYTES_MAX, "{bytes}");
     let few = engine
         .processors
-        .dry_run_processor(&me(), spec(vec![transform("f")]), StartPosition::Earliest, 2, None)
+        .dry_run_processor(&me(), spec(vec![transform("f")]), StartPosition::Earliest, 2, None, None)
         .await
         .expect("tried");
     assert_eq!((few.rows.len(), few.truncated), (4, false));
@@ -88,9 +94,9 @@ async fn two_dry_runs_work_at_once_while_many_wait_and_the_rest_are_rejected() {
     let mut runs = JoinSet::new();
     for _ in 0..2 + 64 + 1 {
         let (engine, spec) = (engine.clone(), spec(vec![transform("f")]));
-        runs.spawn(
-            async move { engine.processors.dry_run_processor(&me(), spec, StartPosition::Earliest, 1, None).await },
-        );
+        runs.spawn(async move {
+            engine.processors.dry_run_processor(&me(), spec, StartPosition::Earliest, 1, None, None).await
+        });
     }
     until("dry runs call the module", async || host.0.waiting.load(Ordering::SeqCst) >= 2).await;
     let rejected = timeout(Duration::from_secs(20), runs.join_next()).await;

@@ -12,7 +12,7 @@ async fn dry_run(node: &Node, query: &str) -> ProcessorDryRun {
     let text = node.rows(&format!("EXPLAIN {query}")).await[0]["document"].to_string();
     let document: ProcessorDocument = serde_json::from_str(&text).expect("a document");
     let spec = to_spec(&document, text).expect("it is valid");
-    node.processors.dry_run_processor(&me(), spec, StartPosition::Earliest, 100, None).await.expect("it runs")
+    node.processors.dry_run_processor(&me(), spec, StartPosition::Earliest, 100, None, None).await.expect("it runs")
 }
 
 #[test]
@@ -41,9 +41,10 @@ fn each_row_names_the_record_that_caused_it() {
         node.write("t", &[("a", r#"{"v":1}"#, 20), ("a", r#"{"v":2}"#, 40), ("b", r#"{"v":3}"#, 40)]).await;
         for (query, wanted) in cases {
             let tried = dry_run(&node, &format!("CREATE {query}")).await;
-            let rows = tried.rows.iter().map(|(_, offset, _, record)| {
-                (offset.0, str::from_utf8(record.value.as_deref().unwrap_or_default()).unwrap())
-            });
+            let rows = tried
+                .rows
+                .iter()
+                .map(|row| (row.offset.0, str::from_utf8(row.record.value.as_deref().unwrap_or_default()).unwrap()));
             assert_eq!(Vec::from_iter(rows), wanted, "{query}");
             assert_eq!(tried.records_in, if query.contains("JOIN t") { 6 } else { 3 }, "{query}");
             assert_eq!(tried.warning.is_some_and(|it| it.contains("division by zero")), query.contains('/'), "{query}");

@@ -60,12 +60,15 @@ fn a_dry_run_reads_as_the_caller_and_writes_nothing() {
             send(&node, &operator(), "in", value).await.expect("it is stored");
         }
         let (who, earliest) = (grant(&node, "a", "read topic in, read module m").await, StartPosition::Earliest);
-        let run = node.processors.dry_run_processor(&who, spec(vec![transform("m")]), earliest, 10, None).await;
+        let run = node.processors.dry_run_processor(&who, spec(vec![transform("m")]), earliest, 10, None, None).await;
         assert_eq!(run.expect("a dry run").records_in, 2);
         assert_eq!(stored(&node, "out").await, [""; 0]);
         assert!(node.describe_topic(&operator(), &name("in.dead-letter")).is_err());
         let theirs = levada_processors::ProcessorSpec { sources: vec![from("theirs", earliest)], ..spec(vec![]) };
-        assert_denied(node.processors.dry_run_processor(&who, theirs, earliest, 10, None).await, "read topic theirs");
+        assert_denied(
+            node.processors.dry_run_processor(&who, theirs, earliest, 10, None, None).await,
+            "read topic theirs",
+        );
     });
 }
 

@@ -59,8 +59,10 @@ fn validators_filters_and_dry_runs_share_the_module_time_of_their_caller() {
             DryRun { world, version: None, config: "{}".to_owned(), input, compare_with: None, partition_count: None };
         let run = node.processors.dry_run_module(&who, &named("m"), dry).await;
         assert!(matches!(run, Err(ModuleError::Fetch(FetchError::Quota(_)))));
-        let run =
-            node.processors.dry_run_processor(&who, spec(vec![transform("m")]), StartPosition::Earliest, 1, None).await;
+        let run = node
+            .processors
+            .dry_run_processor(&who, spec(vec![transform("m")]), StartPosition::Earliest, 1, None, None)
+            .await;
         assert!(matches!(run, Err(ProcessorError::Quota(_))));
 
         let start = TopicStart::From(StartPosition::Earliest);

@@ -1,7 +1,7 @@
 //! Converts the engine's types of processors for responses.
 
 use levada_api::{Processor, ProcessorFailure, ProcessorQuery, ProcessorState, RecordOut, Rendering};
-use levada_model::{Offset, PartitionIndex, Record, Timestamp, TimestampType};
+use levada_model::{Offset, PartitionIndex, Record, Timestamp, TimestampType, TopicName};
 use levada_processors::{ProcessorInfo, ProcessorService};
 use serde_json::value::RawValue;
 
@@ -22,7 +22,7 @@ pub(super) async fn processor(service: &ProcessorService, info: ProcessorInfo) -
                 offset: at.as_ref().map(|at| at.offset.0),
                 record: at.as_ref().and_then(|at| {
                     let (timestamp, record) = at.record.as_ref()?;
-                    Some(record_out(at.partition, at.offset, *timestamp, record))
+                    Some(record_out(None, at.partition, at.offset, *timestamp, record))
                 }),
             };
             (ProcessorState::Failed, Some(failure))
@@ -56,6 +56,7 @@ pub(super) async fn processor(service: &ProcessorService, info: ProcessorInfo) -
 
 /// A record in the form of a read.
 pub(super) fn record_out(
+    topic: Option<&TopicName>,
     partition: PartitionIndex,
     offset: Offset,
     timestamp: Timestamp,
@@ -63,7 +64,7 @@ pub(super) fn record_out(
 ) -> Box<RawValue> {
     let timestamp_type = TimestampType::CreateTime;
     let mut json = Vec::new();
-    let out = RecordOut { topic: None, partition, offset, timestamp, timestamp_type, record };
+    let out = RecordOut { topic, partition, offset, timestamp, timestamp_type, record };
     out.write_json(Rendering::default(), &mut json);
     raw_json(json)
 }

@@ -2,21 +2,23 @@
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use levada_api::{DryRunProcessor, Problem, ProcessorDryRun, RowDifference};
+use levada_api::{DryRunLogLine, DryRunProcessor, Problem, ProcessorDryRun, RowDifference};
 use levada_engine::StartPosition;
+use levada_model::ProcessorName;
 use levada_model::limits::{DRY_RUN_OUTPUT_BYTES_MAX, DRY_RUN_RECORDS_MAX};
-use levada_model::{Offset, PartitionIndex, ProcessorName, Record, Timestamp};
-use levada_processors::{CompareWith, START_RULE, named_start};
+use levada_processors::{CompareWith, DryRunRow, START_RULE, named_start};
 use levada_threads::{CpuWork, run_cpu_work};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::conversion::record_out;
 use super::document::{Document, DocumentBody, read, without_option_names};
+use super::queries::entry;
 use crate::problems::invalid_field;
 use crate::problems::processors::problem;
 use crate::request::{NoParams, ProcessorPath};
 use crate::response::{Json, ProblemResponse, ResponseMemory, to_line};
+use crate::routes::log_stream::log_level;
 use crate::routes::throttle::ReadQuota;
 use crate::state::{AppState, Caller, OpenProcessors};
 
@@ -28,8 +30,8 @@ const ENVELOPE_BYTES: usize = 256;
 /// Try a document
 ///
 /// Returns the records that the processor would write for stored records of its sources. Nothing is stored. The document may be
-/// another than the processor's, and the processor need not exist. An aggregate begins with an empty state. With `compare_with`, it
-/// returns the rows that differ: try `NAME@2` of a module against `active` before you activate it.
+/// another than the processor's, and the processor need not exist. An aggregate and a stateful module begin with an empty
+/// state. With `compare_with`, it returns the rows that differ: try `NAME@2` of a module against `active` before you activate it.
 #[utoipa::path(post, path = "/v1/processors/{processor}/dry-run", operation_id = "dry_run_processor", tag = "Processors",
     params(
         ("processor" = String, Path, description = "The name of a processor"),
@@ -49,7 +51,7 @@ pub(super) async fn dry_run(
     ReadQuota(throttle): ReadQuota,
     DocumentBody(document): DocumentBody,
 ) -> Result<Response, ProblemResponse> {
-    let Document { spec, from, max_records, compare_with, .. } = document;
+    let Document { spec, from, max_records, compare_with, until } = document;
     let compare_with = match compare_with {
         Some(json) => Some(run_cpu_work(CpuWork::Parse, json.get().len(), move || compared(&json, name)).await?),
         None => None,
@@ -59,9 +61,16 @@ pub(super) async fn dry_run(
     })?;
     let max_records = max_records.unwrap_or(RECORDS_DEFAULT).clamp(1, DRY_RUN_RECORDS_MAX as u64);
     let max_records = usize::try_from(max_records).expect("it is clamped to a small number");
-    let report = processors.dry_run_processor(&who, spec, from, max_records, compare_with).await.map_err(problem)?;
+    let report = processors.dry_run_processor(&who, spec, from, max_records, until, compare_with).await;
+    let report = report.map_err(problem)?;
     let others = report.differences.iter().flatten().filter_map(|(_, other)| other.as_ref());
-    let size = report.rows.iter().chain(others).map(|row| size_of_val(row) + row.3.size_bytes()).sum();
+    let rows = report.rows.iter().chain(others).map(|row| size_of_val(row) + row.record.size_bytes());
+    let keys = report
+        .state
+        .iter()
+        .flatten()
+        .map(|it| size_of_val(it) + it.key.len() + it.value.as_deref().map_or(0, <[u8]>::len));
+    let size = rows.chain(keys).chain(report.logs.iter().map(|(_, _, message)| message.len())).sum();
     // The engine has begun the next dry run, so the report counts as a response while it waits for a thread.
     let memory = ResponseMemory::reserve(&state.unread_responses().of(&who), size)?;
     let response = run_cpu_work(CpuWork::Parse, size, move || {
@@ -100,6 +109,13 @@ fn response(report: levada_processors::ProcessorDryRun) -> ProcessorDryRun {
         Some(pairs) => pairs.iter().filter_map(|pair| pair.row.clone()).collect(),
         None => report.rows.into_iter().map(row).take_while(|row| room.take(row)).collect(),
     };
+    let logs = report.logs.into_iter().map(|(module, level, message)| DryRunLogLine {
+        module: module.to_string(),
+        level: log_level(level),
+        message,
+    });
+    let logs = logs.take_while(|line| room.take(line)).collect();
+    let state = report.state.map(|keys| keys.into_iter().map(entry).take_while(|key| room.take(key)).collect());
     ProcessorDryRun {
         records_in: report.records_in,
         rows,
@@ -109,6 +125,8 @@ fn response(report: levada_processors::ProcessorDryRun) -> ProcessorDryRun {
         warning: report.warning,
         differences,
         truncated: report.truncated || room.is_exceeded(),
+        state: state.filter(|_| !room.is_exceeded()),
+        logs,
     }
 }
 
@@ -129,6 +147,6 @@ impl ResponseRoom {
     }
 }
 
-fn row((partition, offset, timestamp, record): (PartitionIndex, Offset, Timestamp, Record)) -> Box<RawValue> {
-    record_out(partition, offset, timestamp, &record)
+fn row(row: DryRunRow) -> Box<RawValue> {
+    record_out(Some(&row.topic), row.partition, row.offset, row.timestamp, &row.record)
 }

@@ -144,13 +144,13 @@ fn read_query(mut params: Params) -> Result<StateQuery, Problem> {
     Ok(query)
 }
 
-fn entry(entry: levada_processors::StateEntry) -> StateEntry {
+pub(super) fn entry(entry: levada_processors::StateEntry) -> StateEntry {
     StateEntry {
         key: entry.key.to_string(),
         window_start: entry.window.map(|window| window.start.0),
         window_end: entry.window.map(|window| window.end.0),
         value: json_or_null(entry.value),
-        timer: None,
+        timer: entry.timer.map(|timer| timer.0),
         open: entry.open,
         error: entry.error,
     }

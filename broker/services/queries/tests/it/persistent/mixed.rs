@@ -181,7 +181,8 @@ fn push_queries_and_dry_runs_count_a_history_and_new_records() {
         let mut document = count_by_day("final");
         (document["sources"], document["sink"]) = (json!([{"topic": "p"}]), json!({"topic": "out"}));
         let who = me();
-        let tried = node.processors.dry_run_processor(&who, spec(&document), StartPosition::Earliest, 4_000, None);
+        let tried =
+            node.processors.dry_run_processor(&who, spec(&document), StartPosition::Earliest, 4_000, None, None);
         let tried = tried.await.expect("it runs");
         assert_eq!((tried.rows.len(), tried.warning), (27, None));
     });

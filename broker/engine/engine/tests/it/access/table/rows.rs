@@ -197,9 +197,9 @@ fn processors() -> Vec<Row> {
         "read processor p, read topic in" => w.node.processors.explain_window(who, &called("p"), "k".to_owned(), None).await;
         "read processor p, read module m, read topic in" =>
             shows(w.node.processors.processor_logs(who, &called("p"), 0, 1).await, |page| page.lines.len() == 1);
-        "read topic in, read module m" => w.node.processors.dry_run_processor(who, counting(), EARLIEST, 10, None).await;
+        "read topic in, read module m" => w.node.processors.dry_run_processor(who, counting(), EARLIEST, 10, None, None).await;
         "read topic in, read processor p, read module m" =>
-            w.node.processors.dry_run_processor(who, spec(vec![]), EARLIEST, 10, Some(CompareWith::Active(called("p")))).await;
+            w.node.processors.dry_run_processor(who, spec(vec![]), EARLIEST, 10, None, Some(CompareWith::Active(called("p")))).await;
         "alter processor p, read topic in, read module m, write topic out" =>
             w.node.processors.put_processor(who, &called("p"), ProcessorSpec { commit_interval_ms: 3, ..counting() }).await;
         "alter processor p" => w.node.processors.pause_processor(who, &called("p"), true).await;
