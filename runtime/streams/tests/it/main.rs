@@ -12,4 +12,5 @@ mod rules;
 mod sliding;
 mod sql_aggregates;
 mod state_file;
+mod stateful;
 mod support;

@@ -54,6 +54,7 @@ impl Model {
             Windows::Hopping { .. } => end > close_time,
             Windows::Sliding { .. } => end >= close_time,
             Windows::Session { gap_ms } => end >= close_time - gap_ms,
+            Windows::Timers { .. } => unreachable!("stateful modules have their own model"),
         }
     }
 
@@ -70,6 +71,7 @@ impl Model {
             }
             Windows::Sliding { difference_ms } => self.add_to_sliding(event, difference_ms),
             Windows::Session { gap_ms } => self.add_to_session(event, gap_ms),
+            Windows::Timers { .. } => unreachable!("stateful modules have their own model"),
         };
         self.late.extend(is_late.then_some(index));
         let with_rows: Vec<_> = match self.options.emit {

@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use levada_extension::{Aggregator, CallBatch, Group, Groups, ModuleCallError, Moment, VisitEntry};
-use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
+use levada_model::{Offset, PartitionIndex, Record, Timestamp, TopicName};
 use levada_streams::{
     Calls, Changes, CommitReader, Emit, FileError, FileWriter, KeyedRecord, Operator, OperatorOptions, Outcome,
     RestoreError, Role, Row, Search, StateEntry, StateFile, StateQuery, WindowOptions, Windows,
@@ -194,6 +194,7 @@ impl Task {
             all.used += outcome.used;
             all.skipped += outcome.skipped;
             all.rows.extend(outcome.rows);
+            all.emitted.extend(outcome.emitted);
             all.failed.extend(outcome.failed);
             all.late.extend(outcome.late);
         }
@@ -365,7 +366,14 @@ pub(crate) fn with_roles(text: &str) -> Vec<KeyedRecord<'_>> {
 
 pub(crate) fn show_outcome(outcome: &Outcome) -> impl Iterator<Item = String> {
     let pairs = outcome.pairs.iter().map(|pair| show_pair(pair.key, pair.left, pair.right, pair.time.0));
-    outcome.rows.iter().map(show).chain(pairs)
+    let emitted = outcome.emitted.iter().map(|emission| {
+        let (_, record) = emission.record.clone().in_place_of(Timestamp(0), &Record::default());
+        format!("{} {}", &*emission.key, String::from_utf8_lossy(&record.value.unwrap_or_default()))
+    });
+    let timers = outcome.failed.iter().filter(|(row, _)| row.window.is_none()).map(|(row, _)| {
+        format!("{} failed {}:{}", &*row.key, row.timestamp, String::from_utf8_lossy(&row.accumulator))
+    });
+    outcome.rows.iter().map(show).chain(pairs).chain(emitted).chain(timers)
 }
 
 /// A pair as `KEY=LEFT,RIGHT@TIME`.
