@@ -44,6 +44,7 @@ def main():
     parser.add_argument("--parts", nargs="+", choices=PARTS, help="default: all; with --tls, one-node")
     parser.add_argument("--records", type=int, default=500_000, help="most records of 1 KiB in one load; a node needs three times this")
     parser.add_argument("--query-records", type=int, default=200_000, help="input records of a query in the part streams")
+    parser.add_argument("--queries", nargs="+", help="names of the queries of the part streams, such as dedupe; default: all")
     parser.add_argument("--keys", type=int, default=10_000_000, help="keys of the count in the part state, which has one turn")
     parser.add_argument("--state-bytes", type=int, default=256 << 20, help="memory for these keys, in Levada and in RocksDB")
     parser.add_argument("--seconds", type=float, default=1, help="longest time of one load")
@@ -97,7 +98,7 @@ def run_three_nodes(sandbox, options):
 def run_streams(sandbox, options):
     kafka, levada = Kafka(sandbox, BROKER_JVM, KAFKA_SETTINGS), Levada(sandbox, options.levada.resolve())
     both = Queries(sandbox, kafka, levada)
-    queries = both.load_orders(options.query_records)
+    queries = [query for query in both.load_orders(options.query_records) if not options.queries or query.name in options.queries]
     # The JVMs compile Kafka and Kafka Streams in a turn that does not count.
     for query in queries:
         both.in_kafka(query)

@@ -5,13 +5,15 @@ Plain loops check all rows.
 
 import json
 import random
+import subprocess
 import time
 import zlib
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from pathlib import Path
 from typing import NamedTuple
 
-from install import java_command
+from install import TARGET, java_command
 from processes import Kafka, Levada, Sandbox, cpu_seconds, run_steps, wait_for
 
 # The collector that needs the least CPU time.
@@ -19,6 +21,8 @@ STREAMS_JVM = ["-XX:+UseParallelGC", "-Xms1G", "-Xmx1G"]
 # A step with 10 million records can take many minutes.
 QUERY_TIMEOUT_S = 3_600
 CUSTOMERS, WINDOW_MS = 10_000, 300_000
+# How long `dedupe` remembers a key, as in StreamsQueries.java.
+TTL_MS = 10_000
 FIELDS = "customer STRING, shop STRING, time BIGINT, amount BIGINT"
 DECLARATIONS = f"""
 CREATE STREAM orders (id STRING, {FIELDS});
@@ -44,7 +48,11 @@ TUMBLING = {
     "window": {"tumbling": {"size_ms": WINDOW_MS}},
     "aggregate": {"count": {}},
 }
-DOCUMENTS = {"tumbling": TUMBLING, "count": {"sources": [{"topic": "visits"}], "aggregate": {"count": {}}}}
+DOCUMENTS = {
+    "tumbling": TUMBLING,
+    "count": {"sources": [{"topic": "visits"}], "aggregate": {"count": {}}},
+    "dedupe": {"sources": [{"topic": "repeats"}], "stateful": {"module": "dedupe", "ttl_ms": TTL_MS}},
+}
 
 
 class Order(NamedTuple):
@@ -86,8 +94,12 @@ class Queries:
         self._load("customers", ((first_ms, key, {"id": key, "name": name}) for key, name in names.items()))
         for topic, values in ("invoices", orders[: len(payments)]), ("payments", payments):
             self._load(topic, ((order.time, order.id, order._asdict()) for order in values))
+        repeats = with_repeats(orders)
+        self._load("repeats", ((order.time, order.id, order._asdict()) for order in repeats))
         self._run_levada("sql", lines=[DECLARATIONS])
-        return list(expect(orders, payments, names))
+        self._run_levada("module", "push", "dedupe", str(build_module("dedupe")), "--activate")
+        dedupe = Query("dedupe", "dedupe, with expiry", len(repeats), "id time", digest(first_of_each(repeats)))
+        return [*expect(orders, payments, names), dedupe]
 
     def load_visits(self, keys: int) -> Query:
         """The same for the part `state`. Java makes these records, because Python would take minutes."""
@@ -149,6 +161,27 @@ def new_orders(count: int, first_ms: int) -> list[Order]:
         Order(f"order-{number:08}", f"client-{pick(CUSTOMERS):05}", f"shop-{pick(100):02}", first_ms + number // 2, pick(100, 900))
         for number in range(count)
     ]
+
+
+def with_repeats(orders: list[Order]) -> list[Order]:
+    """Each fifth order gets the id of one of the 30,000 before it. Some of these have expired by then."""
+    pick = random.Random(len(orders)).randrange
+    return [order._replace(id=orders[pick(max(0, at - 30_000), at)].id) if at % 5 == 4 else order for at, order in enumerate(orders)]
+
+
+def first_of_each(orders: list[Order]) -> Iterator[tuple[str, int]]:
+    seen_at: dict[str, int] = {}
+    for order in orders:
+        if order.id not in seen_at or seen_at[order.id] + TTL_MS <= order.time:
+            seen_at[order.id] = order.time
+            yield order.id, order.time
+
+
+def build_module(name: str) -> Path:
+    """Builds an example of plugins/examples."""
+    words = ["cargo", "build", "--quiet", "--locked", "--profile", "module", "--target", "wasm32-unknown-unknown", "--package", name]
+    subprocess.run([*words, "--target-dir", TARGET / "modules"], cwd=Path(__file__).parent, check=True)
+    return TARGET / f"modules/wasm32-unknown-unknown/module/{name}.wasm"
 
 
 def expect(orders: list[Order], payments: list[Order], names: dict[str, str]) -> Iterator[Query]:

@@ -7,6 +7,7 @@
 //! another build of the program.
 
 pub(crate) mod cases;
+mod modules;
 mod sql;
 mod sql_latency;
 mod state;
@@ -19,7 +20,7 @@ type Case = fn(&Setting<'_>);
 
 pub(crate) fn run() {
     let (turns, records) = (number("LEVADA_BENCH_TURNS", 3), number("LEVADA_BENCH_RECORDS", 1_000_000));
-    let all: [(&str, Case); 17] = [
+    let all: [(&str, Case); 19] = [
         ("filter", cases::filter),
         ("tumbling", cases::tumbling),
         ("hopping", cases::hopping),
@@ -29,6 +30,8 @@ pub(crate) fn run() {
         ("restore", cases::restore),
         ("restore-large", |setting| cases::restore(&Setting { records: 10 * setting.records, turns: 1, ..*setting })),
         ("tasks", cases::tasks),
+        ("stateful", modules::stateful),
+        ("scripts", modules::scripts),
         ("sql-where", sql::select),
         ("sql-aggregate", sql::aggregate),
         ("sql-joins", sql::joins),

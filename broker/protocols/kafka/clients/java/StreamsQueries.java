@@ -19,7 +19,12 @@ import org.apache.kafka.streams.kstream.Materialized;
 import org.apache.kafka.streams.kstream.Produced;
 import org.apache.kafka.streams.kstream.StreamJoined;
 import org.apache.kafka.streams.kstream.TimeWindows;
+import org.apache.kafka.streams.processor.api.ContextualFixedKeyProcessor;
+import org.apache.kafka.streams.processor.api.FixedKeyProcessorContext;
+import org.apache.kafka.streams.processor.api.FixedKeyRecord;
 import org.apache.kafka.streams.state.RocksDBConfigSetter;
+import org.apache.kafka.streams.state.Stores;
+import org.apache.kafka.streams.state.WindowStore;
 import org.rocksdb.BlockBasedTableConfig;
 import org.rocksdb.Cache;
 import org.rocksdb.LRUCache;
@@ -37,6 +42,7 @@ public class StreamsQueries {
     private static final Serde<String> TEXT = Serdes.String();
     private static final Serde<Order> ORDER = json(Order.class);
     private static final Consumed<String, Order> ORDERS = Consumed.with(TEXT, ORDER);
+    private static final Duration TTL = Duration.ofSeconds(10);
     private static final Long MEMORY_BYTES = Long.getLong("rocksdb.memory.bytes");
 
     record Order(String id, String customer, String shop, long time, long amount) {}
@@ -69,6 +75,28 @@ public class StreamsQueries {
 
         @Override
         public void close(String store, Options options) {}
+    }
+
+    /** Passes the first record of each key, and parses no value. The window store forgets a key after the TTL. */
+    private static class Dedupe extends ContextualFixedKeyProcessor<String, byte[], byte[]> {
+        private WindowStore<String, Boolean> seen;
+
+        @Override
+        public void init(FixedKeyProcessorContext<String, byte[]> context) {
+            super.init(context);
+            seen = context.getStateStore("seen");
+        }
+
+        @Override
+        public void process(FixedKeyRecord<String, byte[]> record) {
+            try (var earlier = seen.fetch(record.key(), record.timestamp() - TTL.toMillis() + 1, record.timestamp())) {
+                if (earlier.hasNext()) {
+                    return;
+                }
+            }
+            seen.put(record.key(), true, record.timestamp());
+            context().forward(record);
+        }
     }
 
     public static void main(String[] arguments) throws InterruptedException, ExecutionException {
@@ -138,6 +166,11 @@ public class StreamsQueries {
                 .join(builder.table("payments", ORDERS), StreamsQueries::paid)
                 .toStream()
                 .to(sink, rows(Paid.class));
+            case "dedupe" -> builder
+                .addStateStore(Stores.windowStoreBuilder(Stores.persistentWindowStore("seen", TTL, TTL, false), TEXT, Serdes.Boolean()))
+                .stream("repeats", Consumed.with(TEXT, Serdes.ByteArray()))
+                .processValues(Dedupe::new, "seen")
+                .to(sink, Produced.with(TEXT, Serdes.ByteArray()));
             default -> throw new IllegalArgumentException("unknown query " + query);
         }
     }

@@ -39,6 +39,14 @@ pub(crate) struct Count {
     pub(crate) is_final: bool,
 }
 
+/// The times in which a customer has no order.
+pub(crate) struct Silences {
+    /// Those that a later order has ended.
+    pub(crate) ended: u64,
+    /// Those that last to the last order of all.
+    pub(crate) lasting: u64,
+}
+
 /// The orders with these numbers.
 pub(crate) fn values(ids: Range<u64>) -> Vec<String> {
     ids.map(|id| {
@@ -107,6 +115,16 @@ pub(crate) fn totals(values: &[String]) -> HashMap<&str, (u64, u64)> {
 /// The number of orders with an amount above 499: about half of them.
 pub(crate) fn filter(values: &[String]) -> u64 {
     values.iter().filter(|value| parse(value).amount > 499).count() as u64
+}
+
+/// Counts the silences that have at least this length.
+pub(crate) fn silences(values: &[String], length_ms: u64) -> Silences {
+    let (mut last_times, mut ended, mut now) = (HashMap::new(), 0, 0);
+    for order in values.iter().map(|value| parse(value)) {
+        now = order.time;
+        ended += u64::from(last_times.insert(order.customer, now).is_some_and(|last| now - last >= length_ms));
+    }
+    Silences { ended, lasting: last_times.values().filter(|last| now - **last >= length_ms).count() as u64 }
 }
 
 impl Count {

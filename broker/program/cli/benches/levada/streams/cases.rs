@@ -18,7 +18,8 @@ pub(crate) const MEMORY_BYTES: u64 = 8_000_000_000;
 /// After this time, a processor counts as stuck.
 const WAIT_MAX: Duration = Duration::from_secs(1_200);
 pub(crate) const REQUEST_RECORDS: usize = 50_000;
-const TUMBLING: Count = Count { key_field: "customer", size_ms: 300_000, advance_ms: 300_000, is_final: false };
+pub(super) const TUMBLING: Count =
+    Count { key_field: "customer", size_ms: 300_000, advance_ms: 300_000, is_final: false };
 const HOPPING: Count = Count { key_field: "shop", size_ms: 300_000, advance_ms: 5_000, is_final: false };
 
 /// What every measurement needs.
@@ -198,7 +199,7 @@ impl Loaded {
     }
 
     /// Runs a processor and a plain loop by turns, and prints a row. Returns the rate of the processor.
-    fn rate(&self, what: &str, document: &Value, plain: impl Fn(&[String]) -> u64) -> f64 {
+    pub(super) fn rate(&self, what: &str, document: &Value, plain: impl Fn(&[String]) -> u64) -> f64 {
         let Self { broker, values, .. } = self;
         let (mut cpu, mut wall, mut looped) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..self.turns {
@@ -250,7 +251,7 @@ pub(crate) fn store_batches(broker: &Broker, topic: &str, body: Vec<u8>) {
     broker.ask(Method::POST, &path, "application/vnd.levada.record-batch", body);
 }
 
-fn counting(Count { key_field, size_ms, advance_ms, is_final }: Count) -> Value {
+pub(super) fn counting(Count { key_field, size_ms, advance_ms, is_final }: Count) -> Value {
     let window = match size_ms == advance_ms {
         true => json!({ "tumbling": { "size_ms": size_ms } }),
         false => json!({ "hopping": { "size_ms": size_ms, "advance_ms": advance_ms } }),
@@ -306,6 +307,6 @@ pub(crate) fn total(processor: &Value, field: &str) -> u64 {
     processor["tasks"].as_array().expect("tasks").iter().filter_map(|task| task[field].as_u64()).sum()
 }
 
-fn ratio(what: &str, ratio: f64) {
+pub(super) fn ratio(what: &str, ratio: f64) {
     table::row(what, "", "", ratio);
 }
