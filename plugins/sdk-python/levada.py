@@ -18,6 +18,7 @@ All functions have these options:
 
 import contextlib
 import encodings
+import functools
 import glob
 import importlib
 import json
@@ -26,9 +27,9 @@ import pkgutil
 import struct
 import sys
 import traceback
-from collections.abc import Callable
-from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Any, NamedTuple, NoReturn
 
 LAYOUT_VERSION = 1
 
@@ -100,7 +101,7 @@ class Record:
     def value(self) -> Any:
         """The parsed value, or None if it is not JSON."""
         try:
-            return None if self.value_bytes is None else json.loads(self.value_bytes)
+            return None if self.value_bytes is None else _parse(self.value_bytes)
         except ValueError:
             return None
 
@@ -112,8 +113,31 @@ class Group:
     key: str
     window: Window | None
     call: Call
-    accumulators: list[bytes] = field(default_factory=list, repr=False)
-    places: list[int] = field(default_factory=list, repr=False)
+
+
+class _LazyMember:
+    """A member of an object that has only an `_index` in the list that `_read()` returns. Reading a layout takes longer than the
+    rest of an aggregator's call, and most aggregators need no more than the value of a record."""
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        self.name = name
+
+    def __get__(self, item: Any, owner: type) -> Any:
+        if item is None:
+            return self
+        member = getattr(item._read()[item._index], self.name)
+        setattr(item, self.name, member)
+        return member
+
+
+class _LazyRecord(Record):
+    __qualname__ = "Record"
+    topic, timestamp, key_bytes, value_bytes, headers, partition, offset, value = (_LazyMember() for _ in range(8))
+
+
+class _LazyGroup(Group):
+    __qualname__ = "Group"
+    key = _LazyMember()
 
 
 def filter(keep, **options):
@@ -176,51 +200,65 @@ def aggregator(zero, add, value, merge=None, remove=None, migrate=None, state_ve
     `migrate(from_version, accumulator, config)`."""
     Module, run = _create_module(state_version=state_version, **options)
 
-    def folded(step, groups, batch, each_record):
-        def answers(config):
-            records = _read_batch(batch)
-            for group in _read_groups(groups):
-                state = json.loads(group.accumulators[0]) if group.accumulators else zero(config)
-                for place in group.places:
-                    state = step(state, records[place], group, config)
-                    if each_record:
-                        yield state
-                if not each_record:
-                    yield state
+    def folded(step, groups, batch, each_record, config, accumulators=None, values="[]"):
+        write, texts = _json_writer(step), []
+        read, parsed = _read_batch(batch), _parse_values(values)
+        for group, states, places in _read_groups(groups, accumulators):
+            state = states[0] if states else zero(config)
+            for place in places:
+                record = _new(_LazyRecord)
+                record._read, record._index = read, place
+                if parsed and parsed[place] is not None:
+                    # A record may be in several groups, and a step may change its value. So only the first gets this one.
+                    record.value, parsed[place] = parsed[place], None
+                state = step(state, record, group, config)
+                if each_record:
+                    # At once, because the next step may change the same object.
+                    texts.append("".join(write(state, 0)))
+            if not each_record:
+                texts.append("".join(write(state, 0)))
+        return texts
 
-        return run(lambda config: _write_answers(answers(config), null=False))
+    def rows(groups, config, accumulators=None):
+        write = _json_writer(value, allow_nan=False)
+        found = [value(state, group, config) for group, state in _read_groups_of_result(groups, accumulators)]
+        return ["" if row is None else "".join(write(row, 0)) for row in found]
 
-    def answered(groups, answer, null=False):
-        return run(lambda config: _write_answers([answer(group, config) for group in _read_groups(groups)], null))
-
-    def merged(group, config):
-        parts = [json.loads(part) for part in group.accumulators]
-        for later in parts[1:]:
-            parts[0] = merge(parts[0], later, config)
-        return parts[0]
+    def converted(groups, convert, function):
+        write = _json_writer(function)
+        return _write_answers(["".join(write(convert(states), 0)) for _, states, _ in _read_groups(groups)])
 
     class Aggregator:
         def fold(self, groups, batch, each_record):
-            return folded(add, groups, batch, each_record)
+            return run(lambda config: _write_answers(folded(add, groups, batch, each_record, config)))
 
         def result(self, groups):
-            return answered(groups, lambda group, config: value(_state(group), group, config), null=True)
+            return run(lambda config: _write_answers(rows(groups, config)))
+
+        def fold_json(self, groups: bytes, batch: bytes, each_record: bool, accumulators: str, values: str) -> str:
+            return run(lambda config: "\n".join(folded(add, groups, batch, each_record, config, accumulators, values)))
+
+        def result_json(self, groups: bytes, accumulators: str) -> str:
+            return run(lambda config: "\n".join(rows(groups, config, accumulators)))
 
         def merge(self, groups):
+            def merged(states, config):
+                return functools.reduce(lambda state, later: merge(state, later, config), states)
+
             # With a call without groups, the broker asks whether the module can merge.
-            run(lambda config: _offered(merge))
-            return answered(groups, merged)
+            return run(lambda config: converted(groups, lambda states: merged(states, config), _offered(merge)))
 
         def subtract(self, groups, batch):
-            return folded(lambda *step: _offered(remove)(*step), groups, batch, False)
+            return run(lambda config: _write_answers(folded(remove or _unsupported, groups, batch, False, config)))
 
         def migrate(self, from_version, groups):
-            def migrated(group, config):
-                state = _state(group)
+            def migrated(state, config):
                 return state if from_version == state_version else _offered(migrate)(from_version, state, config)
 
-            return answered(groups, migrated)
+            return run(lambda config: converted(groups, lambda states: migrated(states[0], config), migrate))
 
+    # The faster world `aggregator-json-module` looks for a third export. Adding it here lets one file build for both worlds.
+    sys._getframe(1).f_globals.setdefault("AggregatorJson", Aggregator)
     return Module, Aggregator
 
 
@@ -399,8 +437,42 @@ def _offered(function):
     return function
 
 
-def _state(group):
-    return json.loads(group.accumulators[0])
+def _unsupported(*_: Any) -> NoReturn:
+    raise Unsupported
+
+
+_new = object.__new__
+_scan_json = json.JSONDecoder().scan_once
+
+
+def _parse(data: bytes) -> Any:
+    """As `json.loads`, which takes longer to reach its parser than the parser takes for a small value."""
+    try:
+        text = data.decode()
+        value, end = _scan_json(text, 0)
+        if end == len(text):
+            return value
+    except (ValueError, StopIteration):
+        pass
+    return json.loads(data)
+
+
+def _parse_values(values: str) -> list[Any]:
+    try:
+        return json.loads(values)
+    except (ValueError, RecursionError):
+        # One value is too deep, or has too long a number, which must not cost the others.
+        return []
+
+
+def _json_writer(function: Callable[..., Any], allow_nan: bool = True) -> Callable[[Any, int], Iterable[str]]:
+    """Returns the encoder that `json.dumps` would create for each value. It gets a result of `function` and 0, and returns pieces of
+    ASCII text. An accumulator may have an infinity, such as a minimum of no numbers."""
+
+    def reject(value: Any) -> NoReturn:
+        raise _InvalidResult(function, f"a value that JSON does not have: Object of type {type(value).__name__}")
+
+    return json.encoder.c_make_encoder({}, reject, json.encoder.encode_basestring_ascii, None, ":", ",", False, False, allow_nan)
 
 
 class _Reader:
@@ -428,16 +500,6 @@ class _Reader:
     def nullable(self, length):
         return None if length < 0 else self.take(length)
 
-    def varint(self):
-        number = shift = 0
-        while True:
-            byte = self.data[self.at]
-            self.at += 1
-            number |= (byte & 0x7F) << shift
-            shift += 7
-            if byte < 0x80:
-                return number >> 1 ^ -(number & 1)
-
 
 def _read_keys(data):
     reader = _Reader(data)
@@ -457,44 +519,110 @@ def _read_keys(data):
 
 
 def _read_batch(data):
+    """Returns a function that reads the records at its first call."""
     reader = _Reader(data)
-    _, sections, _, _ = reader.read("<3sIqQ")
-    return [record for _ in range(sections) for record in _read_section(reader)]
+    _, count, _, _ = reader.read("<3sIqQ")
+    sections = [_read_section(reader) for _ in range(count)]
+    return functools.cache(lambda: [record for section in sections for record in section()])
 
 
 def _read_section(reader):
-    base, base_time, partition, count, _, time_type, _, topic_length, _ = reader.read("<QqIIIBBH8s")
+    base, base_time, partition, count, size, time_type, _, topic_length, _ = reader.read("<QqIIIBBH8s")
     topic = reader.take(topic_length).decode()
-    for _ in range(count):
-        length = reader.varint()
-        end = reader.at + length
-        reader.at += 1
-        time_delta, offset = reader.varint(), base + reader.varint()
-        key, value = reader.nullable(reader.varint()), reader.nullable(reader.varint())
-        headers = []
-        for _ in range(reader.varint()):
-            name = reader.take(reader.varint()).decode()
-            headers.append((name, reader.nullable(reader.varint())))
-        reader.at = end
-        yield Record(topic, base_time + (0 if time_type == 1 else time_delta), key, value, headers, partition, offset)
+    data = reader.take(size)
+
+    def records() -> Iterator[Record]:
+        at = 0
+        for _ in range(count):
+            _, at = _read_varint(data, at)
+            time_delta, at = _read_varint(data, at + 1)
+            offset_delta, at = _read_varint(data, at)
+            key, at = _read_part(data, at)
+            value, at = _read_part(data, at)
+            header_count, at = _read_varint(data, at)
+            headers = []
+            for _ in range(header_count):
+                name, at = _read_part(data, at)
+                header, at = _read_part(data, at)
+                headers.append((name.decode(), header))
+            timestamp = base_time + (0 if time_type == 1 else time_delta)
+            yield Record(topic, timestamp, key, value, headers, partition, base + offset_delta)
+
+    return records
 
 
-def _read_groups(data):
-    reader = _Reader(data)
-    _, count, time_ms, seed = reader.read("<3sIqQ")
-    groups = []
-    for _ in range(count):
-        windowed = reader.one("<B") == 1
-        key = reader.take(reader.one("<I")).decode()
-        window = Window(*reader.read("<qq")) if windowed else None
-        accumulators = [reader.take(reader.one("<I")) for _ in range(reader.one("<I"))]
-        places = [reader.one("<I") for _ in range(reader.one("<I"))]
-        groups.append(Group(key, window, Call(time_ms, seed), accumulators, places))
-    return groups
+def _read_varint(data: bytes, at: int) -> tuple[int, int]:
+    """Returns the number, and the place after it."""
+    number, shift = data[at], 7
+    while data[at] > 127:
+        at += 1
+        # The 1 removes the top bit of the byte before.
+        number += data[at] - 1 << shift
+        shift += 7
+    return ~(number >> 1) if number & 1 else number >> 1, at + 1
 
 
-def _write_answers(answers, null):
-    """Writes each answer as JSON. If `null` is set, None becomes null, which means that the group has no row."""
-    parts = [None if null and answer is None else json.dumps(answer).encode() for answer in answers]
-    body = b"".join(struct.pack("<i", -1) if part is None else struct.pack("<i", len(part)) + part for part in parts)
-    return struct.pack("<B3xI", LAYOUT_VERSION, len(parts)) + body
+def _read_part(data: bytes, at: int) -> tuple[bytes | None, int]:
+    length, at = _read_varint(data, at)
+    return (None, at) if length < 0 else (data[at : at + length], at + length)
+
+
+_read_kind_and_u32 = struct.Struct("<BI").unpack_from
+_read_two_u32 = struct.Struct("<II").unpack_from
+_read_window = struct.Struct("<qq").unpack_from
+
+
+def _read_groups(layout: bytes, accumulators: str | None = None) -> Iterator[tuple[Group, list[Any], Iterable[int]]]:
+    """Yields each group with its accumulators, and the indexes of its records. `accumulators` has those of all groups as one array,
+    if each group has at most one. The loop runs for each record, so it has no `_Reader`."""
+    reader = _Reader(layout)
+    _, group_count, time_ms, seed = reader.read("<3sIqQ")
+    # The loop reads the item after a count together with the count, also where there is none.
+    data, at, call = reader.data + bytes(4), reader.at, Call(time_ms, seed)
+    parsed = accumulators and iter(json.loads(accumulators))
+    for _ in range(group_count):
+        windowed, length = _read_kind_and_u32(data, at)
+        start = at + 5
+        at = start + length
+        group = Group(data[start:at].decode(), None, call)
+        if windowed:
+            group.window = Window(*_read_window(data, at))
+            at += 16
+        count, length = _read_two_u32(data, at)
+        if count and parsed:
+            states = [next(parsed)]
+            at += 8 + length
+        else:
+            states = []
+            at += 4
+            for _ in range(count):
+                start = at + 4
+                at = start + _read_two_u32(data, at)[0]
+                states.append(_parse(data[start:at]))
+        count, place = _read_two_u32(data, at)
+        yield group, states, (place,) if count == 1 else _places_reader(count)(data, at)
+        at += 4 + 4 * count
+
+
+@functools.lru_cache
+def _places_reader(count: int) -> Callable[[bytes, int], tuple[int, ...]]:
+    return struct.Struct(f"<4x{count}I").unpack_from
+
+
+def _read_groups_of_result(layout: bytes, accumulators: str | None) -> Iterator[tuple[Group, Any]]:
+    """Yields each group with its one accumulator. If the first group has no window, no group has one."""
+    if accumulators is None or layout[24:25] != b"\0":
+        yield from ((group, states[0]) for group, states, _ in _read_groups(layout, accumulators))
+        return
+    call = Call(*_Reader(layout).read("<7xqQ"))
+    read = functools.cache(lambda: [group for group, _, _ in _read_groups(layout, accumulators)])
+    for index, state in enumerate(json.loads(accumulators)):
+        group = _new(_LazyGroup)
+        group._read, group._index, group.window, group.call = read, index, None, call
+        yield group, state
+
+
+def _write_answers(texts: list[str]) -> bytes:
+    """An empty text becomes null, which means that the group has no row."""
+    body = b"".join([struct.pack("<i", len(text) or -1) + text.encode() for text in texts])
+    return struct.pack("<B3xI", LAYOUT_VERSION, len(texts)) + body

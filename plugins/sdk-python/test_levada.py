@@ -8,14 +8,16 @@ import subprocess
 import sys
 import tempfile
 import unittest
+from dataclasses import asdict
+from random import Random
 
 import levada_testing
-from levada_testing import answers, batch, groups, handled, migrated
+from levada_testing import SEED, TIME_MS, answers, batch, groups, handled, migrated
 
 levada_testing.without_bindings()
 
 from componentize_py_types import Err  # noqa: E402
-from levada import aggregator, filter, murmur2, partitioner, stateful, transform  # noqa: E402
+from levada import Record, aggregator, filter, murmur2, partitioner, stateful, transform  # noqa: E402
 
 
 def vectors(name):
@@ -158,6 +160,71 @@ class Test(unittest.TestCase):
         shown[1]["Module"]().init("{}")
         keys = levada_testing.keys(["wu", "wu:1", "", None])
         self.assertEqual(shown[1]["Partitioner"]().partition(keys, 10), [0, 0, 1, 2])
+
+
+class AggregatorJsonTest(unittest.TestCase):
+    def test_both_interfaces_give_the_same_results(self):
+        def add(seen, record, group, config):
+            value = record.value
+            if isinstance(value, list):
+                value.append(group.key)
+            seen.append([value, record.offset, record.value_bytes is None, record.topic])
+            return seen
+
+        def value(seen, group, config):
+            return [group.key, group.window, group.call, seen] if seen else None
+
+        Module, Aggregator = aggregator(lambda config: [], add, value)
+        Module().init("{}")
+        made, random = Aggregator(), Random(1)
+        # Each value, and what the broker makes of it.
+        texts = [(text, text) for text in ["0", "null", "[]", ' {"\u00e4": 1} ', '"%s"' % ("x" * 9000)]]
+        texts += [(text, "null") for text in [None, "", "1,2", "words", "\ufeff7"]] + [("9" * 5000,) * 2]
+        for count in [0, 1, 2, 3, 5, 8, 13, 300]:
+            chosen = random.choices(texts[: -1 if count < 300 else None], k=count)
+            records, values = batch([text for text, _ in chosen]), "[%s]" % ",".join(text for _, text in chosen)
+            stored = [random.choice([[], [[]], [["\u00e4\n"]]]) for _ in range(min(count, 6))]
+            places = [sorted(random.sample(range(count), random.choice([1, count]))) for _ in stored]
+            keys = [random.choice(["", "a", "\0\u00e4" * 200]) for _ in stored]
+            layout = groups([{"key": k, "accumulators": s, "places": p} for k, s, p in zip(keys, stored, places)])
+            for each_record in [True, False]:
+                states = answers(made.fold(layout, records, each_record))
+                self.assertEqual(lines(made.fold_json(layout, records, each_record, json.dumps(sum(stored, [])), values)), states)
+            self.assertEqual(len(states), len(keys))
+            for window in [None, (-5, 5)]:
+                states = [random.choice([state, []]) for state in states]
+                layout = groups([{"key": key, "window": window, "accumulators": [state]} for key, state in zip(keys, states)])
+                expected = [[key, window and list(window), [TIME_MS, SEED], state] if state else None for key, state in zip(keys, states)]
+                self.assertEqual(answers(made.result(layout)), expected)
+                self.assertEqual(made.result_json(layout, json.dumps(states)), "\n".join(compact(row) for row in expected))
+
+    def test_a_record_shows_all_its_parts(self):
+        shown, made = seen()
+        made.fold_json(groups([{"key": "a", "places": [0]}]), batch(["[1]"]), False, "[]", "[[1]]")
+        record = Record("test", TIME_MS, None, b"[1]", [], 0, 0)
+        self.assertEqual((repr(shown[0][0]), asdict(shown[0][0]), shown[0][0].value), (repr(record), asdict(record), [1]))
+
+    def test_an_accumulator_may_be_infinite_but_not_a_value(self):
+        Module, Aggregator = aggregator(lambda config: math.inf, lambda least, *_: least, lambda least, *_: least)
+        Module().init("{}")
+        layout = groups([{"key": "a", "accumulators": [math.inf], "places": [0]}])
+        self.assertEqual(answers(Aggregator().fold(layout, batch(["1"]), False)), [math.inf])
+        with self.assertRaises(Err) as raised:
+            Aggregator().result(layout)
+        self.assertIn("Out of range float", raised.exception.value.value)
+
+    def test_a_file_with_two_exports_gets_the_third(self):
+        names = {"aggregator": aggregator}
+        exec("Module, Aggregator = aggregator(None, None, None)", names)
+        self.assertIs(names["AggregatorJson"], names["Aggregator"])
+
+
+def lines(text):
+    return [json.loads(line) for line in text.splitlines()]
+
+
+def compact(row):
+    return "" if row is None else json.dumps(row, separators=(",", ":"))
 
 
 def started(handle, **options):
