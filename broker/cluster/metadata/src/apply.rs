@@ -14,7 +14,7 @@ use crate::replicas::NewReplicas;
 use crate::sql::declare;
 use crate::{
     Applied, Command, Image, ModuleImage, ModuleVersionImage, ProcessorImage, ProcessorSpec, Refusal, Stage,
-    StateLayout, TopicImage, find_cycle, module_uses, topic_modules,
+    StateLayout, TopicImage, TrialImage, find_cycle, module_uses, topic_modules,
 };
 
 impl Image {
@@ -59,10 +59,14 @@ impl Image {
                 if module.version(*version).is_none() {
                     return Err(Refusal::NoModuleVersion { name: name.clone(), version: *version });
                 }
-                module.active = *version;
+                module.activate(*version);
                 self.modules.insert(name.clone(), Arc::new(module));
                 Ok(Applied::Done)
             }
+            &Command::TryModule { ref name, version, previous, ends_at } => {
+                self.try_module(name, TrialImage { version, previous, ends_at, rollback: None })
+            }
+            Command::RollBackModule { name, trial, at, cause } => Ok(self.roll_back(name, trial, *at, cause)),
             Command::DeleteModule { name } => {
                 self.module(name)?;
                 if module_uses(self).any(|(used, _)| used.name == *name) {
@@ -258,7 +262,7 @@ impl Image {
         let mut module = match self.modules.get(name) {
             Some(module) => ModuleImage::clone(module),
             None if self.modules.len() >= limits::MODULES_MAX => return Err(Refusal::TooManyModules),
-            None => ModuleImage { owner: owner.without_login(), active: 1, versions: Vec::new() },
+            None => ModuleImage { owner: owner.without_login(), active: 1, versions: Vec::new(), trial: None },
         };
         let number = match module.number_of(version.digest) {
             Some(number) if version.chunks.is_empty() => number,
@@ -273,7 +277,7 @@ impl Image {
             }
         };
         if activate {
-            module.active = number;
+            module.activate(number);
         }
         self.modules.insert(name.clone(), Arc::new(module));
         Ok(Applied::Done)

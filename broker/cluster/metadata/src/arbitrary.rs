@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use levada_model::{Incarnation, TopicId};
 
-use crate::{Command, Image, ResetImage};
+use crate::{Command, Image, ModuleUse, ResetImage, Rollback, TrialImage};
 use draw::{Draw, one_of};
 
 /// A random command, with the choices that made it.
@@ -84,6 +84,20 @@ impl Draw<'_> {
                 activate: self.one_in(2),
             },
             2 => ActivateModule { name: self.module(), version: self.below(4) },
+            3 => TryModule { name: self.module(), version: self.below(3), previous: self.below(3), ends_at: self.time() },
+            2 => RollBackModule {
+                trial: {
+                    let other = TrialImage { version: 2, previous: 1, ends_at: self.time(), rollback: None };
+                    self.existing(image.modules.values().filter_map(|module| module.trial.clone()), other)
+                },
+                name: self.module(),
+                at: self.time(),
+                cause: {
+                    let by = ModuleUse::Processor(processor);
+                    let failure = Rollback::Failure { by, topics: vec![topic.name], message: self.text() };
+                    self.pick(&[Rollback::Activation, failure])
+                },
+            },
             2 => DeleteModule { name: self.module() },
             1 => SweepModules,
             6 => PutProcessor {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use levada_access::{AccessChange, AccessRefusal, AuditEntry, TrustChange};
 use levada_model::{
     DirectoryId, Incarnation, LeaderEpoch, ModuleName, ModuleRef, NodeId, Offset, PartitionIndex, Principal,
-    ProcessorName, ProducerId, TopicId, TopicName, limits,
+    ProcessorName, ProducerId, Timestamp, TopicId, TopicName, limits,
 };
 use levada_replication::{IsrProposal, NodeDetails, ReplicaChange, RowChange};
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use thiserror::Error;
 
 use crate::{
     Cycle, ModuleSetting, ModuleVersionImage, NodeRefusal, ProcessorSpec, RebalanceChange, Registration, ResetImage,
-    RestoredTopicSpec, StateLayout, StoreChange, TableCommit, TierEntry,
+    RestoredTopicSpec, Rollback, StateLayout, StoreChange, TableCommit, TierEntry, TrialImage,
 };
 
 /// A change of the metadata. The names of variants and fields are part of the serialized form.
@@ -92,6 +92,28 @@ pub enum Command {
         name: ModuleName,
         /// The number of the version.
         version: u32,
+    },
+    /// Makes a version the active one, with a trial. For the version that is on trial, it moves the end.
+    TryModule {
+        /// The module.
+        name: ModuleName,
+        /// The number of the version.
+        version: u32,
+        /// The number of the version that repeats failed calls.
+        previous: u32,
+        /// When the trial passes.
+        ends_at: Timestamp,
+    },
+    /// Makes the previous version of a trial the active one again, if [that trial is unchanged](crate::Image::can_roll_back).
+    RollBackModule {
+        /// The module.
+        name: ModuleName,
+        /// The trial, as the proposer saw it.
+        trial: TrialImage,
+        /// The new end of the trial.
+        at: Timestamp,
+        /// Why.
+        cause: Rollback,
     },
     /// Deletes a module that is not in use, with all its versions.
     DeleteModule {

@@ -13,7 +13,7 @@ use levada_replication::{Nodes, PartitionImage, RowView, Stage, TopicRules};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{Misfit, ProcessorSpec, Rebalance, ResetImage, StateImage, StoreImage, StoredTopic, Topics};
+use crate::{Misfit, ProcessorSpec, Rebalance, ResetImage, StateImage, StoreImage, StoredTopic, Topics, TrialImage};
 
 pub(crate) const REPLICATION_FACTOR: &str = "replication.factor";
 pub(crate) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
@@ -95,6 +95,9 @@ pub struct ModuleImage {
     pub active: u32,
     /// Never empty; the first is version 1. Versions are added, and only their chunks change.
     pub versions: Vec<Arc<ModuleVersionImage>>,
+    /// The trial of the last activation, also after its end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trial: Option<TrialImage>,
 }
 
 /// A version of a module in the metadata.

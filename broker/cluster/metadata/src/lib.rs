@@ -26,6 +26,7 @@ mod store;
 mod store_health;
 mod stored;
 mod topics;
+mod trial;
 mod upkeep;
 mod uses;
 
@@ -52,5 +53,6 @@ pub use store::{FinishedBackup, StoreChange, StoreImage};
 pub use store_health::{BAD_OBJECTS_MAX, BadObject, HealthChange, ObjectKind, StoreHealth, WholeCheck};
 pub use stored::{StoredTopic, TableCommit, TablePosition, TableRow, TierChange, TierEntry, TierRow};
 pub use topics::Topics;
+pub use trial::{Rollback, TrialImage};
 pub use upkeep::REPLICA_SETTINGS;
 pub use uses::{ModuleSetting, ModuleUse, module_uses, topic_modules};

@@ -28,7 +28,8 @@ const UPKEEP_FORMAT: u32 = 9;
 const HEALTH_FORMAT: u32 = 10;
 /// It adds the restore of one topic.
 const RESTORE_TOPIC_FORMAT: u32 = 11;
-/// It adds stateful modules and the [own fields of a source](crate::ProcessorSpec::stateful_field) to a processor's document.
+/// It adds stateful modules and the [own fields of a source](crate::ProcessorSpec::stateful_field) to a processor's document, and
+/// the trials of modules.
 const STATEFUL_FORMAT: u32 = 12;
 /// The newest format.
 const FORMAT: u32 = STATEFUL_FORMAT;
@@ -94,6 +95,7 @@ impl Command {
             Self::AlterIsr(entries) if entries.iter().any(|entry| entry.change.epoch_start.is_some()) => {
                 EPOCH_START_FORMAT
             }
+            Self::TryModule { .. } | Self::RollBackModule { .. } => STATEFUL_FORMAT,
             Self::RestoreTopic(_) | Self::ChangeStore(StoreChange::ReserveTopic { .. }) => RESTORE_TOPIC_FORMAT,
             Self::ChangeStore(StoreChange::ChangeHealth { .. }) => HEALTH_FORMAT,
             Self::ChangeTiers(_) | Self::CommitTable { .. } | Self::ChangeStore(_) => STORE_FORMAT,

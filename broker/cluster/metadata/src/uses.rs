@@ -20,7 +20,8 @@ pub enum ModuleSetting {
 }
 
 /// A use of a module. A module that is in use cannot be deleted.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum ModuleUse {
     /// A topic's `partitioner`.
     Partitioner(TopicName),
@@ -46,6 +47,17 @@ impl ModuleSetting {
 impl fmt::Display for ModuleSetting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
+    }
+}
+
+impl fmt::Display for ModuleUse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Partitioner(topic) => write!(f, "the partitioner of {topic}"),
+            Self::Validator(topic) => write!(f, "the validator of {topic}"),
+            Self::Processor(processor) => write!(f, "processor {processor}"),
+            Self::Assignor(group) => write!(f, "an assignor of {group}"),
+        }
     }
 }
 

@@ -91,6 +91,16 @@ pub enum ModuleError {
         /// In the plural.
         feature: &'static str,
     },
+    /// The activation cannot have a trial. The active version stays.
+    #[error("version {version} of module {name} cannot have a trial: {reason}")]
+    NoTrial {
+        /// The module.
+        name: ModuleName,
+        /// The version.
+        version: u32,
+        /// Why, and what to do.
+        reason: String,
+    },
     /// The host has no room now; try again.
     #[error("{0}")]
     Busy(String),

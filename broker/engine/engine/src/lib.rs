@@ -79,7 +79,7 @@ pub use levada_peers::{
 };
 pub use levada_replicas::ReplicationStats;
 pub use levada_replication::{ClusterTiming, UPKEEP_LEVEL};
-pub use module_changes::{ModuleInfo, ModuleVersionInfo, PutModule};
+pub use module_changes::{ModuleInfo, ModuleVersionInfo, PutModule, TrialInfo};
 pub use node::context::EngineStore;
 pub use node::disks::{DiskReport, Watermarks};
 pub use read::{
@@ -98,7 +98,7 @@ pub use write::produce::{
 // For a service above the engine: the two ends of its seam, and the types and functions that go with them.
 pub use coordinators::groups::{highest_reset_epoch, split_reset_epoch, with_reset_epoch};
 pub use levada_module_registry::{
-    Extension, FromModule, LogTrace, ModuleUser, TimeSlice, config_error, host_error, in_parts, judge,
+    Emits, Extension, FromModule, LogTrace, ModuleUser, TimeSlice, Trial, config_error, host_error, in_parts, judge,
 };
 pub use levada_topic_catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState, leader_deadline, refresh_marks};
 pub use node::broadcast::ANSWER_WAIT_MAX;

@@ -4,6 +4,7 @@
 //! may be slow. Then the change is made if the uses are still the same; otherwise the checks are repeated.
 
 pub(crate) mod module_topic;
+mod trials;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,6 +35,7 @@ use crate::node::context::Context;
 use crate::services::service::Service;
 use crate::topics::TopicChanges;
 use module_topic::{ModuleTopic, Upload};
+pub use trials::TrialInfo;
 
 /// A module of the registry.
 #[derive(Clone, Debug, PartialEq)]
@@ -48,6 +50,8 @@ pub struct ModuleInfo {
     pub versions: Vec<ModuleVersionInfo>,
     /// The uses of all versions, as far as the caller may describe them.
     pub used_by: Vec<ModuleUse>,
+    /// The trial of the last activation.
+    pub trial: Option<TrialInfo>,
 }
 
 /// One version of a module.
@@ -99,6 +103,8 @@ struct Change {
     wasm: Option<Bytes>,
     /// Its new chunks in the cluster.
     upload: Option<Upload>,
+    /// How long its trial is, if it is only activated.
+    trial_ms: Option<u64>,
 }
 
 /// A use that follows the active version, and its config.
@@ -133,21 +139,26 @@ impl ModuleChanges {
         put
     }
 
-    /// Changes the active version.
+    /// Changes the active version, or begins or ends its trial.
     pub(crate) async fn activate(
         self: &Arc<Self>,
         who: Principal,
         name: ModuleName,
         number: u32,
+        trial_ms: Option<u64>,
     ) -> Result<ModuleInfo, ModuleError> {
         let module = ModuleRef { name: name.clone(), version: Some(number) };
         let version = self.context.modules.version(&module).await?;
         self.context.catch_up().await?;
-        if self.context.metadata.image().modules.get(&name).is_some_and(|module| module.active == number) {
+        if trial_ms.is_none()
+            && let Some(module) = self.context.metadata.image().modules.get(&name)
+            && module.active == number
+            && module.running_trial(self.context.directory.now()).is_none()
+        {
             return self.get(&name).await;
         }
         let (active, version) = (Some(version), self.context.modules.resolve(&module)?.1);
-        let change = Change { who, name: name.clone(), version, number, active, wasm: None, upload: None };
+        let change = Change { who, name: name.clone(), version, number, active, wasm: None, upload: None, trial_ms };
         let module = self.change(change).await?;
         Ok(self.info(&self.available_votes().await, &name, &module))
     }
@@ -238,6 +249,7 @@ impl ModuleChanges {
             active: activate.then_some(version),
             wasm: Some(wasm),
             upload: None,
+            trial_ms: None,
         };
         let module = self.change(change).await?;
         let number = module.number_of(digest).unwrap_or(number);
@@ -272,7 +284,12 @@ impl ModuleChanges {
         };
         // First, because the nodes that have the state test the version.
         self.store_bytes(change).await?;
-        let Change { who, name, version, number, active, wasm, upload } = &*change;
+        let Change { who, name, version, active, wasm, upload, .. } = &*change;
+        let before = self.context.metadata.image();
+        let activation = match wasm {
+            Some(_) => None,
+            None => Some(self.activation(&before, change, checked.iter()).await?),
+        };
         let processors: Vec<_> = checked.iter().filter_map(aggregating).collect();
         for processor in &processors {
             self.service.check_version(processor, version.clone()).await?;
@@ -282,15 +299,15 @@ impl ModuleChanges {
             None => (None, Vec::new()),
         };
         let exists = self.context.metadata.image().modules.contains_key(name);
-        let command = match wasm {
-            Some(_) => {
+        let command = match activation {
+            Some(command) => command,
+            None => {
                 // Another principal may have created the module during the upload.
                 self.context.authorize_put(who, Resource::Module(name), exists)?;
                 check_module_share(&self.context.metadata.image(), who, name)?;
                 let (version, activate) = (ModuleVersionImage::clone(version), active.is_some());
                 Command::PutModule { name: name.clone(), owner: who.without_login(), version, activate }
             }
-            None => Command::ActivateModule { name: name.clone(), version: *number },
         };
         let changed = self.propose(who, command, |image| {
             let has_bytes = match upload {
@@ -304,6 +321,7 @@ impl ModuleChanges {
             has_bytes
                 && check_module_share(image, who, name).is_ok()
                 && image.modules.contains_key(name) == exists
+                && (wasm.is_some() || image.modules.get(name) == before.modules.get(name))
                 && (active.is_none() || followers(image, &votes, name) == checked)
         });
         let Some(image) = changed.await? else { return Ok(None) };
@@ -387,6 +405,7 @@ impl ModuleChanges {
             active_version: module.active,
             versions: versions.collect(),
             used_by: used_by(&self.context.metadata.image(), votes, name),
+            trial: module.trial.as_ref().map(|trial| TrialInfo::new(trial, self.context.directory.now())),
         }
     }
 

@@ -9,13 +9,14 @@ use levada_extension::{
     Aggregator, Assignor, CallBatch, ModuleBusy, ModuleCallError, ModuleConfigError, ModuleDigest, ModuleVersion,
     ModuleWork, Partitioner, Stateful, Transform, Verdict,
 };
-use levada_model::{ModuleRef, limits};
+use levada_model::{ModuleRef, Principal, limits};
 use levada_threads::boxed;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::registry::Modules;
+use crate::trial::{Emits, OnTrial, Trial};
 use crate::user::ModuleUser;
 use crate::verdicts::{JudgedFront, judge_front};
 
@@ -23,6 +24,11 @@ use crate::verdicts::{JudgedFront, judge_front};
 pub trait FromModule: Send + Sync + 'static {
     /// Creates the extension from a version of a module. Blocks.
     fn create(version: &dyn ModuleVersion, module: &ModuleRef, config: &str) -> Result<Arc<Self>, ModuleConfigError>;
+
+    /// The extension that repeats failed calls; none if calls of this kind are not repeated.
+    fn repeating(_: OnTrial<Self>) -> Option<Arc<Self>> {
+        None
+    }
 }
 
 impl FromModule for dyn Partitioner {
@@ -34,6 +40,10 @@ impl FromModule for dyn Partitioner {
 impl FromModule for dyn Transform {
     fn create(version: &dyn ModuleVersion, _: &ModuleRef, config: &str) -> Result<Arc<Self>, ModuleConfigError> {
         version.transform(config)
+    }
+
+    fn repeating(on_trial: OnTrial<Self>) -> Option<Arc<Self>> {
+        Some(Arc::new(on_trial))
     }
 }
 
@@ -47,6 +57,10 @@ impl FromModule for dyn Stateful {
     fn create(version: &dyn ModuleVersion, _: &ModuleRef, config: &str) -> Result<Arc<Self>, ModuleConfigError> {
         version.stateful(config)
     }
+
+    fn repeating(on_trial: OnTrial<Self>) -> Option<Arc<Self>> {
+        Some(Arc::new(on_trial))
+    }
 }
 
 impl FromModule for dyn Assignor {
@@ -58,7 +72,8 @@ impl FromModule for dyn Assignor {
 /// A module with a config.
 pub struct Extension<E: ?Sized> {
     module: ModuleRef,
-    config: Box<str>,
+    config: Arc<str>,
+    emits: Emits,
     /// The last one that was created, and from which version.
     created: Mutex<Option<(ModuleDigest, Arc<E>)>>,
 }
@@ -66,7 +81,13 @@ pub struct Extension<E: ?Sized> {
 impl<E: FromModule + ?Sized> Extension<E> {
     /// Loads nothing: the first call does.
     pub fn new(module: ModuleRef, config: &str) -> Self {
-        Self { module, config: config.into(), created: Mutex::default() }
+        Self { module, config: config.into(), emits: Emits::Any, created: Mutex::default() }
+    }
+
+    /// The same for a transform whose caller takes fewer records. A trial must know which results are failures.
+    #[must_use]
+    pub fn emitting(self, emits: Emits) -> Self {
+        Self { emits, ..self }
     }
 
     /// The module as it was named, with or without a version.
@@ -74,7 +95,8 @@ impl<E: FromModule + ?Sized> Extension<E> {
         &self.module
     }
 
-    /// Checks whether the active version has this extension point and accepts the config. Returns its digest.
+    /// Checks whether the active version has this extension point and accepts the config. Returns its digest. During a trial, the
+    /// previous version must do so too, except for a read.
     #[boxed]
     pub async fn check(
         self: &Arc<Self>,
@@ -83,8 +105,16 @@ impl<E: FromModule + ?Sized> Extension<E> {
     ) -> Result<ModuleDigest, ModuleError> {
         let version = modules.version(&self.module).await?;
         let digest = version.describe().digest;
-        let this = self.clone();
-        let created = run_on_host(&version.clone(), work, move || this.create(&*version).map(drop)).await;
+        let trial = match work {
+            ModuleWork::Read => None,
+            _ => modules.user(&Principal::broker(), Arc::default()).trial(&self.module, &*version).await?,
+        };
+        let (this, host) = (self.clone(), version.clone());
+        let created = run_on_host(&host, work, move || {
+            this.create(&*version)?;
+            trial.map_or(Ok(()), |it| it.check_previous(|old| E::create(old, &this.module, &this.config).map(drop)))
+        });
+        let created = created.await;
         let created = created.map_err(|busy| ModuleError::Busy(busy.reason))?;
         created.map_err(|error| config_error(self.module.clone(), error))?;
         Ok(digest)
@@ -111,13 +141,21 @@ impl<E: FromModule + ?Sized> Extension<E> {
         call: impl FnOnce(&E, &dyn ModuleVersion) -> Result<R, ModuleCallError> + Send + 'static,
     ) -> Result<R, ModuleCallError> {
         let this = self.clone();
-        let version = user.modules.version(&this.module).await.map_err(|error| match error {
-            ModuleError::NoHost => ModuleCallError::Off,
-            ModuleError::Cluster(error) => ModuleBusy { reason: error.to_string() }.into(),
-            // Not `Busy`, even if it is the host that cannot load it: a retry would not help.
-            error => ModuleCallError::NotLoaded { reason: error.to_string() },
-        })?;
-        user.run(&[Arc::clone(&version)], work, move || call(&*this.create(&*version)?, &*version)).await?
+        let version = user.modules.version(&this.module).await.map_err(not_loaded)?;
+        let trial = user.trial(&this.module, &*version).await.map_err(not_loaded)?;
+        let versions = [Arc::clone(&version)];
+        user.run(&versions, work, move || call(&*this.create_on_trial(&*version, trial.as_ref())?, &*version)).await?
+    }
+
+    /// As [`create`](Self::create). With a trial, the previous version repeats the calls that fail.
+    pub fn create_on_trial(
+        &self,
+        version: &dyn ModuleVersion,
+        trial: Option<&Trial>,
+    ) -> Result<Arc<E>, ModuleConfigError> {
+        let tried = self.create(version);
+        let Some(trial) = trial else { return tried };
+        E::repeating(trial.extension(tried.clone(), self.config.clone(), self.emits)?).map_or(tried, Ok)
     }
 
     /// Creates the extension from a version. Blocks, so it runs on a thread of the host.
@@ -165,6 +203,15 @@ impl Extension<dyn Transform> {
             Ok(front)
         })
         .await
+    }
+}
+
+fn not_loaded(error: ModuleError) -> ModuleCallError {
+    match error {
+        ModuleError::NoHost => ModuleCallError::Off,
+        ModuleError::Cluster(error) => ModuleBusy { reason: error.to_string() }.into(),
+        // Not `Busy`, even if it is the host that cannot load it: a retry would not help.
+        error => ModuleCallError::NotLoaded { reason: error.to_string() },
     }
 }
 

@@ -7,6 +7,7 @@ mod extension;
 mod files;
 mod registry;
 mod topic_settings;
+mod trial;
 mod user;
 mod verdicts;
 
@@ -14,5 +15,6 @@ pub use extension::{Extension, FromModule, config_error};
 pub use files::ModuleFiles;
 pub use registry::{ModuleSource, Modules, host_error};
 pub use topic_settings::CheckedSettings;
+pub use trial::{Emits, OnTrial, Trial};
 pub use user::{LogTrace, ModuleUser};
 pub use verdicts::{JudgedFront, TimeSlice, in_parts, judge, judge_front};

@@ -18,10 +18,10 @@ use levada_engine_errors::ModuleError;
 use levada_extension::{HostUsage, ModuleDigest, ModuleHost, ModuleLoadError, ModuleVersion, Moment};
 use levada_log::StorageError;
 use levada_membership::Metadata;
-use levada_metadata::{Image, ModuleVersionImage, Topics, topic_modules};
-use levada_model::{ByteBudget, ModuleName, ModuleRef, Tick, limits};
+use levada_metadata::{Image, ModuleVersionImage, Rollback, Topics, TrialImage, topic_modules};
+use levada_model::{ByteBudget, ModuleName, ModuleRef, Tick, Timestamp, limits};
 use levada_partition::LogDirectory;
-use levada_threads::{boxed, random_id, run_blocking};
+use levada_threads::{WatchedValue, boxed, random_id, run_blocking};
 use parking_lot::{Mutex, RwLock};
 
 use crate::files::ModuleFiles;
@@ -38,7 +38,7 @@ pub struct Modules {
     host: Option<Arc<dyn ModuleHost>>,
     directory: Arc<LogDirectory>,
     data_dir: PathBuf,
-    metadata: Arc<dyn Metadata>,
+    pub(crate) metadata: Arc<dyn Metadata>,
     pub(crate) access: Arc<Access>,
     pub(crate) traces: LogTraces,
     source: OnceLock<Weak<dyn ModuleSource>>,
@@ -62,6 +62,8 @@ pub struct Modules {
     pub(crate) jobs: PlacesByKey<(ModuleDigest, usize)>,
     /// Held by members that join with a module as assignor, and by changes of what the modules' names mean.
     pub joins: Arc<tokio::sync::RwLock<()>>,
+    /// The trials that calls of this node have failed, until the metadata have their rollbacks.
+    pub rollbacks: WatchedValue<BTreeMap<ModuleName, (TrialImage, Rollback)>>,
 }
 
 /// A version, loaded or not.
@@ -104,6 +106,7 @@ impl Modules {
             filtered_reads: PlacesByKey::new(limits::FILTERED_READS_AT_ONCE_MAX, "reads of the module"),
             jobs: PlacesByKey::new(limits::MODULE_QUEUE_JOBS_MAX, "waiting calls of the module"),
             joins: Arc::default(),
+            rollbacks: WatchedValue::default(),
         }
     }
 
@@ -124,7 +127,7 @@ impl Modules {
         let this = self.clone();
         run_blocking(move || (!this.closing.load(Ordering::Acquire)).then(|| this.remove_unknown())).await;
         let image = self.metadata.image();
-        let versions = used(&image, &self.followed_topics.lock());
+        let versions = used(&image, &self.followed_topics.lock(), self.now());
         for (digest, version) in versions {
             if self.closing.load(Ordering::Acquire) || self.host.is_none() {
                 break;
@@ -356,7 +359,11 @@ impl Modules {
             // A Weyl sequence: all seeds differ, and consecutive ones differ much.
             None => self.seeds.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed),
         };
-        Moment { time: self.directory.now(), seed }
+        Moment { time: self.now(), seed }
+    }
+
+    pub(crate) fn now(&self) -> Timestamp {
+        self.directory.now()
     }
 
     /// A version, if it is loaded.
@@ -384,7 +391,7 @@ impl Modules {
         if versions.len() <= limits::MODULES_LOADED_UNUSED_MAX {
             return;
         }
-        let used = used(&self.metadata.image(), &Topics::default());
+        let used = used(&self.metadata.image(), &Topics::default(), self.now());
         let mut unused: Vec<_> = versions.iter().filter(|(digest, _)| !used.contains_key(digest)).collect();
         unused.sort_by_key(|(_, slot)| slot.last_use.load(Ordering::Relaxed));
         let surplus = unused.len().saturating_sub(limits::MODULES_LOADED_UNUSED_MAX);
@@ -401,12 +408,13 @@ pub fn host_error(refusal: ModuleLoadError) -> ModuleError {
     }
 }
 
-/// The versions that are active, or named by a processor or by a topic that is not in `followed`.
-fn used(image: &Image, followed: &Topics) -> BTreeMap<ModuleDigest, Arc<ModuleVersionImage>> {
+/// The versions that are active, repeat the calls of a trial, or are named by a processor or by a topic that is not in `followed`.
+fn used(image: &Image, followed: &Topics, now: Timestamp) -> BTreeMap<ModuleDigest, Arc<ModuleVersionImage>> {
     let active = image.modules.values().filter_map(|module| module.version(module.active));
+    let previous = image.modules.values().filter_map(|module| module.version(module.running_trial(now)?.previous));
     let topics = image.topics.changes(followed).filter_map(|(_, _, topic)| topic);
     let of_topics = topics.flat_map(|topic| topic_modules(&topic.config)).map(|(_, module)| module);
     let named = of_topics.chain(image.processors.values().flat_map(|processor| processor.spec.modules().cloned()));
     let named = named.filter_map(|module| image.modules.get(&module.name)?.version(module.version?));
-    active.chain(named).map(|version| (version.digest, version.clone())).collect()
+    active.chain(previous).chain(named).map(|version| (version.digest, version.clone())).collect()
 }

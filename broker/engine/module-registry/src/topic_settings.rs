@@ -5,7 +5,7 @@ use std::sync::Arc;
 use levada_engine_errors::{ModuleError, TopicError};
 use levada_extension::{ModuleConfigError, ModuleDigest, ModuleVersion};
 use levada_metadata::ModuleSetting;
-use levada_model::{ModuleRef, TopicConfig, TopicModule};
+use levada_model::{ModuleRef, Principal, TopicConfig, TopicModule};
 use levada_threads::{boxed, run_blocking};
 
 use crate::extension::config_error;
@@ -54,8 +54,12 @@ impl Modules {
         named: TopicModule,
     ) -> Result<ModuleDigest, ModuleError> {
         let version = self.version(&named.module).await?;
+        let trial = self.user(&Principal::broker(), Arc::default()).trial(&named.module, &*version).await?;
         run_blocking(move || {
-            check(setting, &*version, &named.config).map_err(|error| config_error(named.module, error))?;
+            let checked = check(setting, &*version, &named.config).and_then(|()| {
+                trial.map_or(Ok(()), |trial| trial.check_previous(|old| check(setting, old, &named.config)))
+            });
+            checked.map_err(|error| config_error(named.module, error))?;
             Ok(version.describe().digest)
         })
         .await

@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 
 use levada_access::{Quota, QuotaExceeded};
 use levada_extension::{ModuleBusy, ModuleVersion, ModuleWork};
+use levada_metadata::ModuleUse;
 use levada_model::{Principal, TopicName, leaves_reserve, limits};
 use levada_threads::boxed;
 use parking_lot::Mutex;
@@ -23,7 +24,9 @@ pub struct ModuleUser {
     pub(crate) modules: Arc<Modules>,
     who: Principal,
     /// None for a dry run, which has its own log.
-    topics: Option<Arc<[TopicName]>>,
+    pub(crate) topics: Option<Arc<[TopicName]>>,
+    /// The processor or validator, whose failed calls may end a trial.
+    pub(crate) by: Option<ModuleUse>,
 }
 
 /// Until this is dropped, the new lines in the log of a version belong to the topics of a [`ModuleUser`].
@@ -49,12 +52,12 @@ struct LogTopics {
 impl Modules {
     /// A principal that runs modules on the records of these topics.
     pub fn user(self: &Arc<Self>, who: &Principal, topics: Arc<[TopicName]>) -> ModuleUser {
-        ModuleUser { modules: self.clone(), who: who.clone(), topics: Some(topics) }
+        ModuleUser { modules: self.clone(), who: who.clone(), topics: Some(topics), by: None }
     }
 
     /// A principal that runs the versions from [`dry_run_version`](Self::dry_run_version).
     pub fn dry_run_user(self: &Arc<Self>, who: &Principal) -> ModuleUser {
-        ModuleUser { modules: self.clone(), who: who.clone(), topics: None }
+        ModuleUser { modules: self.clone(), who: who.clone(), topics: None, by: None }
     }
 
     /// The topics whose records a line of a version's log may contain; none if they are not known any more.
@@ -70,6 +73,12 @@ impl Modules {
 }
 
 impl ModuleUser {
+    /// The same for a processor or a validator. Only their failed calls can end a trial.
+    #[must_use]
+    pub fn of_use(self, by: ModuleUse) -> Self {
+        Self { by: Some(by), ..self }
+    }
+
     /// The principal.
     #[must_use]
     pub fn who(&self) -> &Principal {

@@ -11,7 +11,7 @@ use levada_extension::{ModuleCallError, Murmur2, Partitioner, Transform};
 use levada_membership::Metadata;
 use levada_metadata::{PartitionImage, TopicImage};
 use levada_model::{ModuleRef, Offset, PartitionIndex, SharedMap, TopicConfig, TopicId, TopicModule, TopicName};
-use levada_module_registry::{Extension, FromModule};
+use levada_module_registry::{Emits, Extension, FromModule};
 use levada_object_store::StoreRoot;
 use levada_partition::{Counter, LogDirectory, NextReport, Partition, WaitingReaders};
 use levada_peers::PeerClient;
@@ -371,8 +371,8 @@ impl Fallbacks {
     }
 }
 
-fn extension<E: FromModule + ?Sized>(named: &TopicModule) -> Arc<Extension<E>> {
-    Arc::new(Extension::new(named.module.clone(), &named.config))
+fn extension<E: FromModule + ?Sized>(named: &TopicModule) -> Extension<E> {
+    Extension::new(named.module.clone(), &named.config)
 }
 
 impl TopicState {
@@ -386,8 +386,8 @@ impl TopicState {
 
     /// What metadata says, with the partitions that run.
     pub fn new(image: Arc<TopicImage>, config: TopicConfig, partitions: Vec<Option<Arc<PartitionHandle>>>) -> Self {
-        let partitioner = config.partitioner.as_ref().map(extension);
-        let validator = config.validator.as_ref().map(extension);
+        let partitioner = config.partitioner.as_ref().map(|named| Arc::new(extension(named)));
+        let validator = config.validator.as_ref().map(|named| Arc::new(extension(named).emitting(Emits::Nothing)));
         let (active_count, are_earlier_appends_decided) = (image.active_count(), AtomicBool::new(false));
         let min_insync_replicas = image.rules().min_insync_replicas;
         Self {

@@ -136,7 +136,7 @@ fn subject(name: &str) -> Result<&str, Usage> {
 }
 
 /// Parses a duration such as `90d` or `1h30m` as milliseconds.
-fn duration_ms(text: &str) -> Result<u64, String> {
+pub(crate) fn duration_ms(text: &str) -> Result<u64, String> {
     let duration = text.parse::<Span>().and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
     let ms = duration.ok().and_then(|duration| u64::try_from(duration.as_millis()).ok());
     ms.ok_or_else(|| "expected a number with the unit s, m, h, d or w, such as 90d".to_owned())

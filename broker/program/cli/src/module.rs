@@ -10,14 +10,15 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use levada_api::{Module, ModuleLogLine, ModuleStats, PutModule, WorldWord};
+use levada_api::{Module, ModuleLogLine, ModuleStats, ModuleTrial, PutModule, TrialState, WorldWord};
 use levada_client::Client;
-use levada_model::{ModuleName, NameError};
+use levada_model::{ModuleName, NameError, limits};
 use levada_templates::{Language, World, write_project};
 use serde_json::json;
 use tokio::time::interval;
 
 use crate::Connection;
+use crate::access::duration_ms;
 use crate::output::{Format, Printer, note, one_line, table, time_text};
 
 /// Modules in JavaScript and Python are larger, because they contain an interpreter.
@@ -63,6 +64,9 @@ pub(crate) struct Push {
     /// Activate this version at once.
     #[arg(long)]
     activate: bool,
+    /// Activate it with a trial, as `activate --trial` does. A version that is already active gets none.
+    #[arg(long, value_name = "DURATION", value_parser = trial_ms)]
+    trial: Option<u64>,
 }
 
 #[derive(Debug, Args)]
@@ -72,6 +76,9 @@ pub(crate) struct Activate {
     /// Number of the version.
     #[arg(value_name = "VERSION")]
     number: u32,
+    /// For this time, such as 10m, repeat each call that fails with the previous version, and roll back if that succeeds. At most 1d.
+    #[arg(long, value_name = "DURATION", value_parser = trial_ms)]
+    trial: Option<u64>,
 }
 
 #[derive(Debug, Args)]
@@ -114,11 +121,14 @@ pub(crate) async fn run(
         ModuleCommand::Describe(ModuleArg { name }) => {
             describe(&name, &connection.client().await?, &mut printer).await?
         }
-        ModuleCommand::Activate(Activate { name, number }) => {
+        ModuleCommand::Activate(Activate { name, number, trial }) => {
             let client = connection.client().await?;
             note_users(&name, &client, &printer).await;
-            let module = client.activate_module(&name, number).await?;
-            printer.result(&module, format!("version {number} of {name} is active"))?;
+            let module = match trial {
+                Some(trial_ms) => client.try_module(&name, number, trial_ms).await?,
+                None => client.activate_module(&name, number).await?,
+            };
+            printer.result(&module, format!("version {number} of {name} is active{}", trial_line(&module)))?;
         }
         ModuleCommand::Logs(command) => logs(command, &connection.client().await?, &mut printer).await?,
         ModuleCommand::Test(command) => return dry_run::test(command, &mut printer).await,
@@ -136,14 +146,21 @@ pub(crate) async fn run(
 
 async fn run_push(push: Push, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
     let wasm = read(&push.file)?;
-    if push.activate {
+    if push.activate || push.trial.is_some() {
         note_users(&push.name, client, printer).await;
     }
-    let (put, is_new) = upload(client, &push.name, wasm, push.activate).await?;
+    let (mut put, is_new) = upload(client, &push.name, wasm, push.activate && push.trial.is_none()).await?;
+    let mut trial = String::new();
+    if let Some(trial_ms) = push.trial.filter(|_| put.active_version != put.version) {
+        let tried = client.try_module(&push.name, put.version, trial_ms).await;
+        let module = tried.with_context(|| format!("version {} is uploaded, but not active", put.version))?;
+        put.active_version = module.active_version;
+        trial = trial_line(&module);
+    }
     let PutModule { name, version, active_version, .. } = &put;
     let uploaded = if is_new { "uploaded" } else { "already uploaded:" };
     let active = if active_version == version { " (active)".to_owned() } else { String::new() };
-    printer.result(&put, format!("{uploaded} version {version} of {name}{active}"))?;
+    printer.result(&put, format!("{uploaded} version {version} of {name}{active}{trial}"))?;
     if active_version != version && printer.format() == Format::Text {
         note(format!(
             "version {active_version} is still active; `levada module activate {name} {version}` activates this one"
@@ -175,6 +192,23 @@ fn users_text(module: &Module) -> String {
     if used.is_empty() { "nothing".to_owned() } else { used.join(", ") }
 }
 
+/// A further line about the trial of a module, if it has one.
+fn trial_line(module: &Module) -> String {
+    let Some(ModuleTrial { version, previous, state, ends_at, reason }) = &module.trial else { return String::new() };
+    let (end, reason) = (time_text(*ends_at), one_line(reason.as_deref().unwrap_or_default().as_bytes()));
+    let state = match state {
+        TrialState::Running => format!("running until {end}; version {previous} repeats the calls that fail"),
+        TrialState::Passed => format!("passed at {end}"),
+        TrialState::RolledBack => format!("rolled back to version {previous} at {end}: {reason}"),
+    };
+    format!("\ntrial of version {version}: {state}")
+}
+
+fn trial_ms(text: &str) -> Result<u64, String> {
+    let ms = duration_ms(text).ok().filter(|ms| (1..=limits::MODULE_TRIAL_MS_MAX).contains(ms));
+    ms.ok_or_else(|| "expected a duration of at most a day, such as 30s, 10m or 1d".to_owned())
+}
+
 /// Reads a file that the command line names.
 fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
     fs::read(path).with_context(|| format!("cannot read {}", path.display()))
@@ -187,7 +221,12 @@ fn list(modules: &[Module], printer: &mut Printer) -> anyhow::Result<()> {
     let rows = modules.iter().map(|module| {
         let active = module.versions.iter().find(|version| version.version == module.active_version);
         let worlds = active.map(|version| worlds_text(&version.worlds)).unwrap_or_default();
-        let (version, versions) = (module.active_version.to_string(), module.versions.len().to_string());
+        let trial = match module.trial.as_ref().map(|trial| trial.state) {
+            Some(TrialState::Running) => " (on trial)",
+            Some(TrialState::RolledBack) => " (rolled back)",
+            Some(TrialState::Passed) | None => "",
+        };
+        let (version, versions) = (format!("{}{trial}", module.active_version), module.versions.len().to_string());
         [module.name.clone(), worlds, version, versions, module.used_by.len().to_string()]
     });
     Ok(printer.list(modules, table(["MODULE", "WORLDS", "ACTIVE", "VERSIONS", "USERS"], rows))?)
@@ -216,7 +255,7 @@ fn text(module: &Module, stats: Option<&ModuleStats>) -> String {
         ]
     });
     let table = table(["VERSION", "WORLDS", "BYTES", "UPLOADED", "DIGEST"], rows);
-    let mut text = format!("{table}\n\nused by: {}", users_text(module));
+    let mut text = format!("{table}\n\nused by: {}{}", users_text(module), trial_line(module));
     if let Some(stats) = stats {
         text.push_str(&format!(
             "\nversion {}: {} calls, {} records, {} ms CPU time, 99% of calls within {} us, at most {} bytes of memory, {} traps, \

@@ -41,6 +41,17 @@ impl Client {
         self.send_for_json(self.patient(Method::POST, &path)?).await
     }
 
+    /// Activates a version with a trial of at most a day: the previous version repeats each call that fails, and becomes active
+    /// again if it succeeds.
+    ///
+    /// # Errors
+    /// See [`ClientError`]; `trial-not-possible` with the reason.
+    pub async fn try_module(&self, name: &str, version: u32, trial_ms: u64) -> Result<Module, ClientError> {
+        let version = version.to_string();
+        let path = ["v1", MODULES, name, "versions", &version, "activate"];
+        self.send_for_json(self.patient(Method::POST, &path)?.query(&[("trial_ms", trial_ms)])).await
+    }
+
     /// Deletes a module that nothing uses.
     ///
     /// # Errors

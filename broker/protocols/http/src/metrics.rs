@@ -354,6 +354,11 @@ fn backend_registry(
             "Requests partitioned by murmur2 because the topic's module failed",
             stats.partitioner_fallbacks,
         ),
+        (
+            "module_rollbacks",
+            "Versions of modules that failed their trial, and that this node rolled back",
+            stats.module_rollbacks,
+        ),
         ("records_rejected", "Records rejected by validators", stats.records_rejected),
         ("processor_records_in", "Records read by processors", streams.processor_records_in),
         ("processor_records_out", "Records written by processors", streams.processor_records_out),

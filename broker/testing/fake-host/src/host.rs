@@ -176,7 +176,11 @@ impl Version {
         if !config.is_object() {
             return Err(ModuleConfigError::Schema { detail: "it is not an object".to_owned() });
         }
-        if config["refuse"] == json!(true) || self.document["refuses"] == json!(true) {
+        if self.document["starts_max"].as_u64().is_some_and(|max| self.journal.lock().stats.instances >= max) {
+            return Err(ModuleConfigError::Stopped { cause: StopCause::Trap, reason: "it did not start".to_owned() });
+        }
+        let has_refused_member = self.document["refuses"].as_str().is_some_and(|name| config.get(name).is_some());
+        if config["refuse"] == json!(true) || self.document["refuses"] == json!(true) || has_refused_member {
             return Err(ModuleConfigError::Refused { reason: "the test asked for it".to_owned() });
         }
         let (host, document, journal) = (self.host.clone(), self.document.clone(), self.journal.clone());
@@ -276,6 +280,9 @@ impl Configured {
         if value.contains("trap") {
             return Err(stopped(StopCause::Trap, "it trapped"));
         }
+        if self.document["traps_on"].as_str().is_some_and(|text| value.contains(text)) {
+            return Err(stopped(StopCause::Trap, &format!("it trapped on {value}")));
+        }
         let trips = &self.host.0.trips;
         if value.contains("flaky")
             && trips.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok()
@@ -299,6 +306,8 @@ impl Configured {
             Verdict::Drop
         } else if value.contains("twice") {
             Verdict::Emit(vec![emitted(format!("{value}/1")), emitted(format!("{value}/2"))])
+        } else if let Some(count) = self.document["emits"].as_u64() {
+            Verdict::Emit((0..count).map(|_| emitted(value.to_owned())).collect())
         } else if self.document["upper"] == json!(true) {
             Verdict::Emit(vec![emitted(value.to_uppercase())])
         } else {
@@ -323,6 +332,9 @@ impl Transform for Configured {
             && batch.record_count() as u64 > max
         {
             return Err(ModuleCallError::TooLarge { bytes: batch.record_count(), bytes_max: 1 });
+        }
+        if self.document["deadline_above"].as_u64().is_some_and(|max| batch.record_count() as u64 > max) {
+            return Err(stopped(StopCause::Deadline, "it took too long"));
         }
         let mut verdicts = Vec::new();
         for record in batch.records() {

@@ -3,7 +3,9 @@
 
 use std::sync::Arc;
 
-use levada_metadata::{Image, ModuleVersionImage, PartitionImage, ProcessorImage, ProcessorSpec, TopicImage};
+use levada_metadata::{
+    Image, ModuleImage, ModuleVersionImage, PartitionImage, ProcessorImage, ProcessorSpec, TopicImage, TrialImage,
+};
 use levada_model::{ClusterId, ModuleName, NameError, PartitionIndex, Principal, ProducerId, TopicId, TopicName};
 use levada_replication::Nodes;
 use serde::de::DeserializeOwned;
@@ -33,6 +35,8 @@ const HEALTH_CLUSTER_FORMAT: u32 = 7;
 const JOURNAL_IDENTITY_FORMAT: u32 = 2;
 /// The format of partitions with the start of an epoch. The others keep format 1, which older nodes read in a snapshot.
 const PARTITION_FORMAT: u32 = 2;
+/// The format of modules with a trial. The others keep format 1.
+const TRIAL_FORMAT: u32 = 2;
 
 /// The key of the one row about the cluster as a whole.
 pub(crate) const CLUSTER_KEY: &[u8] = b"cluster";
@@ -78,6 +82,8 @@ struct TopicRow {
 struct ModuleRow {
     owner: String,
     active_version: u32,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    trial: Option<TrialImage>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -181,16 +187,23 @@ pub(crate) fn decode_deletion(key: &[u8], value: &[u8]) -> Result<(TopicId, Topi
     Ok((decode_topic_id(key)?, decode(FORMAT, value)?))
 }
 
-/// A module: name → owner, active version. Its versions have rows of their own.
-pub(crate) fn encode_module(name: &ModuleName, owner: &Principal, active: u32) -> (Vec<u8>, Vec<u8>) {
-    let row = ModuleRow { owner: owner.as_str().to_owned(), active_version: active };
-    (name.as_str().as_bytes().to_vec(), encode(FORMAT, row))
+/// A module: name → owner, active version, trial. Its versions have rows of their own.
+pub(crate) fn encode_module(name: &ModuleName, module: &ModuleImage) -> (Vec<u8>, Vec<u8>) {
+    let row = ModuleRow {
+        owner: module.owner.as_str().to_owned(),
+        active_version: module.active,
+        trial: module.trial.clone(),
+    };
+    (name.as_str().as_bytes().to_vec(), encode(if row.trial.is_some() { TRIAL_FORMAT } else { FORMAT }, row))
 }
 
-/// Reads a module's row.
-pub(crate) fn decode_module(key: &[u8], value: &[u8]) -> Result<(ModuleName, Principal, u32), String> {
-    let row: ModuleRow = decode(FORMAT, value)?;
-    Ok((name(key, ModuleName::new)?, Principal::named(&row.owner), row.active_version))
+/// Reads a module's row. The module has no versions yet.
+pub(crate) fn decode_module(key: &[u8], value: &[u8]) -> Result<(ModuleName, ModuleImage), String> {
+    let ModuleRow { owner, active_version: active, trial } = decode(TRIAL_FORMAT, value)?;
+    Ok((
+        name(key, ModuleName::new)?,
+        ModuleImage { owner: Principal::named(&owner), active, versions: Vec::new(), trial },
+    ))
 }
 
 /// The key of a module's version: the name, a zero byte and the number (32 bits, big-endian), so that the versions of a module

@@ -107,9 +107,9 @@ fn load_by_name<N: Ord + Clone + TryFrom<String, Error = NameError>, T>(
 fn load_modules(read: &ReadTransaction) -> Result<SharedMap<ModuleName, Arc<ModuleImage>>, String> {
     let mut modules = BTreeMap::new();
     for (key, value) in later_rows_of(read, MODULES)? {
-        let (name, owner, active) = rows::decode_module(&key, &value)
+        let (name, module) = rows::decode_module(&key, &value)
             .map_err(|error| format!("the row of module {:?}: {error}", String::from_utf8_lossy(&key)))?;
-        modules.insert(name, ModuleImage { owner, active, versions: Vec::new() });
+        modules.insert(name, module);
     }
     for (key, value) in later_rows_of(read, MODULE_VERSIONS)? {
         let (name, number, version) =
@@ -230,7 +230,7 @@ fn persist_modules(write: &WriteTransaction, old: &Image, new: &Image) -> Result
     let mut modules = write.open_table(MODULES)?;
     let mut versions = write.open_table(MODULE_VERSIONS)?;
     for (name, was, image) in new.modules.changes(&old.modules) {
-        match image.map(|image| rows::encode_module(name, &image.owner, image.active)) {
+        match image.map(|image| rows::encode_module(name, image)) {
             Some((key, value)) => modules.insert(&*key, &*value)?,
             None => modules.remove(name.as_str().as_bytes())?,
         };

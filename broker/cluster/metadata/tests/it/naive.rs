@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use levada_access::AuditEntry;
-use levada_metadata::{Applied, Command, Image, arbitrary, decode_result, encode_result};
+use levada_metadata::{Applied, Command, Image, TrialImage, arbitrary, decode_result, encode_result};
 use levada_model::ClusterId;
 use proptest::collection::vec;
 use proptest::prelude::{Strategy, any, proptest};
@@ -34,6 +34,8 @@ struct Naive {
     producer_ids: i64,
     /// By name: the active version, and the first byte of each version's digest.
     modules: BTreeMap<String, (u32, Vec<u8>)>,
+    /// By the name of the module.
+    trials: BTreeMap<String, TrialImage>,
     /// By name.
     processors: BTreeMap<String, NaiveProcessor>,
     /// By the name of the processor.
@@ -96,9 +98,11 @@ impl Naive {
             | Command::DeleteTopic { .. }
             | Command::ForgetDeletion { .. }
             | Command::SweepModules => self.change_topics(command),
-            Command::PutModule { .. } | Command::ActivateModule { .. } | Command::DeleteModule { .. } => {
-                self.change_modules(command)
-            }
+            Command::PutModule { .. }
+            | Command::ActivateModule { .. }
+            | Command::TryModule { .. }
+            | Command::RollBackModule { .. }
+            | Command::DeleteModule { .. } => self.change_modules(command),
             Command::PutProcessor { .. }
             | Command::PauseProcessor { .. }
             | Command::DeleteProcessor { .. }

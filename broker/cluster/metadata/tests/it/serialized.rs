@@ -208,6 +208,21 @@ fn the_bytes_of_the_restore_of_a_topic_stay_as_they_are() {
 }
 
 #[test]
+fn the_bytes_of_a_trial_stay_as_they_are() {
+    let trial = r#""version":2,"previous":1,"ends_at":9"#;
+    let failure = r#"{"failure":{"by":{"processor":"copy"},"topics":["a"],"message":"it trapped"}}"#;
+    for command in [
+        format!(r#"{{"try_module":{{"name":"keep",{trial}}}}}"#),
+        format!(r#"{{"roll_back_module":{{"name":"keep","trial":{{{trial}}},"at":5,"cause":"activation"}}}}"#),
+        format!(r#"{{"roll_back_module":{{"name":"keep","trial":{{{trial}}},"at":5,"cause":{failure}}}}}"#),
+    ] {
+        let bytes = format!(r#"{{"format":12,"command":{command}}}"#);
+        let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
+        assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
+    }
+}
+
+#[test]
 fn the_bytes_of_results_stay_as_they_are() {
     let missing = ModuleRef { name: module(), version: None };
     let results = [

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use levada_engine_errors::ModuleError;
 use levada_extension::HostUsage;
-use levada_metadata::ModuleUse;
+use levada_metadata::{ModuleUse, Rollback};
 use levada_model::{ModuleName, ModuleRef, Operation, Principal, Resource, limits};
 use levada_partition::FenceError;
 use levada_threads::{boxed, run_to_completion};
@@ -48,7 +48,7 @@ impl Engine {
             changes.put(uploader, name, wasm, activate).await
         });
         let put = put.await?;
-        Ok(PutModule { module: self.without_hidden_uses(who, put.module), ..put })
+        Ok(PutModule { module: self.as_seen_by(who, put.module), ..put })
     }
 
     /// All modules by name, without those that `who` may not see.
@@ -60,17 +60,17 @@ impl Engine {
         self.check_login(who)?;
         let all =
             self.parts.module_changes.list(|name| self.allows(who, Operation::Describe, Resource::Module(name))).await;
-        Ok(all.into_iter().map(|module| self.without_hidden_uses(who, module)).collect())
+        Ok(all.into_iter().map(|module| self.as_seen_by(who, module)).collect())
     }
 
     /// Describes a module.
     #[boxed]
     pub async fn module(&self, who: &Principal, name: &ModuleName) -> Result<ModuleInfo, ModuleError> {
         self.authorize(who, Operation::Describe, Resource::Module(name))?;
-        Ok(self.without_hidden_uses(who, self.parts.module_changes.get(name).await?))
+        Ok(self.as_seen_by(who, self.parts.module_changes.get(name).await?))
     }
 
-    /// Changes the active version, also to an earlier one.
+    /// Changes the active version, also to an earlier one. This ends a running trial.
     ///
     /// # Errors
     /// See [`ModuleError`]; also when a use that follows the active version needs another world, or has a config that
@@ -82,10 +82,23 @@ impl Engine {
         name: &ModuleName,
         version: u32,
     ) -> Result<ModuleInfo, ModuleError> {
-        self.authorize(who, Operation::Alter, Resource::Module(name))?;
-        let (changes, by, name) = (self.parts.module_changes.clone(), who.clone(), name.clone());
-        let module = run_to_completion(async move { changes.activate(by, name, version).await }).await?;
-        Ok(self.without_hidden_uses(who, module))
+        self.activate(who, name, version, None).await
+    }
+
+    /// The same with a trial of at most `MODULE_TRIAL_MS_MAX`: the previous version repeats each call that fails, and becomes active
+    /// again if it succeeds. A trial that begins during another one has the same previous version.
+    ///
+    /// # Errors
+    /// Also [`ModuleError::NoTrial`] and [`ModuleError::OlderNode`].
+    #[boxed]
+    pub async fn try_module(
+        &self,
+        who: &Principal,
+        name: &ModuleName,
+        version: u32,
+        trial_ms: u64,
+    ) -> Result<ModuleInfo, ModuleError> {
+        self.activate(who, name, version, Some(trial_ms.min(limits::MODULE_TRIAL_MS_MAX))).await
     }
 
     /// Deletes a module that is not in use, with all its versions.
@@ -130,8 +143,30 @@ impl Engine {
         RecordFilter::new(&self.parts.context.modules, who, module, config).await
     }
 
-    fn without_hidden_uses(&self, who: &Principal, mut module: ModuleInfo) -> ModuleInfo {
+    async fn activate(
+        &self,
+        who: &Principal,
+        name: &ModuleName,
+        version: u32,
+        trial_ms: Option<u64>,
+    ) -> Result<ModuleInfo, ModuleError> {
+        self.authorize(who, Operation::Alter, Resource::Module(name))?;
+        let (changes, by, name) = (self.parts.module_changes.clone(), who.clone(), name.clone());
+        let module = run_to_completion(async move { changes.activate(by, name, version, trial_ms).await }).await?;
+        Ok(self.as_seen_by(who, module))
+    }
+
+    /// Removes the uses that `who` may not see. The error that ended a trial is shown like a line of the module's log.
+    fn as_seen_by(&self, who: &Principal, mut module: ModuleInfo) -> ModuleInfo {
         module.used_by.retain(|user| self.sees_use(who, user));
+        if let Some(trial) = &mut module.trial
+            && let Some(Rollback::Failure { by, topics, message }) = trial.rollback.take()
+            && self.allows(who, Operation::Read, Resource::Module(&module.name))
+            && topics.iter().all(|topic| self.allows(who, Operation::Read, Resource::Topic(topic)))
+        {
+            let place = if self.sees_use(who, &by) { by.to_string() } else { "a processor".to_owned() };
+            trial.reason = Some(format!("a call of {place} failed: {message}"));
+        }
         module
     }
 

@@ -332,6 +332,7 @@ impl Parts {
         ));
         context.spawn(maintenance::follow_hangs(self.topics.clone()));
         context.spawn(self.audit.clone().run());
+        context.spawn(self.module_changes.clone().roll_back_trials());
         context.spawn(self.uploader.clone().run());
         let shared = context.clone();
         context.spawn(async move { shared.storage_quotas.follow_sizes().await });

@@ -72,6 +72,8 @@ pub struct Stats {
     pub modules: u64,
     /// How often the built-in partitioner replaced a module that failed.
     pub partitioner_fallbacks: u64,
+    /// The trials that this node rolled back because a call failed.
+    pub module_rollbacks: u64,
     /// Records that validators rejected.
     pub records_rejected: u64,
     /// Transactions that are open or being ended, of the coordinators that are loaded.
@@ -164,6 +166,7 @@ impl Engine {
             dead_letters: engine.dead_letters.get(),
             modules: metadata.modules.len() as u64,
             partitioner_fallbacks: engine.partitioner_fallbacks.get(),
+            module_rollbacks: engine.module_rollbacks.get(),
             records_rejected: engine.records_rejected.get(),
             transactions_open: self.parts.transactions.open_count(),
             transactions_begun: engine.transactions_begun.get(),

@@ -3,20 +3,22 @@
 use std::sync::Arc;
 
 use levada_access::{AccessChange, AccessImage, AuditEntry, Credential, TrustChange, Verifier};
-use levada_metadata::{Command, Image, RebalanceChange, StoreChange};
+use levada_metadata::{Command, Image, RebalanceChange, Rollback, StoreChange};
 use levada_model::{CredentialId, Principal};
 use levada_replication::{ACCESS_LEVEL, ReplicaChange, RowChange};
 
 use crate::node::context::Context;
 
 impl Context {
-    /// The command with its entries for the audit topic, if a client proposes it and has to log in, or will have to afterwards.
+    /// The command with its entries for the audit topic, if clients have to log in, or will have to afterwards. Of the broker's own
+    /// commands, only a rollback has one.
     pub(crate) fn audited(&self, who: &Principal, command: Command) -> Command {
         let image = self.metadata.image();
         let turns_login_on =
             matches!(&command, Command::ChangeAccess(all) if all.iter().any(AccessChange::stores_subject));
         let is_audited = (self.access.needs_login() || turns_login_on) && image.nodes.feature_level() >= ACCESS_LEVEL;
-        if !is_audited || *who == Principal::broker() {
+        let is_routine = *who == Principal::broker() && !matches!(command, Command::RollBackModule { .. });
+        if !is_audited || is_routine {
             return command;
         }
         let (actions, now) = (actions(&command, &image), self.access.now());
@@ -47,6 +49,16 @@ fn actions(command: &Command, image: &Image) -> Vec<(&'static str, String)> {
             ("put module", format!("{name}: {}{}", version.digest, if *activate { ", active" } else { "" }))
         }
         Command::ActivateModule { name, version } => ("activate module", format!("{name}@{version}")),
+        Command::TryModule { name, version, ends_at, .. } => {
+            ("activate module", format!("{name}@{version}: trial until {}", ends_at.0))
+        }
+        // Without the error, which may quote a record.
+        Command::RollBackModule { name, trial, cause, .. } => match cause {
+            Rollback::Activation => ("activate module", format!("{name}@{}", trial.previous)),
+            Rollback::Failure { by, .. } => {
+                ("roll back module", format!("{name}@{}: version {} failed in {by}", trial.previous, trial.version))
+            }
+        },
         Command::DeleteModule { name } => ("delete module", name.to_string()),
         Command::PutProcessor { name, .. } => ("put processor", name.to_string()),
         Command::ResetPositions { with: Some(command), .. } => return actions(command, image),

@@ -8,6 +8,7 @@ pub(crate) struct Counters {
     pub(crate) group_rebalances: Counter,
     pub(crate) dead_letters: Counter,
     pub(crate) partitioner_fallbacks: Counter,
+    pub(crate) module_rollbacks: Counter,
     pub(crate) records_rejected: Counter,
     pub(crate) transactions_begun: Counter,
     pub(crate) transactions_committed: Counter,

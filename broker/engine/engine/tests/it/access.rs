@@ -8,6 +8,7 @@ mod node_keys;
 mod processors;
 mod quotas;
 mod table;
+mod trials;
 mod waiting;
 
 use std::fmt::Debug;

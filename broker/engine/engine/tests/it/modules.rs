@@ -7,4 +7,5 @@ mod filtering;
 mod producing;
 mod registry;
 mod time_slices;
+mod trials;
 mod uploads;

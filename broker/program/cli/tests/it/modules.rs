@@ -63,6 +63,30 @@ fn a_module_is_uploaded_used_and_deleted() {
     assert_eq!(server.levada(&["module", "delete", "strong"]).ok(), "deleted module strong\n");
 }
 
+#[test]
+fn a_version_that_never_returns_fails_its_trial_and_no_record_is_refused() {
+    let server = Server::new(&[]);
+    let dir = TempDir::new().expect("a temporary directory");
+    let (first, second) = (dir.path().join("first.wasm"), dir.path().join("second.wasm"));
+    write_file(&first, CASES);
+    write_file(&second, levada_fixtures::ENDLESS);
+    let pushed = server.levada(&["module", "push", "m", text(&first), "--trial", "10m"]).ok();
+    assert_eq!(pushed, "uploaded version 1 of m (active)\n");
+    server.levada(&["topic", "create", "t", "--config", "validator=module:m"]).ok();
+    let pushed = server.levada(&["module", "push", "m", text(&second), "--activate", "--trial", "10m"]).ok();
+    assert!(pushed.starts_with("uploaded version 2 of m (active)\ntrial of version 2: running until "), "{pushed}");
+    assert!(server.levada(&["module", "activate", "m", "2", "--trial", "25h"]).failed(2).contains("at most a day"));
+    let longer = server.levada(&["module", "activate", "m", "2", "--trial", "1d"]).ok();
+    assert!(longer.ends_with("version 1 repeats the calls that fail\n"), "{longer}");
+
+    server.pipe(&["produce", "t"], QUAKES).ok();
+    levada_harness::Wait::patient()
+        .block_until("it is rolled back", || server.levada(&["module", "list"]).ok().contains("1 (rolled back)"));
+    let described = server.levada(&["module", "describe", "m"]).ok();
+    assert!(described.contains("trial of version 2: rolled back to version 1 at "), "{described}");
+    assert!(described.contains(": a call of the validator of t failed: "), "{described}");
+}
+
 /// The JSON of a GET request.
 fn get(server: &Server, path: &str) -> Value {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");

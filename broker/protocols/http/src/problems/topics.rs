@@ -35,6 +35,7 @@ fn is_invalid_setting(error: &ModuleError) -> bool {
         | ModuleError::DryRun(_)
         | ModuleError::Fetch(_)
         | ModuleError::Busy(_)
+        | ModuleError::NoTrial { .. }
         | ModuleError::OlderNode { .. }
         | ModuleError::NoHost
         | ModuleError::Closing

@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use levada_engine::{EngineHandle, Extension, ModuleUser, RecordLocation};
+use levada_engine::{EngineHandle, Extension, ModuleUser, RecordLocation, Trial};
 use levada_extension::{
     Aggregator, ModuleConfigError, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, NativeAggregator,
     Stateful, StatefulAggregator, TopicAliases,
@@ -41,6 +41,7 @@ enum OperatorModule {
 pub(crate) struct LoadedAggregator {
     source: AggregatorSource,
     version: Option<(Arc<dyn ModuleVersion>, ModuleUser)>,
+    trial: Option<Trial>,
     /// That of a plan, once it is created. It gathers the expressions that fail.
     sql: Arc<OnceLock<Arc<SqlAggregator>>>,
 }
@@ -69,14 +70,16 @@ impl AggregatorSource {
         digest: Option<ModuleDigest>,
         user: &ModuleUser,
     ) -> Result<LoadedAggregator, String> {
-        let mut loaded = LoadedAggregator { source: self.clone(), version: None, sql: Arc::default() };
+        let mut loaded = LoadedAggregator { source: self.clone(), version: None, trial: None, sql: Arc::default() };
         if let Some(exact) = self.exact.as_ref().filter(|_| engine.image().nodes.feature_level() >= EXACT_SUM_LEVEL) {
             loaded.source.native = exact.clone();
         }
-        if let Some(mut module) = self.module.as_ref().map(|module| module.name().clone()) {
+        if let Some(named) = self.module.as_deref().map(OperatorModule::name) {
+            let mut module = named.clone();
             let number = digest.and_then(|digest| engine.image().modules.get(&module.name)?.number_of(digest));
             module.version = number.or(module.version);
             let version = engine.load_module(&module).await.map_err(|error| format!("module {module}: {error}"))?;
+            loaded.trial = user.trial(named, &*version).await.map_err(|error| format!("module {module}: {error}"))?;
             loaded.version = Some((version, user.clone()));
         }
         Ok(loaded)
@@ -124,12 +127,17 @@ impl OperatorModule {
     }
 
     /// Blocks.
-    fn create(&self, version: &dyn ModuleVersion) -> Result<Arc<dyn Aggregator>, ModuleConfigError> {
+    fn create(
+        &self,
+        version: &dyn ModuleVersion,
+        trial: Option<&Trial>,
+    ) -> Result<Arc<dyn Aggregator>, ModuleConfigError> {
         match self {
             Self::Aggregator(extension) => extension.create(version),
-            Self::Stateful(extension, names) => {
-                Ok(Arc::new(StatefulAggregator { module: extension.create(version)?, names: names.clone() }))
-            }
+            Self::Stateful(extension, names) => Ok(Arc::new(StatefulAggregator {
+                module: extension.create_on_trial(version, trial)?,
+                names: names.clone(),
+            })),
         }
     }
 }
@@ -148,7 +156,7 @@ impl LoadedAggregator {
         if let Some((version, _)) = &mut self.version {
             *version = engine.dry_run_version(&**version)?;
         }
-        Ok(Self { sql: Arc::default(), ..self })
+        Ok(Self { sql: Arc::default(), trial: None, ..self })
     }
 
     /// Creates the aggregator. Blocks.
@@ -157,7 +165,7 @@ impl LoadedAggregator {
     /// Why the module cannot be used now.
     pub(crate) fn create(&self) -> Result<Arc<dyn Aggregator>, String> {
         let module = self.source.module.as_ref().zip(self.version()).map(|(module, version)| {
-            module.create(&**version).map_err(|error| format!("module {}: {error}", module.name()))
+            module.create(&**version, self.trial.as_ref()).map_err(|error| format!("module {}: {error}", module.name()))
         });
         Ok(match (&self.source.plan, module.transpose()?) {
             (Some(plan), module) => self.sql.get_or_init(|| plan.aggregator(module)).clone(),

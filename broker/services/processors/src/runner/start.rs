@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use levada_engine::Topic;
+use levada_engine::{ModuleUser, Topic};
 use levada_extension::LogLevel;
-use levada_metadata::{Command, StateImage, StateLayout};
+use levada_metadata::{Command, ModuleUse, ProcessorImage, StateImage, StateLayout};
 use levada_model::{GroupName, Offset, PartitionIndex, TopicId, TopicName, limits};
 use levada_partition::{Isolation, PartitionKey};
 use levada_threads::random_id;
@@ -34,7 +34,7 @@ impl Runner {
     pub(super) async fn start(&mut self, processors: &Arc<Processors>, definition: &Definition) -> Result<(), Halt> {
         self.waiters.clear();
         let (image, spec) = (&definition.image, &definition.image.spec);
-        let aggregation = Aggregation::new(spec, module_user(&processors.engine, image))?;
+        let aggregation = Aggregation::new(spec, self.user(processors, image))?;
         let stateful = definition.state.as_ref().zip(aggregation.map(Arc::new));
         if let Some((state, aggregation)) = &stateful
             && self.tasks.is_empty()
@@ -234,6 +234,10 @@ impl Runner {
         Err(Halt::Regroup)
     }
 
+    fn user(&self, processors: &Processors, image: &ProcessorImage) -> ModuleUser {
+        module_user(&processors.engine, image).of_use(ModuleUse::Processor(self.name.clone()))
+    }
+
     fn plan(&mut self, processors: &Processors, definition: &Definition) -> Result<Arc<Plan>, Halt> {
         let image = &definition.image;
         let outputs = image.spec.sinks().skip(1).map(|output| self.watch_topic(processors, "output", output));
@@ -241,7 +245,7 @@ impl Runner {
         Ok(Arc::new(Plan {
             definition: definition.clone(),
             group: GroupName::of_processor(&self.name),
-            user: module_user(&processors.engine, image),
+            user: self.user(processors, image),
             spec: image.spec.clone(),
             sink: self.watch_topic(processors, "sink", &image.spec.sink)?,
             outputs,

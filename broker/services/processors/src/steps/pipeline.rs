@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_engine::{EngineHandle, Extension, ModuleUser, TimeSlice, judge};
+use levada_engine::{EngineHandle, Extension, ModuleUser, TimeSlice, Trial, judge};
 use levada_extension::{
     CallBatch, CallRecord, CallSection, MalformedRecord, ModuleCallError, ModuleDigest, ModuleLoadError, ModuleVersion,
     ModuleWork, OutputRoom, Transform, Verdict,
@@ -67,8 +67,12 @@ struct ModuleStep {
 /// The versions of a pipeline's modules that were active at the same moment, by step, and for whom they run.
 pub(crate) struct Versions {
     steps: Vec<Arc<dyn ModuleVersion>>,
+    trials: Vec<Option<Trial>>,
     user: ModuleUser,
 }
+
+/// The version of one step's module, with its trial.
+type VersionOfStep<'a> = (&'a dyn ModuleVersion, Option<&'a Trial>);
 
 /// The result of the steps for the first records of a batch.
 pub(crate) struct StepResult {
@@ -111,13 +115,16 @@ impl Pipeline {
     /// # Errors
     /// Why one cannot be used now.
     pub(crate) async fn versions(&self, engine: &EngineHandle, user: &ModuleUser) -> Result<Arc<Versions>, String> {
-        let mut versions = Vec::new();
+        let mut versions = Versions { steps: Vec::new(), trials: Vec::new(), user: user.clone() };
         for step in self.modules() {
             let module = step.extension.module();
             let version = engine.load_module(module).await.map_err(|error| format!("module {module}: {error}"))?;
-            versions.push(version);
+            versions
+                .trials
+                .push(user.trial(module, &*version).await.map_err(|error| format!("module {module}: {error}"))?);
+            versions.steps.push(version);
         }
-        Ok(Arc::new(Versions { steps: versions, user: user.clone() }))
+        Ok(Arc::new(versions))
     }
 
     /// Runs the steps on the first records of a batch: on as many as fit a time slice if a step is SQL or a module, else on all.
@@ -261,9 +268,10 @@ impl Pipeline {
 
     fn judge_branches(&self, versions: &Versions, batch: CallBatch) -> Result<BatchOutcome, StepError> {
         let (last, others) = self.branches.split_last().expect("a pipeline has a branch");
-        let versions = versions.steps.split_at(versions.steps.len() - last.modules().count());
-        let right = others.first().map(|right| right.judge(versions.0, batch.clone())).transpose()?;
-        let (mut judged, mut outputs) = last.judge(versions.1, batch)?;
+        let first_of_last = versions.steps.len() - last.modules().count();
+        let versions = versions.steps.iter().zip(&versions.trials).map(|(version, trial)| (&**version, trial.as_ref()));
+        let right = others.first().map(|right| right.judge(versions.clone(), batch.clone())).transpose()?;
+        let (mut judged, mut outputs) = last.judge(versions.skip(first_of_last), batch)?;
         if let Some((of_right, mut all)) = right {
             judged.add_unused(of_right);
             all.append(&mut outputs);
@@ -288,12 +296,12 @@ impl Pipeline {
 }
 
 impl Branch {
-    fn judge(
+    fn judge<'a>(
         &self,
-        versions: &[Arc<dyn ModuleVersion>],
+        mut versions: impl Iterator<Item = VersionOfStep<'a>>,
         mut batch: CallBatch,
     ) -> Result<(BatchOutcome, Vec<Output>), StepError> {
-        let (mut versions, mut judged) = (versions.iter(), BatchOutcome::new(self.step_count));
+        let mut judged = BatchOutcome::new(self.step_count);
         // None: the batch is unchanged.
         let mut outputs: Option<Vec<Output>> = None;
         for stage in &self.stages {
@@ -303,11 +311,11 @@ impl Branch {
             }
             outputs = match stage {
                 Stage::Scan(scan) => scan.run(&batch, &mut judged)?,
-                Stage::Module(step) => step.run(&**versions.next().expect("it has one"), &batch, &mut judged)?,
+                Stage::Module(step) => step.run(versions.next().expect("it has one"), &batch, &mut judged)?,
                 Stage::Rows(program) => Some(take_rows(program.run(&batch)?, None, &mut judged)?),
                 Stage::Keyed(program, keying) => Some(take_rows(program.run(&batch)?, Some(*keying), &mut judged)?),
                 Stage::Call(step, call) => {
-                    Some(step.call(&**versions.next().expect("it has one"), call, &batch, &mut judged)?)
+                    Some(step.call(versions.next().expect("it has one"), call, &batch, &mut judged)?)
                 }
                 Stage::Changes(changes) => Some(changes.run(&batch, &mut judged)?),
             };
@@ -328,7 +336,7 @@ impl ModuleStep {
     /// As [`Scan::run`].
     fn run(
         &self,
-        version: &dyn ModuleVersion,
+        version: VersionOfStep<'_>,
         batch: &CallBatch,
         judged: &mut BatchOutcome,
     ) -> Result<Option<Vec<Output>>, StepError> {
@@ -338,7 +346,7 @@ impl ModuleStep {
     /// Calls the module once, with the arguments of all rows.
     fn call(
         &self,
-        version: &dyn ModuleVersion,
+        version: VersionOfStep<'_>,
         call: &RowCall,
         batch: &CallBatch,
         judged: &mut BatchOutcome,
@@ -352,8 +360,8 @@ impl ModuleStep {
         Ok(outputs)
     }
 
-    fn verdicts(&self, version: &dyn ModuleVersion, batch: &CallBatch) -> Result<Vec<Verdict>, StepError> {
-        let transform = self.extension.create(version);
+    fn verdicts(&self, (version, trial): VersionOfStep<'_>, batch: &CallBatch) -> Result<Vec<Verdict>, StepError> {
+        let transform = self.extension.create_on_trial(version, trial);
         let transform = transform.map_err(|error| StepError::Busy(format!("{}: {error}", self.extension.module())))?;
         judge(&*transform, batch).map_err(|fault| self.error(fault))
     }
@@ -401,13 +409,17 @@ impl ModuleStep {
 }
 
 impl Versions {
-    /// Separate instances for one dry run. Blocks.
+    /// Separate instances for one dry run, which shows the failures of a version also during its trial. Blocks.
     ///
     /// # Errors
     /// When one cannot be created.
     pub(crate) fn for_dry_run(&self, engine: &EngineHandle) -> Result<Arc<Self>, ModuleLoadError> {
         let versions = self.steps.iter().map(|version| engine.dry_run_version(&**version));
-        Ok(Arc::new(Self { steps: versions.collect::<Result<_, _>>()?, user: self.user.clone() }))
+        Ok(Arc::new(Self {
+            steps: versions.collect::<Result<_, _>>()?,
+            trials: vec![None; self.steps.len()],
+            user: self.user.clone(),
+        }))
     }
 }
 

@@ -9,6 +9,7 @@ mod moving;
 mod neighbours;
 mod once;
 mod steps;
+mod trials;
 mod windows;
 
 use levada_api::ProcessorTask;

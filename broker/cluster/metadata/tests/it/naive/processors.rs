@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use levada_metadata::{Command, Image, StateLayout};
+use levada_metadata::{Command, Image, StateLayout, TrialImage};
 use serde_json::Value;
 
 use super::topics::NaiveTopic;
@@ -32,7 +32,35 @@ pub(super) struct NaiveState {
 impl Naive {
     /// Whether the command is taken.
     pub(super) fn change_modules(&mut self, command: &Command) -> bool {
+        let is_taken = self.change_versions(command);
+        // A trial lasts as long as the version that it left active.
+        self.trials.retain(|name, trial| {
+            let active = if trial.rollback.is_some() { trial.previous } else { trial.version };
+            self.modules.get(name).is_some_and(|module| module.0 == active)
+        });
+        is_taken
+    }
+
+    fn change_versions(&mut self, command: &Command) -> bool {
         match command {
+            &Command::TryModule { ref name, version, previous, ends_at } => {
+                let Some((active, versions)) = self.modules.get_mut(name.as_str()) else { return false };
+                let exist = [version, previous].iter().all(|number| (1..=versions.len()).contains(&(*number as usize)));
+                if exist {
+                    *active = version;
+                    self.trials.insert(name.to_string(), TrialImage { version, previous, ends_at, rollback: None });
+                }
+                exist
+            }
+            Command::RollBackModule { name, trial, at, cause } => {
+                if let Some(own) =
+                    self.trials.get_mut(name.as_str()).filter(|own| *own == trial && own.rollback.is_none())
+                {
+                    (own.ends_at, own.rollback) = (*at, Some(cause.clone()));
+                    self.modules.get_mut(name.as_str()).expect("it has a trial").0 = own.previous;
+                }
+                true
+            }
             Command::PutModule { name, version, activate, .. } => {
                 let (active, versions) = self.modules.entry(name.to_string()).or_insert((1, Vec::new()));
                 let byte = version.digest.0[0];
@@ -136,6 +164,8 @@ impl Naive {
             (name.to_string(), (module.active, versions))
         });
         assert_eq!(modules.collect::<BTreeMap<_, _>>(), self.modules);
+        let trials = image.modules.iter().filter_map(|(name, module)| Some((name.to_string(), module.trial.clone()?)));
+        assert_eq!(trials.collect::<BTreeMap<_, _>>(), self.trials);
         let processors = image.processors.iter().map(|(name, processor)| {
             let module = processor.spec.modules().next().expect("one step").name.to_string();
             let source = processor.spec.sources[0].topic.to_string();

@@ -11,8 +11,9 @@ use levada_extension::{
     check_partitions,
 };
 use levada_log::{BatchBuf, RecordsError};
+use levada_metadata::ModuleUse;
 use levada_model::{Offset, PartitionIndex, Principal, Timestamp, TopicName, limits};
-use levada_module_registry::{JudgedFront, ModuleUser};
+use levada_module_registry::{Emits, JudgedFront, ModuleUser};
 use levada_topic_catalog::{Topic, TopicState};
 
 use super::append::by_partition;
@@ -69,7 +70,7 @@ pub(super) async fn validate(
     let order: Vec<_> = parts.iter().flat_map(|(_, indexes)| indexes).copied().collect();
     let records = Arc::new(std::mem::take(&mut request.records));
     let (shared, name) = (records.clone(), topic.name().clone());
-    let user = user(context, who, topic);
+    let user = validator_user(context, who, topic);
     let judged = validator.validate(&user, move || {
         let sections = parts.into_iter().map(|(partition, indexes)| {
             let records = indexes.into_iter().map(|index| {
@@ -121,7 +122,7 @@ pub(super) async fn validate_batches(
     let module = validator.module();
     let counts: Vec<_> = sections.iter().map(|section| section.record_count).collect();
     let batch = CallBatch { moment: context.modules.moment(None), sections };
-    let judged = validator.validate(&user(context, who, topic), move || batch).await;
+    let judged = validator.validate(&validator_user(context, who, topic), move || batch).await;
     let judged = judged.and_then(|JudgedFront { verdicts, fault, .. }| fault.map_or(Ok(verdicts), Err));
     let verdicts = judged.map_err(|fault| ProduceError::Validator { module: module.clone(), record: None, fault })?;
     let mut verdicts = verdicts.into_iter();
@@ -157,6 +158,10 @@ pub(super) fn section(
 
 fn user(context: &Context, who: &Principal, topic: &Topic) -> ModuleUser {
     context.modules.user(who, Arc::from([topic.name().clone()]))
+}
+
+fn validator_user(context: &Context, who: &Principal, topic: &Topic) -> ModuleUser {
+    user(context, who, topic).of_use(ModuleUse::Validator(topic.name().clone()))
 }
 
 /// The key that replaces the key of records without one.
@@ -253,13 +258,10 @@ pub fn choose_partitions(
 
 /// Why a validator rejects a record, if it does.
 fn rejection(verdict: Verdict) -> Result<Option<String>, ModuleCallError> {
-    match verdict {
-        Verdict::Pass => Ok(None),
-        Verdict::Reject(reason) => Ok(Some(reason)),
-        Verdict::Drop => Ok(Some("it drops the record, and dropped records are not stored".to_owned())),
-        Verdict::Emit(_) => {
-            let reason = "it returned another record, but a validator cannot change records".to_owned();
-            Err(ModuleCallError::Failed { reason })
-        }
-    }
+    Emits::Nothing.check(&verdict)?;
+    Ok(match verdict {
+        Verdict::Pass | Verdict::Emit(_) => None,
+        Verdict::Reject(reason) => Some(reason),
+        Verdict::Drop => Some("it drops the record, and dropped records are not stored".to_owned()),
+    })
 }

@@ -1,7 +1,7 @@
 //! Converts the engine's types of modules for responses.
 
-use levada_api::{Module, ModuleLogLine, ModuleVersion, WorldWord};
-use levada_engine::{ModuleInfo, ModuleVersionInfo};
+use levada_api::{Module, ModuleLogLine, ModuleTrial, ModuleVersion, TrialState, WorldWord};
+use levada_engine::{ModuleInfo, ModuleVersionInfo, TrialInfo};
 use levada_extension::{LogLine, ModuleWorld};
 use serde_json::Value;
 
@@ -15,8 +15,17 @@ pub(super) fn module(info: ModuleInfo) -> Module {
         active_version: info.active_version,
         versions: info.versions.into_iter().map(version).collect(),
         used_by: info.used_by.into_iter().map(module_use).collect(),
-        trial: None,
+        trial: info.trial.map(trial),
     }
+}
+
+fn trial(TrialInfo { version, previous, ends_at, is_running, reason, .. }: TrialInfo) -> ModuleTrial {
+    let state = match reason {
+        Some(_) => TrialState::RolledBack,
+        None if is_running => TrialState::Running,
+        None => TrialState::Passed,
+    };
+    ModuleTrial { version, previous, state, ends_at: ends_at.0, reason }
 }
 
 fn version(info: ModuleVersionInfo) -> ModuleVersion {

@@ -6,11 +6,12 @@ use http::{StatusCode, header};
 use levada_api::media::WASM;
 use levada_api::{Module, ModuleList, PutModule};
 use levada_model::ModuleName;
+use levada_model::limits::MODULE_TRIAL_MS_MAX;
 
 use super::conversion::{config_schema, module, worlds};
 use crate::openapi::Binary;
 use crate::problems::modules::problem;
-use crate::request::{ModuleBytes, ModulePath, NoParams, Page, PageParams, Params, VersionPath};
+use crate::request::{ModuleBytes, ModulePath, NoParams, Page, PageParams, Params, VersionPath, digits};
 use crate::response::{Json, ProblemResponse, ResponseMemory};
 use crate::state::{AppState, Caller, OpenEngine};
 
@@ -93,16 +94,19 @@ pub(super) async fn describe(
 /// Make a version the active one
 ///
 /// Any version, also an earlier one. Topics, groups and processors that name the module without a version use it from the next
-/// call on.
+/// call on. With `trial_ms`, the previous version repeats each call of a transform or a stateful module that fails, and becomes
+/// active again if it succeeds. An activation without `trial_ms` ends a running trial.
 #[utoipa::path(post, path = "/v1/modules/{module}/versions/{version}/activate", operation_id = "activate_module", tag = "Modules",
     params(
         ("module" = String, Path, description = "The module's name"),
         ("version" = u32, Path, description = "The version"),
+        ("trial_ms" = Option<u64>, Query, minimum = 1, maximum = 86_400_000, description = "The length of a trial, at most a day"),
     ),
     responses(
         (status = 200, description = "The version is active, and this is on the disk", body = Module),
         (status = 404, description = "`module-not-found`: the module or version does not exist"),
-        (status = 409, description = "`processor-state-conflict`: the version cannot take over the state of a processor"),
+        (status = 409, description = "`processor-state-conflict`: the version cannot take over the state of a processor; \
+            `trial-not-possible`, with the reason"),
         (status = 422, description = "`invalid-module-config`: a topic, group or processor that uses the module has another \
             world or config"),
     ))]
@@ -110,9 +114,18 @@ pub(super) async fn activate(
     OpenEngine(engine): OpenEngine,
     Caller(who): Caller,
     VersionPath(name, version): VersionPath,
-    _: NoParams,
+    mut params: Params,
 ) -> Result<Json<Module>, ProblemResponse> {
-    Ok(Json(module(engine.activate_module(&who, &name, version).await.map_err(problem)?)))
+    let trial_ms = params.value("trial_ms", |text| {
+        let ms = digits(text).filter(|ms| (1..=MODULE_TRIAL_MS_MAX).contains(ms));
+        ms.ok_or_else(|| format!("an integer from 1 to {MODULE_TRIAL_MS_MAX}, which is a day"))
+    })?;
+    params.finish()?;
+    let activated = match trial_ms {
+        Some(ms) => engine.try_module(&who, &name, version, ms).await,
+        None => engine.activate_module(&who, &name, version).await,
+    };
+    Ok(Json(module(activated.map_err(problem)?)))
 }
 
 /// Delete a module with all its versions

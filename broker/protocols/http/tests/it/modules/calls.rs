@@ -34,6 +34,39 @@ async fn the_first_version_is_active_at_once_and_later_ones_when_they_are_activa
 }
 
 #[tokio::test]
+async fn a_trial_is_shown_while_it_runs_and_after_its_rollback() {
+    let harness = Harness::start(|_| {}).await;
+    put_transform(&harness, "m", json!({})).await;
+    put_transform(&harness, "m", json!({ "traps_on": "new" })).await;
+    harness
+        .json(Method::POST, "/v1/topics", &json!({ "name": "t", "config": { "validator": "module:m" } }))
+        .await
+        .expect(201);
+    assert_eq!(harness.get("/v1/modules/m").await.expect(200).json()["trial"], json!(null));
+    for (rest, status, code) in [
+        ("2/activate?trial_ms=0", 400, "invalid-parameter"),
+        ("2/activate?trial_ms=86400001", 400, "invalid-parameter"),
+        ("2/activate?trial_ms=10m", 400, "invalid-parameter"),
+        ("1/activate?trial_ms=1000", 409, "trial-not-possible"),
+    ] {
+        let refused = harness.send(harness.request(Method::POST, &format!("/v1/modules/m/versions/{rest}"))).await;
+        assert_eq!(refused.expect(status).code(), code);
+    }
+
+    let begin = harness.request(Method::POST, "/v1/modules/m/versions/2/activate?trial_ms=86400000");
+    let trial = harness.send(begin).await.expect(200).json()["trial"].take();
+    let expected =
+        json!({ "version": 2, "previous": 1, "state": "running", "ends_at": trial["ends_at"], "reason": null });
+    assert_eq!(trial, expected);
+    super::store(&harness, "t", &["new"]).await;
+    let listed = async || harness.get("/v1/modules").await.expect(200).json()["modules"][0].take();
+    levada_harness::until("it is rolled back", async || listed().await["active_version"] == 1).await;
+    let trial = listed().await["trial"].take();
+    assert_eq!(trial["state"], "rolled-back");
+    assert_eq!(trial["reason"], "a call of the validator of t failed: it trapped on new");
+}
+
+#[tokio::test]
 async fn modules_are_listed_page_by_page() {
     let harness = Harness::start(|_| {}).await;
     for name in ["b", "a", "c"] {

@@ -25,6 +25,8 @@ pub(crate) async fn run(harness: &Harness) {
     harness.json(Method::POST, "/v1/modules/judge/dry-run", &trial).await.expect(200);
     harness.json(Method::POST, "/v1/modules/judge/dry-run", &json!({ "world": "transform" })).await.expect(422);
     harness.send(harness.request(Method::POST, "/v1/modules/judge/versions/1/activate")).await.expect(200);
+    let tried = harness.request(Method::POST, "/v1/modules/judge/versions/1/activate?trial_ms=1000");
+    assert_eq!(harness.send(tried).await.expect(409).code(), "trial-not-possible");
     contract(harness).await;
     unknown_ones(harness).await;
     of_those_in_use(harness).await;

@@ -3,7 +3,7 @@
 use std::mem;
 
 use levada_api::{CallStep, ProcessorJoin, ProcessorRow, RowKindWord, SelectStep, SinkRow};
-use levada_engine::Extension;
+use levada_engine::{Emits, Extension};
 use levada_extension::{JsonMap, JsonPointer, JsonPointerError, MappedValue};
 use levada_metadata::{
     AggregateSpec, AggregationSpec, FieldSource, KeyPointers, ProcessorSpec, ProcessorStep, StateLayout,
@@ -152,7 +152,7 @@ impl Builder {
                 let call = RowCall::new(index, &read_part::<CallStep>(text)?, &self.columns)?;
                 self.columns = call.columns();
                 self.stages.push(Stage::Call(
-                    ModuleStep { index, extension: Extension::new(module.clone(), config) },
+                    ModuleStep { index, extension: Extension::new(module.clone(), config).emitting(Emits::One) },
                     Box::new(call),
                 ));
             }

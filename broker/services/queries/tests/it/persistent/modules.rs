@@ -40,6 +40,21 @@ async fn write(node: &Node, topic: &str, values: &[&str]) {
 }
 
 #[test]
+fn a_version_that_gives_a_function_two_results_fails_its_trial() {
+    simulate(1, async {
+        let (cluster, _) = start().await;
+        let (node, name) = (cluster.node(1), ModuleName::new("upper").unwrap());
+        node.sql("CREATE STREAM out AS SELECT shout(v) AS a FROM s").await;
+        node.put_module(&me(), &name, module(&["transform"], json!({ "emits": 2 })), false).await.unwrap();
+        node.try_module(&me(), &name, 2, 600_000).await.unwrap();
+        write(&node, "s", &["a", "b"]).await;
+        pass(Duration::from_secs(5)).await;
+        assert_eq!(node.module(&me(), &name).await.unwrap().active_version, 1);
+        assert_eq!((levada_harness::all(&node, "out", 0, 0).await.len(), node.stats().dead_letters), (2, 0));
+    });
+}
+
+#[test]
 fn a_function_gets_whole_batches_and_its_failures_are_dead_letters() {
     simulate(1, async {
         let (cluster, host) = start().await;

@@ -175,6 +175,7 @@ fn modules() -> Vec<Row> {
         "create module new" => w.put_module(who, &named("new"), module(&["transform"], json!({})), true).await;
         "alter module old" => w.put_module(who, &named("old"), module(&["transform"], json!({"v": 2})), false).await;
         "alter module old" => w.activate_module(who, &named("old"), 2).await;
+        "alter module old" => w.try_module(who, &named("old"), 1, 1).await;
         "describe module m, describe topic checked, describe processor p, describe group new" =>
             shows(w.modules(who).await, |all| all.len() == 1 && all[0].used_by.len() == 3);
         "describe module m, describe processor p" => shows(w.module(who, &named("m")).await, |it| !it.used_by.is_empty());

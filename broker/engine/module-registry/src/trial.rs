@@ -1,0 +1,243 @@
+//! Calls during a trial: one that fails is repeated with the previous version, in the same job. So the caller sees a failure only
+//! if both versions fail, and then finds the record as always. Not here: the command of a rollback (`levada_engine`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use levada_engine_errors::ModuleError;
+use levada_extension::{
+    CallBatch, Events, ModuleCallError, ModuleConfigError, ModuleResultError, ModuleVersion, Moment, Reaction,
+    Stateful, StopCause, Transform, Verdict, Verdicts, check_outputs,
+};
+use levada_metadata::{ModuleUse, Rollback, TrialImage};
+use levada_model::{ModuleName, ModuleRef, Operation, Principal, Resource, TopicName, limits};
+use levada_threads::boxed;
+
+use crate::extension::FromModule;
+use crate::user::ModuleUser;
+use crate::verdicts::judge;
+
+/// The trial of a version, for one user of the module.
+#[derive(Clone)]
+pub struct Trial {
+    module: ModuleRef,
+    image: TrialImage,
+    previous: Arc<dyn ModuleVersion>,
+    user: ModuleUser,
+}
+
+/// How many records a transform may emit for one record. More are a failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Emits {
+    /// A step or a filter.
+    Any,
+    /// A function of SQL.
+    One,
+    /// A validator.
+    Nothing,
+}
+
+/// An extension of a version that is on trial.
+pub struct OnTrial<E: ?Sized> {
+    /// The error if only the previous version can be set up with the config.
+    tried: Result<Arc<E>, ModuleCallError>,
+    trial: Trial,
+    config: Arc<str>,
+    emits: Emits,
+}
+
+impl ModuleUser {
+    /// The trial of a loaded version, with the previous version loaded. None if the reference names a version.
+    ///
+    /// # Errors
+    /// When the previous version cannot be loaded.
+    #[boxed]
+    pub async fn trial(&self, module: &ModuleRef, version: &dyn ModuleVersion) -> Result<Option<Trial>, ModuleError> {
+        let found = self.modules.metadata.image().modules.get(&module.name).cloned();
+        let Some(found) = found.filter(|_| module.version.is_none()) else { return Ok(None) };
+        // After a rollback, a task has the tried version until its next commit.
+        let trial = found.trial.as_ref().filter(|it| it.rollback.is_some() || it.is_running(self.modules.now()));
+        let Some(image) = trial.filter(|it| found.number_of(version.describe().digest) == Some(it.version)) else {
+            return Ok(None);
+        };
+        let previous = self.modules.version(&ModuleRef { version: Some(image.previous), ..module.clone() }).await?;
+        Ok(Some(Trial { module: module.clone(), image: image.clone(), previous, user: self.clone() }))
+    }
+}
+
+impl Trial {
+    /// Checks that a rollback would not break a new use of the module. Blocks.
+    pub(crate) fn check_previous(
+        &self,
+        check: impl FnOnce(&dyn ModuleVersion) -> Result<(), ModuleConfigError>,
+    ) -> Result<(), ModuleConfigError> {
+        let (module, TrialImage { version, previous, .. }) = (&self.module, &self.image);
+        check(&*self.previous).map_err(|error| match error {
+            ModuleConfigError::Busy(_) => error,
+            error => ModuleConfigError::Refused {
+                reason: format!(
+                    "its trial may return to version {previous}, with which {error}; name {module}@{version}, or wait for the end \
+                     of the trial"
+                ),
+            },
+        })
+    }
+
+    /// The extension with its repeated calls. Blocks.
+    pub(crate) fn extension<E: FromModule + ?Sized>(
+        &self,
+        tried: Result<Arc<E>, ModuleConfigError>,
+        config: Arc<str>,
+        emits: Emits,
+    ) -> Result<OnTrial<E>, ModuleConfigError> {
+        if let Err(error) = &tried {
+            let _trace = self.user.trace(&self.previous);
+            if E::create(&*self.previous, &self.module, &config).is_err() {
+                return Err(error.clone());
+            }
+        }
+        Ok(OnTrial { tried: tried.map_err(Into::into), trial: self.clone(), config, emits })
+    }
+
+    /// Asks for the rollback, if the user may cause one. Each user brings a config, with which it could make any version fail.
+    fn report(&self, fault: &ModuleCallError) {
+        let (ModuleUser { modules, by, topics, .. }, name) = (&self.user, &self.module.name);
+        let by = match by {
+            Some(by @ ModuleUse::Processor(_)) if self.may(self.user.who(), Operation::Alter, name) => by.clone(),
+            Some(by @ ModuleUse::Validator(topic)) if self.may_owners_alter(topic) => by.clone(),
+            _ => return,
+        };
+        let mut message = fault.to_string();
+        message.truncate(message.floor_char_boundary(limits::MODULE_REASON_BYTES_MAX));
+        let cause = Rollback::Failure { by, topics: topics.as_deref().unwrap_or_default().to_vec(), message };
+        modules.rollbacks.modify(|pending| {
+            if pending.get(name).is_none_or(|(trial, _)| *trial != self.image) {
+                pending.insert(name.clone(), (self.image.clone(), cause));
+            }
+        });
+    }
+
+    /// A topic stores no owner, so its owners are all principals and groups that may make the module its validator.
+    fn may_owners_alter(&self, topic: &TopicName) -> bool {
+        let (access, name) = (&self.user.modules.access, &self.module.name);
+        access.image().subjects.keys().map(|subject| Principal::named(subject.as_str())).all(|who| {
+            let changes =
+                [Operation::Create, Operation::Alter].map(|it| access.check(&who, it, Resource::Topic(topic)));
+            let is_owner = changes.iter().any(Result::is_ok) && self.may(&who, Operation::Read, name);
+            !is_owner || self.may(&who, Operation::Alter, name)
+        })
+    }
+
+    fn may(&self, who: &Principal, operation: Operation, module: &ModuleName) -> bool {
+        self.user.modules.access.check(who, operation, Resource::Module(module)).is_ok()
+    }
+}
+
+impl Emits {
+    /// Checks a verdict.
+    ///
+    /// # Errors
+    /// When it emits too much.
+    pub fn check(self, verdict: &Verdict) -> Result<(), ModuleCallError> {
+        let reason = match (self, verdict) {
+            (Self::Nothing, Verdict::Emit(_)) => {
+                "it returned another record, but a validator cannot change records".to_owned()
+            }
+            (Self::One, Verdict::Emit(records)) if records.len() > 1 => {
+                format!("the module emitted {} records, but a function has one result", records.len())
+            }
+            _ => return Ok(()),
+        };
+        Err(ModuleCallError::Failed { reason })
+    }
+}
+
+impl<E: FromModule + ?Sized> OnTrial<E> {
+    /// Calls the tried version, and after a failure the previous one. `is_divisible` says whether the caller can make smaller calls.
+    fn call<R>(
+        &self,
+        is_divisible: impl Fn() -> bool,
+        call: impl Fn(&E) -> Result<R, ModuleCallError>,
+    ) -> Result<R, ModuleCallError> {
+        let Trial { module, previous, user, .. } = &self.trial;
+        let began = previous.thread_cpu();
+        let fault = match self.tried.as_deref().map_err(Clone::clone).and_then(&call) {
+            Err(fault) if !matches!(fault, ModuleCallError::Busy(_)) => fault,
+            result => return result,
+        };
+        if is_too_large(&fault) && is_divisible() {
+            return Err(fault);
+        }
+        let _trace = user.trace(previous);
+        let tried_time = previous.thread_cpu() - began;
+        let extension = E::create(&**previous, module, &self.config);
+        let began = previous.thread_cpu();
+        match extension.map_err(Into::into).and_then(|extension| call(&extension)) {
+            Ok(result) => {
+                // Near the deadline, chance decides which of two equally slow versions is stopped.
+                let is_slow_in_both = matches!(fault, ModuleCallError::Stopped { cause: StopCause::Deadline, .. })
+                    && previous.thread_cpu() - began > tried_time / 2
+                    && is_divisible();
+                if !is_slow_in_both {
+                    self.trial.report(&fault);
+                }
+                Ok(result)
+            }
+            Err(own) if matches!(own, ModuleCallError::Busy(_)) || self.tried.is_err() => Err(own),
+            Err(_) => Err(fault),
+        }
+    }
+}
+
+impl Transform for OnTrial<dyn Transform> {
+    fn transform(&self, batch: &CallBatch) -> Result<Verdicts, ModuleCallError> {
+        self.call(
+            || has_several_inputs(batch),
+            |transform| {
+                let verdicts = judge(transform, batch)?;
+                if verdicts.iter().any(|verdict| matches!(verdict, Verdict::Emit(_))) {
+                    verdicts.iter().try_for_each(|verdict| self.emits.check(verdict))?;
+                    check_outputs(batch, &verdicts)?;
+                }
+                Ok(Verdicts::Each(verdicts))
+            },
+        )
+    }
+}
+
+impl Stateful for OnTrial<dyn Stateful> {
+    /// Both versions have the same.
+    fn state_version(&self) -> u32 {
+        self.trial.previous.describe().state_version
+    }
+
+    fn handle(&self, events: &Events<'_>) -> Result<Vec<Reaction>, ModuleCallError> {
+        self.call(|| events.events.len() > 1, |stateful| stateful.handle(events))
+    }
+
+    /// Not repeated: a trial changes no state version, so this call belongs to another activation.
+    fn migrate(&self, moment: Moment, from_version: u32, states: &[&[u8]]) -> Result<Vec<Bytes>, ModuleCallError> {
+        self.tried.clone()?.migrate(moment, from_version, states)
+    }
+
+    fn thread_cpu(&self) -> Duration {
+        self.trial.previous.thread_cpu()
+    }
+}
+
+/// Whether the call or its result exceeds a limit that is for all records together.
+fn is_too_large(fault: &ModuleCallError) -> bool {
+    match fault {
+        ModuleCallError::TooLarge { .. } | ModuleCallError::InvalidResult(ModuleResultError::TooLarge { .. }) => true,
+        ModuleCallError::InvalidResult(ModuleResultError::TooMany { part, .. }) => part.ends_with("in all"),
+        _ => false,
+    }
+}
+
+/// The records that an earlier step has made of one record have its offset, and always come in one call.
+fn has_several_inputs(batch: &CallBatch) -> bool {
+    let mut places = batch.records().flatten().map(|record| (record.topic, record.partition, record.offset));
+    let first = places.next();
+    places.any(|place| Some(place) != first)
+}
