@@ -457,6 +457,23 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'levada_module_rollbacks_total{job="levada", instance="a"}', values: 0x9 1x70}
+      - {series: 'levada_module_rollbacks_total{job="levada", instance="b"}', values: 0x80}
+      # A restart is no rollback.
+      - {series: 'levada_module_rollbacks_total{job="levada-b", instance="c"}', values: 2x9 0x70}
+    alert_rule_test:
+      - {alertname: LevadaModuleRolledBack, eval_time: 9m, exp_alerts: []}
+      - alertname: LevadaModuleRolledBack
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: levada}
+            exp_annotations:
+              summary: 'A new version of a module of levada has failed its trial, and was rolled back.'
+              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-module-was-rolled-back
+      - {alertname: LevadaModuleRolledBack, eval_time: 71m, exp_alerts: []}
+
+  - interval: 1m
+    input_series:
       - {series: 'levada_store_available{job="levada", instance="a"}', values: 1x9 0x60}
       - {series: 'levada_store_available{job="levada", instance="b"}', values: 1x70}
     alert_rule_test:

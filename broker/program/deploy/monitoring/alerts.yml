@@ -251,6 +251,13 @@ groups:
           summary: '{{ $labels.job }} has processors that have stopped because of an error.'
           runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-processor-has-failed
 
+      - alert: LevadaModuleRolledBack
+        expr: max by (job) (increase(levada_module_rollbacks_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: 'A new version of a module of {{ $labels.job }} has failed its trial, and was rolled back.'
+          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-module-was-rolled-back
+
   - name: levada-store
     rules:
       - alert: LevadaStoreUnavailable
