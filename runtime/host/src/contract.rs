@@ -20,6 +20,8 @@ pub(crate) const TRANSFORM: &str = "levada:plugin/transform@0.1.0";
 /// The interface of transforms over JSON.
 pub(crate) const TRANSFORM_JSON: &str = "levada:plugin/transform-json@0.1.0";
 const AGGREGATOR: &str = "levada:plugin/aggregator@0.1.0";
+/// The faster functions that an aggregator may export too.
+pub(crate) const AGGREGATOR_JSON: &str = "levada:stateful/aggregator-json@0.1.0";
 const STATEFUL: &str = "levada:stateful/stateful@0.1.0";
 /// The interfaces of the extension points.
 const WORLDS: [(&str, ModuleWorld); 6] = [
@@ -57,6 +59,13 @@ pub(crate) struct AggregatorExports {
     pub(crate) merge: Func<(Flat,), GuestResult<Flat>>,
     pub(crate) subtract: Func<(Flat, Flat), GuestResult<Flat>>,
     pub(crate) migrate: Func<(u32, Flat), GuestResult<Flat>>,
+    pub(crate) json: Option<AggregatorJsonExports>,
+}
+
+/// The faster functions of an aggregator in a script language.
+pub(crate) struct AggregatorJsonExports {
+    pub(crate) fold: Func<(Flat, Flat, bool, String, String), GuestResult<String>>,
+    pub(crate) result: Func<(Flat, String), GuestResult<String>>,
 }
 
 /// The functions of a stateful module.
@@ -252,6 +261,12 @@ impl Exports {
                     merge: exports.func(AGGREGATOR, "merge")?,
                     subtract: exports.func(AGGREGATOR, "subtract")?,
                     migrate: exports.func(AGGREGATOR, "migrate")?,
+                    json: exports.in_world(AGGREGATOR_JSON, |exports| {
+                        Ok(AggregatorJsonExports {
+                            fold: exports.func(AGGREGATOR_JSON, "fold-json")?,
+                            result: exports.func(AGGREGATOR_JSON, "result-json")?,
+                        })
+                    })?,
                 })
             })?,
             stateful: exports.in_world(STATEFUL, |exports| {

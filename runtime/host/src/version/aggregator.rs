@@ -1,26 +1,32 @@
 //! A module as aggregator.
 
+mod json;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_extension::{
     Aggregator, CallBatch, Fields, Groups, ModuleCallError, ModuleResultLimits, decode_accumulators, decode_values,
 };
+use levada_model::limits::MODULE_CALL_BYTES_MAX;
 use wasmtime::Store;
 
 use super::{Call, Extension, check_size};
-use crate::contract::{AggregatorExports, Exports, GuestResult};
+use crate::contract::{AGGREGATOR_JSON, AggregatorExports, AggregatorJsonExports, Exports, GuestResult, exports};
 use crate::state::State;
 
 struct ModuleAggregator {
     extension: Extension,
+    /// Whether the module exports `aggregator-json`.
+    takes_json: bool,
 }
 
 /// The result of every function of an aggregator.
 type CallResult = wasmtime::Result<(GuestResult<Vec<u8>>,)>;
 
 pub(super) fn aggregator(extension: Extension) -> Arc<dyn Aggregator> {
-    Arc::new(ModuleAggregator { extension })
+    let takes_json = exports(extension.version.template.pre.component(), AGGREGATOR_JSON);
+    Arc::new(ModuleAggregator { extension, takes_json })
 }
 
 impl Aggregator for ModuleAggregator {
@@ -36,19 +42,47 @@ impl Aggregator for ModuleAggregator {
         let ((groups_bytes, _), (bytes, call)) = (encode(groups)?, self.extension.encode(batch)?);
         // A record takes time in each of its windows.
         let call = Call { cpu: call.cpu.max(Call::for_records(call.moment, groups.fold_answers(true)).cpu), ..call };
-        self.accumulators(call, groups, groups.fold_answers(each_record), move |store, exports| {
+        let expected = groups.fold_answers(each_record);
+        if let Some(accumulators) = self.json_accumulators(groups, groups_bytes.len() + bytes.len())
+            && let Some(values) = json::values(batch, self.extension.version.description.fields)
+        {
+            let parameters = (groups_bytes, bytes, each_record, accumulators, values);
+            return self.extension.call(
+                call,
+                || subject(groups),
+                move |store, exports| json_exports(exports).fold.call(store, parameters),
+                |(lines,)| {
+                    Ok(decode_accumulators(
+                        json::answers(&lines?, expected)?,
+                        expected,
+                        &ModuleResultLimits::default(),
+                    )?)
+                },
+            );
+        }
+        self.accumulators(call, groups, expected, move |store, exports| {
             exports.fold.call(store, (groups_bytes, bytes, each_record))
         })
     }
 
     fn result(&self, groups: &Groups) -> Result<Vec<Option<Bytes>>, ModuleCallError> {
-        let (bytes, call) = encode(groups)?;
-        self.extension.call(
-            call,
-            || subject(groups),
-            move |store, exports| aggregator_exports(exports).result.call(store, (bytes,)),
-            |(result,)| Ok(decode_values(result?.into(), groups.groups.len(), &ModuleResultLimits::default())?),
-        )
+        let ((bytes, call), expected) = (encode(groups)?, groups.groups.len());
+        let decode = |answers| Ok(decode_values(answers, expected, &ModuleResultLimits::default())?);
+        let are_alike = groups.groups.windows(2).all(|pair| pair[0].window.is_some() == pair[1].window.is_some());
+        match self.json_accumulators(groups, bytes.len()).filter(|_| are_alike) {
+            Some(accumulators) => self.extension.call(
+                call,
+                || subject(groups),
+                move |store, exports| json_exports(exports).result.call(store, (bytes, accumulators)),
+                |(lines,)| decode(json::answers(&lines?, expected)?),
+            ),
+            None => self.extension.call(
+                call,
+                || subject(groups),
+                move |store, exports| aggregator_exports(exports).result.call(store, (bytes,)),
+                |(result,)| decode(result?.into()),
+            ),
+        }
     }
 
     fn merge(&self, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
@@ -74,6 +108,12 @@ impl Aggregator for ModuleAggregator {
 }
 
 impl ModuleAggregator {
+    /// The accumulators for a function of `aggregator-json`, or none if the call must use `aggregator`. The texts of that
+    /// interface are about as large as the layouts, which have `layout_bytes`.
+    fn json_accumulators(&self, groups: &Groups, layout_bytes: usize) -> Option<String> {
+        (self.takes_json && 2 * layout_bytes <= MODULE_CALL_BYTES_MAX).then(|| json::accumulators(groups))?
+    }
+
     fn accumulators(
         &self,
         call: Call,
@@ -107,4 +147,8 @@ fn encode(groups: &Groups) -> Result<(Vec<u8>, Call), ModuleCallError> {
 
 fn aggregator_exports(exports: &Exports) -> &AggregatorExports {
     exports.aggregator.as_ref().expect("every instance has the same exports")
+}
+
+fn json_exports(exports: &Exports) -> &AggregatorJsonExports {
+    aggregator_exports(exports).json.as_ref().expect("every instance has the exports of its component")
 }

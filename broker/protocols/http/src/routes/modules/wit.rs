@@ -40,8 +40,8 @@ const LAYOUTS: [(&str, &str); 6] = files!["0.1.0":
     "vectors/verdicts.json",
 ];
 
-/// The package of stateful modules, and the JSON form of their calls.
-const STATEFUL: [(&str, &str); 2] = files!["stateful-0.1.0": "stateful.wit", "events.md"];
+/// The second package: stateful modules with the JSON form of their calls, and the faster functions of aggregators.
+const STATEFUL: [(&str, &str); 3] = files!["stateful-0.1.0": "stateful.wit", "events.md", "aggregator-json.wit"];
 
 /// The routes of this file.
 pub(super) fn routes() -> ApiRouter {
