@@ -10,13 +10,14 @@
 // - `fields`: the parts of a record that are read: 'key', 'value', 'headers', 'timestamp', 'place'
 // - `configSchema`: a JSON Schema for the config, as an object
 // - `init`: gets the config, and returns the `config` of the other functions. If it throws, the user who sent the config gets the
-//   message.
+//   message, with its line.
 //
 // `call.timeMs` and `call.seed` (a BigInt) are the clock and the random seed of a call. `Date.now()` and `Math.random()` use them.
 //
 // `console.log`, `debug`, `info`, `warn` and `error` write to the module's log (`levada module logs NAME`), and so does `log` below.
 
 const LAYOUT_VERSION = 1;
+const NO_CHANGE = {};
 
 // The functions of the broker. Tests in Node.js do not have them, and use its console instead.
 const host = await import('levada:plugin/host@0.1.0').catch(() => undefined);
@@ -107,39 +108,53 @@ export function assignor(options) {
 // Only `value` gets the window, because one accumulator may belong to several windows.
 export function aggregator(options) {
   const { module, run } = createModule(options);
-  const accumulator = (group) => JSON.parse(text(group.accumulators[0]));
-  const answered = (bytes, answer) =>
-    run((config) => writeAnswers(readGroups(bytes).map((group) => answer(group, config))));
-  const offered = (name) => options[name] ?? (() => { throw { tag: 'unsupported' }; });
-  const folded = (step, each) => (bytes, batch, eachRecord) =>
-    run((config) => {
-      const records = readBatch(batch);
-      const answers = [];
-      for (const group of readGroups(bytes)) {
-        let state = group.accumulators.length ? accumulator(group) : options.zero(config);
-        for (const place of group.places) {
-          state = step(state, records[place], group, config);
-          if (each && eachRecord) answers.push(state);
-        }
-        if (!(each && eachRecord)) answers.push(state);
-      }
-      return writeAnswers(answers);
-    });
-  return {
-    module,
-    aggregator: {
-      fold: folded(options.add, true),
-      result: (bytes) => answered(bytes, (group, config) => options.value(accumulator(group), group, config)),
-      // With a call without groups, the broker asks whether the module can merge.
-      merge: (bytes) => !options.merge ? run(offered('merge')) : answered(bytes, (group, config) =>
-        group.accumulators.map((part) => JSON.parse(text(part))).reduce((all, later) => options.merge(all, later, config))),
-      subtract: folded((state, ...rest) => offered('remove')(state, ...rest), false),
-      migrate: (fromVersion, bytes) => answered(bytes, (group, config) =>
-        fromVersion === (options.stateVersion ?? 0)
-          ? accumulator(group)
-          : offered('migrate')(fromVersion, accumulator(group), config)),
-    },
+  const offered = (name) => options[name] ?? unsupported;
+  const answered = (bytes, answer, hasParts) => run((config) => writeAnswers(answerGroups(readGroups(bytes), answer, config, hasParts)));
+  const folded = (step, bytes, batch, eachRecord) =>
+    run((config) => writeAnswers(foldGroups(readGroups(bytes), readBatch(batch), options, step, config, eachRecord)));
+  const functions = {
+    fold: (bytes, batch, eachRecord) => folded(options.add, bytes, batch, eachRecord),
+    result: (bytes) => answered(bytes, options.value.bind(options)),
+    // With a call without groups, the broker asks whether the module can merge.
+    merge: (bytes) => !options.merge ? run(unsupported) : answered(bytes, (parts, _, config) =>
+      parts.reduce((all, later) => options.merge(all, later, config)), true),
+    subtract: (bytes, batch) => folded(offered('remove'), bytes, batch, false),
+    migrate: (fromVersion, bytes) => answered(bytes, (accumulator, _, config) =>
+      fromVersion === (options.stateVersion ?? 0) ? accumulator : offered('migrate')(fromVersion, accumulator, config)),
+    // Those of the interface `aggregator-json`, which are about twice as fast.
+    foldJson: (bytes, batch, eachRecord, accumulators, values) => run((config) =>
+      foldGroups(readGroups(bytes, accumulators), readBatch(batch, values), options, options.add, config, eachRecord).join('\n')),
+    resultJson: (bytes, accumulators) =>
+      run((config) => answerGroups(readGroups(bytes, accumulators), options.value.bind(options), config).join('\n')),
   };
+  return { module, aggregator: functions, aggregatorJson: functions };
+}
+
+// Keeps a state and a timer for each key. `handle(event, config, call)` returns { state, timer, emit }, or nothing to change nothing.
+// - An event has `key`, `time`, and `state` and `timer` if the key has them. The event of a record also has `source`, and `record` as
+//   in `filter`. The event of a timer has neither.
+// - `state` is any JSON, so no Map and no Set. `timer` is a Date, or milliseconds since 1970, which are rounded up. For both, undefined
+//   keeps what the key has, and null removes it.
+// - `emit` is a list of records as in `transform`, so {} passes the record. `to` in a record names an output other than the sink.
+// Optional: `migrate(fromVersion, state, config)`, `stateVersion`.
+export function stateful(options) {
+  const { module, run } = createModule(options);
+  const handle = (json, timeMs, seed) =>
+    run((config) => {
+      const call = { timeMs: Number(timeMs), seed: BigInt(seed) };
+      return JSON.stringify(JSON.parse(json).map((event) => reaction(options.handle(event, config, call) ?? NO_CHANGE)));
+    });
+  const migrate = (fromVersion, json) =>
+    run((config) => {
+      if (fromVersion === (options.stateVersion ?? 0)) return json;
+      if (!options.migrate) unsupported();
+      return JSON.stringify(JSON.parse(json).map((old) => {
+        const state = options.migrate(fromVersion, old, config);
+        if (state === undefined || state === null) throw new Error(`migrate returned ${state}, but must return the new state`);
+        return checkedState(state);
+      }));
+    });
+  return { module, stateful: { handle, migrate } };
 }
 
 // The 32-bit MurmurHash2 of Kafka's clients, for bytes or a text. They choose this partition for a key:
@@ -163,6 +178,30 @@ export function murmur2(key) {
   return (hash ^ (hash >>> 15)) >>> 0;
 }
 
+// Checks a result of `handle` for what would silently mean something else as JSON: a promise becomes {}, and NaN becomes null.
+function reaction(result) {
+  if (result.constructor !== Object && (typeof result !== 'object' || Array.isArray(result) || result instanceof Promise)) {
+    throw new Error(`handle returned ${result instanceof Promise ? 'a promise' : shown(result)}, but must return { state, timer, emit }`);
+  }
+  const { state, timer } = result;
+  checkedState(state);
+  if (timer === undefined || timer === null || Number.isSafeInteger(timer)) return result;
+  const time = typeof timer === 'number' || typeof timer === 'bigint' || timer instanceof Date ? Math.ceil(Number(timer)) : NaN;
+  if (Number.isSafeInteger(time)) return { ...result, timer: time };
+  throw new Error(`the timer is ${typeof timer === 'string' ? 'a text' : timer}, but must be a Date or milliseconds since 1970`);
+}
+
+function checkedState(state) {
+  if (typeof state === 'number' && state - state !== 0) throw new Error(`the state is ${state}, but must be JSON`);
+  const kind = state?.constructor;
+  if (kind === Map || kind === Set || kind === Promise) throw new Error(`the state is a ${kind.name}, but must be JSON`);
+  return state;
+}
+
+function unsupported() {
+  throw { tag: 'unsupported' };
+}
+
 function transformModule(options, judge) {
   const { module, run } = createModule(options);
   const transformJson = (records, timeMs, seed) =>
@@ -171,7 +210,10 @@ function transformModule(options, judge) {
 }
 
 // Creates the interface `module`, and a function that runs the calls of the others. An exception becomes an error of the contract.
-function createModule({ fields = ['value'], configSchema, stateVersion = 0, init = (config) => config }) {
+function createModule(options) {
+  const { fields = ['value'], configSchema, stateVersion = 0, init = (config) => config } = options;
+  const waiting = Object.keys(options).find((name) => options[name]?.constructor?.name === 'AsyncFunction');
+  if (waiting) throw new Error(`${waiting} is async, but a module cannot wait for anything; remove the word async`);
   let state;
   const module = {
     describe: () => ({
@@ -187,7 +229,7 @@ function createModule({ fields = ['value'], configSchema, stateVersion = 0, init
       try {
         state = { config: init(JSON.parse(config)) };
       } catch (error) {
-        throw String(error?.message ?? error);
+        throw failure(error);
       }
     },
   };
@@ -207,21 +249,53 @@ function failure(error) {
   if (!(error instanceof Error)) return String(error?.message ?? error);
   const text = error.name === 'Error' ? error.message : String(error);
   // A line of the stack is `at judge (/module.js:12:7)`; Node.js says `(file:///…/module.js:12:7)`.
-  const places = String(error.stack).matchAll(/([^\s/(]+:\d+):\d+\)?$/gm);
-  const place = [...places].map(([, place]) => place).find((place) => !place.startsWith('levada.js:'));
-  return place ? `${text} (${place})` : text;
+  const frames = [...String(error.stack).matchAll(/([^\s/(]+):(\d+):(\d+)\)?$/gm)];
+  // In a bundle, build.js supplies the function that knows the author's lines.
+  const placeOf = globalThis.levadaPlace ?? ((file, line) => file !== 'levada.js' && `${file}:${line}`);
+  const place = frames.map(([, file, line, column]) => placeOf(file, line, column)).find(Boolean);
+  // The broker cuts a reason after 1 KiB, which must not cost the line.
+  return place ? `${text.length > 800 ? `${text.slice(0, 800).toWellFormed()}…` : text} (${place})` : text;
 }
 
-// Layouts. QuickJS has no TextDecoder, so text is converted through percent-encoding.
+// Layouts. In QuickJS, a loop over bytes is many times slower than a native function. So a whole layout becomes a *binary
+// string*, which has a character for each byte, and texts are slices of it. Node.js 20 does not have the functions for Base64.
+
+function binaryOf(bytes) {
+  if (bytes.toBase64) return atob(bytes.toBase64());
+  let binary = '';
+  for (let at = 0; at < bytes.length; at += 4096) binary += String.fromCharCode.apply(null, bytes.subarray(at, at + 4096));
+  return binary;
+}
+
+function bytesOf(binary) {
+  return Uint8Array.fromBase64?.(btoa(binary)) ?? Uint8Array.from(binary, (char) => char.charCodeAt(0));
+}
 
 function text(bytes) {
-  let latin = '';
-  for (let at = 0; at < bytes.length; at += 4096) latin += String.fromCharCode.apply(null, bytes.subarray(at, at + 4096));
-  return decodeURIComponent(escape(latin));
+  return decodeURIComponent(escape(binaryOf(bytes)));
 }
 
 function utf8(string) {
-  return Uint8Array.from(unescape(encodeURIComponent(string)), (char) => char.charCodeAt(0));
+  return bytesOf(unescape(encodeURIComponent(string)));
+}
+
+// Returns a function that reads the text between two places of these bytes.
+function textsOf(bytes) {
+  let binary, words;
+  return (start, end) => {
+    if (!words) {
+      binary = binaryOf(bytes);
+      words = new Int32Array((bytes.length >> 2) + 1);
+      new Uint8Array(words.buffer).set(bytes);
+    }
+    // ASCII needs no decoding. Looking at four bytes at once is three times faster than a regular expression.
+    const last = end >> 2;
+    let at = start >> 2;
+    let bits = (words[at] >> ((start & 3) << 3)) | (words[last] & ~(-1 << ((end & 3) << 3)));
+    while (at + 6 < last) bits |= words[++at] | words[++at] | words[++at] | words[++at] | words[++at] | words[++at];
+    while (++at < last) bits |= words[at];
+    return bits & 0x80808080 ? decodeURIComponent(escape(binary.slice(start, end))) : binary.slice(start, end);
+  };
 }
 
 class Rec {
@@ -243,11 +317,11 @@ class Rec {
 }
 
 class Reader {
-  constructor(bytes) {
+  constructor(bytes, at = 0) {
     this.bytes = bytes;
     this.view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-    this.at = 0;
-    if (this.u8() !== LAYOUT_VERSION) throw new Error('another layout version than the module declared');
+    this.at = at;
+    if (at === 0 && this.u8() !== LAYOUT_VERSION) throw new Error('another layout version than the module declared');
   }
 
   u8() { return this.view.getUint8(this.at++); }
@@ -263,6 +337,7 @@ class Reader {
   }
 
   nullable(length = this.i32()) { return length < 0 ? null : this.take(length); }
+  part() { return this.nullable(this.varint()); }
   text(length = this.u32()) { return text(this.take(length)); }
   list(count, item) { return Array.from({ length: count }, () => item()); }
   call() { return { timeMs: this.i64(), seed: this.u64() }; }
@@ -294,71 +369,187 @@ function readKeys(bytes) {
   return { records, call };
 }
 
-function readBatch(bytes) {
-  const reader = new Reader(bytes);
-  reader.take(3);
-  const sections = reader.u32();
-  reader.call();
-  return reader.list(sections, () => readSection(reader)).flat();
-}
-
-function readSection(reader) {
-  const [base, baseTimestamp] = [Number(reader.u64()), reader.i64()];
-  const [partition, count] = [reader.u32(), reader.u32()];
-  reader.u32();
-  const appendTime = reader.u8() === 1;
-  reader.u8();
-  const topicLength = reader.u16();
-  reader.take(8);
-  const topic = reader.text(topicLength);
-  return reader.list(count, () => {
-    const end = reader.varint() + reader.at;
-    reader.u8();
-    const [timestampDelta, offsetDelta] = [reader.varint(), reader.varint()];
-    const record = new Rec({
-      topic,
-      partition,
-      offset: base + offsetDelta,
-      timestamp: baseTimestamp + (appendTime ? 0 : timestampDelta),
-      keyBytes: reader.nullable(reader.varint()),
-      valueBytes: reader.nullable(reader.varint()),
-      headers: reader.list(reader.varint(), () => [reader.text(reader.varint()), reader.nullable(reader.varint())]),
-    });
-    reader.at = end;
-    return record;
-  });
-}
-
-function readGroups(bytes) {
-  const reader = new Reader(bytes);
-  reader.take(3);
-  const count = reader.u32();
-  const call = reader.call();
-  return reader.list(count, () => {
-    const windowed = reader.u8() === 1;
-    return {
-      call,
-      key: reader.text(),
-      window: windowed ? { startMs: reader.i64(), endMs: reader.i64() } : null,
-      accumulators: reader.list(reader.u32(), () => reader.take(reader.u32())),
-      places: reader.list(reader.u32(), () => reader.u32()),
-    };
-  });
-}
-
-// Writes each answer as JSON. Undefined becomes null, which means that the group has no row.
-function writeAnswers(answers) {
-  const parts = answers.map((answer) => (answer === undefined ? null : utf8(JSON.stringify(answer))));
-  const bytes = new Uint8Array(parts.reduce((size, part) => size + 4 + (part?.length ?? 0), 8));
-  const view = new DataView(bytes.buffer);
-  bytes[0] = LAYOUT_VERSION;
-  view.setUint32(4, parts.length, true);
-  let at = 8;
-  for (const part of parts) {
-    view.setInt32(at, part?.length ?? -1, true);
-    at += 4;
-    if (part) bytes.set(part, at);
-    at += part?.length ?? 0;
+// Returns the prototype of the records of a batch, and the values that the broker has sent as JSON. A record has only its `index`, and
+// reads a part when that is used: in QuickJS, an object with all parts would cost more than parsing the value.
+function readBatch(bytes, json) {
+  const textAt = textsOf(bytes);
+  let found = json ? undefined : findRecords(bytes);
+  const startOf = (index) => (found ??= findRecords(bytes)).starts[index];
+  const sectionOf = (index) => (found ??= findRecords(bytes)).sections[index];
+  // A reader behind the first `count` of these: timestamp, offset, key, value.
+  const after = (index, count) => {
+    const reader = new Reader(bytes, startOf(index) + 1);
+    for (let field = 0; field < count; field++) field < 2 ? reader.varint() : reader.part();
+    return reader;
+  };
+  const Record = {
+    get topic() { return sectionOf(this.index).topic; },
+    get partition() { return sectionOf(this.index).partition; },
+    get offset() { return sectionOf(this.index).base + after(this.index, 1).varint(); },
+    get keyBytes() { return after(this.index, 2).part(); },
+    get valueBytes() { return after(this.index, 3).part(); },
+    get timestamp() {
+      const { baseTimestamp, appendTime } = sectionOf(this.index);
+      return baseTimestamp + (appendTime ? 0 : after(this.index, 0).varint());
+    },
+    get key() {
+      const key = this.keyBytes;
+      return key && text(key);
+    },
+    get value() {
+      let at = startOf(this.index) + 1;
+      while (bytes[at++] > 0x7f);
+      while (bytes[at++] > 0x7f);
+      // The varints of the lengths of the key and the value, without a call. They are twice the length, or 1 for null.
+      let size = bytes[at++];
+      for (let shift = 7; size >> shift; shift += 7) size += (bytes[at++] - 1) << shift;
+      at += size >> 1;
+      size = bytes[at++];
+      for (let shift = 7; size >> shift; shift += 7) size += (bytes[at++] - 1) << shift;
+      try {
+        return size > 1 ? JSON.parse(textAt(at, at + (size >> 1))) : undefined;
+      } catch {
+        return undefined;
+      }
+    },
+    get headers() {
+      const reader = after(this.index, 4);
+      return reader.list(reader.varint(), () => [reader.text(reader.varint()), reader.part()]);
+    },
+    toJSON() {
+      const { topic, partition, offset, timestamp, keyBytes, valueBytes, headers } = this;
+      return { topic, partition, offset, timestamp, keyBytes, valueBytes, headers };
+    },
+  };
+  try {
+    return { Record, values: JSON.parse(json ?? '[]') };
+  } catch {
+    // One value is nested too deeply for this parser, which must not cost the others.
+    return { Record, values: [] };
   }
-  return bytes;
+}
+
+function readSections(bytes) {
+  const reader = new Reader(bytes);
+  reader.take(3);
+  const sectionCount = reader.u32();
+  reader.call();
+  let first = 0;
+  return reader.list(sectionCount, () => {
+    const [base, baseTimestamp] = [Number(reader.u64()), reader.i64()];
+    const [partition, count, length] = [reader.u32(), reader.u32(), reader.u32()];
+    const appendTime = reader.u8() === 1;
+    reader.u8();
+    const topicLength = reader.u16();
+    reader.take(8);
+    const [topic, start] = [reader.text(topicLength), reader.at];
+    reader.take(length);
+    return { topic, partition, base, baseTimestamp, appendTime, start, count, first: (first += count) - count };
+  });
+}
+
+// Returns the section and the start of each record, by its index.
+function findRecords(bytes) {
+  const [sections, starts] = [[], []];
+  for (const section of readSections(bytes)) {
+    for (let index = section.first, at = section.start, end = index + section.count; index < end; index++) {
+      let size = bytes[at++];
+      for (let shift = 7; size >> shift; shift += 7) size += (bytes[at++] - 1) << shift;
+      sections[index] = section;
+      starts[index] = at;
+      at += size >> 1;
+    }
+  }
+  return { sections, starts };
+}
+
+// Reads the head of a groups layout. `json` has all accumulators, if the broker has sent them. A group has only the place `at` which it
+// begins, like a record.
+function readGroups(bytes, json) {
+  const reader = new Reader(bytes);
+  reader.take(3);
+  const [count, call, view, textAt] = [reader.u32(), reader.call(), reader.view, textsOf(bytes)];
+  const Group = {
+    call,
+    get key() { return textAt(this.at + 5, this.at + 5 + view.getUint32(this.at + 1, true)); },
+    get window() {
+      if (bytes[this.at] === 0) return null;
+      const at = this.at + 5 + view.getUint32(this.at + 1, true);
+      return { startMs: Number(view.getBigInt64(at, true)), endMs: Number(view.getBigInt64(at + 8, true)) };
+    },
+    toJSON() { return { key: this.key, window: this.window }; },
+  };
+  return { bytes, view, textAt, count, start: reader.at, Group, parsed: json && JSON.parse(json) };
+}
+
+// This function and the next run for each record, so they use no Reader. Both return answers as `answerOf` does.
+function foldGroups({ bytes, view, textAt, count, start, Group, parsed }, { Record, values }, options, step, config, eachRecord) {
+  const answers = [];
+  for (let at = start, read = 0, written = 0; count > 0; count--) {
+    const group = { __proto__: Group, at };
+    at += (bytes[at] ? 25 : 9) + view.getUint32(at + 1, true);
+    let state;
+    if (bytes[at - 4]) {
+      const from = at + 4;
+      at = from + view.getUint32(at, true);
+      state = parsed ? parsed[read++] : JSON.parse(textAt(from, at));
+    } else {
+      state = options.zero(config);
+    }
+    const end = at + 4 + 4 * view.getUint32(at, true);
+    for (at += 4; at < end; at += 4) {
+      const index = view.getUint32(at, true);
+      const value = values[index];
+      // A record may be in several groups, and a step may change its value. So only the first gets the parsed one.
+      if (value) values[index] = null;
+      state = step(state, value ? { __proto__: Record, index, value } : { __proto__: Record, index }, group, config);
+      // Written at once, because the next step may change the same object.
+      if (eachRecord) answers[written++] = answerOf(state);
+    }
+    if (!eachRecord) answers[written++] = answerOf(state);
+  }
+  return answers;
+}
+
+// `answer` gets the accumulator of a group, or with `hasParts` a list of all of them.
+function answerGroups({ bytes, view, textAt, count, start, Group, parsed }, answer, config, hasParts) {
+  const answers = [];
+  for (let at = start, index = 0; index < count; index++) {
+    const group = { __proto__: Group, at };
+    at += (bytes[at] ? 25 : 9) + view.getUint32(at + 1, true);
+    let state;
+    if (parsed) {
+      state = parsed[index];
+      at += 4 + view.getUint32(at, true);
+    } else if (hasParts) {
+      state = [];
+      for (let left = view.getUint32(at - 4, true); left > 0; left--) {
+        state.push(JSON.parse(textAt(at + 4, (at += 4 + view.getUint32(at, true)))));
+      }
+    } else {
+      state = JSON.parse(textAt(at + 4, (at += 4 + view.getUint32(at, true))));
+    }
+    // These groups have no records.
+    at += 4;
+    answers[index] = answerOf(answer(state, group, config));
+  }
+  return answers;
+}
+
+// Returns the JSON of a value, or undefined if the group has no row. A finite number stays one, which is much faster.
+function answerOf(value) {
+  return typeof value === 'number' && value - value === 0 ? value : JSON.stringify(value);
+}
+
+const NOT_ASCII = /[^\0-\x7f]/;
+const i32 = (number) => String.fromCharCode(number & 0xff, (number >> 8) & 0xff, (number >> 16) & 0xff, number >>> 24);
+const SHORT_LENGTHS = Array.from({ length: 256 }, (_, length) => i32(length));
+
+function writeAnswers(answers) {
+  const parts = answers.map((answer) => {
+    if (answer === undefined) return i32(-1);
+    const json = typeof answer === 'number' ? '' + answer : NOT_ASCII.test(answer) ? unescape(encodeURIComponent(answer)) : answer;
+    return (SHORT_LENGTHS[json.length] ?? i32(json.length)) + json;
+  });
+  return bytesOf(i32(LAYOUT_VERSION) + i32(answers.length) + parts.join(''));
 }

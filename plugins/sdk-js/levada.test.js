@@ -118,7 +118,7 @@ test('filters and transforms use the JSON form', () => {
   judged.module.init('{}');
   assert.equal(judged.transformJson.transformJson('[{}]', 7n, 2n ** 63n).val, '[{"reject":"7 9223372036854775808"}]');
   const refusing = filter({ init: () => { throw new Error('not so'); }, keep: () => true });
-  assert.throws(() => refusing.module.init('{}'), (error) => error === 'not so');
+  assert.throws(() => refusing.module.init('{}'), (error) => /^not so \(levada\.test\.js:\d+\)$/.test(error));
 });
 
 test('an error names the line where it was thrown', () => {

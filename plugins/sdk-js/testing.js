@@ -46,6 +46,16 @@ export function answers(bytes) {
   });
 }
 
+// Gives events to the export `stateful` of a module, as one call of the broker, and returns a result for each event.
+export function handle(stateful, events, { timeMs = 1_700_000_000_000, seed = 42 } = {}) {
+  return JSON.parse(stateful.handle(JSON.stringify(events), BigInt(timeMs), BigInt(seed)));
+}
+
+// Returns the states that the export `stateful` of a module makes from those of another state version.
+export function migrate(stateful, fromVersion, states) {
+  return JSON.parse(stateful.migrate(fromVersion, JSON.stringify(states)));
+}
+
 function little(number, size) {
   const bits = BigInt.asUintN(8 * size, BigInt(number));
   return Array.from({ length: size }, (_, place) => Number((bits >> BigInt(8 * place)) & 0xffn));

@@ -1,0 +1,77 @@
+// Tests that both interfaces of an aggregator read and write the same.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+
+import { aggregator } from './levada.js';
+import { answers, batch, groups } from './testing.js';
+
+function started(options) {
+  const made = aggregator({ zero: () => [], value: (all) => all, ...options });
+  made.module.init('{}');
+  return made.aggregator;
+}
+
+function parsed(text) {
+  try {
+    return JSON.parse(text ?? '');
+  } catch {
+    return undefined;
+  }
+}
+
+const lines = (text) => text.split('\n').map((line) => (line ? JSON.parse(line) : undefined));
+const accumulators = (all) => JSON.stringify(all.flatMap((group) => group.accumulators ?? []));
+
+// Returns the answers of `fold`, which must be those of `foldJson`.
+function fold(module, all, values, eachRecord = false) {
+  const layouts = [groups(all), batch(values), eachRecord];
+  const json = JSON.stringify(values.map(parsed));
+  const byBytes = answers(module.fold(...layouts));
+  assert.deepEqual(lines(module.foldJson(...layouts, accumulators(all), json)), byBytes);
+  return byBytes;
+}
+
+test('texts of every length keep a character beyond ASCII at every place', () => {
+  const module = started({ add: (before, { value }, { key }) => [before, value, key] });
+  for (const length of [...Array(40).keys(), 70, 9000]) {
+    const places = length > 40 ? [0, length] : [...Array(length + 1).keys()];
+    const texts = places.flatMap((at) => ['ä', '😀', '\n'].map((char) => 'x'.repeat(at) + char + 'x'.repeat(length - at)));
+    const all = texts.map((text, place) => ({ key: text, accumulators: [text], places: [place] }));
+    assert.deepEqual(fold(module, all, texts.map((text) => JSON.stringify(text))), texts.map((text) => [text, text, text]));
+  }
+});
+
+test('a value that is null differs from one that is missing or not JSON', () => {
+  const module = started({ add: (all, { value, valueBytes, offset }) => [...all, [typeof value, valueBytes?.length ?? -1, offset]] });
+  const values = ['null', null, '1,2', '', '0', '{}'];
+  const expected = [['object', 4], ['undefined', -1], ['undefined', 3], ['undefined', 0], ['number', 1], ['object', 2]];
+  assert.deepEqual(fold(module, [{ key: 'a', places: [...values.keys()] }], values), [expected.map((row, offset) => [...row, offset])]);
+});
+
+test('a step may change its accumulator and its value', () => {
+  const module = started({
+    add(all, { value }) {
+      all.push(++value.n);
+      return all;
+    },
+  });
+  const all = [{ key: 'a', places: [0, 1] }, { key: 'a', accumulators: [[7]], places: [0] }];
+  assert.deepEqual(fold(module, all, ['{"n":0}', '{"n":10}'], true), [[1], [1, 11], [7, 1]]);
+});
+
+test('a value gets its group, and may be null or absent', () => {
+  const module = started({ value: (sum, { key, window }) => (window ? [key, window] : [undefined, null, NaN, 0.5][sum]) });
+  const window = { startMs: -5, endMs: 2 ** 41 };
+  const all = [{ key: 'ключ', window, accumulators: [0] }, ...[1, 2, 3, 0].map((sum) => ({ key: 'b', accumulators: [sum] }))];
+  const expected = [['ключ', window], null, null, 0.5, undefined];
+  assert.deepEqual(answers(module.result(groups(all))), expected);
+  assert.deepEqual(lines(module.resultJson(groups(all), accumulators(all))), expected);
+});
+
+test('accumulators are merged in order, and records are removed', () => {
+  const module = started({ merge: (all, later) => all + later, remove: (all, { value }) => all.replace(value, '') });
+  const parts = [{ key: 'a', accumulators: ['ä', 'b', 'c'] }, { key: 'b', accumulators: ['d', 'e'] }];
+  assert.deepEqual(answers(module.merge(groups(parts))), ['äbc', 'de']);
+  assert.deepEqual(answers(module.subtract(groups([{ key: 'a', accumulators: ['abc'], places: [0] }]), batch(['"b"']))), ['ac']);
+});

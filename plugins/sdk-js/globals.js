@@ -1,0 +1,92 @@
+// The globals that QuickJS lacks, and that many packages from npm need when they load. build.js puts this file into each module.
+
+// One character of UTF-8, or as much of one as is valid.
+const CHARACTER = new RegExp([
+  '[\xc2-\xdf][\x80-\xbf]?',
+  '\xe0(?:[\xa0-\xbf][\x80-\xbf]?)?',
+  '\xed(?:[\x80-\x9f][\x80-\xbf]?)?',
+  '[\xe1-\xef][\x80-\xbf]{0,2}',
+  '\xf0(?:[\x90-\xbf][\x80-\xbf]{0,2})?',
+  '\xf4(?:[\x80-\x8f][\x80-\xbf]{0,2})?',
+  '[\xf1-\xf3][\x80-\xbf]{0,3}',
+  '[\x80-\xff]',
+].join('|'), 'g');
+
+class Encoder {
+  encoding = 'utf-8';
+
+  encode(text = '') {
+    const binary = unescape(encodeURIComponent(String(text).toWellFormed()));
+    return Uint8Array.fromBase64?.(btoa(binary)) ?? Uint8Array.from(binary, (char) => char.charCodeAt(0));
+  }
+
+  encodeInto(text, target) {
+    const bytes = this.encode(text);
+    let written = Math.min(bytes.length, target.length);
+    // Only whole characters.
+    while ((bytes[written] & 0xc0) === 0x80) written--;
+    target.set(bytes.subarray(0, written));
+    return { read: new Decoder('utf-8', { ignoreBOM: true }).decode(bytes.subarray(0, written)).length, written };
+  }
+}
+
+class Decoder {
+  // Packages create decoders that they never use, so only `decode` rejects another encoding.
+  constructor(encoding = 'utf-8', { fatal = false, ignoreBOM = false } = {}) {
+    Object.assign(this, { encoding: encoding.toLowerCase().replace('utf8', 'utf-8'), fatal, ignoreBOM });
+  }
+
+  decode(input = new Uint8Array(), { stream = false } = {}) {
+    if (this.encoding !== 'utf-8' || stream) throw new RangeError('the TextDecoder of a module reads only whole texts in UTF-8');
+    const bytes = ArrayBuffer.isView(input) ? new Uint8Array(input.buffer, input.byteOffset, input.byteLength) : new Uint8Array(input);
+    const binary = bytes.toBase64 ? atob(bytes.toBase64()) : Array.from(bytes, (byte) => String.fromCharCode(byte)).join('');
+    let text = decoded(binary);
+    if (text === undefined && this.fatal) throw new TypeError('the bytes are not UTF-8');
+    text ??= binary.replace(CHARACTER, (character) => decoded(character) ?? '\ufffd');
+    return !this.ignoreBOM && text.startsWith('\ufeff') ? text.slice(1) : text;
+  }
+}
+
+// The text of a string that has a character for each byte, or undefined if these are not UTF-8.
+function decoded(binary) {
+  try {
+    return decodeURIComponent(escape(binary));
+  } catch {
+    return undefined;
+  }
+}
+
+// `copies` has the copy of each object so far, so that an object may contain itself.
+function copied(value, copies) {
+  if (typeof value === 'function' || typeof value === 'symbol') throw new TypeError(`structuredClone cannot copy a ${typeof value}`);
+  if (typeof value !== 'object' || value === null) return value;
+  if (copies.has(value)) return copies.get(value);
+  const known = (copy) => copies.set(value, copy) && copy;
+  if (value instanceof Date || value instanceof RegExp) return known(new value.constructor(value));
+  if (value instanceof Error) return known(Object.create(Object.getPrototypeOf(value), Object.getOwnPropertyDescriptors(value)));
+  if (value instanceof ArrayBuffer) return known(value.slice(0));
+  if (ArrayBuffer.isView(value)) {
+    return known(new value.constructor(copied(value.buffer, copies), value.byteOffset, value.length ?? value.byteLength));
+  }
+  if (value instanceof Map || value instanceof Set) {
+    const copy = known(value instanceof Map ? new Map() : new Set());
+    value.forEach((item, key) => (copy.set ? copy.set(copied(key, copies), copied(item, copies)) : copy.add(copied(item, copies))));
+    return copy;
+  }
+  const copy = known(Array.isArray(value) ? new Array(value.length) : {});
+  for (const [name, item] of Object.entries(value)) {
+    // An assignment would give the name `__proto__` its special meaning.
+    Object.defineProperty(copy, name, { value: copied(item, copies), enumerable: true, writable: true, configurable: true });
+  }
+  return copy;
+}
+
+export const globals = {
+  TextEncoder: Encoder,
+  TextDecoder: Decoder,
+  structuredClone: (value) => copied(value, new Map()),
+  global: globalThis,
+  self: globalThis,
+};
+
+for (const [name, value] of Object.entries(globals)) globalThis[name] ??= value;

@@ -1,0 +1,69 @@
+// Tests stateful modules.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+
+import { aggregator, filter, stateful } from './levada.js';
+import { handle, migrate } from './testing.js';
+
+function started(options) {
+  const made = stateful({ handle: () => {}, ...options });
+  made.module.init('{"step":5}');
+  return made.stateful;
+}
+
+const resultOf = (result) => handle(started({ handle: () => result }), [{ key: 'a', time: 1 }])[0];
+const failure = (pattern) => ({ tag, val }) => tag === 'failed' && pattern.test(val);
+
+test('a handler gets each event, the config and the call', () => {
+  const events = [{ key: 'ä', time: 1, state: 0, timer: 9, source: 's', record: { value: [1] } }, { key: 'b', time: 2 }];
+  const module = started({ handle: (event, { step }, call) => ({ state: [event, step, call.timeMs, String(call.seed)] }) });
+  const results = handle(module, events, { timeMs: 7, seed: 2n ** 63n });
+  assert.deepEqual(results, events.map((event) => ({ state: [event, 5, 7, '9223372036854775808'] })));
+});
+
+test('undefined keeps, and null removes', () => {
+  for (const nothing of [undefined, null, {}, { state: undefined, timer: undefined }]) assert.deepEqual(resultOf(nothing), {});
+  for (const result of [{ state: null, timer: null }, { state: false, timer: 0 }, { emit: [{}, { to: 'other', tombstone: true }] }]) {
+    assert.deepEqual(resultOf(result), result);
+  }
+  assert.deepEqual(resultOf(Object.assign(Object.create(null), { state: 1 })), { state: 1 });
+});
+
+test('a timer becomes whole milliseconds, and never earlier', () => {
+  for (const [timer, expected] of [[new Date(1500), 1500], [1000.1, 1001], [12n, 12]]) {
+    assert.deepEqual(resultOf(Object.freeze({ state: 1, timer })), { state: 1, timer: expected });
+  }
+});
+
+test('what JSON would silently change is an error', () => {
+  for (const timer of [NaN, Infinity, new Date('never'), '1000', true, {}, 2 ** 53]) {
+    assert.throws(() => resultOf({ timer }), failure(/^the timer is .*, but must be a Date or milliseconds/), String(timer));
+  }
+  for (const state of [NaN, -Infinity, new Set(), new Map(), Promise.resolve()]) {
+    assert.throws(() => resultOf({ state }), failure(/^the state is .*, but must be JSON/), String(state));
+  }
+  for (const result of [Promise.resolve({}), [{ value: 1 }], 'drop', false]) {
+    assert.throws(() => resultOf(result), failure(/^handle returned .*, but must return/), String(result));
+  }
+});
+
+test('an async function is rejected when the module is created, in every world', () => {
+  assert.throws(() => stateful({ async handle() {} }), /handle is async/);
+  assert.throws(() => filter({ keep: async () => false }), /keep is async/);
+  assert.throws(() => aggregator({ zero: () => 0, add: async () => 1, value: () => 1 }), /add is async/);
+});
+
+test('one event that throws fails the call, with its line', () => {
+  const module = started({ handle: ({ record }) => ({ state: record.value }) });
+  const events = [{ key: 'a', time: 1, record: { value: 1 } }, { key: 'b', time: 1 }];
+  assert.throws(() => handle(module, events), failure(/^TypeError: .* \(stateful\.test\.js:\d+\)$/));
+});
+
+test('states are migrated from other versions', () => {
+  const module = started({ stateVersion: 2, migrate: (from, state, { step }) => (state === 'lost' ? undefined : [from, state, step]) });
+  assert.deepEqual(migrate(module, 1, [0, 'a']), [[1, 0, 5], [1, 'a', 5]]);
+  assert.deepEqual(migrate(module, 2, [0, 'a']), [0, 'a']);
+  assert.throws(() => migrate(module, 1, [1, 'lost']), failure(/^migrate returned undefined/));
+  assert.throws(() => migrate(started({ stateVersion: 2 }), 1, []), { tag: 'unsupported' });
+});
