@@ -55,9 +55,23 @@ pub(crate) const WIT: &[(&str, &str)] = files![
     "wit/0.1.0/worlds.wit",
 ];
 
-const JS_SDK: &[(&str, &str)] = files!["sdk-js/levada.js", "sdk-js/testing.js"];
+/// The second package of the contract, which depends on the first.
+const STATEFUL_WIT: &[(&str, &str)] =
+    files!["wit/stateful-0.1.0/aggregator-json.wit", "wit/stateful-0.1.0/stateful.wit"];
+
+const JS_SDK: &[(&str, &str)] = files![
+    "sdk-js/build.js",
+    "sdk-js/globals.js",
+    "sdk-js/levada.d.ts",
+    "sdk-js/levada.js",
+    "sdk-js/testing.d.ts",
+    "sdk-js/testing.js",
+];
 
 const PYTHON_SDK: &[(&str, &str)] = files!["sdk-python/levada.py", "sdk-python/levada_testing.py"];
+
+/// A stateful module runs only in a processor. These are the same in all languages.
+const PROCESSOR: &[(&str, &str)] = files!["templates/all/processor.json", "templates/all/records.ndjson"];
 
 /// Returns the files of a project.
 pub(crate) fn files(world: World, language: Language) -> Vec<File> {
@@ -67,30 +81,56 @@ pub(crate) fn files(world: World, language: Language) -> Vec<File> {
             ("README.md", include_str!("../rust/README.md")),
             (".gitignore", "/target\n"),
             ("levada/sdk/Cargo.toml", include_str!("../rust/sdk-Cargo.toml.in")),
-            source(world, language),
         ],
         Language::JavaScript => &[
             ("package.json", include_str!("../js/package.json.in")),
             ("README.md", include_str!("../js/README.md")),
             (".gitignore", "/node_modules\n/module.wasm\n"),
-            source(world, language),
             ("module.test.js", js_test(world)),
         ],
         Language::Python => &[
             ("requirements.txt", include_str!("../python/requirements.txt")),
             ("README.md", include_str!("../python/README.md")),
             (".gitignore", "__pycache__\n/.venv\n/module.wasm\n"),
-            source(world, language),
             ("test_app.py", python_test(world)),
         ],
+        // The tests of JavaScript are also valid TypeScript.
+        Language::TypeScript => &[
+            ("package.json", include_str!("../ts/package.json.in")),
+            ("tsconfig.json", include_str!("../ts/tsconfig.json.in")),
+            ("README.md", include_str!("../js/README.md")),
+            (".gitignore", "/node_modules\n/module.wasm\n"),
+            ("module.test.ts", js_test(world)),
+        ],
     };
-    let (sdk, sdk_from, sdk_to, wit_to) = match language {
-        Language::Rust => (RUST_SDK, "sdk/", "levada/sdk/", "levada/wit/0.1.0/"),
-        Language::JavaScript => (JS_SDK, "sdk-js/", "levada/", "levada/wit/"),
-        Language::Python => (PYTHON_SDK, "sdk-python/", "levada/", "levada/wit/"),
-    };
-    let templates = templates.iter().map(|(path, text)| ((*path).to_owned(), *text));
-    templates.chain(moved(sdk, sdk_from, sdk_to)).chain(moved(WIT, "wit/0.1.0/", wit_to)).collect()
+    let in_all = [("build.sh", include_str!("../all/build.sh.in")), source(world, language)];
+    let mut files: Vec<_> = templates.iter().chain(&in_all).map(|(path, text)| ((*path).to_owned(), *text)).collect();
+    files.extend(match language {
+        Language::Rust => moved(RUST_SDK, "sdk/", "levada/sdk/"),
+        Language::JavaScript | Language::TypeScript => moved(JS_SDK, "sdk-js/", "levada/"),
+        Language::Python => moved(PYTHON_SDK, "sdk-python/", "levada/"),
+    });
+    if language == Language::Rust {
+        files.extend(moved(WIT, "wit/", "levada/wit/").chain(moved(STATEFUL_WIT, "wit/", "levada/wit/")));
+    } else if matches!(language.wit_world(world), "stateful-module" | "aggregator-json-module") {
+        // The toolchains read one package, and find those that it depends on in `deps`.
+        files.extend(moved(STATEFUL_WIT, "wit/stateful-0.1.0/", "levada/wit/"));
+        files.extend(moved(WIT, "wit/0.1.0/", "levada/wit/deps/plugin/"));
+    } else {
+        files.extend(moved(WIT, "wit/0.1.0/", "levada/wit/"));
+    }
+    if world == World::Stateful {
+        files.extend(moved(PROCESSOR, "templates/all/", ""));
+    }
+    files
+}
+
+/// The part of each README that says how to build and run the module.
+pub(crate) const fn start(world: World) -> &'static str {
+    match world {
+        World::Stateful => concat!(include_str!("../all/start.md"), "\n", include_str!("../all/processor.md")),
+        _ => include_str!("../all/start.md"),
+    }
 }
 
 /// The path and the text of the file with the module's own code.
@@ -99,6 +139,7 @@ pub(crate) const fn source(world: World, language: Language) -> (&'static str, &
         Language::Rust => ("src/lib.rs", rust(world)),
         Language::JavaScript => ("module.js", js(world)),
         Language::Python => ("app.py", python(world)),
+        Language::TypeScript => ("module.ts", ts(world)),
     }
 }
 
@@ -113,6 +154,7 @@ const fn rust(world: World) -> &'static str {
         World::Partitioner => include_str!("../rust/partitioner.rs"),
         World::Assignor => include_str!("../rust/assignor.rs"),
         World::Aggregator => include_str!("../rust/aggregator.rs"),
+        World::Stateful => include_str!("../rust/stateful.rs"),
     }
 }
 
@@ -122,6 +164,17 @@ const fn js(world: World) -> &'static str {
         World::Partitioner => include_str!("../js/partitioner.js"),
         World::Assignor => include_str!("../js/assignor.js"),
         World::Aggregator => include_str!("../js/aggregator.js"),
+        World::Stateful => include_str!("../js/stateful.js"),
+    }
+}
+
+const fn ts(world: World) -> &'static str {
+    match world {
+        World::Transform => include_str!("../ts/transform.ts"),
+        World::Partitioner => include_str!("../ts/partitioner.ts"),
+        World::Assignor => include_str!("../ts/assignor.ts"),
+        World::Aggregator => include_str!("../ts/aggregator.ts"),
+        World::Stateful => include_str!("../ts/stateful.ts"),
     }
 }
 
@@ -131,6 +184,7 @@ const fn js_test(world: World) -> &'static str {
         World::Partitioner => include_str!("../js/partitioner.test.js"),
         World::Assignor => include_str!("../js/assignor.test.js"),
         World::Aggregator => include_str!("../js/aggregator.test.js"),
+        World::Stateful => include_str!("../js/stateful.test.js"),
     }
 }
 
@@ -140,6 +194,7 @@ const fn python(world: World) -> &'static str {
         World::Partitioner => include_str!("../python/partitioner.py"),
         World::Assignor => include_str!("../python/assignor.py"),
         World::Aggregator => include_str!("../python/aggregator.py"),
+        World::Stateful => include_str!("../python/stateful.py"),
     }
 }
 
@@ -149,5 +204,6 @@ const fn python_test(world: World) -> &'static str {
         World::Partitioner => include_str!("../python/test_partitioner.py"),
         World::Assignor => include_str!("../python/test_assignor.py"),
         World::Aggregator => include_str!("../python/test_aggregator.py"),
+        World::Stateful => include_str!("../python/test_stateful.py"),
     }
 }

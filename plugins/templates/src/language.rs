@@ -14,6 +14,8 @@ pub enum World {
     Assignor,
     /// Computes values from the records of groups and windows.
     Aggregator,
+    /// Handles the records of each key with a state and a timer.
+    Stateful,
 }
 
 /// The language of a module.
@@ -25,11 +27,13 @@ pub enum Language {
     JavaScript,
     /// Python, with `levada.py` and componentize-py.
     Python,
+    /// TypeScript, with the SDK and the tools of JavaScript.
+    TypeScript,
 }
 
 impl World {
     /// All worlds.
-    pub const ALL: [Self; 4] = [Self::Transform, Self::Partitioner, Self::Assignor, Self::Aggregator];
+    pub const ALL: [Self; 5] = [Self::Transform, Self::Partitioner, Self::Assignor, Self::Aggregator, Self::Stateful];
 
     /// The name in commands and in the HTTP API.
     #[must_use]
@@ -39,13 +43,25 @@ impl World {
             Self::Partitioner => "partitioner",
             Self::Assignor => "assignor",
             Self::Aggregator => "aggregator",
+            Self::Stateful => "stateful",
+        }
+    }
+
+    /// What a module of this world is, for the start of a sentence.
+    pub(crate) const fn in_words(self) -> &'static str {
+        match self {
+            Self::Transform => "A transform",
+            Self::Partitioner => "A partitioner",
+            Self::Assignor => "An assignor",
+            Self::Aggregator => "An aggregator",
+            Self::Stateful => "A stateful module",
         }
     }
 }
 
 impl Language {
     /// All languages.
-    pub const ALL: [Self; 3] = [Self::Rust, Self::JavaScript, Self::Python];
+    pub const ALL: [Self; 4] = [Self::Rust, Self::JavaScript, Self::Python, Self::TypeScript];
 
     /// The name in commands.
     #[must_use]
@@ -54,7 +70,18 @@ impl Language {
             Self::Rust => "rust",
             Self::JavaScript => "js",
             Self::Python => "python",
+            Self::TypeScript => "ts",
         }
+    }
+
+    /// The commands that take a new project to a tested module that runs in the broker, for the project's directory. `build.sh`
+    /// has those of the next functions.
+    #[must_use]
+    pub fn commands(self, name: &str, world: World) -> Vec<String> {
+        let mut commands =
+            vec!["sh build.sh".to_owned(), format!("levada module push {name} {} --activate", self.wasm())];
+        commands.extend((world == World::Stateful).then(|| format!("levada processor put {name} processor.json")));
+        commands
     }
 
     /// The command that installs the tools for a build, for the project's directory.
@@ -62,9 +89,18 @@ impl Language {
     pub const fn install_command(self) -> &'static str {
         match self {
             Self::Rust => "rustup target add wasm32-unknown-unknown",
-            Self::JavaScript => "npm install",
+            Self::JavaScript | Self::TypeScript => "npm install",
             // Many systems do not allow packages in their own Python.
             Self::Python => "python3 -m venv .venv && . .venv/bin/activate && pip install -r requirements.txt",
+        }
+    }
+
+    /// The command that runs the unit tests, for the project's directory.
+    pub(crate) const fn unit_test_command(self) -> &'static str {
+        match self {
+            Self::Rust => "cargo test",
+            Self::JavaScript | Self::TypeScript => "npm test",
+            Self::Python => "PYTHONPATH=levada python3 -m unittest",
         }
     }
 
@@ -73,7 +109,7 @@ impl Language {
     pub fn build_command(self, world: World) -> String {
         match self {
             Self::Rust => "cargo build --release --target wasm32-unknown-unknown".to_owned(),
-            Self::JavaScript => "npm run build".to_owned(),
+            Self::JavaScript | Self::TypeScript => "npm run build".to_owned(),
             Self::Python => format!(
                 "componentize-py -d levada/wit -w {} componentize -p . -p levada app -o module.wasm",
                 self.wit_world(world)
@@ -81,7 +117,7 @@ impl Language {
         }
     }
 
-    /// The command that runs the built module with a record, or with a group, for the project's directory.
+    /// The command that runs the built module with sample input, for the project's directory.
     #[must_use]
     pub fn test_command(self, world: World) -> String {
         let (input, options) = match (world, self) {
@@ -96,6 +132,10 @@ impl Language {
                 (r#"acme={"amount":12}"#, r#" --key-separator = --config '{"field":"/amount"}'"#)
             }
             (World::Aggregator, _) => (r#"acme={"amount":12}"#, " --key-separator ="),
+            (World::Stateful, _) => {
+                let options = "--processor processor.json --file records.ndjson --until 2026-01-01T12:10:00Z";
+                return format!("levada module test {} {options}", self.wasm());
+            }
         };
         format!("echo '{input}' | levada module test {} --world {world}{options}", self.wasm())
     }
@@ -105,18 +145,20 @@ impl Language {
     pub const fn wasm(self) -> &'static str {
         match self {
             Self::Rust => "target/wasm32-unknown-unknown/release/module.wasm",
-            Self::JavaScript | Self::Python => "module.wasm",
+            Self::JavaScript | Self::Python | Self::TypeScript => "module.wasm",
         }
     }
 
-    /// The world of the contract. Transforms in script languages use the JSON form of records.
+    /// The world of the contract. Script languages get JSON where that is faster than bytes.
     pub(crate) const fn wit_world(self, world: World) -> &'static str {
         match (world, self) {
             (World::Transform, Self::Rust) => "transform-module",
             (World::Transform, _) => "transform-json-module",
             (World::Partitioner, _) => "partitioner-module",
             (World::Assignor, _) => "assignor-module",
-            (World::Aggregator, _) => "aggregator-module",
+            (World::Aggregator, Self::Rust) => "aggregator-module",
+            (World::Aggregator, _) => "aggregator-json-module",
+            (World::Stateful, _) => "stateful-module",
         }
     }
 }

@@ -77,12 +77,22 @@ fn package_name(name: &str) -> String {
 
 /// Replaces the placeholders of a template.
 fn fill(text: &str, name: &str, world: World, language: Language) -> String {
+    let install = match language {
+        Language::Rust => format!("if command -v rustup >/dev/null; then {}; fi", language.install_command()),
+        // A script with `set -e` would go on after a failure before `&&`.
+        _ => language.install_command().replace(" && ", "\n"),
+    };
     let values = [
+        // First, because this text has placeholders too.
+        ("{{start}}", contents::start(world).trim_end()),
+        ("{{commands}}", &language.commands(name, world).join("\n")),
         ("{{name}}", name),
         ("{{package}}", &package_name(name)),
-        ("{{world}}", world.name()),
+        ("{{kind}}", world.in_words()),
+        ("{{source}}", contents::source(world, language).0),
         ("{{wit_world}}", language.wit_world(world)),
-        ("{{install}}", language.install_command()),
+        ("{{install}}", &install),
+        ("{{unit_test}}", language.unit_test_command()),
         ("{{build}}", &language.build_command(world)),
         ("{{test}}", &language.test_command(world)),
         ("{{wasm}}", language.wasm()),

@@ -98,11 +98,11 @@ pub(crate) struct New {
     /// Name of the module.
     #[arg(value_parser = module_name)]
     name: ModuleName,
-    /// Purpose of the module: `transform` (filter or change records), `partitioner`, `assignor` (of a consumer group) or
-    /// `aggregator`.
+    /// Purpose of the module: `transform` (filter or change records), `partitioner`, `assignor` (of a consumer group),
+    /// `aggregator` or `stateful` (a state and a timer for each key).
     #[arg(long)]
     world: World,
-    /// Programming language: rust, js or python.
+    /// Programming language: rust, js, ts or python.
     #[arg(long, default_value = "rust")]
     lang: Language,
     /// Directory for the project. It must not exist or be empty. [default: the module's name]
@@ -327,16 +327,23 @@ fn run_new(new: New, printer: &mut Printer) -> anyhow::Result<()> {
     let New { name, world, lang, dir } = new;
     let dir = dir.unwrap_or_else(|| PathBuf::from(name.as_str()));
     let files = write_project(&dir, name.as_str(), world, lang)?;
-    let (install, build, test) = (lang.install_command(), lang.build_command(world), lang.test_command(world));
-    let text = format!(
-        "created {} files in {}\n\nTo build, test and upload the module:\n\ncd {}\n{install}\n{build}\n{test}\nlevada module push {name} {}",
-        files.len(),
-        dir.display(),
-        quoted(&dir),
-        lang.wasm(),
-    );
-    let wasm = dir.join(lang.wasm());
-    let result = json!({ "dir": dir, "files": files, "install": install, "build": build, "test": test, "wasm": wasm });
+    let commands = [vec![format!("cd {}", quoted(&dir))], lang.commands(name.as_str(), world)].concat();
+    let next = match world {
+        World::Stateful => {
+            "To build, test, upload and run the module (its processor needs the topics orders and totals, or yours in processor.json)"
+        }
+        _ => "To build, test and upload the module",
+    };
+    let text = format!("created {} files in {}\n\n{next}:\n\n{}", files.len(), dir.display(), commands.join("\n"));
+    let result = json!({
+        "dir": dir,
+        "files": files,
+        "install": lang.install_command(),
+        "build": lang.build_command(world),
+        "test": lang.test_command(world),
+        "wasm": dir.join(lang.wasm()),
+        "commands": commands,
+    });
     Ok(printer.result(&result, text)?)
 }
 

@@ -38,11 +38,37 @@ fn every_project_has_its_files_and_no_placeholders() {
             let text = fs::read_to_string(project.join(file)).expect("readable");
             assert!(!text.contains("{{"), "{file:?} of {world} in {language}");
         }
-        let readme = fs::read_to_string(project.join("README.md")).expect("a README");
-        let commands = [language.install_command(), &language.build_command(world), &language.test_command(world)];
-        for text in commands.into_iter().chain(["my-module", world.name(), language.wasm()]) {
-            assert!(readme.contains(text), "the README of {world} in {language} has {text}");
+        let [readme, script] =
+            ["README.md", "build.sh"].map(|name| fs::read_to_string(project.join(name)).expect("readable"));
+        let commands = language.commands("my-module", world);
+        assert!(readme.contains(&format!("```sh\n{}\n```", commands.join("\n"))), "{world} in {language}: {readme}");
+        // `levada module new` and `cd` come before them.
+        assert!(2 + commands.len() <= 5 && !commands.concat().contains(['&', ';']), "{commands:?}");
+        assert!(
+            script.ends_with(&format!("{}\n{}\n", language.build_command(world), language.test_command(world))),
+            "{script}"
+        );
+        let words = commands.iter().flat_map(|command| command.split(' ')).chain(script.split_whitespace());
+        for named in words.filter(|word| [".sh", "json", ".txt"].iter().any(|ending| word.ends_with(ending))) {
+            assert!(found.contains(Path::new(named)), "{world} in {language} has no {named}");
         }
+    }
+}
+
+#[test]
+fn the_toolchain_of_a_script_language_finds_its_world_and_the_packages_that_it_needs() {
+    for (world, language) in all().filter(|(_, language)| *language != Language::Rust) {
+        let dir = tempfile::tempdir().expect("a folder");
+        let written = write_project(dir.path(), "m", world, language).expect("written");
+        let text_of = |folder: &str| -> String {
+            let files = written.iter().filter(|file| file.parent() == Some(Path::new(folder)));
+            files.map(|file| fs::read_to_string(dir.path().join(file)).expect("readable")).collect()
+        };
+        let (own, package) = (text_of(""), text_of("levada/wit"));
+        let name = own.split([' ', '"']).find(|word| word.starts_with(world.name()) && word.ends_with("-module"));
+        assert!(package.contains(&format!("world {} {{", name.expect("a world"))), "{world} in {language}");
+        let has_first = text_of("levada/wit/deps/plugin").contains("package levada:plugin@0.1.0;");
+        assert_eq!(has_first, package.contains("package levada:stateful@0.1.0;"), "{world} in {language}");
     }
 }
 
@@ -51,7 +77,7 @@ fn a_project_has_the_whole_sdk_and_the_whole_contract() {
     let dir = tempfile::tempdir().expect("a folder");
     write_project(dir.path(), "m", World::Transform, Language::Rust).expect("written");
     let (mut source, mut copy) = (BTreeSet::new(), BTreeSet::new());
-    for folder in ["sdk/src", "wit/0.1.0"] {
+    for folder in ["sdk/src", "wit"] {
         files_below(&plugins().join(folder), &plugins(), &mut source);
         files_below(&dir.path().join("levada").join(folder), &dir.path().join("levada"), &mut copy);
     }
@@ -120,6 +146,6 @@ fn worlds_and_languages_are_parsed_from_their_names() {
         assert_eq!(language.to_string().parse(), Ok(language));
     }
     let error = "go".parse::<Language>().expect_err("rejected");
-    assert_eq!(error, "unknown language \"go\": expected one of rust, js, python");
+    assert_eq!(error, "unknown language \"go\": expected one of rust, js, python, ts");
     assert!("filter".parse::<World>().expect_err("rejected").contains("transform, partitioner"));
 }

@@ -227,12 +227,7 @@ fn a_new_project_prints_its_next_commands() {
     let printed = levada(&args).ok();
     let commands: Vec<_> = printed.lines().skip_while(|line| !line.starts_with("cd ")).collect();
     let cd = format!("cd {}", text(&folder));
-    let test = r#"echo '{"amount":12}' | levada module test module.wasm --world transform --config '{"at_least":10}'"#;
-    assert_eq!(
-        commands,
-        [&*cd, "npm install", "npm run build", test, "levada module push shout module.wasm"],
-        "{printed}"
-    );
+    assert_eq!(commands, [&*cd, "sh build.sh", "levada module push shout module.wasm --activate"], "{printed}");
     assert!(folder.join("module.js").exists());
     let occupied = levada(&args).failed(1);
     assert!(occupied.contains("not an empty folder"), "{occupied}");

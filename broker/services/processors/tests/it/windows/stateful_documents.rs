@@ -120,7 +120,10 @@ async fn a_version_becomes_active_only_with_the_world_the_config_and_a_migration
     assert!(matches!(refused, Err(ModuleError::StateConflict { .. })), "{refused:?}");
     let version = broker.put_module(&who, &named, broken, false).await.expect("it is stored").version;
     let refused = refusal(&broker, P, counter(&json!({"module": format!("m@{version}")}), json!({}))).await;
-    assert!(matches!(&refused, ProcessorError::StateConflict { field, .. } if field == "/stateful/module"), "{refused}");
+    assert!(
+        matches!(&refused, ProcessorError::StateConflict { field, .. } if field == "/stateful/module"),
+        "{refused}"
+    );
     assert!(matches!(broker.delete_module(&who, &named).await, Err(ModuleError::InUse { .. })));
 
     modules::put(&broker, "m", stateful_counter(json!({"state_version": 2}))).await;
@@ -208,8 +211,9 @@ fn each_new_field_waits_for_the_upgrade_of_all_nodes() {
         for topic in ["in", "out", "late"] {
             create(&engine, topic, 1, &[]).await;
         }
-        let own = [("name", "n"), ("group_by", "key"), ("timestamp", "record")]
-            .map(|(field, word)| parsed(&json!({"sources": [{"topic": "in", field: word}], "aggregate": {"count": {}}})));
+        let own = [("name", "n"), ("group_by", "key"), ("timestamp", "record")].map(|(field, word)| {
+            parsed(&json!({"sources": [{"topic": "in", field: word}], "aggregate": {"count": {}}}))
+        });
         for spec in own.into_iter().chain([plain()]) {
             let refused = refusal(&engine, P, spec).await;
             assert!(matches!(refused, ProcessorError::OlderNode(node) if node == cluster.id(3)), "{refused}");
