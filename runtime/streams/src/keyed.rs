@@ -50,6 +50,10 @@ impl KeyedRun<'_> {
                 Ok(()) => self.store_wave(&mut wave, true),
                 Err(stop) if wave.steps > 1 && !stop.is_unavailable() => {
                     self.steps.fail(wave.steps);
+                    // A module that loops uses a whole deadline for each half. Queries and a pause must not wait for all of them.
+                    if self.module.module.thread_cpu() >= until_cpu {
+                        break;
+                    }
                     continue;
                 }
                 Err(stop) => return self.end_at(stop, &mut wave, events > 0),

@@ -185,7 +185,8 @@ pub enum Role<'a> {
 /// The result for the first records of a batch.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// The number of these records. It is 0 if the call only continued a backlog, or only fired the timers before the first record.
+    /// The number of these records. It is 0 if the call only continued a backlog, only fired the timers before the first record, or
+    /// used up its time in the search for an event that fails.
     pub used: usize,
     /// Of an aggregate. Their order does not depend on where batches or commits end.
     pub rows: Vec<Row>,

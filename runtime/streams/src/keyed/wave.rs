@@ -280,6 +280,7 @@ impl Wave<'_> {
         let reactions = self.module.module.handle(&call)?;
         self.bytes += events.iter().zip(&reactions).map(|(event, it)| it.output_bytes(event)).sum::<usize>();
         self.call_count += 1;
+        self.calls.moment.seed = next_seed(self.calls.moment.seed);
         self.events += count;
         for reaction in reactions {
             let key = self.waiting.pop_front().expect("each event has one reaction");
@@ -446,4 +447,10 @@ fn with_timer_defaults(mut record: EmittedRecord, key: &GroupKey, timer: i64) ->
 /// Slots are small numbers that no user chooses.
 fn hash(slot: Slot) -> u64 {
     (slot as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+}
+
+/// The seed of the next call, so that the records of one key get different random numbers. It is no plain sum: the usual
+/// generators add a constant to their seed, and would repeat the numbers of the call before.
+fn next_seed(seed: u64) -> u64 {
+    (seed ^ (seed >> 31)).wrapping_mul(0xbf58_476d_1ce4_e5b9).wrapping_add(1)
 }

@@ -91,7 +91,7 @@ impl ProcessorService {
     #[boxed]
     pub async fn topic_omissions(&self, who: &Principal, topic: &TopicName, freshness: Freshness) -> Vec<Omission> {
         let image = self.engine.image();
-        self.processors.omissions(who, &image, image.writers_of(topic).collect(), freshness).await
+        self.processors.omissions(who, &image, Some(topic), image.writers_of(topic).collect(), freshness).await
     }
 
     /// The same for the result of one processor. The caller has checked that `who` may see the processor.
@@ -102,7 +102,7 @@ impl ProcessorService {
         name: &ProcessorName,
         freshness: Freshness,
     ) -> Vec<Omission> {
-        self.processors.omissions(who, &self.engine.image(), vec![name], freshness).await
+        self.processors.omissions(who, &self.engine.image(), None, vec![name], freshness).await
     }
 
     /// The warning for a document that takes each update of an earlier aggregate for a new record.

@@ -46,33 +46,37 @@ struct WrittenResult<'a> {
 }
 
 impl Processors {
-    /// What the result of these processors lacks, which all have one sink. Causes and records are only for a principal that may read
-    /// the sources of the processor that has omitted them. Others get the numbers.
+    /// What the result of these processors lacks, which all write `topic`, or else have one sink. Causes and records are only for
+    /// a principal that may read the sources of the processor that has omitted them. Others get the numbers.
     pub(crate) async fn omissions(
         &self,
         who: &Principal,
         image: &Image,
+        topic: Option<&TopicName>,
         writers: Vec<&ProcessorName>,
         freshness: Freshness,
     ) -> Vec<Omission> {
         let all: Vec<_> =
             with_earlier(image, writers.into_iter()).iter().filter_map(|it| Definition::find(image, it)).collect();
-        let Some(result) = all.first().map(|first| WrittenResult::of(image, &first.image.spec)) else {
+        let Some(result) =
+            all.first().map(|first| WrittenResult::of(image, &first.image.spec, |sink| Some(sink) == topic))
+        else {
             return Vec::new();
         };
         let answers = join_all(all.iter().map(|definition| self.findings(definition, freshness))).await;
         let (mut omissions, mut hidden) = (Vec::new(), BTreeMap::<Fate, u64>::new());
         for (definition, findings) in all.iter().zip(&answers) {
+            let written = result.through(image, &definition.image.spec, &all);
             for omitted in findings.iter().flat_map(|findings| findings.omitted()) {
                 match check_sources(&definition.image.spec, &|how, it| self.engine.check_access(who, how, it)) {
-                    Ok(()) => omissions.push(self.describe_omitted(who, image, result, definition, &omitted)),
+                    Ok(()) => omissions.push(self.describe_omitted(who, result, written, definition, &omitted)),
                     Err(_) => *hidden.entry(omitted.fate).or_default() += omitted.count,
                 }
             }
         }
         omissions.extend(hidden.into_iter().map(|(fate, count)| result.without_details(fate, count)));
         if let Some(unfit) = all.iter().find(|definition| !image.misfits_of(&definition.name).is_empty()) {
-            omissions.push(result.after_restore(WrittenResult::of(image, &unfit.image.spec).topic == result.topic));
+            omissions.push(result.after_restore(result.through(image, &unfit.image.spec, &all).topic == result.topic));
         }
         if answers.iter().any(Option::is_none) {
             omissions.push(result.unknown());
@@ -90,13 +94,13 @@ impl Processors {
     fn describe_omitted(
         &self,
         who: &Principal,
-        image: &Image,
         result: WrittenResult<'_>,
+        written: WrittenResult<'_>,
         definition: &Definition,
         Omitted { fate, cause, text, .. }: &Omitted,
     ) -> Omission {
         let spec = &definition.image.spec;
-        let (name, written) = (result.name, WrittenResult::of(image, spec));
+        let name = result.name;
         let is_own = written.topic == result.topic;
         let effect = fate.effect();
         let start = if is_own {
@@ -141,10 +145,22 @@ impl Processors {
 }
 
 impl<'a> WrittenResult<'a> {
-    fn of(image: &'a Image, spec: &'a ProcessorSpec) -> Self {
-        let Some(query) = &spec.sql.query else { return Self { name: &spec.sink, topic: &spec.sink } };
+    /// Of a processor with outputs, it is the first topic that is wanted, or else the sink.
+    fn of(image: &'a Image, spec: &'a ProcessorSpec, is_wanted: impl Fn(&TopicName) -> bool) -> Self {
+        let Some(query) = &spec.sql.query else {
+            let topic = spec.sinks().find(|sink| is_wanted(sink)).unwrap_or(&spec.sink);
+            return Self { name: topic, topic };
+        };
         let last_stage = image.processors.get(query.name()).map_or(spec, |last| &last.spec);
         Self { name: &query.writes, topic: &last_stage.sink }
+    }
+
+    /// The result through which one of `all`, the processors that lead to this result, has its part in it.
+    fn through(self, image: &'a Image, spec: &'a ProcessorSpec, all: &[Definition]) -> Self {
+        if spec.has_sink(self.topic) {
+            return Self::of(image, spec, |sink| sink == self.topic);
+        }
+        Self::of(image, spec, |sink| all.iter().any(|reader| reader.image.spec.source(sink).is_some()))
     }
 
     fn without_details(self, fate: Fate, count: u64) -> Omission {

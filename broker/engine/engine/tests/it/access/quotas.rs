@@ -4,12 +4,13 @@ use std::num::NonZeroU64;
 
 use levada_access::Quota;
 use levada_engine::{ExecuteRecord, ExecuteRequest, FetchError, Isolation, ModuleError, TopicStart, TransactionError};
-use levada_extension::ModuleWorld;
+use levada_extension::{ModuleWorld, Reaction, Update};
+use levada_fake_host::stateful_fn;
 use levada_harness::modules::of;
-use levada_harness::processors::{spec, transform};
-use levada_harness::simulate;
-use levada_model::Offset;
-use levada_processors::{DryRun, DryRunInput, ProcessorError, ProcessorState};
+use levada_harness::processors::{called, parsed, spec, transform};
+use levada_harness::{START, simulate};
+use levada_model::{Offset, Timestamp};
+use levada_processors::{DryRun, DryRunInput, ProcessorError, ProcessorState, StateQuery};
 
 use super::processors::{NEEDS, info, put};
 use super::*;
@@ -96,6 +97,37 @@ fn a_processor_waits_for_the_module_time_of_its_owner_and_for_the_storage_of_its
         limit_storage(&node, "out", None).await;
         pass(2 * MOMENT).await;
         assert_eq!(stored(&node, "out").await.len(), 4);
+    });
+}
+
+#[test]
+fn a_backlog_of_timers_waits_for_the_module_time_of_the_owner_while_queries_and_a_pause_work() {
+    simulate(1, async {
+        let (node, bench) = open(&["in", "out"]).await;
+        // A record sets a timer, and each timer sets the next one.
+        let ticking = stateful_fn(json!({"us_a_record": 1_000}), |_, event| {
+            Ok(Reaction { timer: Update::Set(Timestamp(event.time.0 + 1)), ..Reaction::default() })
+        });
+        node.put_module(&operator(), &named("s"), ticking, true).await.expect("the module is taken");
+        let who = grant(&node, "a", &format!("{NEEDS}, read module s, create processor p")).await;
+        limit_module_time(&node).await;
+        let document = parsed(&json!({"stateful": {"module": "s", "clock": "wall"}}));
+        node.processors.put_processor(&who, &called("p"), document).await.expect("the processor is taken");
+        let keyed = request(vec![record("k", "1")]);
+        node.produce(&operator(), &name("in"), keyed).await.expect("it is stored");
+        pass(MOMENT).await;
+        bench.clock.advance(900);
+        pass(3 * MOMENT).await;
+
+        let task = info(&node, &operator()).await.tasks.remove(0);
+        assert!(task.waiting.is_some_and(|waiting| waiting.reason.contains("quota of 2 module_ms_per_second")));
+        assert_eq!(task.lag, 1);
+        let query = StateQuery { limit: 1, ..StateQuery::default() };
+        let (entries, _) = node.processors.processor_state(&operator(), &called("p"), query).await.expect("an answer");
+        let fired = entries[0].timer.expect("a timer").0 - START.0 - 1;
+        assert!((1..100).contains(&fired), "one slice of the 900 timers has fired, and not {fired}");
+        let paused = node.processors.pause_processor(&operator(), &called("p"), true).await.expect("it is there");
+        assert_eq!(paused.state, ProcessorState::Paused);
     });
 }
 

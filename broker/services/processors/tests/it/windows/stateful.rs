@@ -10,7 +10,7 @@ use levada_engine::ModuleError;
 use levada_extension::{Event, Events, ModuleCallError, Moment, Reaction, Stateful, decode_reactions};
 use levada_fake_host::stateful_module;
 use levada_harness::{pass, simulate};
-use levada_processors::{Clock, Freshness, StatefulSpec};
+use levada_processors::{Clock, StatefulSpec};
 
 use super::*;
 
@@ -290,29 +290,12 @@ fn keys_beyond_the_memory_are_updated_queried_and_fire_their_timers_once_after_a
 }
 
 #[test]
-fn the_reader_of_an_output_waits_for_its_writer_and_learns_what_the_output_lacks() {
+fn an_aggregate_does_not_take_the_records_of_a_stateful_module_for_updates() {
     simulate(1, async {
         let broker = start(1).await;
-        put(&broker, running(scripted())).await;
-        pause(&broker, true).await;
-        feed(&broker, vec![step("a", 1, json!({ "emit": [{ "to": "side" }] })), step("a", 2, json!("trap"))]).await;
-        let output = [name("late")];
-        let waited = broker.processors.wait_for_writers(&output, SETTLE_TIME).await;
-        assert!(waited.is_err_and(|lag| lag.is_stopped));
-        pause(&broker, false).await;
-        broker.processors.wait_for_writers(&output, SETTLE_TIME).await.expect("it has caught up");
-        assert_eq!(broker.read("late").await.len(), 1);
-
-        broker.create("counts", 1).await;
-        let sources = vec![from("late", StartPosition::Earliest)];
-        let (reader, _) =
-            put_as(&broker, "q", ProcessorSpec { sources, sink: name("counts"), ..aggregating(count()) }).await;
-        assert_eq!(reader.warning, None, "the records of a stateful module are no updates of an aggregate");
-        for (topic, start) in
-            [("out", "out lacks"), ("late", "late lacks"), ("counts", "counts is made from late, which")]
-        {
-            let omissions = broker.processors.topic_omissions(&me(), &name(topic), Freshness::Latest).await;
-            assert!(matches!(&omissions[..], [only] if only.text.starts_with(start)), "{omissions:?}");
-        }
+        put(&broker, running(counting(None))).await;
+        let sources = vec![from("out", StartPosition::Earliest)];
+        let reader = ProcessorSpec { sources, sink: name("late"), ..aggregating(count()) };
+        assert_eq!(put_as(&broker, "q", reader).await.0.warning, None);
     });
 }

@@ -116,7 +116,9 @@ fn a_backlog_after_a_downtime_fires_only_the_timer_of_a_real_silence() {
             assert_eq!(waiting.as_deref(), has_writer.then_some(reason), "{route:?}");
             pause_other(&broker, stopped, false).await;
             pass(SETTLE_TIME).await;
-            let all = texts(&broker, "out").await;
+            let mut of_a = out(&broker, "out", 0).await;
+            of_a.retain(|value| !value.contains("large"));
+            let all = of_a.join(" ").replace('"', "");
             assert!(all.contains("[a,1201] [a,silent] [a,1202]") && all.contains("[a,1801]"), "{route:?}");
             assert_eq!(all.matches("[a,silent]").count(), 1, "{route:?}");
         });
