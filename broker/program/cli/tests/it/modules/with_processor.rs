@@ -130,3 +130,12 @@ fn a_stateful_processor_is_tried_on_history_and_shows_its_timers() {
     });
     assert!(state.contains("TIMER") && state.contains("d    1970-01-01T00:00:01.500Z  {"), "{state}");
 }
+
+#[test]
+fn a_stateful_module_without_a_processor_gets_the_name_of_the_flag() {
+    let (_dir, wasm) = file_of("dedupe");
+    for world in [&["--world", "stateful"][..], &[]] {
+        let err = run(program().args(["module", "test", text(&wasm)]).args(world), b"1\n").failed(2);
+        assert!(err.contains("--processor"), "{err}");
+    }
+}
