@@ -14,6 +14,58 @@ use crate::measuring::process::program;
 /// About one gap in 400 between the orders of a customer is this long.
 const SILENCE_MS: u64 = 30_000;
 
+const JAVASCRIPT: Language = Language {
+    name: "js",
+    file: "module.js",
+    sum: "import { aggregator as made } from './levada/levada.js';
+export const { module, aggregator } = made({
+  fields: ['value'],
+  zero: () => 0,
+  add: (sum, { value }) => sum + value.amount,
+  value: (sum) => sum,
+});",
+    silence_alert: "import { stateful as made } from './levada/levada.js';
+export const { module, stateful } = made({
+  fields: [],
+  handle({ key, time, state, record }, config) {
+    if (!record) return { state: { ...state, silent: true }, emit: [{ value: { status: 'silent', last: state.last } }] };
+    const last = state && state.last > time ? state.last : time;
+    const result = { state: { last, silent: false }, timer: last + config.after_ms };
+    if (state?.silent) result.emit = [{ key, value: { status: 'back' } }];
+    return result;
+  },
+});",
+};
+
+const PYTHON: Language = Language {
+    name: "python",
+    file: "app.py",
+    sum: "from levada import aggregator
+def add(total, record, group, config):
+    return total + record.value['amount']
+Module, Aggregator = aggregator(lambda config: 0, add, lambda total, group, config: total, fields=['value'])",
+    silence_alert: "from levada import stateful
+def handle(event, config, call):
+    state, time = event.get('state'), event['time']
+    if 'record' not in event:
+        return {'state': {**state, 'silent': True}, 'emit': [{'value': {'status': 'silent', 'last': state['last']}}]}
+    last = state['last'] if state and state['last'] > time else time
+    result = {'state': {'last': last, 'silent': False}, 'timer': last + config['after_ms']}
+    if state and state['silent']:
+        result['emit'] = [{'key': event['key'], 'value': {'status': 'back'}}]
+    return result
+Module, Stateful = stateful(handle, fields=[])",
+};
+
+/// A language of `levada module new`, with the code of two modules.
+struct Language {
+    name: &'static str,
+    /// The file of a project that has the code.
+    file: &'static str,
+    sum: &'static str,
+    silence_alert: &'static str,
+}
+
 /// `silence-alert`, whose timer moves with each record, against a count with an aggregator module.
 pub(super) fn stateful(setting: &Setting<'_>) {
     let loaded = Loaded::new(setting);
@@ -28,48 +80,60 @@ pub(super) fn stateful(setting: &Setting<'_>) {
         "group_by": { "json": "/customer" },
         "stateful": { "module": "silence-alert", "config": { "after_ms": SILENCE_MS } },
     });
-    let many = loaded.rate("silence-alert, 10,000 keys", &alert, |values| {
-        let silences = orders::silences(values, SILENCE_MS);
-        2 * silences.ended + silences.lasting
-    });
+    let many = loaded.rate("silence-alert, 10,000 keys", &alert, alerts);
     ratio("rate of silence-alert to the count", many / count);
     alert["group_by"] = json!({ "json": [] });
     let one = loaded.rate("silence-alert, one key", &alert, |values| orders::silences(values, u64::MAX).ended);
     ratio("rate with one key to that with 10,000", one / many);
 }
 
-/// The templates of each language that has an interpreter, against its template of a transform.
+/// Modules in the languages that have an interpreter, against the template of a transform in the same language.
 pub(super) fn scripts(setting: &Setting<'_>) {
     let loaded = Loaded::new(&Setting { dir: &setting.dir.join("data"), records: setting.records / 4, ..*setting });
-    for language in ["js", "python"] {
-        let [transform, aggregator, stateful] = ["transform", "aggregator", "stateful"].map(|world| {
-            let name = format!("{language}-{world}");
-            loaded.broker.module(&name, &build_template(&setting.dir.join(&name), world, language));
+    for language in [JAVASCRIPT, PYTHON] {
+        let modules = [
+            ("transform", "transform", None),
+            ("sum", "aggregator", Some(language.sum)),
+            ("template-aggregator", "aggregator", None),
+            ("silence-alert", "stateful", Some(language.silence_alert)),
+        ];
+        let [transform, sum, template, alert] = modules.map(|(name, world, source)| {
+            let name = format!("{}-{name}", language.name);
+            loaded.broker.module(&name, &language.build(&setting.dir.join(&name), world, source));
             name
         });
         let steps = json!({ "steps": [{ "transform": { "module": transform, "config": { "at_least": 500 } } }] });
         let baseline = loaded.rate(&transform, &steps, orders::filter);
-        let sum = json!({ "aggregate": { "module": aggregator } });
-        let rate = loaded.rate(&aggregator, &sum, |values| orders::totals(values).values().map(|it| it.0).sum());
-        ratio("rate of that aggregator to the transform", rate / baseline);
-        let quiet = json!({ "stateful": { "module": stateful, "config": { "quiet_ms": SILENCE_MS } } });
-        let rate = loaded.rate(&stateful, &quiet, |values| {
-            let silences = orders::silences(values, SILENCE_MS);
-            silences.ended + silences.lasting
-        });
-        ratio("rate of that stateful module to the transform", rate / baseline);
+        for name in [sum, template] {
+            let document = json!({ "aggregate": { "module": name } });
+            let rate = loaded.rate(&name, &document, |values| orders::totals(values).values().map(|it| it.0).sum());
+            ratio("its rate to that of the transform", rate / baseline);
+        }
+        let document = json!({ "stateful": { "module": alert, "config": { "after_ms": SILENCE_MS } } });
+        ratio("its rate to that of the transform", loaded.rate(&alert, &document, alerts) / baseline);
     }
 }
 
-/// The module of a new project.
-#[expect(clippy::disallowed_methods, reason = "not a file of the broker")]
-fn build_template(dir: &Path, world: &str, language: &str) -> Vec<u8> {
-    let mut new = program();
-    new.args(["module", "new", "m", "--world", world, "--lang", language, "--output", "json", "--dir"]).arg(dir);
-    let project: Value = serde_json::from_slice(&new.output().expect("it runs").stdout).expect("a project");
-    let [install, build, wasm] = ["install", "build", "wasm"].map(|field| project[field].as_str().expect("a text"));
-    let built = Command::new("sh").arg("-ec").arg(format!("{install}\n{build}")).current_dir(dir).output();
-    let built = built.expect("a shell");
-    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
-    fs::read(dir.join(wasm)).expect("the build has written it")
+/// The number of records that `silence-alert` emits.
+fn alerts(values: &[String]) -> u64 {
+    let silences = orders::silences(values, SILENCE_MS);
+    2 * silences.ended + silences.lasting
+}
+
+impl Language {
+    /// The module of a new project, whose code `source` replaces.
+    #[expect(clippy::disallowed_methods, reason = "not a file of the broker")]
+    fn build(&self, dir: &Path, world: &str, source: Option<&str>) -> Vec<u8> {
+        let mut new = program();
+        new.args(["module", "new", "m", "--world", world, "--lang", self.name, "--output", "json", "--dir"]).arg(dir);
+        let project: Value = serde_json::from_slice(&new.output().expect("it runs").stdout).expect("a project");
+        let [install, build, wasm] = ["install", "build", "wasm"].map(|field| project[field].as_str().expect("a text"));
+        if let Some(source) = source {
+            fs::write(dir.join(self.file), source).expect("the disk takes it");
+        }
+        let built = Command::new("sh").arg("-ec").arg(format!("{install}\n{build}")).current_dir(dir).output();
+        let built = built.expect("a shell");
+        assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
+        fs::read(dir.join(wasm)).expect("the build has written it")
+    }
 }
