@@ -681,6 +681,8 @@ export interface paths {
          * @description Runs it on the records of the request, or on stored records of a topic; an assignor on members and topics. It runs as in
          *     production, but in its own instance, which counts instructions. Nothing is stored. With `compare_with` another version gets the
          *     same records.
+         *
+         *     The world `stateful` has no dry run of its own, and gets `invalid-field`. Use the dry run of a processor.
          */
         post: operations["dry_run_module"];
         delete?: never;
@@ -744,7 +746,8 @@ export interface paths {
         /**
          * Make a version the active one
          * @description Any version, also an earlier one. Topics, groups and processors that name the module without a version use it from the next
-         *     call on.
+         *     call on. With `trial_ms`, the previous version repeats each call of a transform or a stateful module that fails, and becomes
+         *     active again if it succeeds. An activation without `trial_ms` ends a running trial.
          */
         post: operations["activate_module"];
         delete?: never;
@@ -862,8 +865,8 @@ export interface paths {
         /**
          * Try a document
          * @description Returns the records that the processor would write for stored records of its sources. Nothing is stored. The document may be
-         *     another than the processor's, and the processor need not exist. An aggregate begins with an empty state. With `compare_with`, it
-         *     returns the rows that differ: try `NAME@2` of a module against `active` before you activate it.
+         *     another than the processor's, and the processor need not exist. An aggregate and a stateful module begin with an empty
+         *     state. With `compare_with`, it returns the rows that differ: try `NAME@2` of a module against `active` before you activate it.
          */
         post: operations["dry_run_processor"];
         delete?: never;
@@ -1911,9 +1914,12 @@ export interface paths {
         };
         /**
          * Read the contract of modules
-         * @description As text: the whole WIT package in one file, for `wit-bindgen` and similar tools
+         * @description As text: the whole WIT package `levada:plugin` in one file, for `wit-bindgen` and similar tools
          *     (`curl http://127.0.0.1:8080/v1/wit > levada.wit`). As `application/json`: each file, with the layouts of the bytes and test
          *     vectors for them.
+         *
+         *     Stateful modules have a second package, which depends on the first. Save `/v1/wit/stateful.wit` in a folder, and the text of
+         *     `/v1/wit` as `deps/plugin.wit` in that folder.
          */
         get: operations["read_wit"];
         put?: never;
@@ -2269,6 +2275,11 @@ export interface components {
             /** @description The partitions. */
             partitions: components["schemas"]["PartitionReplicas"][];
         };
+        /**
+         * @description The clock of the timers of a stateful module.
+         * @enum {string}
+         */
+        ClockWord: "event" | "wall";
         /** @description The cluster, as the responding node knows it. */
         Cluster: {
             /**
@@ -2542,8 +2553,10 @@ export interface components {
              */
             partition?: number;
         };
-        /** @description A record that failed in a dry run. */
+        /** @description A record or a timer that failed in a dry run. A timer has the place of the last record that was read. */
         DryRunFailure: {
+            /** @description Its group key; absent if it failed in a step. */
+            key?: string;
             /**
              * Format: int64
              * @description Its offset.
@@ -2556,6 +2569,13 @@ export interface components {
             partition: number;
             /** @description The error. */
             reason: string;
+            /**
+             * Format: int64
+             * @description Only if a timer failed: its time, in milliseconds since 1970.
+             */
+            timer?: number;
+            /** @description Its topic; absent at a node of an older version. */
+            topic?: string;
         };
         /** @description A record that failed. */
         DryRunFault: {
@@ -2589,6 +2609,15 @@ export interface components {
             value_base64?: string;
             /** @description The value, if it is other text. */
             value_text?: string;
+        };
+        /** @description A line that a module has logged in the dry run of a processor. */
+        DryRunLogLine: {
+            /** @description How much it matters. */
+            level: components["schemas"]["ModuleLogLevel"];
+            /** @description The text, cut after 1 KiB. */
+            message: string;
+            /** @description The name of the module. */
+            module: string;
         };
         /** @description A member in a dry run of an assignor. */
         DryRunMember: {
@@ -2691,6 +2720,11 @@ export interface components {
              * @description Maximum number of records; 1000 if it is absent, at most 10000.
              */
             max_records?: number;
+            /**
+             * @description After the last record, stream time moves to this time, so that windows close and timers fire: milliseconds since
+             *     1970, or a date as text.
+             */
+            until?: unknown;
         };
         /** @description The results of another version. The fields are those of the dry run. */
         DryRunSide: {
@@ -2790,7 +2824,7 @@ export interface components {
          * @description The reason of an error. It determines the status, the title, `retryable` and the usual `effect`.
          * @enum {string}
          */
-        ErrorCode: "invalid-json" | "invalid-body" | "invalid-request" | "invalid-parameter" | "unknown-parameter" | "invalid-topic-name" | "invalid-group-name" | "invalid-module-name" | "invalid-processor-name" | "invalid-principal-name" | "invalid-cursor" | "sql-syntax" | "unauthenticated" | "denied" | "cross-site" | "internal-topic" | "internal-group" | "producer-fenced" | "not-found" | "topic-not-found" | "partition-not-found" | "group-not-found" | "unknown-member" | "unknown-subscription" | "transaction-not-found" | "module-not-found" | "processor-not-found" | "node-not-found" | "principal-not-found" | "token-not-found" | "window-not-found" | "backup-not-found" | "no-record" | "method-not-allowed" | "not-acceptable" | "request-timeout" | "topic-exists" | "subscription-exists" | "too-many-subscriptions" | "keyless-records" | "not-compacted" | "damaged-records" | "partition-retiring" | "out-of-order-sequence" | "fenced-instance" | "illegal-generation" | "group-not-empty" | "group-full" | "inconsistent-protocol" | "transaction-ended" | "concurrent-transactions" | "transaction-open" | "module-in-use" | "modules-full" | "modules-off" | "processor-running" | "processor-state-conflict" | "processor-stateless" | "processors-full" | "sql-name-conflict" | "node-in-use" | "rebalance-blocked" | "login-off" | "store-required" | "store-unused" | "store-taken-over" | "store-conflict" | "offset-out-of-range" | "cursor-gone" | "precondition-failed" | "offset-mismatch" | "body-too-large" | "record-too-large" | "transaction-too-large" | "unsupported-media-type" | "unsupported-encoding" | "offset-beyond-end" | "misdirected-request" | "invalid-field" | "integer-too-large" | "unknown-config" | "invalid-config" | "reserved-topic-name" | "invalid-partition-count" | "invalid-replicas" | "invalid-offset" | "no-dead-letters" | "invalid-record" | "key-required" | "record-rejected" | "invalid-module" | "compile-timeout" | "invalid-module-config" | "invalid-batch" | "idempotency-key-reused" | "unknown-producer" | "transactional-ids-full" | "access-full" | "invalid-sql" | "sql-too-large" | "upgrade-required" | "quota-exceeded" | "storage-quota" | "headers-too-large" | "internal" | "unsupported-transfer-encoding" | "starting" | "shutting-down" | "log-fenced" | "disk-low" | "overloaded" | "module-failed" | "module-timeout" | "not-enough-replicas" | "no-leader" | "leader-moved" | "leader-settling" | "no-quorum" | "node-unreachable" | "upgrade-pending" | "coordinator-loading" | "partition-unavailable" | "storage-failed" | "store-unavailable" | "store-damaged" | "store-change-failed" | "compaction-failed";
+        ErrorCode: "invalid-json" | "invalid-body" | "invalid-request" | "invalid-parameter" | "unknown-parameter" | "invalid-topic-name" | "invalid-group-name" | "invalid-module-name" | "invalid-processor-name" | "invalid-principal-name" | "invalid-cursor" | "sql-syntax" | "unauthenticated" | "denied" | "cross-site" | "internal-topic" | "internal-group" | "producer-fenced" | "not-found" | "topic-not-found" | "partition-not-found" | "group-not-found" | "unknown-member" | "unknown-subscription" | "transaction-not-found" | "module-not-found" | "processor-not-found" | "node-not-found" | "principal-not-found" | "token-not-found" | "window-not-found" | "backup-not-found" | "no-record" | "method-not-allowed" | "not-acceptable" | "request-timeout" | "topic-exists" | "subscription-exists" | "too-many-subscriptions" | "keyless-records" | "not-compacted" | "damaged-records" | "partition-retiring" | "out-of-order-sequence" | "fenced-instance" | "illegal-generation" | "group-not-empty" | "group-full" | "inconsistent-protocol" | "transaction-ended" | "concurrent-transactions" | "transaction-open" | "module-in-use" | "modules-full" | "trial-not-possible" | "modules-off" | "processor-running" | "processor-state-conflict" | "processor-stateless" | "processors-full" | "sql-name-conflict" | "node-in-use" | "rebalance-blocked" | "login-off" | "store-required" | "store-unused" | "store-taken-over" | "store-conflict" | "offset-out-of-range" | "cursor-gone" | "precondition-failed" | "offset-mismatch" | "body-too-large" | "record-too-large" | "transaction-too-large" | "unsupported-media-type" | "unsupported-encoding" | "offset-beyond-end" | "misdirected-request" | "invalid-field" | "integer-too-large" | "unknown-config" | "invalid-config" | "reserved-topic-name" | "invalid-partition-count" | "invalid-replicas" | "invalid-offset" | "no-dead-letters" | "invalid-record" | "key-required" | "record-rejected" | "invalid-module" | "compile-timeout" | "invalid-module-config" | "invalid-batch" | "idempotency-key-reused" | "unknown-producer" | "transactional-ids-full" | "access-full" | "invalid-sql" | "sql-too-large" | "upgrade-required" | "quota-exceeded" | "storage-quota" | "headers-too-large" | "internal" | "unsupported-transfer-encoding" | "starting" | "shutting-down" | "log-fenced" | "disk-low" | "overloaded" | "module-failed" | "module-timeout" | "not-enough-replicas" | "no-leader" | "leader-moved" | "leader-settling" | "no-quorum" | "node-unreachable" | "upgrade-pending" | "coordinator-loading" | "partition-unavailable" | "storage-failed" | "store-unavailable" | "store-damaged" | "store-change-failed" | "compaction-failed";
         /**
          * @description Records to store and offsets to commit atomically; at least one of the two
          * @example {
@@ -3772,6 +3806,7 @@ export interface components {
             name: string;
             /** @description The user who uploaded its first version. */
             owner: string;
+            trial?: components["schemas"]["ModuleTrial"] | null;
             /** @description The topics, processors and groups that use any version. */
             used_by: components["schemas"]["ModuleUse"][];
             /** @description All versions, in order. */
@@ -3975,6 +4010,31 @@ export interface components {
         ModuleTemplateList: {
             /** @description One for each world and language. */
             templates: components["schemas"]["ModuleTemplate"][];
+        };
+        /** @description An activation on trial: a call that fails is repeated with the previous version, which becomes active again if it succeeds. */
+        ModuleTrial: {
+            /**
+             * Format: int64
+             * @description When it ends or ended, in milliseconds since 1970.
+             */
+            ends_at: number;
+            /**
+             * Format: int32
+             * @description The version that repeats failed calls.
+             */
+            previous: number;
+            /**
+             * @description After a rollback: where and how the version failed. The module's own message can quote a record, so only a caller who may
+             *     read the records gets it.
+             */
+            reason: string | null;
+            /** @description Whether it runs, or how it ended. */
+            state: components["schemas"]["TrialState"];
+            /**
+             * Format: int32
+             * @description The version that is tried.
+             */
+            version: number;
         };
         /** @description A use of a module. */
         ModuleUse: {
@@ -4616,17 +4676,17 @@ export interface components {
             commit_interval_ms?: number;
             /** @description When to write rows; `changes` if it is absent. */
             emit?: components["schemas"]["EmitWord"];
-            /** @description The group of a record: its key (the default), or fields of its value. Needs `aggregate`. */
+            /** @description The group of a record: its key (the default), or fields of its value. Needs `aggregate` or `stateful`. */
             group_by?: components["schemas"]["GroupBy"];
             /** @description The delivery guarantee; `exactly-once` if it is absent. */
             guarantee?: components["schemas"]["GuaranteeWord"];
             /**
              * Format: int64
-             * @description After this time without records, stream time follows the clock, so that windows close. Needs `window`, or a join of
-             *     two streams.
+             * @description After this time without records, stream time follows the clock, so that windows close and timers fire. Needs `window`,
+             *     a join of two streams, or `stateful` with the clock `event`.
              */
             idle_ms?: number;
-            /** @description Joins two sources, before the steps. A document has at most one of `join`, `table` and `aggregate`. */
+            /** @description Joins two sources, before the steps. A document has at most one of `join`, `table`, `aggregate` and `stateful`. */
             join?: components["schemas"]["ProcessorJoin"];
             /** @description Where late records go. If it is absent, they are only counted. Needs `window`, or a join of two streams. */
             late?: components["schemas"]["LateRecords"];
@@ -4638,6 +4698,8 @@ export interface components {
             sink: components["schemas"]["ProcessorSink"];
             /** @description The topics to read, without repetitions. */
             sources: components["schemas"]["ProcessorSource"][];
+            /** @description A module with a state and a timer for each group key, after the steps. */
+            stateful?: components["schemas"]["ProcessorStateful"];
             /** @description The steps for each record, in order. */
             steps?: components["schemas"]["ProcessorStep"][];
             /** @description Keeps the last row of each key, after the steps. */
@@ -4656,16 +4718,18 @@ export interface components {
              * @description How often a record came too late for a window.
              */
             dropped_late: number;
-            /** @description Records that failed. */
+            /** @description Records and timers that failed. */
             failed: components["schemas"]["DryRunFailure"][];
+            /** @description The last lines that each module has logged; absent if there are none. */
+            logs?: components["schemas"]["DryRunLogLine"][];
             /**
              * Format: int64
              * @description Number of records that were read.
              */
             records_in: number;
             /**
-             * @description The records for the sink, each with the partition and offset of the one that it was made from. With
-             *     `compare_with`: only those that differ.
+             * @description The records for the sink and the outputs. Each has the `topic` that would get it, and the partition and offset of the
+             *     record that it was made from. With `compare_with`: only those that differ.
              */
             rows: components["schemas"]["ReadRecord"][];
             /**
@@ -4673,7 +4737,12 @@ export interface components {
              * @description Number of records without a valid time or a group key.
              */
             skipped: number;
-            /** @description True if the results exceeded 32 MiB, so that the dry run ended early. */
+            /**
+             * @description Only of a stateful module: the state and the timer of each key at the end. Absent in a comparison, and if the dry run
+             *     ended early.
+             */
+            state?: components["schemas"]["StateEntry"][];
+            /** @description True if the dry run ended early at a limit, such as 32 MiB of results or 100000 events of a stateful module. */
             truncated: boolean;
             /** @description Why records are skipped, ignored or late, as the processor would report it; absent if there is nothing to say. */
             warning?: string;
@@ -4769,6 +4838,11 @@ export interface components {
              */
             timestamp: number;
         };
+        /** @description A further topic to which a stateful module writes. */
+        ProcessorOutput: {
+            /** @description The topic. */
+            topic: string;
+        };
         /** @description A persistent query. A pause, a resume, a reset or a deletion of one stage applies to all. */
         ProcessorQuery: {
             /** @description The streams and tables that it reads. */
@@ -4853,11 +4927,17 @@ export interface components {
         };
         /** @description A topic to read. */
         ProcessorSource: {
+            /** @description Replaces the document's `group_by` for this source. */
+            group_by?: components["schemas"]["GroupBy"];
+            /** @description The name by which a stateful module knows this source; its topic if it is absent. */
+            name?: string;
             /**
              * @description Where to begin in partitions that were not processed before: `earliest` (the default), `latest`, `time:MS`,
              *     `time:DATE` or `tail:N`.
              */
             start?: string;
+            /** @description Replaces the document's `timestamp` for this source. */
+            timestamp?: components["schemas"]["ProcessorTime"];
             /** @description The topic. */
             topic: string;
         };
@@ -4866,6 +4946,44 @@ export interface components {
          * @enum {string}
          */
         ProcessorState: "running" | "paused" | "failed";
+        /**
+         * @description A module that has a state and a timer for each group key, and writes records to the sink and to further outputs.
+         * @example {
+         *       "config": {
+         *         "timeout_ms": 1800000
+         *       },
+         *       "module": "order-saga",
+         *       "outputs": {
+         *         "problems": {
+         *           "topic": "unpaid"
+         *         }
+         *       }
+         *     }
+         */
+        ProcessorStateful: {
+            /** @description The clock of its timers; `event` if it is absent. */
+            clock?: components["schemas"]["ClockWord"];
+            /** @description Its config. */
+            config?: {
+                [key: string]: unknown;
+            };
+            /**
+             * Format: int64
+             * @description How long a timer waits for earlier records, in stream time; 0 if it is absent.
+             */
+            grace_ms?: number;
+            /** @description A module of the world `stateful`: `NAME` (always the active version) or `NAME@2`. */
+            module: string;
+            /** @description At most 8 topics besides the sink. The module selects one by its name, with `to`. */
+            outputs?: {
+                [key: string]: components["schemas"]["ProcessorOutput"];
+            };
+            /**
+             * Format: int64
+             * @description A key without a timer expires this long after its state was stored or its timer ended. If it is absent, no key expires.
+             */
+            ttl_ms?: number;
+        };
         /** @description A step: exactly one of filter, map, rekey, transform, select and call. The next step gets its records */
         ProcessorStep: {
             call?: components["schemas"]["CallStep"];
@@ -5201,6 +5319,8 @@ export interface components {
              * @enum {string}
              */
             timestamp_type: "create" | "append";
+            /** @description Only in the dry run of a processor: the topic that would get it */
+            topic?: string;
             /** @description A value that is JSON; null is a tombstone. It is unchanged unless value_text is beside it */
             value?: unknown;
             /** @description A value that is not UTF-8 */
@@ -5911,7 +6031,12 @@ export interface components {
             key: string;
             /** @description Whether records can still change it. */
             open: boolean;
-            /** @description The value of the aggregate. */
+            /**
+             * Format: int64
+             * @description Only of a stateful module: the timer of the key, in milliseconds since 1970; absent without one.
+             */
+            timer?: number;
+            /** @description The value of the aggregate. Of a stateful module: the state of the key, or null if it has only a timer. */
             value: unknown;
             /**
              * Format: int64
@@ -6594,6 +6719,11 @@ export interface components {
             /** @description `NAME` (always the active version) or `NAME@2`. */
             module: string;
         };
+        /**
+         * @description The state of a trial.
+         * @enum {string}
+         */
+        TrialState: "running" | "passed" | "rolled-back";
         /** @description The new first offset of a partition. */
         TruncateBefore: {
             /**
@@ -6746,12 +6876,14 @@ export interface components {
             files: components["schemas"]["WitFile"][];
             /** @description Name and version of the WIT package. */
             package: string;
+            /** @description The files of the package `levada:stateful@0.1.0`, which depends on this one. */
+            stateful_files: components["schemas"]["WitFile"][];
         };
         /**
          * @description A kind of module.
          * @enum {string}
          */
-        WorldWord: "partitioner" | "assignor" | "transform" | "aggregator";
+        WorldWord: "partitioner" | "assignor" | "transform" | "aggregator" | "stateful";
     };
     responses: never;
     parameters: never;
@@ -11807,7 +11939,10 @@ export interface operations {
     };
     activate_module: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description The length of a trial, at most a day */
+                trial_ms?: number;
+            };
             header?: never;
             path: {
                 /** @description The module's name */
@@ -11873,7 +12008,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `processor-state-conflict`: the version cannot take over the state of a processor */
+            /** @description `processor-state-conflict`: the version cannot take over the state of a processor; `trial-not-possible`, with the reason */
             409: {
                 headers: {
                     [name: string]: unknown;
