@@ -106,6 +106,26 @@ fn a_cluster_comes_back_from_the_bucket_alone_and_grows_again() {
 }
 
 #[test]
+fn the_trial_of_a_module_continues_after_a_restore() {
+    on_site(1, async |site| {
+        let (node, m) = (site.node(1), ModuleName::new("m").expect("a name"));
+        for more in [json!({}), json!({ "traps_on": "0" })] {
+            node.put_module(&me(), &m, module(&["transform"], more), false).await.expect("it is taken");
+        }
+        create(&node, "t", 1, &[("validator", json!("module:m"))]).await;
+        let trial = node.try_module(&me(), &m, 2, 86_400_000).await.expect("it begins").trial;
+        site.back_up().await;
+        site.lose_disk(1);
+
+        let (new, _) = site.restore().await;
+        let node = new.node(1);
+        assert_eq!(node.module(&me(), &m).await.expect("it is there").trial, trial);
+        write(&node, "t", 0..1).await;
+        eventually("it is rolled back", async || node.image().modules[&m].active == 1).await;
+    });
+}
+
+#[test]
 fn a_group_skips_no_new_record_where_a_partition_was_behind() {
     on_site(1, async |site| {
         let node = site.node(1);
