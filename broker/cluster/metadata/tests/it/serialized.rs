@@ -137,6 +137,28 @@ fn the_bytes_of_commands_about_state_stay_as_they_are() {
 }
 
 #[test]
+fn only_a_stateful_module_and_the_own_fields_of_a_source_need_format_12() {
+    let spec = r#"{"sources":[{"topic":"a","start":"latest"SOURCE}],"timestamp":null,"steps":[],"aggregation":{"group_by":null,"window":null,"aggregate":AGGREGATE,"emit":"changes","idle_ms":null,"late":null,"sink_key":"window"},"sink":"b","on_error":{"attempts":3,"then":"pause"},"guarantee":"exactly_once","commit_interval_ms":100,"document":"{}"}"#;
+    let count = r#""count""#;
+    let stateful = r#"{"stateful":{"module":"m@2","config":"{}","clock":"wall","grace_ms":1,"ttl_ms":2,"outputs":[["more","c"]]}}"#;
+    for (source, aggregate, format) in [
+        ("", count, 3),
+        ("", stateful, 12),
+        (r#","name":"n""#, count, 12),
+        (r#","group_by":"key""#, count, 12),
+        (r#","group_by":{"json":{"one":"/k"}}"#, count, 12),
+        (r#","timestamp":"record""#, count, 12),
+        (r#","timestamp":{"json":{"pointer":"/t","unit":"s"}}"#, count, 12),
+    ] {
+        let spec = spec.replace("SOURCE", source).replace("AGGREGATE", aggregate);
+        let put = format!(r#"{{"put_processor":{{"name":"p","owner":"ann","spec":{spec}}}}}"#);
+        let bytes = format!(r#"{{"format":{format},"command":{put}}}"#);
+        let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
+        assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
+    }
+}
+
+#[test]
 fn a_document_with_a_newer_field_has_the_newer_format_also_within_a_reset() {
     let spec = r#"{"sources":[],"timestamp":"/t",UNIT"steps":[],"aggregation":{"group_by":KEY,"window":{"shape":{"tumbling":{"size_ms":10}},"grace_ms":1OFFSET},"aggregate":"count","emit":"final","idle_ms":null,"late":null,"sink_key":"group"},"sink":"b","on_error":{"attempts":3,"then":"pause"},"guarantee":"exactly_once","commit_interval_ms":100,"document":"{}"}"#;
     for (unit, key, offset, format) in [

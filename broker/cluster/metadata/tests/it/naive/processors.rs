@@ -1,29 +1,28 @@
 //! Modules, and processors with their states.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use levada_metadata::{Command, Image, StateLayout, TrialImage};
+use levada_metadata::{Command, Image, ProcessorSpec, StateLayout, TrialImage};
 use serde_json::Value;
 
 use super::topics::NaiveTopic;
 use super::{Naive, is_of_processor};
 
 /// A processor with one step, from topic `a` to topic `b` or back.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct NaiveProcessor {
     owner: String,
     version: u64,
     paused: bool,
-    module: String,
-    source: String,
-    counts: bool,
+    spec: Arc<ProcessorSpec>,
 }
 
-/// The state of a processor that counts.
+/// The state of a processor that counts, or has a stateful module.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct NaiveState {
     generation: u64,
-    source: String,
+    basis: String,
     has_run: bool,
     is_regrouping: bool,
     layout: StateLayout,
@@ -81,11 +80,13 @@ impl Naive {
                 _ => false,
             },
             Command::DeleteModule { name } => {
-                let is_used =
-                    self.topics.values().any(|topic: &NaiveTopic| {
-                        let named = topic.config.get("partitioner").and_then(Value::as_str);
-                        named.is_some_and(|text| text.contains(&format!(":{name}")))
-                    }) || self.processors.values().any(|processor: &NaiveProcessor| processor.module == name.as_str());
+                let is_used = self.topics.values().any(|topic: &NaiveTopic| {
+                    let named = topic.config.get("partitioner").and_then(Value::as_str);
+                    named.is_some_and(|text| text.contains(&format!(":{name}")))
+                }) || self
+                    .processors
+                    .values()
+                    .any(|processor: &NaiveProcessor| module_of(&processor.spec) == name.as_str());
                 !is_used && self.modules.remove(name.as_str()).is_some()
             }
             other => unreachable!("{other:?} is not about modules"),
@@ -96,22 +97,21 @@ impl Naive {
     pub(super) fn change_processors(&mut self, command: &Command) -> bool {
         match command {
             Command::PutProcessor { name, owner, spec, layout } => {
-                let module = spec.modules().next().expect("one step").name.to_string();
-                let source = spec.sources[0].topic.to_string();
                 let others = self.processors.iter().filter(|(other, _)| **other != name.to_string());
                 // A processor in the other direction closes a cycle with any existing one.
-                let goes_round = others.into_iter().any(|(_, other)| other.source != source);
-                if !self.modules.contains_key(&module) || goes_round {
+                let goes_round =
+                    others.into_iter().any(|(_, other)| other.spec.sources[0].topic != spec.sources[0].topic);
+                if !self.modules.contains_key(module_of(spec)) || goes_round {
                     return false;
                 }
-                let counts = spec.aggregation.is_some();
-                if !self.put_state(name.as_str(), counts.then_some(&source), layout.as_ref()) {
+                if !self.put_state(name.as_str(), basis_of(spec), layout.as_ref()) {
                     return false;
                 }
-                let new = NaiveProcessor { owner: owner.as_str().to_owned(), ..NaiveProcessor::default() };
+                let new =
+                    NaiveProcessor { owner: owner.as_str().to_owned(), version: 1, paused: false, spec: spec.clone() };
                 let processor = self.processors.entry(name.to_string()).or_insert(new);
-                let next = NaiveProcessor { module, source, counts, ..processor.clone() };
-                *processor = NaiveProcessor { version: next.version + u64::from(next != *processor), ..next };
+                processor.version += u64::from(processor.spec != *spec);
+                processor.spec = spec.clone();
                 let paused = processor.paused;
                 self.pause(name.as_str(), paused)
             }
@@ -121,8 +121,10 @@ impl Naive {
                 self.processors.remove(name.as_str()).is_some() || had_state
             }
             Command::ResetProcessor { name, layout } => {
-                let Some(processor) = self.processors.get(name.as_str()).filter(|it| it.counts) else { return false };
-                self.begin_state(name.as_str(), processor.source.clone(), layout);
+                let Some(basis) = self.processors.get(name.as_str()).and_then(|it| basis_of(&it.spec)) else {
+                    return false;
+                };
+                self.begin_state(name.as_str(), basis, layout);
                 self.pause(name.as_str(), true)
             }
             Command::ResetPositions { name, reset, with } => {
@@ -167,12 +169,13 @@ impl Naive {
         let trials = image.modules.iter().filter_map(|(name, module)| Some((name.to_string(), module.trial.clone()?)));
         assert_eq!(trials.collect::<BTreeMap<_, _>>(), self.trials);
         let processors = image.processors.iter().map(|(name, processor)| {
-            let module = processor.spec.modules().next().expect("one step").name.to_string();
-            let source = processor.spec.sources[0].topic.to_string();
-            let counts = processor.spec.aggregation.is_some();
             let owner = processor.owner.as_str().to_owned();
-            let naive =
-                NaiveProcessor { owner, version: processor.version, paused: processor.paused, module, source, counts };
+            let naive = NaiveProcessor {
+                owner,
+                version: processor.version,
+                paused: processor.paused,
+                spec: processor.spec.clone(),
+            };
             (name.to_string(), naive)
         });
         assert_eq!(processors.collect::<BTreeMap<_, _>>(), self.processors);
@@ -190,20 +193,20 @@ impl Naive {
         true
     }
 
-    /// Whether a document is accepted that counts the records of `source`, or counts nothing.
-    fn put_state(&mut self, name: &str, source: Option<&String>, layout: Option<&StateLayout>) -> bool {
-        match (self.states.get(name), source, layout) {
-            (Some(state), Some(source), _) if state.source == *source => {}
+    /// Whether a document is accepted whose state has this basis, or that has no state.
+    fn put_state(&mut self, name: &str, basis: Option<String>, layout: Option<&StateLayout>) -> bool {
+        match (self.states.get(name), basis, layout) {
+            (Some(state), Some(basis), _) if state.basis == basis => {}
             (Some(NaiveState { has_run: true, .. }), ..) | (_, Some(_), None) => return false,
-            (_, Some(source), Some(layout)) => self.begin_state(name, source.clone(), layout),
+            (_, Some(basis), Some(layout)) => self.begin_state(name, basis, layout),
             (_, None, _) => drop(self.remove_state(name)),
         }
         true
     }
 
-    fn begin_state(&mut self, name: &str, source: String, layout: &StateLayout) {
+    fn begin_state(&mut self, name: &str, basis: String, layout: &StateLayout) {
         let generation = self.remove_state(name).map_or(0, |old| old.generation) + 1;
-        let state = NaiveState { generation, source, has_run: false, is_regrouping: false, layout: layout.clone() };
+        let state = NaiveState { generation, basis, has_run: false, is_regrouping: false, layout: layout.clone() };
         self.states.insert(name.to_owned(), state);
     }
 
@@ -216,10 +219,10 @@ impl Naive {
     /// Checks the states, and that exactly their internal topics exist.
     fn check_states(&self, image: &Image) {
         let states = image.states.iter().map(|(name, state)| {
-            let (source, layout) = (state.spec.sources[0].topic.to_string(), state.layout.clone());
+            let (basis, layout) = (basis_of(&state.spec).expect("it has a state"), state.layout.clone());
             let naive = NaiveState {
                 generation: state.generation,
-                source,
+                basis,
                 has_run: !state.is_empty,
                 is_regrouping: state.is_regrouping,
                 layout,
@@ -236,5 +239,19 @@ impl Naive {
         let internal: Vec<_> =
             internal.map(|(name, topic)| (name.to_string(), topic.id, topic.active_count())).collect();
         assert_eq!(internal, expected);
+    }
+}
+
+/// The module of the step, which is also the stateful module if there is one.
+fn module_of(spec: &ProcessorSpec) -> &str {
+    spec.modules().next().expect("one step").name.as_str()
+}
+
+/// What the state of a document depends on; none if it has no state.
+fn basis_of(spec: &ProcessorSpec) -> Option<String> {
+    let source = &spec.sources[0];
+    match spec.stateful() {
+        Some(_) => Some(format!("{} as {} for {}", source.topic, source.name(), module_of(spec))),
+        None => spec.has_state().then(|| source.topic.to_string()),
     }
 }

@@ -204,7 +204,7 @@ async fn the_reader_of_an_output_waits_for_its_writer_and_learns_what_it_lacks()
 fn each_new_field_waits_for_the_upgrade_of_all_nodes() {
     simulate(7, async {
         let cluster = Cluster::start_with(3, |node, options| {
-            options.cluster.feature_level = STATEFUL_LEVEL - u32::from(node == 3);
+            options.cluster.feature_level = STATEFUL_LEVEL - u32::from(node == 1);
         });
         let cluster = cluster.await;
         let engine = cluster.node(2);
@@ -216,7 +216,7 @@ fn each_new_field_waits_for_the_upgrade_of_all_nodes() {
         });
         for spec in own.into_iter().chain([plain()]) {
             let refused = refusal(&engine, P, spec).await;
-            assert!(matches!(refused, ProcessorError::OlderNode(node) if node == cluster.id(3)), "{refused}");
+            assert!(matches!(refused, ProcessorError::OlderNode(node) if node == cluster.id(1)), "{refused}");
         }
         put(&engine, parsed(&json!({"aggregate": {"count": {}}}))).await;
     });
