@@ -169,6 +169,7 @@ class AggregatorJsonTest(unittest.TestCase):
             if isinstance(value, list):
                 value.append(group.key)
             seen.append([value, record.offset, record.value_bytes is None, record.topic])
+            del seen[:-2]
             return seen
 
         def value(seen, group, config):
