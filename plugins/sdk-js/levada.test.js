@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 
 import { aggregator, filter, murmur2, partitioner, transform } from './levada.js';
-import { answers, batch, groups, keys } from './testing.js';
+import { answers, batch, groups, handle, keys } from './testing.js';
 
 const vectors = (name) => JSON.parse(readFileSync(new URL(`../wit/0.1.0/vectors/${name}.json`, import.meta.url))).vectors;
 const bytes = (hex) => Uint8Array.from(Buffer.from(hex ?? '', 'hex'));
@@ -133,11 +133,12 @@ test('an error names the line where it was thrown', () => {
 });
 
 test('the examples of the README accept every record', async () => {
-  const readme = readFileSync(new URL('../README.md', import.meta.url), 'utf8');
+  const pages = ['docs/own-build.md', 'README.md', 'docs/aggregators.md', 'docs/stateful.md'];
+  const readme = pages.map((page) => readFileSync(new URL(`../${page}`, import.meta.url), 'utf8')).join('');
   const sdk = new URL('levada.js', import.meta.url);
   const shown = [...readme.matchAll(/```js\n(.*?)```/gs)].map(([, text]) =>
-    import(`data:text/javascript,${encodeURIComponent(text.replace('./levada.js', sdk))}`));
-  const [filtering, assigning, aggregating] = await Promise.all(shown);
+    import(`data:text/javascript,${encodeURIComponent(text.replace(/\.\/(levada\/)?levada\.js/, sdk))}`));
+  const [filtering, assigning, aggregating, alerting] = await Promise.all(shown);
   filtering.module.init('{"at_least":5}');
   const values = [{ magnitude: 5 }, { magnitude: 4.9 }, { magnitude: null }, {}, null, 1, [1], 'words'];
   const records = [...values.map((value) => ({ value })), {}];
@@ -152,4 +153,12 @@ test('the examples of the README accept every record', async () => {
   const accumulators = answers(aggregating.aggregator.fold(groups([{ key: 'a', places: [0, 1, 2] }]), orders, false));
   const window = { startMs: 0, endMs: 500 };
   assert.deepEqual(answers(aggregating.aggregator.result(groups([{ key: 'a', window, accumulators }]))), [6]);
+  alerting.module.init('{"after_ms":5}');
+  const [heard, silent] = [false, true].map((silent) => ({ last: 1, silent }));
+  const events = [{ key: 'a', time: 1, record: {} }, { key: 'b', time: 6, state: heard }, { key: 'c', time: 0, state: silent, record: {} }];
+  assert.deepEqual(handle(alerting.stateful, events), [
+    { state: heard, timer: 6, emit: [] },
+    { state: silent, emit: [{ value: { status: 'silent', last: 1 } }] },
+    { state: heard, timer: 6, emit: [{ key: 'c', value: { status: 'back' } }] },
+  ]);
 });

@@ -149,8 +149,9 @@ class Test(unittest.TestCase):
             self.assertRegex(raised.exception.value.value, "^" + re.escape(expected).replace(r"\.\*", ".*") + "$")
 
     def test_the_examples_of_the_readme_accept_every_record(self):
-        readme = (pathlib.Path(__file__).parent / "../README.md").read_text()
-        shown = [{}, {}]
+        pages = ["docs/own-build.md", "README.md", "docs/stateful.md"]
+        readme = "".join((pathlib.Path(__file__).parent / ".." / page).read_text() for page in pages)
+        shown = [{}, {}, {}]
         for names, text in zip(shown, re.findall(r"```python\n(.*?)```", readme, re.S), strict=True):
             exec(text, names)
         shown[0]["Module"]().init('{"at_least":5}')
@@ -160,6 +161,13 @@ class Test(unittest.TestCase):
         shown[1]["Module"]().init("{}")
         keys = levada_testing.keys(["wu", "wu:1", "", None])
         self.assertEqual(shown[1]["Partitioner"]().partition(keys, 10), [0, 0, 1, 2])
+        shown[2]["Module"]().init('{"after_ms":5}')
+        made, heard, silent = shown[2]["Stateful"](), {"last": 1, "silent": False}, {"last": 1, "silent": True}
+        self.assertEqual(handled(made, {"key": "a", "time": 1, "record": {}}), {"state": heard, "timer": 6})
+        alert = {"value": {"status": "silent", "last": 1}}
+        self.assertEqual(handled(made, {"key": "a", "time": 6, "state": heard}), {"state": silent, "emit": [alert]})
+        back = handled(made, {"key": "a", "time": 0, "state": silent, "record": {}})
+        self.assertEqual(back, {"state": heard, "timer": 6, "emit": [{"key": "a", "value": {"status": "back"}}]})
 
 
 class AggregatorJsonTest(unittest.TestCase):
