@@ -178,7 +178,7 @@ const ORDERS: &[Order] = &[
     Order {
         folder: "broker/services/processors/src/tasks",
         parent: &["tasks"],
-        modules: &["mixed_sources", "first_positions", "task", "forward", "regroup", "window"],
+        modules: &["mixed_sources", "first_positions", "task", "wall_clock", "forward", "regroup", "window"],
     },
     Order {
         folder: "broker/services/processors/src/changes",
