@@ -50,7 +50,7 @@ fn actions(command: &Command, image: &Image) -> Vec<(&'static str, String)> {
         }
         Command::ActivateModule { name, version } => ("activate module", format!("{name}@{version}")),
         Command::TryModule { name, version, ends_at, .. } => {
-            ("activate module", format!("{name}@{version}: trial until {}", ends_at.0))
+            ("activate module", format!("{name}@{version}: trial until {}", ends_at.to_iso()))
         }
         // Without the error, which may quote a record.
         Command::RollBackModule { name, trial, cause, .. } => match cause {
