@@ -9,7 +9,7 @@ All functions have these options:
 - `fields`: the parts of a record that are read: "key", "value", "headers", "timestamp", "place"
 - `config_schema`: a JSON Schema for the config, as a dict
 - `init`: gets the config, and returns the config of the other functions. If it raises an exception, the user who sent the config
-  gets the message.
+  gets the message, with its line.
 
 `call.time_ms` and `call.seed` are the clock and the random seed of a call. The modules `time` and `random` use them.
 
@@ -398,7 +398,9 @@ def _said(error):
 
 def _failure(error):
     """The message of an exception, and the line of the module where it was raised."""
-    text = _said(error)
+    # The broker cuts a reason after 1 KiB, which must not cost the line.
+    said = _said(error).encode(errors="replace")
+    text = said[:700].decode(errors="ignore") + ("…" if len(said) > 700 else "")
     if isinstance(error, ModuleNotFoundError):
         text += "; import it at the top of your file, because only those imports are built into the module"
     frames = [(frame.f_code.co_filename, line) for frame, line in traceback.walk_tb(error.__traceback__)]

@@ -281,6 +281,14 @@ class StatefulTest(unittest.TestCase):
                 reason = self.fault(handled, started(handle), {"key": "a", "time": 0})
                 self.assertRegex(reason, f"^handle returns {re.escape(expected)}.* {re.escape(place)}$")
 
+    def test_a_long_message_leaves_room_for_the_line(self):
+        def handle(event, config, call):
+            raise ValueError("\ud800" + "\u00e4" * 2000)
+
+        reason = self.fault(handled, started(handle), {})
+        self.assertLess(len(reason.encode()), 1024)
+        self.assertRegex(reason, r"^\?\u00e4+… \(test_levada.py:\d+\)$")
+
     def test_states_are_migrated_only_by_a_module_that_can(self):
         def migrate(from_version, state, config):
             return {"sum": state / from_version * config["step"]} if state else None
