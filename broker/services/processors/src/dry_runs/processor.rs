@@ -167,6 +167,10 @@ async fn run_document(
     if is_stateful && !report.result.truncated {
         report.result.state = Some(run.keys().await?);
     }
+    // The steps run ahead of the operator, as far as their time slices reach. The order must not depend on that.
+    let (mut failed, of_keys): (Vec<_>, Vec<_>) = report.result.failed.drain(..).partition(|it| it.key.is_none());
+    failed.sort_by(|a, b| (&a.topic, a.partition, a.offset).cmp(&(&b.topic, b.partition, b.offset)));
+    report.result.failed = [failed, of_keys].concat();
     run.modules().for_each(|(module, version)| report.add_log(&module.name, &**version));
     let counts = &run.tally().counts;
     (report.result.skipped, report.result.dropped_late) = (counts.skipped, counts.dropped_late);

@@ -213,7 +213,8 @@ async fn timers_without_end_fail_or_end_the_run_at_its_limit() {
 
     let near = try_all(&engine, spec, Some(900_000)).await;
     assert!(near.truncated && near.state.is_none());
-    assert!((DRY_RUN_EVENTS_MAX..2 * DRY_RUN_EVENTS_MAX).contains(&(near.rows.len() as u64)), "{}", near.rows.len());
+    // The run ends with a slice of work, whose length depends on the machine.
+    assert!(DRY_RUN_EVENTS_MAX.abs_diff(near.rows.len() as u64) < DRY_RUN_EVENTS_MAX / 2, "{}", near.rows.len());
 }
 
 #[tokio::test]
@@ -248,9 +249,9 @@ async fn until_closes_windows_and_is_rejected_without_stream_time() {
         let tried = try_all(&engine, document(count.clone()), until).await;
         assert_eq!((tried.rows.len(), tried.rows[0].topic.as_str(), tried.rows[0].partition), (wanted, "out", p(0)));
     }
-    let sides = ["a", "b"].map(|topic| json!({"topic": topic, "row": {"columns": "n INT"}, "on": "n"}));
+    let sides = ["a", "b"].map(|it| json!({"topic": it, "row": {"columns": format!("{it} INT")}, "on": it}));
     let join = json!({"join": {"kind": "left", "left": sides[0], "right": sides[1], "before_ms": 1, "after_ms": 1, "grace_ms": 0}});
-    let engine = history("x@1={\"n\":1}", "").await;
+    let engine = history("x@1={\"a\":1}", "").await;
     for (until, wanted) in [(None, 0), (Some(9), 1)] {
         assert_eq!(try_all(&engine, document(join.clone()), until).await.rows.len(), wanted);
     }
