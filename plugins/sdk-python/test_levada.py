@@ -256,7 +256,8 @@ class StatefulTest(unittest.TestCase):
 
         record = {"key": "a", "time": 1, "timer": 3, "source": "orders", "record": {"value": 2**63 + 1}}
         events = [record, {"key": "b", "time": 2}, {"key": "c", "time": 3, "state": 0}]
-        expected = [{"state": [record, 7, 2**63], "timer": 6}, {}, {"state": None, "timer": None, "emit": [{"to": "other", "value": "\u00e4"}]}]
+        ended = {"state": None, "timer": None, "emit": [{"to": "other", "value": "\u00e4"}]}
+        expected = [{"state": [record, 7, 2**63], "timer": 6}, {}, ended]
         self.assertEqual(json.loads(started(handle).handle(json.dumps(events), 7, 2**63)), expected)
 
     def test_an_invalid_result_names_the_fault_and_the_function(self):

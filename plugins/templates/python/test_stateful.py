@@ -5,7 +5,7 @@ from levada_testing import handled
 
 levada_testing.without_bindings()
 
-from app import Module, Stateful  # noqa: E402
+from app import Module, Stateful
 
 
 def order(time, value, **stored):
