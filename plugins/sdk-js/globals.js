@@ -16,7 +16,9 @@ class Encoder {
   encoding = 'utf-8';
 
   encode(text = '') {
-    const binary = unescape(encodeURIComponent(String(text).toWellFormed()));
+    // Node.js 18, which may run the tests, does not have the faster function.
+    const whole = String(text).toWellFormed?.() ?? String(text).replace(/[\ud800-\udfff]/gu, '\ufffd');
+    const binary = unescape(encodeURIComponent(whole));
     return Uint8Array.fromBase64?.(btoa(binary)) ?? Uint8Array.from(binary, (char) => char.charCodeAt(0));
   }
 

@@ -254,7 +254,7 @@ function failure(error) {
   const placeOf = globalThis.levadaPlace ?? ((file, line) => file !== 'levada.js' && `${file}:${line}`);
   const place = frames.map(([, file, line, column]) => placeOf(file, line, column)).find(Boolean);
   // The broker cuts a reason after 1 KiB, which must not cost the line.
-  return place ? `${text.length > 800 ? `${text.slice(0, 800).toWellFormed()}…` : text} (${place})` : text;
+  return place ? `${text.length > 800 ? `${[...text].slice(0, 800).join('')}…` : text} (${place})` : text;
 }
 
 // Layouts. In QuickJS, a loop over bytes is many times slower than a native function. So a whole layout becomes a *binary

@@ -12,6 +12,7 @@ const project = mkdtempSync(join(tmpdir(), 'levada-typescript-'));
 
 const FILES = {
   // Neither package has types. One uses globals when it loads, and the other throws far below its caller.
+  'node_modules/common/package.json': '{"main":"index.js"}',
   'node_modules/common/index.js': `const bytes = new TextEncoder();
     console.log('loaded');
     module.exports = (text) => bytes.encode(text).length;`,
