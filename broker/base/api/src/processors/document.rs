@@ -433,7 +433,7 @@ mod tests {
             (r#","stateful":{"module":"m","clock":"processing"}"#, "/stateful/clock"),
             (r#","stateful":{"module":"m","grace_ms":-1}"#, "/stateful/grace_ms"),
             (r#","stateful":{"module":"m","outputs":{"a":["t"]}}"#, "/stateful/outputs/a"),
-            (r#","stateful":{"module":"m","outputs":{"a":{"topic":"t"},"a":{"topic":"u"}}}"#, "/stateful/outputs"),
+            (r#","stateful":{"module":"m","outputs":{"a":{"topic":"t"},"a":{"topic":"u"}}}"#, "/stateful/outputs/a"),
             (r#","until":-1"#, "/until"),
             (r#","until":"soon""#, "/until"),
             (r#","colour":1"#, "/colour"),
