@@ -75,3 +75,14 @@ test('accumulators are merged in order, and records are removed', () => {
   assert.deepEqual(answers(module.merge(groups(parts))), ['äbc', 'de']);
   assert.deepEqual(answers(module.subtract(groups([{ key: 'a', accumulators: ['abc'], places: [0] }]), batch(['"b"']))), ['ac']);
 });
+
+test('a copy of a record has the declared parts, and a copy of a group its key and window', () => {
+  const copied = (from, names) => names.map((name) => ({ ...from })[name]);
+  const module = started({
+    fields: ['value', 'place'],
+    add: (_, record, group) => [...copied(record, ['partition', 'offset']), ...copied(group, ['key'])],
+    value: (_, group) => copied(group, ['key', 'window']),
+  });
+  assert.deepEqual(fold(module, [{ key: 'a', places: [1] }], ['1', '2']), [[0, 1, 'a']]);
+  assert.deepEqual(answers(module.result(groups([{ key: 'a', accumulators: [0] }]))), [['a', null]]);
+});

@@ -18,6 +18,8 @@
 
 const LAYOUT_VERSION = 1;
 const NO_CHANGE = {};
+// The members of an aggregator's record for each field besides the value.
+const RECORD_PARTS = { key: ['keyBytes'], headers: ['headers'], timestamp: ['timestamp'], place: ['topic', 'partition', 'offset'] };
 
 // The functions of the broker. Tests in Node.js do not have them, and use its console instead.
 const host = await import('levada:plugin/host@0.1.0').catch(() => undefined);
@@ -108,24 +110,26 @@ export function assignor(options) {
 // Only `value` gets the window, because one accumulator may belong to several windows.
 export function aggregator(options) {
   const { module, run } = createModule(options);
-  const offered = (name) => options[name] ?? unsupported;
+  const [add, remove] = [options.add, options.remove].map((step) => step && withWholeArguments(step, options.fields));
+  const value = (accumulator, group, config) => options.value(accumulator, group.toWhole(), config);
+  const rowOf = options.value?.length === 1 ? options.value.bind(options) : value;
   const answered = (bytes, answer, hasParts) => run((config) => writeAnswers(answerGroups(readGroups(bytes), answer, config, hasParts)));
   const folded = (step, bytes, batch, eachRecord) =>
     run((config) => writeAnswers(foldGroups(readGroups(bytes), readBatch(batch), options, step, config, eachRecord)));
   const functions = {
-    fold: (bytes, batch, eachRecord) => folded(options.add, bytes, batch, eachRecord),
-    result: (bytes) => answered(bytes, options.value.bind(options)),
+    fold: (bytes, batch, eachRecord) => folded(add, bytes, batch, eachRecord),
+    result: (bytes) => answered(bytes, rowOf),
     // With a call without groups, the broker asks whether the module can merge.
     merge: (bytes) => !options.merge ? run(unsupported) : answered(bytes, (parts, _, config) =>
       parts.reduce((all, later) => options.merge(all, later, config)), true),
-    subtract: (bytes, batch) => folded(offered('remove'), bytes, batch, false),
+    subtract: (bytes, batch) => folded(remove ?? unsupported, bytes, batch, false),
     migrate: (fromVersion, bytes) => answered(bytes, (accumulator, _, config) =>
-      fromVersion === (options.stateVersion ?? 0) ? accumulator : offered('migrate')(fromVersion, accumulator, config)),
+      fromVersion === (options.stateVersion ?? 0) ? accumulator : (options.migrate ?? unsupported)(fromVersion, accumulator, config)),
     // Those of the interface `aggregator-json`, which are about twice as fast.
     foldJson: (bytes, batch, eachRecord, accumulators, values) => run((config) =>
-      foldGroups(readGroups(bytes, accumulators), readBatch(batch, values), options, options.add, config, eachRecord).join('\n')),
+      foldGroups(readGroups(bytes, accumulators), readBatch(batch, values), options, add, config, eachRecord).join('\n')),
     resultJson: (bytes, accumulators) =>
-      run((config) => answerGroups(readGroups(bytes, accumulators), options.value.bind(options), config).join('\n')),
+      run((config) => answerGroups(readGroups(bytes, accumulators), rowOf, config).join('\n')),
   };
   return { module, aggregator: functions, aggregatorJson: functions };
 }
@@ -196,6 +200,17 @@ function checkedState(state) {
   const kind = state?.constructor;
   if (kind === Map || kind === Set || kind === Promise) throw new Error(`the state is a ${kind.name}, but must be JSON`);
   return state;
+}
+
+// Records and groups read their parts only on demand, so `{ ...record }` would copy none. A step that takes the group, or a module that
+// declares more than the value, gets objects that have their parts.
+function withWholeArguments(step, fields = ['value']) {
+  const parts = fields.flatMap((field) => RECORD_PARTS[field] ?? []);
+  if (parts.length === 0 && step.length === 2) return step;
+  return (accumulator, record, group, config) => {
+    for (const part of parts) Object.defineProperty(record, part, { value: record[part], enumerable: true, writable: true });
+    return step(accumulator, record, step.length === 2 ? group : group.toWhole(), config);
+  };
 }
 
 function unsupported() {
@@ -477,7 +492,7 @@ function readGroups(bytes, json) {
       const at = this.at + 5 + view.getUint32(this.at + 1, true);
       return { startMs: Number(view.getBigInt64(at, true)), endMs: Number(view.getBigInt64(at + 8, true)) };
     },
-    toJSON() { return { key: this.key, window: this.window }; },
+    toWhole() { return { call, key: this.key, window: this.window }; },
   };
   return { bytes, view, textAt, count, start: reader.at, Group, parsed: json && JSON.parse(json) };
 }
