@@ -31,6 +31,8 @@ export interface ConfigField {
   description?: string;
 }
 
+const TRIAL_WORLDS = ['transform', 'stateful'] as const;
+
 const EMPTY_VALUES: Record<string, unknown> = {
   number: 0,
   integer: 0,
@@ -62,13 +64,12 @@ export function emptyConfig(version: Schemas['ModuleVersion'] | undefined): stri
 
 /**
  * The version that would repeat the failed calls in a trial of `tried`; `undefined` if no trial is possible. The broker also
- * compares their state versions.
+ * checks the state versions and the uses.
  */
 export function findFallback({ versions, active_version, trial }: Schemas['Module'], tried: number) {
   const previous = trial?.state === 'running' ? trial.previous : active_version;
-  const canRepeat = versions
-    .filter(({ version }) => version === tried || version === previous)
-    .every(({ worlds }) => worlds.every((world) => world === 'transform' || world === 'stateful'));
+  const both = versions.filter(({ version }) => version === tried || version === previous);
+  const canRepeat = TRIAL_WORLDS.some((world) => both.every(({ worlds }) => worlds.includes(world)));
   return canRepeat && tried !== previous && tried !== active_version ? previous : undefined;
 }
 
