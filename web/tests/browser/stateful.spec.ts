@@ -1,7 +1,8 @@
 // Stateful processors in the form and on their pages, and trials, with the real examples.
+import { readFileSync } from 'node:fs';
 import { expect, expectAccessible, test } from './harness';
 import { createToken, logIn } from './harness/logins';
-import { prepareOrders, SAGA, START_MS, uploadExample } from './harness/scenes';
+import { prepareOrders, SAGA, SCRIPTED, START_MS, uploadExample } from './harness/scenes';
 import { KeyboardUser } from './harness/users';
 
 test('a stateful module leads to the form, which tries and creates a processor with named sources and outputs', async ({
@@ -69,7 +70,7 @@ test('a stateful module leads to the form, which tries and creates a processor w
   await page.goto('/ui/topics/unpaid');
   await expect(page.getByText('output problems of saga')).toBeVisible();
   await page.goto('/');
-  await expect(page.getByRole('group', { name: 'Data flow' })).toContainText(/orders.*payments.*problems/s);
+  await expect(page.getByRole('group', { name: 'Data flow' })).toContainText(/payments.*problems/s);
 });
 
 test('the form changes only the field that the user edits', async ({ page, broker }) => {
@@ -130,10 +131,30 @@ test('a key is found, and its state and timer follow the records', async ({ page
   await expect(selected).toContainText('This key has no state and no timer.');
 });
 
+test('a state keeps its digits, and a key can have only a timer', async ({ page, broker }) => {
+  await broker.request('PUT', '/v1/modules/scripted', readFileSync(SCRIPTED));
+  await broker.produce('in', [
+    { key: '', value_text: '{"state":{"value":9007199254740993}}', timestamp: START_MS },
+    { key: 'later', value: { after_ms: 90_000 }, timestamp: START_MS },
+  ]);
+  await broker.createTopic('out');
+  await broker.request('PUT', '/v1/processors/script', {
+    sources: [{ topic: 'in' }],
+    stateful: { module: 'scripted' },
+    sink: { topic: 'out' },
+  });
+  await page.goto('/ui/processors/script');
+  const selected = page.getByRole('region', { name: 'Selected key' });
+  await page.getByRole('link', { name: 'later' }).click();
+  await expect(selected).toContainText(/1 min 30 s after stream time.*This key has only a timer/s);
+  await page.getByRole('link', { name: 'empty' }).click();
+  await expect(selected).toContainText(/no timer.*value 9007199254740993/s);
+});
+
 test.describe(() => {
   test.use({ serve: '--auth=on' });
 
-  test('a trial runs, is rolled back with its reason, and passes', async ({ page, broker }) => {
+  test('a trial runs, is rolled back with its reason, passes, or is rejected', async ({ page, broker }) => {
     // The second version fails on each record, because it knows no source of this name.
     await uploadExample(broker, 'dedupe', 'checker');
     await uploadExample(broker, 'order-saga', 'checker');
@@ -167,6 +188,12 @@ test.describe(() => {
     await expect(begin).toBeVisible();
     await broker.request('POST', '/v1/modules/checker/versions/2/activate?trial_ms=1');
     await expect(trial).toContainText('Version 2 has passed its trial');
+
+    await broker.request('DELETE', '/v1/processors/check');
+    await broker.request('PUT', '/v1/modules/checker', readFileSync(SCRIPTED));
+    await begin.click();
+    await page.getByRole('button', { name: 'Begin the trial' }).click();
+    await expect(page.getByRole('dialog').getByRole('alert')).toContainText('state version 2');
 
     const { token } = await createToken(broker, 'guest');
     await broker.request('POST', '/v1/grants', {

@@ -19,6 +19,7 @@ import {
   SECOND_VERSION,
   START_MS,
   startByNetwork,
+  uploadExample,
   type Quake,
 } from '../browser/harness/scenes';
 
@@ -83,12 +84,10 @@ test('a stateful processor and a trial', async ({ page, broker }) => {
   await page.goto('/ui/processors/saga');
   await capture(page, 'stateful', 'after stream time');
 
-  await broker.feed('earthquakes');
-  for (const path of [FIRST_VERSION, SECOND_VERSION])
-    await broker.request('PUT', '/v1/modules/strong-quakes', readFileSync(path));
-  await broker.request('POST', '/v1/modules/strong-quakes/versions/2/activate?trial_ms=600000');
-  await page.goto('/ui/modules/strong-quakes?topic=earthquakes&config={"at_least":2}');
-  await capture(page, 'trial', 'newly dropped');
+  await uploadExample(broker, 'dedupe', 'order-saga');
+  await broker.request('POST', '/v1/modules/order-saga/versions/2/activate?trial_ms=600000');
+  await page.goto('/ui/modules/order-saga?version=2&tab=activity');
+  await capture(page, 'trial', 'is on trial');
 });
 
 test('a cluster that has got a fourth node', async ({ page, broker }) => {

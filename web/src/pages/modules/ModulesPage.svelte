@@ -60,7 +60,7 @@
                   <tr>
                     <td><a href={href('modules', module.name)}><b>{module.name}</b></a></td>
                     <td class="mid">{active?.worlds.join(', ')}</td>
-                    <td>
+                    <td class="prose">
                       {module.active_version}
                       {#if module.versions.length > 1}<span class="dim">
                           of {module.versions.length}

@@ -19,7 +19,7 @@
 </script>
 
 {#if short}
-  <p class="mid" title={reason}><Status {kind} text="{version} {text}" /></p>
+  <p class="mid" title={reason}><Status {kind} text="version {version} {text}" /></p>
 {:else}
   <div class="sheet {kind}" role="region" aria-label="Trial">
     <div class="head">

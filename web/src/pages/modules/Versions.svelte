@@ -35,7 +35,7 @@
 </nav>
 
 <ul class="mid">
-  {#each selected?.worlds ?? [] as world (world)}<li>This <b>{world}</b> {WORLDS[world]}.</li>{/each}
+  {#each selected?.worlds ?? [] as world (world)}<li>This <b>{world}</b> module {WORLDS[world]}.</li>{/each}
   <li>Used by <Users {module} /></li>
 </ul>
 {#if fields.length > 0}

@@ -3,7 +3,7 @@
   import Channel from '../../components/Channel.svelte';
   import { channelWidth } from '../../components/shapes';
   import FlowShape, { shorten, TOPIC_WIDTH } from './FlowShape.svelte';
-  import type { FlowEdge, PlacedNode } from './layout';
+  import { namesAt, type FlowEdge, type PlacedNode } from './layout';
 
   let { nodes, edges, available }: { nodes: PlacedNode[]; edges: FlowEdge[]; available: number } = $props();
 
@@ -65,22 +65,17 @@
           {rateMax}
         />{/if}
     {/each}
-    {#each edges.filter(({ name }) => name) as { from, to, name = '' }, index (index)}
-      {const topic = $derived(nodes.find(({ id, kind }) => kind === 'topic' && (id === from || id === to)))}
-      {#if topic}
-        <text
-          class="t-small halo"
-          x={left(topic) + (topic.id === from ? TOPIC_WIDTH + 8 : -8)}
-          y={middle(topic) + (topic.id === from ? 24 : -16)}
-          text-anchor={topic.id === from ? 'start' : 'end'}
-        >
-          {shorten(name, 16)}
-        </text>
-      {/if}
-    {/each}
     {#each nodes as node (node.id)}
       <g transform="translate({left(node)} {middle(node)})">
         {#if node.column === 0}<Channel d="M{-INLET_WIDTH} 0H0" rate={node.rate ?? 0} {rateMax} />{/if}
+        {#if node.kind === 'topic'}
+          <text class="t-small halo" x="-8" y="22" text-anchor="end">
+            {shorten(namesAt(edges, node.id, 'to'), 16)}
+          </text>
+          <text class="t-small halo" x={TOPIC_WIDTH + 8} y="22">
+            {shorten(namesAt(edges, node.id, 'from'), 16)}
+          </text>
+        {/if}
         <FlowShape
           {node}
           bank={channelWidth(edges.find(({ to }) => to === node.id)?.rate ?? 0, rateMax) / 2 + 1}

@@ -2,20 +2,15 @@
 <script lang="ts">
   import Icon from '../../components/Icon.svelte';
   import { formatRate } from '../../format';
-  import type { FlowEdge, PlacedNode } from './layout';
+  import { namesAt, type FlowEdge, type PlacedNode } from './layout';
 
   let { nodes, edges }: { nodes: PlacedNode[]; edges: FlowEdge[] } = $props();
-
-  /** What processors call a topic. */
-  function namesOf(id: string): string {
-    const names = new Set(edges.flatMap(({ from, to, name }) => ((from === id || to === id) && name) || []));
-    return id.startsWith('topic/') && names.size > 0 ? `as ${[...names].join(', ')}` : '';
-  }
 </script>
 
 {#snippet branch(parent?: string)}
   <ul aria-label={parent ? undefined : 'Data flow'}>
     {#each nodes.filter((node) => node.parent === parent) as { id, kind, name, href, note, rate, trouble } (id)}
+      {const names = $derived(kind === 'topic' ? namesAt(edges, id, 'to', 'from') : '')}
       <li class={{ child: parent }}>
         <a {href}>
           <span class={['mark', trouble ?? 'water', { round: kind !== 'topic' }]}>
@@ -23,7 +18,7 @@
           </span>
           <span class="text clip">
             <span class="hide">{kind}</span> <b>{name}</b>
-            <small class={trouble ?? 'dim'}>{note || namesOf(id)}</small>
+            <small class={trouble ?? 'dim'}>{note || (names && `as ${names}`)}</small>
           </span>
           {#if rate !== undefined}<span class="num mid">{formatRate(rate)}/s</span>{/if}
         </a>

@@ -79,6 +79,12 @@ export function placeNodes({ nodes, edges }: Flow): PlacedNode[] {
   return [...placed.values()];
 }
 
+/** What processors call a topic: on the edges `to` it as an output, and on those `from` it as a source. */
+export function namesAt(edges: FlowEdge[], topic: string, ...ends: ('from' | 'to')[]): string {
+  const own = edges.filter((edge) => ends.some((end) => edge[end] === topic));
+  return [...new Set(own.flatMap(({ name }) => name ?? []))].join(', ');
+}
+
 function isLinked(edges: FlowEdge[], from: string, to: string): boolean {
   return edges.some((edge) => edge.from === from && edge.to === to);
 }

@@ -44,7 +44,7 @@
     width: 40%;
   }
   .timer {
-    width: 156px;
+    width: 168px;
   }
   [aria-current] {
     background: var(--sunk);

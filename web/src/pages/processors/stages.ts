@@ -252,7 +252,7 @@ function describeSteps(steps: Document['steps'] = [], text = '', tasks: Task[]):
 function describeStateful(document: Document): string {
   const { clock, grace_ms, ttl_ms } = document.stateful ?? {};
   const facts = [
-    describeGroups(document),
+    !document.sources.some((source) => source.group_by) && describeGroups(document),
     clock === 'wall' ? 'wall clock' : 'event time',
     grace_ms && `grace ${formatDuration(grace_ms)}`,
     ttl_ms && `expiry ${formatDuration(ttl_ms)}`,

@@ -7,6 +7,9 @@ import { readFeed, ROOT, type Broker } from './broker';
 export const FIRST_VERSION = join(ROOT, 'target/wasm32-unknown-unknown/module/strong_quakes.wasm');
 export const SECOND_VERSION = join(ROOT, 'target/wasm32-unknown-unknown/module/examples/rounded.wasm');
 
+/** A stateful module that does what each record says. */
+export const SCRIPTED = join(ROOT, 'target/wasm32-unknown-unknown/module/examples/scripted.wasm');
+
 export const HOUR_MS = 3_600_000;
 
 export interface Quake {

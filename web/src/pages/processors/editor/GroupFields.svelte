@@ -8,6 +8,11 @@
   let { draft, parent = '' }: { draft: Draft; parent?: string } = $props();
 
   const pointer = $derived(`${parent}/group_by`);
+  const hint = $derived(
+    draft.names('/sources').some((source) => draft.get(`/sources/${source}/group_by`))
+      ? 'For a source without its own'
+      : '[] is one group for all records',
+  );
 </script>
 
 <DraftField
@@ -17,7 +22,7 @@
   codec={inObject('json', ONE_OR_LIST)}
   list="pointers"
   placeholder={parent && !draft.get(pointer) ? 'As for all sources' : "The record's key"}
-  hint={parent ? undefined : '[] is one group for all records'}
+  hint={parent ? undefined : hint}
 />
 {#if draft.get(`${pointer}/json`)}<DraftField
     {draft}

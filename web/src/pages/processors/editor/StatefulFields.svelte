@@ -25,7 +25,7 @@
   }
 </script>
 
-<FormPart title="Module's settings">
+<FormPart title="Configure">
   {#each fields as field (field.name)}
     <DraftField
       {draft}
