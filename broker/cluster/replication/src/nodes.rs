@@ -193,4 +193,10 @@ impl Nodes {
     pub fn feature_level(&self) -> u32 {
         self.members().map(|(_, node)| node.details.feature_level).min().unwrap_or_default()
     }
+
+    /// The first member whose version does not have this feature level.
+    #[must_use]
+    pub fn first_below(&self, level: u32) -> Option<NodeId> {
+        self.members().find(|(_, node)| node.details.feature_level < level).map(|(id, _)| id)
+    }
 }

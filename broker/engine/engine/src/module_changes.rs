@@ -232,7 +232,7 @@ impl ModuleChanges {
         let image = self.context.metadata.image();
         // An older node cannot read metadata with this world.
         if new.worlds.contains(&ModuleWorld::Stateful)
-            && let Some((node, _)) = image.nodes.members().find(|(_, node)| node.details.feature_level < STATEFUL_LEVEL)
+            && let Some(node) = image.nodes.first_below(STATEFUL_LEVEL)
         {
             return Err(ModuleError::OlderNode { node, feature: "stateful modules" });
         }

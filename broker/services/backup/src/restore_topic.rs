@@ -154,7 +154,7 @@ async fn check_request(engine: &EngineHandle, request: &RestoreTopic) -> Result<
     }
     engine.catch_up().await.map_err(BackupError::from)?;
     let image = engine.image();
-    if let Some((node, _)) = image.nodes.members().find(|(_, node)| node.details.feature_level < RESTORE_TOPIC_LEVEL) {
+    if let Some(node) = image.nodes.first_below(RESTORE_TOPIC_LEVEL) {
         return Err(RestoreTopicError::OlderNode(node));
     }
     let store = store_of(engine, &image).ok_or(BackupError::Unused)?;

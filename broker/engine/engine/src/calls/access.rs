@@ -146,9 +146,8 @@ impl Engine {
     /// Checks that all nodes know the commands about principals and keys.
     pub(super) async fn check_access_level(&self) -> Result<(), AccessError> {
         self.parts.context.metadata.catch_up().await?;
-        let image = self.parts.context.metadata.image();
-        let older = image.nodes.members().find(|(_, node)| node.details.feature_level < ACCESS_LEVEL);
-        older.map_or(Ok(()), |(node, _)| Err(AccessError::OlderNode(node)))
+        let older = self.parts.context.metadata.image().nodes.first_below(ACCESS_LEVEL);
+        older.map_or(Ok(()), |node| Err(AccessError::OlderNode(node)))
     }
 
     /// Returns when all nodes that answer in time have the change, so that a new token works at once at any node.

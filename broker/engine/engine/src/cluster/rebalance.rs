@@ -96,7 +96,7 @@ impl Context {
 
 /// Plans a rebalance of this image.
 pub(crate) async fn plan(context: &Context, image: &Arc<Image>) -> Result<RebalancePlan, AdminError> {
-    if let Some((node, _)) = image.nodes.members().find(|(_, node)| node.details.feature_level < UPKEEP_LEVEL) {
+    if let Some(node) = image.nodes.first_below(UPKEEP_LEVEL) {
         return Err(AdminError::RebalanceBlocked(format!("node {node} has an older version; upgrade it")));
     }
     if let Some(obstacle) = image.rebalance_obstacle() {

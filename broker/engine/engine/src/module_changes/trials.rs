@@ -85,7 +85,7 @@ impl ModuleChanges {
                 _ => Command::ActivateModule { name, version },
             });
         };
-        if let Some((node, _)) = image.nodes.members().find(|(_, node)| node.details.feature_level < TRIAL_LEVEL) {
+        if let Some(node) = image.nodes.first_below(TRIAL_LEVEL) {
             return Err(ModuleError::OlderNode { node, feature: "trials" });
         }
         let previous = proven_version(module, now);

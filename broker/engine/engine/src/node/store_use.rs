@@ -124,8 +124,8 @@ impl Context {
 }
 
 fn check_level(image: &Image) -> Result<(), String> {
-    match image.nodes.members().find(|(_, node)| node.details.feature_level < STORE_LEVEL) {
-        Some((node, _)) => Err(format!("node {node} runs a version without object storage; upgrade all nodes first")),
+    match image.nodes.first_below(STORE_LEVEL) {
+        Some(node) => Err(format!("node {node} runs a version without object storage; upgrade all nodes first")),
         None => Ok(()),
     }
 }

@@ -63,7 +63,7 @@ impl ProcessorService {
         known: Arc<Image>,
         change: StatementChange,
     ) -> Result<bool, ProcessorError> {
-        if let Some((node, _)) = known.nodes.members().find(|(_, node)| node.details.feature_level < SQL_LEVEL) {
+        if let Some(node) = known.nodes.first_below(SQL_LEVEL) {
             return Err(ProcessorError::OlderNode(node));
         }
         if self.engine.is_closing() {

@@ -43,8 +43,10 @@ pub(crate) async fn check(
     if names_unknown_topic(engine, spec) {
         engine.catch_up().await?;
     }
-    if spec.stateful_field().is_some() {
-        check_stateful_level(engine)?;
+    if spec.stateful_field().is_some()
+        && let Some(node) = engine.image().nodes.first_below(STATEFUL_LEVEL)
+    {
+        return Err(ProcessorError::OlderNode(node));
     }
     let mut wrong = check_values(spec);
     if wrong.is_empty() && spec.sql_field().is_some() {
@@ -63,12 +65,6 @@ pub(crate) async fn check(
     check_topics(engine, who, spec, new_topic, &mut wrong);
     let checked = check_modules(engine, spec, &mut wrong).await?;
     if wrong.is_empty() { Ok(checked) } else { Err(ProcessorError::Document(wrong)) }
-}
-
-fn check_stateful_level(engine: &EngineHandle) -> Result<(), ProcessorError> {
-    let image = engine.image();
-    let older = image.nodes.members().find(|(_, node)| node.details.feature_level < STATEFUL_LEVEL);
-    older.map_or(Ok(()), |(node, _)| Err(ProcessorError::OlderNode(node)))
 }
 
 fn names_unknown_topic(engine: &EngineHandle, spec: &ProcessorSpec) -> bool {

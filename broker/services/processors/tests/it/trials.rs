@@ -4,8 +4,8 @@ use bytes::Bytes;
 use levada_extension::{EmittedRecord, ModuleCallError, Part, Reaction, Update};
 use levada_fake_host::{module, stateful_fn};
 use levada_harness::modules::{named, of};
+use levada_harness::processors::parsed;
 use levada_harness::{create, modules, produce, record};
-use levada_metadata::{AggregateSpec, AggregationSpec, Clock, EmitSpec, SinkKey, StatefulSpec};
 use serde_json::json;
 
 use super::failing::{holding, letters};
@@ -105,18 +105,7 @@ async fn a_stateful_module_counts_each_record_once_through_the_trial_and_its_rol
     modules::put(&engine, "f", counter("null")).await;
     create(&engine, "in", 1, &[]).await;
     create(&engine, "out", 1, &[]).await;
-    let (module, config) = (of("f"), "{}".to_owned());
-    let stateful = StatefulSpec { module, config, clock: Clock::Event, grace_ms: 0, ttl_ms: None, outputs: Vec::new() };
-    let aggregation = AggregationSpec {
-        group_by: None,
-        window: None,
-        aggregate: AggregateSpec::Stateful(stateful),
-        emit: EmitSpec::Changes,
-        idle_ms: None,
-        late: None,
-        sink_key: SinkKey::default(),
-    };
-    put(&engine, without_retries(ProcessorSpec { aggregation: Some(aggregation), ..spec(vec![]) })).await;
+    put(&engine, without_retries(parsed(&json!({"stateful": {"module": "f"}})))).await;
     let values: Vec<_> = (0..200).map(|number| (number % 10).to_string()).collect();
     send(&engine, &values).await;
     caught_up(&engine).await;

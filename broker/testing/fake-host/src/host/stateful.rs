@@ -76,19 +76,11 @@ pub fn stateful_counter(more: Value) -> Bytes {
     })
 }
 
-/// A module without a behaviour of its own does nothing.
 pub(super) fn checked(configured: Configured) -> Arc<dyn Stateful> {
-    let create =
-        serde_json::from_value(configured.document["native"].clone()).map(|at: usize| NATIVE.lock()[at].clone());
-    let native = match create {
-        Ok(create) => create(&configured.config),
-        Err(_) => Arc::new(EachEvent { config: Value::Null, handle: Arc::new(do_nothing) }),
-    };
-    Arc::new(Checked { configured, native })
-}
-
-fn do_nothing(_: &Value, _: &Event<'_>) -> Result<Reaction, ModuleCallError> {
-    Ok(Reaction::default())
+    let index: usize =
+        serde_json::from_value(configured.document["native"].clone()).expect("`stateful_module` made it");
+    let create = NATIVE.lock()[index].clone();
+    Arc::new(Checked { native: create(&configured.config), configured })
 }
 
 impl Stateful for Checked {

@@ -10,10 +10,11 @@ use bytes::Bytes;
 use levada_engine::ProduceRecord;
 use levada_extension::{EmittedRecord, Event, Events, ModuleCallError, Moment, Part, Reaction, Stateful, Update};
 use levada_fake_host::stateful_module;
+use levada_harness::processors::parsed;
 use levada_harness::{START, fetch, p, record};
 use levada_model::limits::DRY_RUN_EVENTS_MAX;
 use levada_model::{Record, Timestamp};
-use levada_processors::{CompareWith, to_spec};
+use levada_processors::CompareWith;
 
 use super::*;
 
@@ -83,8 +84,7 @@ fn event(text: &str) -> ProduceRecord {
 /// From `a` and `b` to `out`, with these further members.
 fn document(mut more: Value) -> ProcessorSpec {
     more["sources"] = json!([{"topic": "a"}, {"topic": "b"}]);
-    more["sink"] = json!({"topic": "out"});
-    to_spec(&serde_json::from_str(&more.to_string()).expect("a document"), more.to_string()).expect("it is valid")
+    parsed(&more)
 }
 
 fn reminder(mut stateful: Value) -> ProcessorSpec {
