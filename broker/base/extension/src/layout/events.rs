@@ -8,7 +8,7 @@ use levada_model::limits::{
     MODULE_ACCUMULATOR_BYTES_MAX, MODULE_ANSWER_BYTES_MAX, MODULE_EMITTED_RECORDS_MAX, RECORD_HEADERS_MAX,
     STATEFUL_CALL_EVENTS_MAX,
 };
-use levada_model::{Timestamp, json};
+use levada_model::{Timestamp, Unmarked, json};
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -63,7 +63,7 @@ pub fn encode_events(events: &Events<'_>, fields: Fields) -> Result<String, Json
             let headers = if fields.contains(Fields::HEADERS) { record.headers } else { &[] };
             let parts = RecordParts {
                 key: record.key,
-                value: record.value,
+                value: record.value.map(Unmarked::unmarked),
                 headers: headers.iter().map(|header| (&*header.name, header.value.as_deref())).collect(),
                 timestamp: event.time,
                 place: (record.topic, record.partition, record.offset),
