@@ -4,6 +4,7 @@
 //! A new command, or a new field, needs a new format number. Each command has the oldest format that can express it, so that
 //! the nodes of an older version can read it during an upgrade.
 
+use levada_model::ModuleWorld;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -96,6 +97,7 @@ impl Command {
                 EPOCH_START_FORMAT
             }
             Self::TryModule { .. } | Self::RollBackModule { .. } => STATEFUL_FORMAT,
+            Self::PutModule { version, .. } if version.worlds.contains(&ModuleWorld::Stateful) => STATEFUL_FORMAT,
             Self::RestoreTopic(_) | Self::ChangeStore(StoreChange::ReserveTopic { .. }) => RESTORE_TOPIC_FORMAT,
             Self::ChangeStore(StoreChange::ChangeHealth { .. }) => HEALTH_FORMAT,
             Self::ChangeTiers(_) | Self::CommitTable { .. } | Self::ChangeStore(_) => STORE_FORMAT,

@@ -159,6 +159,14 @@ fn only_a_stateful_module_and_the_own_fields_of_a_source_need_format_12() {
 }
 
 #[test]
+fn the_upload_of_a_stateful_module_needs_format_12() {
+    let (_, put) = commands().into_iter().find(|(it, _)| matches!(it, Command::PutModule { .. })).expect("an example");
+    let bytes = format!(r#"{{"format":12,"command":{}}}"#, put.replace("transform", "stateful"));
+    let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
+    assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
+}
+
+#[test]
 fn a_document_with_a_newer_field_has_the_newer_format_also_within_a_reset() {
     let spec = r#"{"sources":[],"timestamp":"/t",UNIT"steps":[],"aggregation":{"group_by":KEY,"window":{"shape":{"tumbling":{"size_ms":10}},"grace_ms":1OFFSET},"aggregate":"count","emit":"final","idle_ms":null,"late":null,"sink_key":"group"},"sink":"b","on_error":{"attempts":3,"then":"pause"},"guarantee":"exactly_once","commit_interval_ms":100,"document":"{}"}"#;
     for (unit, key, offset, format) in [
