@@ -45,6 +45,8 @@ pub(super) struct State {
     merged: Merged,
     size: SliceSize,
     rounds: Rounds,
+    /// That of the last event of a stateful module.
+    seed: u64,
     /// Only if it has a mixed source.
     pub(super) mixed: Option<Mixed>,
 }
@@ -106,6 +108,7 @@ impl State {
             merged: Merged::default(),
             size: SliceSize::FIRST,
             rounds: Rounds { began: Instant::now(), is_over: false, has_history: false, held: VecDeque::new() },
+            seed: 0,
             mixed: None,
         }
     }
@@ -349,6 +352,9 @@ impl State {
         if self.aggregation.is_stateful() {
             let times = records.iter().map(|record| record.advances_to).chain(operator.stream_time());
             calls.moment.time = times.fold(calls.moment.time, Timestamp::max);
+            // Each event has its own call, so with one seed all would get the same random numbers. This is Knuth's generator.
+            self.seed = self.seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            calls.moment.seed = self.seed;
         }
         let outcome = match operator.process(calls, &records) {
             Ok(outcome) => outcome,

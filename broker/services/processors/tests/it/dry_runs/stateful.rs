@@ -20,17 +20,18 @@ use super::*;
 
 /// Passes each record, stores the name of its source, and sets the timer `after` ms later. The timer writes the state to the first
 /// output, and repeats after `every` ms. It fails on the value `0`, and on the timer of the key `bad`. With `by_clock`, it counts
-/// from the time of the call.
+/// from the time of the call. With `stores_seed`, the state is the seed of the call.
 struct Reminder(Value);
 
 impl Reminder {
-    fn react(&self, event: &Event<'_>, now: Timestamp) -> Result<Reaction, ModuleCallError> {
-        let from = if self.0["by_clock"] == true { now } else { event.time };
+    fn react(&self, event: &Event<'_>, moment: Moment) -> Result<Reaction, ModuleCallError> {
+        let from = if self.0["by_clock"] == true { moment.time } else { event.time };
         let later = |name: &str| self.0[name].as_i64().map_or(Update::Keep, |ms| Update::Set(Timestamp(from.0 + ms)));
         let same = EmittedRecord { key: Part::Input, value: Part::Input, headers: Part::Input, timestamp: Part::Input };
         match event.record {
             Some(record) if record.value != Some(b"0") => {
-                let state = Update::Set(json!(record.topic).to_string().into());
+                let state = if self.0["stores_seed"] == true { json!(moment.seed) } else { json!(record.topic) };
+                let state = Update::Set(state.to_string().into());
                 Ok(Reaction { state, timer: later("after"), emit: vec![(None, same)] })
             }
             None if event.key != "bad" => {
@@ -52,7 +53,7 @@ impl Stateful for Reminder {
     }
 
     fn handle(&self, events: &Events<'_>) -> Result<Vec<Reaction>, ModuleCallError> {
-        events.events.iter().map(|event| self.react(event, events.moment.time)).collect()
+        events.events.iter().map(|event| self.react(event, events.moment)).collect()
     }
 
     fn migrate(&self, _: Moment, _: u32, _: &[&[u8]]) -> Result<Vec<Bytes>, ModuleCallError> {
@@ -190,6 +191,16 @@ async fn the_wall_clock_follows_the_history_and_no_record_moves_it_beyond_the_pr
     let engine = history(&format!("x@{now}"), &format!("y@{}", now + 60_000)).await;
     assert_eq!(rows(&try_all(&engine, spec.clone(), None).await).len(), 2);
     assert_eq!(rows(&try_all(&engine, spec, Some(now + 10)).await)[2], format!("due:x@{}=a", now + 10));
+}
+
+#[tokio::test]
+async fn each_event_has_its_own_seed_which_is_the_same_in_each_run() {
+    let engine = history("x@1 y@2", "").await;
+    let spec = reminder(json!({"config": {"stores_seed": true}}));
+    let tried = try_all(&engine, spec.clone(), None).await;
+    assert_eq!(keys(&tried), keys(&try_all(&engine, spec, None).await));
+    let states = tried.state.expect("the run is complete");
+    assert_ne!(states[0].value, states[1].value);
 }
 
 #[tokio::test]
