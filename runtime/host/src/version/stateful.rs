@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_extension::{
-    Events, ModuleCallError, ModuleVersion, Moment, Reaction, Stateful, decode_reactions, decode_states, encode_events,
-    encode_states,
+    Events, JsonFormError, ModuleCallError, ModuleVersion, Moment, Reaction, Stateful, decode_reactions, decode_states,
+    encode_events, encode_states,
 };
 
 use super::{Call, Extension, check_size};
@@ -26,8 +26,7 @@ impl Stateful for StatefulModule {
     }
 
     fn handle(&self, events: &Events<'_>) -> Result<Vec<Reaction>, ModuleCallError> {
-        let text = encode_events(events, self.extension.version.description.fields)
-            .map_err(|error| ModuleCallError::Failed { reason: error.to_string() })?;
+        let text = encode_events(events, self.extension.version.description.fields).map_err(form_error)?;
         check_size(text.len())?;
         let moment = events.moment;
         self.extension.call(
@@ -51,6 +50,16 @@ impl Stateful for StatefulModule {
 
     fn thread_cpu(&self) -> Duration {
         self.extension.version.thread_cpu()
+    }
+}
+
+/// The operator finds the record and names its key, so its index in the call says nothing.
+fn form_error(error: JsonFormError) -> ModuleCallError {
+    match error {
+        JsonFormError::Record { part, wanted, .. } => {
+            ModuleCallError::Failed { reason: format!("the {part} of the record is not valid {wanted}") }
+        }
+        JsonFormError::Malformed(malformed) => malformed.into(),
     }
 }
 

@@ -27,6 +27,9 @@ pub(crate) use with_topics::LineRecord;
 
 const HEADING: &str = "Input";
 const CSV_HEADING: &str = "CSV (what the file does not show by itself)";
+/// A record with the number of its line.
+pub(crate) type NumberedRecord = (u64, NewRecord);
+
 /// After so long without input, the rows of a table that have arrived decide its form.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -179,7 +182,7 @@ impl RecordArgs {
     }
 
     /// All records with the numbers of their lines, and the notes. An invalid line is an error.
-    pub(crate) fn read_all(&self, input: impl Read + Send) -> anyhow::Result<(Vec<(u64, NewRecord)>, Vec<String>)> {
+    pub(crate) fn read_all(&self, input: impl Read + Send) -> anyhow::Result<(Vec<NumberedRecord>, Vec<String>)> {
         let (mut records, mut notes, mut invalid) = (Vec::new(), Vec::new(), None);
         self.read(input, |item| {
             match item {
