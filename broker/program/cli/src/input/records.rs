@@ -27,11 +27,12 @@ pub(crate) use with_topics::LineRecord;
 
 const HEADING: &str = "Input";
 const CSV_HEADING: &str = "CSV (what the file does not show by itself)";
-/// A record with the number of its line.
-pub(crate) type NumberedRecord = (u64, NewRecord);
 
 /// After so long without input, the rows of a table that have arrived decide its form.
 const PAUSE: Duration = Duration::from_secs(1);
+
+/// A record with the number of its line.
+pub(crate) type NumberedRecord = (u64, NewRecord);
 
 /// Where the records are, and how to read them.
 #[derive(Clone, Debug, Args)]
