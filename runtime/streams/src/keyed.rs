@@ -2,6 +2,7 @@
 //!
 //! A key is one part. With a timer, it ends at [`TIMER_BASE`] plus that time, and closes like a window. Without one, it ends where
 //! its span begins, and expires like a closed window. So nothing expires before its timer, and a new `ttl_ms` applies to all keys.
+//! A timer that moves forward leaves its part where it is, until stream time reaches that end.
 //!
 //! A run is a row of *waves*. A wave has the next records, or the next due timers, and calls the module with copies of their keys.
 //! It is stored only if all its calls succeed. So a run can end after each wave. Not here: the rules for one key (`wave`).
@@ -15,14 +16,13 @@ use levada_model::limits::{MODULE_CALL_RECORDS_MAX, MODULE_SLICE_MS, STATEFUL_CA
 
 use crate::calls::BatchSize;
 use crate::state::Progress;
-use crate::store::{Bounds, KEYS_AHEAD, Store};
+use crate::store::{Bounds, KEYS_AHEAD, Part, Slot, Store};
 use crate::types::{Calls, KeyedRecord, Outcome, ProcessError, TIMER_BASE, WindowOptions};
 use wave::{Key, Stop, Wave};
 
 /// One call of the operator.
 pub(crate) struct KeyedRun<'a> {
     pub(crate) options: WindowOptions,
-    pub(crate) input_version: u32,
     pub(crate) calls: Calls<'a>,
     pub(crate) module: &'a StatefulAggregator,
     pub(crate) store: &'a mut Store,
@@ -39,7 +39,7 @@ impl KeyedRun<'_> {
     /// Processes the backlog and the first records. The due timers of all keys come before the next wave of records.
     pub(crate) fn run(mut self) -> Result<Outcome, ProcessError> {
         let until_cpu = self.module.module.thread_cpu() + Duration::from_millis(MODULE_SLICE_MS);
-        let mut wave = Wave::new(self.calls, self.module, self.records, self.input_version);
+        let mut wave = Wave::new(self.calls, self.module, self.records);
         let (mut events, mut bytes) = (0, 0);
         while events < self.events_max && bytes < WINDOW_PLAN_BYTES_MAX && self.outcome.used < MODULE_CALL_RECORDS_MAX {
             let steps_max = self.steps.max.min(self.events_max - events).min(STATEFUL_CALL_EVENTS_MAX);
@@ -96,20 +96,42 @@ impl KeyedRun<'_> {
         wave.steps > 0 || self.progress.has_backlog()
     }
 
-    /// Adds the first due timers, in the order of their times. Without any, the backlog ends.
+    /// Adds the first due timers, in the order of their times. Without any, the backlog ends. If one of the first parts ends before its
+    /// timer, it only moves such parts.
     fn add_timers(&mut self, wave: &mut Wave<'_>, steps_max: usize) {
         let (from, open) = (self.first_timer(), Bounds::first_with_end(self.progress.open_from));
         let loaded_before = self.store.load_ending_in(from..open, |_| true);
-        for (_, slot) in self.store.parts_from(from).take_while(|(bounds, _)| *bounds < loaded_before).take(steps_max) {
+        let due = self.store.parts_from(from).take_while(|(bounds, _)| *bounds < loaded_before);
+        let due = Vec::from_iter(due.take(steps_max));
+        if due.is_empty() {
+            // The file may name timers that have moved since its last checkpoint.
+            return self.skip_timers_before(loaded_before);
+        }
+        let mut has_moved = false;
+        for (bounds, slot) in &due {
+            has_moved |= self.move_to_timer(*slot, *bounds);
+        }
+        if has_moved {
+            return;
+        }
+        for (_, slot) in due {
             wave.add_timer(self.store, slot);
             if wave.is_full() {
                 break;
             }
         }
-        if wave.steps == 0 {
-            // The file may name timers that have moved since its last checkpoint.
-            self.skip_timers_before(loaded_before);
-        }
+    }
+
+    /// Lets a part end at its timer. False if it does so already.
+    fn move_to_timer(&mut self, slot: Slot, stored: Bounds) -> bool {
+        let part = self.store.group(slot).get(stored).expect("the index has only parts that exist");
+        let Some(end) = part.timer().map(|timer| TIMER_BASE + timer).filter(|end| *end > stored.end) else {
+            return false;
+        };
+        let moved = Part { bounds: Bounds { start: self.progress.next_sequence(), end }, ..part.clone() };
+        self.store.remove(slot, stored);
+        self.store.insert(slot, moved);
+        true
     }
 
     fn add_records(&mut self, wave: &mut Wave<'_>, steps_max: usize) {
@@ -158,13 +180,8 @@ impl KeyedRun<'_> {
     }
 
     fn store_key(&mut self, key: &Key) {
-        let bounds = match key.timer.map(|timer| TIMER_BASE + timer) {
-            // The file's index is read in pages, which needs different bounds for all timers.
-            Some(end) => Some(
-                key.stored
-                    .filter(|stored| stored.end == end)
-                    .unwrap_or_else(|| Bounds { start: self.progress.next_sequence(), end }),
-            ),
+        let bounds = match key.timer {
+            Some(timer) => Some(self.timer_bounds(key.stored, TIMER_BASE + timer)),
             None => key.state.as_ref().map(|_| Bounds { start: 0, end: key.span_start }),
         };
         if let Some(stored) = key.stored.filter(|stored| Some(*stored) != bounds) {
@@ -175,6 +192,13 @@ impl KeyedRun<'_> {
         if key.timer.is_some() && bounds < self.first_timer() {
             self.set_first_timer(bounds);
         }
+    }
+
+    /// Most timers move forward many times before they fire, and a part that stays is much cheaper than one that moves.
+    fn timer_bounds(&mut self, stored: Option<Bounds>, end: i64) -> Bounds {
+        let stays = stored.filter(|stored| (self.progress.open_from..=end).contains(&stored.end));
+        // The file's index is read in pages, which needs different bounds for all timers.
+        stays.unwrap_or_else(|| Bounds { start: self.progress.next_sequence(), end })
     }
 
     /// No timer is before these bounds.

@@ -272,7 +272,6 @@ impl Operator {
         self.progress.state_version.get_or_insert(calls.aggregator.state_version());
         let run = KeyedRun {
             options: self.options,
-            input_version: self.input_version,
             calls,
             module: calls.aggregator.as_stateful().expect("the document has a stateful module"),
             store: &mut self.store,

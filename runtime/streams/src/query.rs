@@ -15,7 +15,7 @@ use crate::inline::GroupKey;
 use crate::operator::Operator;
 use crate::options::OperatorOptions;
 use crate::plan::{Plan, PlanRows};
-use crate::store::{Bounds, Group, Origin, Part, ScanPlace, Slot};
+use crate::store::{Bounds, Group, Part, ScanPlace, Slot};
 use crate::types::{Calls, KeyedRecord, ProcessError, TIME_MS_MAX, WindowOptions, Windows};
 
 /// The groups and windows of one step of a search: a few milliseconds.
@@ -55,7 +55,7 @@ pub struct StateEntry {
     pub key: Arc<str>,
     /// None for a running aggregate.
     pub window: Option<GroupWindow>,
-    /// The latest time of its records.
+    /// The latest time of its records. For a stateful module, it is the timer, or else the time from which `ttl_ms` counts.
     pub timestamp: Timestamp,
     /// JSON text; none if the aggregator returns no row, or fails.
     #[serde(with = "levada_model::base64_bytes::option")]
@@ -245,7 +245,7 @@ impl Search {
             value: part.state().map(|state| Bytes::copy_from_slice(state)),
             error: None,
             open: true,
-            offsets: offsets(operator, part.origin),
+            offsets: None,
             timer: part.timer().map(Timestamp),
         });
     }
@@ -289,7 +289,7 @@ impl Search {
                 value: row.value.as_deref().map(Bytes::copy_from_slice),
                 error: errors.get(&index).map(ToString::to_string),
                 open: bounds.end >= operator.committed.open_from,
-                offsets: offsets(operator, origin),
+                offsets: (origin.input_version == operator.input_version).then_some(origin.first..=origin.last),
                 timer: None,
             });
         }
@@ -362,10 +362,6 @@ impl Recomputation {
         Part::merge(&mut plan, &self.key, self.bounds, parts.into_iter()).add_row(&mut plan, &self.key);
         Ok(plan.execute(calls, None, &[], 0)?.rows.pop().and_then(|row| row.value))
     }
-}
-
-fn offsets(operator: &Operator, origin: Origin) -> Option<RangeInclusive<Offset>> {
-    (origin.input_version == operator.input_version).then_some(origin.first..=origin.last)
 }
 
 /// A key with the order of JSON numbers: that of doubles, and then that of the integers which round to the same double.

@@ -38,7 +38,6 @@ pub(super) struct Wave<'a> {
     module: &'a StatefulAggregator,
     /// All of the run.
     records: &'a [KeyedRecord<'a>],
-    input_version: u32,
     times: Times,
     keys: Vec<Key>,
     /// The index of the key with each slot.
@@ -90,7 +89,6 @@ pub(super) struct Key {
     pub(super) span_start: i64,
     /// The number of its last timers that were due when a timer had set them.
     timers_behind: u32,
-    origin: Origin,
     is_changed: bool,
     /// The index of its next input, and of its last one.
     next: Option<usize>,
@@ -119,17 +117,11 @@ struct Times {
 
 /// Filling.
 impl<'a> Wave<'a> {
-    pub(super) fn new(
-        calls: Calls<'a>,
-        module: &'a StatefulAggregator,
-        records: &'a [KeyedRecord<'a>],
-        input_version: u32,
-    ) -> Self {
+    pub(super) fn new(calls: Calls<'a>, module: &'a StatefulAggregator, records: &'a [KeyedRecord<'a>]) -> Self {
         Self {
             calls,
             module,
             records,
-            input_version,
             times: Times::default(),
             keys: Vec::new(),
             by_slot: HashTable::new(),
@@ -207,7 +199,6 @@ impl<'a> Wave<'a> {
             timer: part.and_then(Part::timer),
             span_start: part.map_or(0, |part| part.bounds.end),
             timers_behind: part.map_or(0, |part| part.row_count),
-            origin: part.map_or(Origin::NONE, |part| part.origin),
             is_changed: false,
             next: None,
             last: 0,
@@ -306,8 +297,8 @@ impl Wave<'_> {
     fn expire(&mut self, key: usize) {
         let gone_before = self.times.gone_before.max(self.due(key) + 1 - self.times.ttl_ms);
         let key = &mut self.keys[key];
-        if key.timer.is_none() && key.span_start < gone_before && key.state.take().is_some() {
-            (key.origin, key.is_changed) = (Origin::NONE, true);
+        if key.timer.is_none() && key.span_start < gone_before {
+            key.is_changed |= key.state.take().is_some();
         }
     }
 
@@ -344,9 +335,7 @@ impl Wave<'_> {
             key.timers_behind = if is_behind { key.timers_behind.saturating_add(1) } else { 0 };
         } else {
             let record = &self.records[place];
-            if state != Update::Keep || timer != Update::Keep {
-                let (newest, offset, input_version) = (record.time.0, record.offset, self.input_version);
-                key.origin = key.origin.union(Origin { newest, first: offset, last: offset, input_version });
+            if timer != Update::Keep {
                 key.timers_behind = 0;
             }
             key.update(state, timer, record.time.0, due);
@@ -404,7 +393,8 @@ impl Key {
         // The origin is stored only with an accumulator, so a key without state has an empty one.
         let accumulator = Some(self.state.clone().unwrap_or_else(|| [].as_slice().into()));
         let row_count = if self.timer.is_some() { self.timers_behind } else { 0 };
-        Part { origin: self.origin, accumulator, row_count, ..Part::empty(bounds) }
+        let origin = Origin { newest: self.timer.unwrap_or(self.span_start), ..Origin::NONE };
+        Part { origin, accumulator, row_count, ..Part::empty(bounds) }
     }
 
     fn end_timer(&mut self, time: i64) {
@@ -423,9 +413,6 @@ impl Key {
             Update::Remove if self.timer.is_some() => self.end_timer(time.max(due)),
             Update::Keep | Update::Remove => (),
             Update::Set(timer) => (self.timer, self.is_changed) = (Some(timer.0.max(due).max(0)), true),
-        }
-        if self.state.is_none() && self.timer.is_none() {
-            self.origin = Origin::NONE;
         }
     }
 }

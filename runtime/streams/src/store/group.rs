@@ -43,7 +43,7 @@ pub(crate) struct Part {
 #[derive(Clone, Copy, Debug)]
 #[repr(Rust, packed(4))]
 pub(crate) struct Origin {
-    /// Their latest time.
+    /// Their latest time. For a stateful module, it is the key's timer, or else the start of its span.
     pub(crate) newest: i64,
     pub(crate) first: Offset,
     pub(crate) last: Offset,
@@ -124,9 +124,9 @@ impl Part {
         self.is_window && (self.planned.is_some() || self.accumulator.is_some())
     }
 
-    /// Only for a stateful module: the timer of its key.
+    /// Only for a stateful module: the timer of its key. The part may end earlier.
     pub(crate) fn timer(&self) -> Option<i64> {
-        Some(self.bounds.end - TIMER_BASE).filter(|timer| *timer >= 0)
+        (self.bounds.end >= TIMER_BASE).then_some(self.origin.newest)
     }
 
     /// Only for a stateful module: the state of its key.

@@ -87,6 +87,15 @@ fn a_timer_waits_for_the_grace_and_one_in_the_past_is_raised() {
 }
 
 #[test]
+fn timers_that_have_moved_forward_fire_in_the_order_of_their_new_times() {
+    let mut task = task(0, None);
+    task.lines(&module(1), &keyed(&events("a@0=T10 b@0=T20 c@0=T30")));
+    task.lines(&module(1), &keyed(&events("a@1=T99 b@1=T24")));
+    task.operator.advance_to(Timestamp(100));
+    assert_eq!(task.lines(&module(1), &[]), ["b timer 25::", "c timer 30::", "a timer 100::"]);
+}
+
+#[test]
 fn a_key_expires_only_without_a_timer_and_a_new_ttl_applies_to_all_keys() {
     let mut task = task(0, None);
     task.lines(&module(1), &keyed(&events("a@0=S b@0=ST100 c@40=S")));
