@@ -23,6 +23,11 @@ pub fn supports_merge(aggregator: &dyn Aggregator, moment: Moment) -> Result<boo
     }
 }
 
+/// The error of a call for one key, with the start of that key.
+pub(crate) fn with_key(key: &str, error: &ModuleCallError) -> ModuleCallError {
+    ModuleCallError::Failed { reason: format!("key {:?}: {error}", &key[..key.floor_char_boundary(200)]) }
+}
+
 /// The results of several calls.
 pub(crate) struct Answers<T> {
     /// In order. A group that failed has the default value.

@@ -17,6 +17,7 @@ use levada_model::limits::{
     WINDOW_PLAN_BYTES_MAX, WINDOW_PLAN_ROWS_MAX,
 };
 
+use crate::calls::with_key;
 use crate::inline::{GroupKey, InlineBytes};
 use crate::state::Progress;
 use crate::store::{Bounds, Origin, Part, Slot, Store};
@@ -30,8 +31,6 @@ const CALLS_MAX: usize = 4 * KEY_RECORDS_MAX;
 const EVENTS_MAX: usize = 4 * STATEFUL_CALL_EVENTS_MAX;
 /// The same for the bytes of its records, states and results.
 const BYTES_MAX: usize = 4 * WINDOW_PLAN_BYTES_MAX;
-/// An error names so much of a key.
-const NAMED_KEY_BYTES_MAX: usize = 200;
 
 pub(super) struct Wave<'a> {
     calls: Calls<'a>,
@@ -352,10 +351,10 @@ impl Wave<'_> {
 
     /// The error for the record of the first waiting key.
     fn name_key(&self, error: ModuleCallError) -> ProcessError {
-        let ProcessError::Record(error) = error.clone().into() else { return ProcessError::Unavailable(error) };
-        let key = &*self.keys[self.waiting[0]].name;
-        let key = &key[..key.floor_char_boundary(NAMED_KEY_BYTES_MAX)];
-        ProcessError::Record(ModuleCallError::Failed { reason: format!("key {key:?}: {error}") })
+        match ProcessError::from(error) {
+            ProcessError::Record(error) => ProcessError::Record(with_key(&self.keys[self.waiting[0]].name, &error)),
+            unavailable @ ProcessError::Unavailable(_) => unavailable,
+        }
     }
 }
 

@@ -7,10 +7,10 @@ use levada_extension::{Aggregator, ModuleCallError};
 use levada_model::limits::WINDOW_PLAN_BYTES_MAX;
 
 use super::Operator;
-use crate::calls::Caller;
+use crate::calls::{Caller, with_key};
 use crate::inline::GroupKey;
 use crate::store::{Group, KeyQueue, Part, ScanPlace, Selection};
-use crate::types::Calls;
+use crate::types::{Calls, ProcessError};
 
 /// Accumulators that a migration converts together.
 const MIGRATION_PARTS: usize = 1_000;
@@ -129,18 +129,43 @@ impl Portion {
     }
 
     fn convert(&mut self, calls: Calls<'_>, from_version: u32) -> Result<(), ModuleCallError> {
-        let answers = Caller::new(calls.moment).call(
-            &self.parts,
-            0,
-            |(key, part), group| {
-                group.key.push_str(key);
-                group.accumulators.extend(part.accumulator.as_deref().map(Bytes::copy_from_slice));
-            },
-            |groups| calls.aggregator.migrate(from_version, groups),
-        )?;
-        for ((_, part), bytes) in self.parts.iter_mut().zip(answers.items) {
+        let converted = call_migrate(&self.parts, calls, from_version).map_err(|error| match error.into() {
+            ProcessError::Record(error @ ModuleCallError::Unsupported) | ProcessError::Unavailable(error) => error,
+            ProcessError::Record(error) => self.find_failing_key(calls, from_version).unwrap_or(error),
+        })?;
+        for ((_, part), bytes) in self.parts.iter_mut().zip(converted) {
             part.accumulator = Some(bytes[..].into());
         }
         Ok(())
     }
+
+    /// The error for the first part that fails alone.
+    fn find_failing_key(&self, calls: Calls<'_>, from_version: u32) -> Option<ModuleCallError> {
+        let mut parts = &self.parts[..];
+        while parts.len() > 1 {
+            let (front, back) = parts.split_at(parts.len() / 2);
+            parts = if call_migrate(front, calls, from_version).is_err() { front } else { back };
+        }
+        match call_migrate(parts, calls, from_version).err()?.into() {
+            ProcessError::Record(error) => Some(with_key(&parts.first()?.0, &error)),
+            ProcessError::Unavailable(_) => None,
+        }
+    }
+}
+
+fn call_migrate(
+    parts: &[(GroupKey, Part)],
+    calls: Calls<'_>,
+    from_version: u32,
+) -> Result<Vec<Bytes>, ModuleCallError> {
+    let answers = Caller::new(calls.moment).call(
+        parts,
+        0,
+        |(key, part), group| {
+            group.key.push_str(key);
+            group.accumulators.extend(part.accumulator.as_deref().map(Bytes::copy_from_slice));
+        },
+        |groups| calls.aggregator.migrate(from_version, groups),
+    )?;
+    Ok(answers.items)
 }

@@ -174,7 +174,8 @@ fn a_migration_changes_all_accumulators_or_none() {
     assert_eq!(task.operator.test_migration(calls(&Concat(2)), &Concat(1)), Ok(()));
     assert_eq!(task.operator.migrate(calls(&Concat(2)), &mut MigrationCursor::default(), usize::MAX), Ok(true));
     task.rows("z@1=migrate");
-    assert!(task.operator.test_migration(calls(&Concat(3)), &Concat(2)).is_err());
+    let error = task.operator.test_migration(calls(&Concat(3)), &Concat(2)).expect_err("one key fails");
+    assert_eq!(error.to_string(), r#"key "z": migrate"#);
     assert!(task.operator.migrate(calls(&Concat(3)), &mut MigrationCursor::default(), usize::MAX).is_err());
     task.commit(b"");
     task.restart().expect("a valid log");
