@@ -159,12 +159,14 @@ pub(crate) fn is_interactive() -> bool {
 
 /// Aligned columns with a row of headings. Each cell is one line.
 pub(crate) fn table<const N: usize>(headings: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
+    /// A longer cell does not widen its column further. A format cannot fill more than 65,535 characters.
+    const COLUMN_CHARS_MAX: usize = 1_000;
     let rows = rows.into_iter().map(|row| row.map(|cell| one_line(cell.as_bytes())));
     let rows: Vec<_> = std::iter::once(headings.map(str::to_owned)).chain(rows).collect();
     let mut widths = [0; N];
     for row in &rows {
         for (width, cell) in widths.iter_mut().zip(row) {
-            *width = cell.chars().count().max(*width);
+            *width = cell.chars().count().clamp(*width, COLUMN_CHARS_MAX);
         }
     }
     let lines = rows.iter().map(|row| {
@@ -201,6 +203,12 @@ mod tests {
     #[test]
     fn columns_are_as_wide_as_their_widest_cell() {
         assert_eq!(table(["A", "B"], [["long".to_owned(), "x".to_owned()]]), "A     B\nlong  x");
+    }
+
+    #[test]
+    fn a_very_long_cell_is_printed_whole() {
+        let long = "x".repeat(70_000);
+        assert_eq!(table(["A"], [[long.clone()]]), format!("A\n{long}"));
     }
 
     #[test]
