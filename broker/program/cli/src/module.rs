@@ -156,6 +156,11 @@ async fn run_push(push: Push, client: &Client, printer: &mut Printer) -> anyhow:
         let module = tried.with_context(|| format!("version {} is uploaded, but not active", put.version))?;
         put.active_version = module.active_version;
         trial = trial_line(&module);
+    } else if push.trial.is_some() {
+        note(format!(
+            "no trial begins: version {} of {} is its first one, or was active before",
+            put.version, put.name
+        ));
     }
     let PutModule { name, version, active_version, .. } = &put;
     let uploaded = if is_new { "uploaded" } else { "already uploaded:" };
@@ -329,9 +334,7 @@ fn run_new(new: New, printer: &mut Printer) -> anyhow::Result<()> {
     let files = write_project(&dir, name.as_str(), world, lang)?;
     let commands = [vec![format!("cd {}", quoted(&dir))], lang.commands(name.as_str(), world)].concat();
     let next = match world {
-        World::Stateful => {
-            "To build, test, upload and run the module (its processor needs the topics orders and totals, or yours in processor.json)"
-        }
+        World::Stateful => "To build, test, upload and run the module",
         _ => "To build, test and upload the module",
     };
     let text = format!("created {} files in {}\n\n{next}:\n\n{}", files.len(), dir.display(), commands.join("\n"));

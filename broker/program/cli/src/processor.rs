@@ -2,11 +2,12 @@
 
 mod queries;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use levada_api::{Processor, ProcessorDryRun, ProcessorTask, ResetProcessor};
+use levada_api::{Processor, ProcessorDocument, ProcessorDryRun, ProcessorTask, ResetProcessor};
 use levada_client::Client;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -56,6 +57,9 @@ pub(crate) struct Put {
     /// File with the definition as JSON, e.g. `{"sources":[{"topic":"orders"}],"sink":{"topic":"large-orders"},"steps":[]}`. `-` is
     /// standard input.
     file: PathBuf,
+    /// First create those of its sources, its sink and its outputs that do not exist, each with one partition.
+    #[arg(long)]
+    create_topics: bool,
 }
 
 #[derive(Debug, Args)]
@@ -112,8 +116,12 @@ pub(crate) struct Delete {
 
 pub(crate) async fn run(command: ProcessorCommand, client: &Client, mut printer: Printer) -> anyhow::Result<ExitCode> {
     match command {
-        ProcessorCommand::Put(Put { name, file }) => {
-            let (processor, is_new) = client.put_processor(&name, read_text(&file)?).await?;
+        ProcessorCommand::Put(Put { name, file, create_topics }) => {
+            let text = read_text(&file)?;
+            if create_topics {
+                create_missing_topics(client, &text).await?;
+            }
+            let (processor, is_new) = client.put_processor(&name, text).await?;
             let done = if is_new { "created" } else { "replaced" };
             printer.result(&processor, format!("{done} processor {name} (version {})", processor.version))?;
             warnings(&processor).for_each(|warning| note(format!("warning: {warning}")));
@@ -186,6 +194,26 @@ fn with_options(definition: &str, compare_with: Option<&str>, command: &DryRun) 
     text.extend((!fields.trim().is_empty()).then(|| format!(",{fields}")));
     text.push('}');
     Ok(text)
+}
+
+/// The topics that must exist before a document can run. The broker creates those for dead letters.
+pub(crate) fn topics_of(document: &ProcessorDocument) -> BTreeSet<&String> {
+    let mut topics: BTreeSet<_> = document.sources.iter().map(|source| &source.topic).collect();
+    topics.insert(&document.sink.topic);
+    topics.extend(document.late.iter().map(|late| &late.topic));
+    topics.extend(document.stateful.iter().flat_map(|part| part.outputs.values()).map(|output| &output.topic));
+    topics
+}
+
+async fn create_missing_topics(client: &Client, text: &str) -> anyhow::Result<()> {
+    // The broker says best what is wrong with a document.
+    let Ok(document) = serde_json::from_str(text) else { return Ok(()) };
+    let existing: BTreeSet<_> = client.topics().await?.into_iter().map(|topic| topic.name).collect();
+    for topic in topics_of(&document).into_iter().filter(|topic| !existing.contains(*topic)) {
+        client.create_topic(topic, 1, BTreeMap::new()).await?;
+        note(format!("created topic {topic}"));
+    }
+    Ok(())
 }
 
 fn list(processors: &[Processor], printer: &mut Printer) -> anyhow::Result<()> {

@@ -70,8 +70,9 @@ fn a_version_that_never_returns_fails_its_trial_and_no_record_is_refused() {
     let (first, second) = (dir.path().join("first.wasm"), dir.path().join("second.wasm"));
     write_file(&first, CASES);
     write_file(&second, levada_fixtures::ENDLESS);
-    let pushed = server.levada(&["module", "push", "m", text(&first), "--trial", "10m"]).ok();
-    assert_eq!(pushed, "uploaded version 1 of m (active)\n");
+    let pushed = server.levada(&["module", "push", "m", text(&first), "--trial", "10m"]);
+    assert!(pushed.err.contains("no trial begins: version 1 of m is its first one"), "{pushed:?}");
+    assert_eq!(pushed.ok(), "uploaded version 1 of m (active)\n");
     server.levada(&["topic", "create", "t", "--config", "validator=module:m"]).ok();
     let pushed = server.levada(&["module", "push", "m", text(&second), "--activate", "--trial", "10m"]).ok();
     assert!(pushed.starts_with("uploaded version 2 of m (active)\ntrial of version 2: running until "), "{pushed}");

@@ -28,6 +28,8 @@ use super::types::{DryRun, DryRunInput, DryRunOutput, DryRunRecord, DryRunReport
 const PARTITIONS: u32 = 12;
 /// The topic of records that are not stored.
 const NO_TOPIC: &str = "dry-run";
+const NEEDS_PROCESSOR: &str = "a stateful module runs only in a processor, which has its keys and its clock; \
+                               use the dry run of a processor (POST /v1/processors/{processor}/dry-run)";
 
 /// A key, the accumulators of its earlier records, and the indexes of the records to add.
 type KeyGroup<'a> = (Option<Bytes>, Vec<Bytes>, &'a [usize]);
@@ -61,11 +63,7 @@ pub(crate) async fn dry_run_module(
     request: DryRun,
 ) -> Result<DryRunReport, ModuleError> {
     let group = match (request.world, &request.input) {
-        (ModuleWorld::Stateful, _) => {
-            let detail = "a stateful module runs only in a processor, which has its keys and its clock; \
-                          use the dry run of a processor (POST /v1/processors/{processor}/dry-run)";
-            return Err(ModuleError::DryRun(detail.to_owned()));
-        }
+        (ModuleWorld::Stateful, _) => return Err(ModuleError::DryRun(NEEDS_PROCESSOR.to_owned())),
         (ModuleWorld::Assignor, DryRunInput::Group { members, topics }) => Some(AssignorRun::new(members, topics)?),
         (ModuleWorld::Assignor, DryRunInput::Records(_) | DryRunInput::Topic { .. }) => {
             let detail = "a dry run of an assignor needs members and topics, not records";
@@ -180,6 +178,9 @@ async fn run_version(
     let (number, _) = engine.find_module(&module).await?;
     let module = ModuleRef { version: Some(number), ..module };
     let version = engine.load_module(&module).await?;
+    if version.describe().worlds == [ModuleWorld::Stateful] {
+        return Err(ModuleError::DryRun(NEEDS_PROCESSOR.to_owned()));
+    }
     let engine = engine.clone();
     let version = run_blocking(move || engine.dry_run_version(&*version)).await.map_err(host_error)?;
     let started = Instant::now();

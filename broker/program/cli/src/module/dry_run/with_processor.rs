@@ -18,6 +18,7 @@ use crate::failure::Usage;
 use crate::input::{LineRecord, RecordArgs, STDIN, parse_json, read_text};
 use crate::module::{read, upload};
 use crate::output::{Printer, dry_run, note};
+use crate::processor::topics_of;
 
 /// The records of each source topic, in the order of the input.
 type Sources = BTreeMap<String, Vec<LineRecord>>;
@@ -198,19 +199,14 @@ fn topic_of<'a>(named: Option<&str>, sources: &'a [ProcessorSource]) -> Result<&
     })
 }
 
-/// A dry run needs no topic for dead letters.
 async fn create_topics(client: &Client, document: &ProcessorDocument) -> Result<(), ClientError> {
-    let mut topics: BTreeSet<_> = document.sources.iter().map(|source| &source.topic).collect();
-    topics.insert(&document.sink.topic);
-    topics.extend(document.late.iter().map(|late| &late.topic));
-    topics.extend(document.stateful.iter().flat_map(|part| part.outputs.values()).map(|output| &output.topic));
     // The times of a test can be decades ago, or ahead.
     let config = BTreeMap::from([
         ("retention.ms".to_owned(), json!(-1)),
         ("message.timestamp.after.max.ms".to_owned(), json!(JSON_INTEGER_MAX)),
         ("max.message.bytes".to_owned(), json!(MESSAGE_BYTES_CEILING)),
     ]);
-    for topic in topics {
+    for topic in topics_of(document) {
         client.create_topic(topic, 1, config.clone()).await?;
     }
     Ok(())

@@ -116,13 +116,18 @@ fn a_stateful_processor_is_tried_on_history_and_shows_its_timers() {
     for topic in ["pings", "alerts"] {
         server.levada(&["topic", "create", topic, "--config", "retention.ms=-1"]).ok();
     }
+    assert!(
+        server.levada(&["module", "dry-run", "silence", "--topic", "pings"]).failed(1).contains("only in a processor")
+    );
     server.pipe(&["produce", "pings", "--format", "records"], r#"{"key":"d","timestamp":1000,"value":1}"#).ok();
     let document = r#"{"sources":[{"topic":"pings"}],"stateful":{"module":"silence","config":{"after_ms":500}},
         "sink":{"topic":"alerts"}}"#;
     let out = server.pipe(&["processor", "dry-run", "-", "--until", "1500"], document).ok();
     assert_eq!(rows(&out), [json!(["alerts", "d", 1500, {"status": "silent", "last": 1000}])]);
 
-    server.pipe(&["processor", "put", "p", "-"], document).ok();
+    server.levada(&["topic", "delete", "alerts"]).ok();
+    let put = server.pipe(&["processor", "put", "p", "-", "--create-topics"], document);
+    assert_eq!((&*put.err, &*put.out), ("created topic alerts\n", "created processor p (version 1)\n"));
     let mut state = String::new();
     slowly().block_until("the key is stored", || {
         state = server.levada(&["processor", "state", "p"]).out;
