@@ -87,7 +87,7 @@ test('a template has the commands of its world and language', async ({ page }) =
   await expect(page.getByText('cargo build --release')).toBeVisible();
   await page.getByRole('link', { name: 'aggregator' }).click();
   await page.getByRole('link', { name: 'Python' }).click();
-  await expect(page.getByText(/componentize-py .* aggregator-module/)).toBeVisible();
+  await expect(page.getByText(/componentize-py .* aggregator-json-module/)).toBeVisible();
   await expectAccessible(page);
 });
 
