@@ -3,6 +3,7 @@
 //! Uses that follow the active version are checked with the new one first. This is done without a lock, since modules
 //! may be slow. Then the change is made if the uses are still the same; otherwise the checks are repeated.
 
+mod followers;
 pub(crate) mod module_topic;
 mod trials;
 
@@ -11,17 +12,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_engine_errors::{GroupError, ModuleError};
-use levada_extension::{
-    ModuleConfigError, ModuleDescription, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWorld,
-};
+use levada_extension::{ModuleDescription, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWorld};
 use levada_membership::MetadataError;
-use levada_metadata::{
-    Command, Image, ModuleImage, ModuleUse, ModuleVersionImage, Refusal, module_uses, topic_modules,
-};
+use levada_metadata::{Command, Image, ModuleImage, ModuleUse, ModuleVersionImage, Refusal};
 use levada_model::limits::MODULES_MAX;
-use levada_model::{
-    ModuleName, ModuleRef, Principal, ProcessorName, Resource, ShareUse, ShareUsed, Timestamp, TopicConfig, check_share,
-};
+use levada_model::{ModuleName, ModuleRef, Principal, Resource, ShareUse, ShareUsed, Timestamp, check_share};
 use levada_module_registry::{ModuleSource, config_error, host_error};
 use levada_partition::FenceError;
 use levada_replication::STATEFUL_LEVEL;
@@ -34,6 +29,7 @@ use crate::node::broadcast::{ANSWER_WAIT_MAX, CatchUp};
 use crate::node::context::Context;
 use crate::services::service::Service;
 use crate::topics::TopicChanges;
+use followers::{Follower, check_follower, followers, processor_with_state, used_by};
 use module_topic::{ModuleTopic, Upload};
 pub use trials::TrialInfo;
 
@@ -105,14 +101,6 @@ struct Change {
     upload: Option<Upload>,
     /// How long its trial is, if it is only activated.
     trial_ms: Option<u64>,
-}
-
-/// A use that follows the active version, and its config.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Follower {
-    by: ModuleUse,
-    config: String,
-    world: ModuleWorld,
 }
 
 impl ModuleChanges {
@@ -290,7 +278,7 @@ impl ModuleChanges {
             Some(_) => None,
             None => Some(self.activation(&before, change, checked.iter()).await?),
         };
-        let processors: Vec<_> = checked.iter().filter_map(aggregating).collect();
+        let processors: Vec<_> = checked.iter().filter_map(processor_with_state).collect();
         for processor in &processors {
             self.service.check_version(processor, version.clone()).await?;
         }
@@ -433,29 +421,6 @@ fn stored_version<'a>(image: &'a Image, change: &Change) -> Option<&'a Arc<Modul
     module.version(module.number_of(change.version.digest)?).filter(|version| !version.chunks.is_empty())
 }
 
-/// The processor, if the use has its state.
-fn aggregating(follower: &Follower) -> Option<ProcessorName> {
-    match &follower.by {
-        ModuleUse::Processor(name) if matches!(follower.world, ModuleWorld::Aggregator | ModuleWorld::Stateful) => {
-            Some(name.clone())
-        }
-        _ => None,
-    }
-}
-
-fn check_follower(
-    Follower { config, world, .. }: &Follower,
-    version: &dyn ModuleVersion,
-) -> Result<(), ModuleConfigError> {
-    match world {
-        ModuleWorld::Partitioner => version.partitioner(config).map(drop),
-        ModuleWorld::Aggregator => version.aggregator(config).map(drop),
-        ModuleWorld::Stateful => version.stateful(config).map(drop),
-        ModuleWorld::Transform => version.transform(config).map(drop),
-        ModuleWorld::Assignor => version.assignor("module", config).map(drop),
-    }
-}
-
 fn version_image(description: &ModuleDescription, now: Timestamp) -> Result<ModuleVersionImage, ModuleError> {
     let schema = description.config_schema.as_deref().map(serde_json::from_str).transpose();
     let config_schema = schema.map_err(|error| {
@@ -470,55 +435,6 @@ fn version_image(description: &ModuleDescription, now: Timestamp) -> Result<Modu
         created_at: now,
         chunks: Vec::new(),
     })
-}
-
-/// All uses that follow a module's active version.
-fn followers(image: &Image, votes: &[AssignorVote], name: &ModuleName) -> BTreeSet<Follower> {
-    let mut followers = BTreeSet::new();
-    for (topic, image) in &image.topics {
-        if !topic_modules(&image.config).any(|(_, module)| follows(&module, name)) {
-            continue;
-        }
-        // The settings were checked when they were stored.
-        let Ok(config) = TopicConfig::new(&image.config) else { continue };
-        let partitioner =
-            config.partitioner.map(|named| (ModuleUse::Partitioner(topic.clone()), ModuleWorld::Partitioner, named));
-        let validator =
-            config.validator.map(|named| (ModuleUse::Validator(topic.clone()), ModuleWorld::Transform, named));
-        let named = partitioner.into_iter().chain(validator).filter(|(.., named)| follows(&named.module, name));
-        followers.extend(named.map(|(by, world, named)| Follower { by, config: named.config, world }));
-    }
-    for (processor, image) in &image.processors {
-        let steps = image.spec.configs_of(name).map(|config| (config, ModuleWorld::Transform));
-        let world = if image.spec.stateful().is_some() { ModuleWorld::Stateful } else { ModuleWorld::Aggregator };
-        let aggregator = image.spec.aggregator().filter(|(module, _)| follows(module, name));
-        for (config, world) in steps.chain(aggregator.map(|(_, config)| (config, world))) {
-            followers.insert(Follower {
-                by: ModuleUse::Processor(processor.clone()),
-                config: config.to_owned(),
-                world,
-            });
-        }
-    }
-    let votes = votes.iter().filter(|vote| follows(&vote.module, name));
-    followers.extend(votes.map(|AssignorVote { group, config, .. }| Follower {
-        by: ModuleUse::Assignor(group.clone()),
-        config: config.clone(),
-        world: ModuleWorld::Assignor,
-    }));
-    followers
-}
-
-fn follows(module: &ModuleRef, name: &ModuleName) -> bool {
-    module.name == *name && module.version.is_none()
-}
-
-/// The uses of all versions of a module.
-fn used_by(image: &Image, votes: &[AssignorVote], name: &ModuleName) -> Vec<ModuleUse> {
-    let metadata = module_uses(image).filter(|(module, _)| module.name == *name).map(|(_, by)| by);
-    let votes = votes.iter().filter(|vote| vote.module.name == *name);
-    let groups = votes.map(|vote| ModuleUse::Assignor(vote.group.clone()));
-    metadata.chain(groups).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// Checks that a module of this name leaves the reserve to other principals.

@@ -11,7 +11,8 @@ use levada_model::{ModuleName, ModuleRef, Principal, Timestamp};
 use levada_replication::TRIAL_LEVEL;
 use tokio::time::{Instant, sleep_until};
 
-use super::{Change, Follower, ModuleChanges};
+use super::followers::Follower;
+use super::{Change, ModuleChanges};
 
 /// The worlds whose failed calls are repeated.
 const REPEATED: [ModuleWorld; 2] = [ModuleWorld::Transform, ModuleWorld::Stateful];
