@@ -28,7 +28,7 @@ mod store;
 mod text;
 mod types;
 
-pub use calls::supports_merge;
+pub use calls::{next_seed, supports_merge};
 pub use change_log::{Changes, CommitReader, RestoreError, StoredCommit};
 pub use delayed_ends::{DELAY_STEP, DelayedEnds};
 pub use file::{FileError, FileWriter, StateFile};

@@ -17,7 +17,7 @@ use levada_model::limits::{
     WINDOW_PLAN_BYTES_MAX, WINDOW_PLAN_ROWS_MAX,
 };
 
-use crate::calls::with_key;
+use crate::calls::{next_seed, with_key};
 use crate::inline::{GroupKey, InlineBytes};
 use crate::state::Progress;
 use crate::store::{Bounds, Origin, Part, Slot, Store};
@@ -433,10 +433,4 @@ fn with_timer_defaults(mut record: EmittedRecord, key: &GroupKey, timer: i64) ->
 /// Slots are small numbers that no user chooses.
 fn hash(slot: Slot) -> u64 {
     (slot as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15)
-}
-
-/// The seed of the next call, so that the records of one key get different random numbers. It is no plain sum: the usual
-/// generators add a constant to their seed, and would repeat the numbers of the call before.
-fn next_seed(seed: u64) -> u64 {
-    (seed ^ (seed >> 31)).wrapping_mul(0xbf58_476d_1ce4_e5b9).wrapping_add(1)
 }

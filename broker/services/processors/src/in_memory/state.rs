@@ -9,7 +9,7 @@ use levada_model::{Offset, PartitionIndex, Timestamp, limits};
 use levada_sql::{Faults, SqlAggregator};
 use levada_streams::{
     Calls, JoinOptions, JoinShape, Operator, OperatorOptions, Outcome, ProcessError, Row, Search, StateEntry,
-    StateQuery, Windows,
+    StateQuery, Windows, next_seed,
 };
 use tokio::time::Instant;
 
@@ -108,7 +108,7 @@ impl State {
             merged: Merged::default(),
             size: SliceSize::FIRST,
             rounds: Rounds { began: Instant::now(), is_over: false, has_history: false, held: VecDeque::new() },
-            seed: 0,
+            seed: 1,
             mixed: None,
         }
     }
@@ -352,16 +352,16 @@ impl State {
         if self.aggregation.is_stateful() {
             let times = records.iter().map(|record| record.advances_to).chain(operator.stream_time());
             calls.moment.time = times.fold(calls.moment.time, Timestamp::max);
-            // Each event has its own call, so with one seed all would get the same random numbers. This is Knuth's generator.
-            self.seed = self.seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            // Each event has its own call, so with one seed all would get the same random numbers.
+            self.seed = next_seed(self.seed);
             calls.moment.seed = self.seed;
         }
         let outcome = match operator.process(calls, &records) {
             Ok(outcome) => outcome,
             Err(ProcessError::Unavailable(error)) => return Err(ProcessorError::busy(error).into()),
             Err(ProcessError::Record(error)) => {
-                let (key, rejection) =
-                    (records.first().map(|it| it.group), rejection(&self.aggregation, &error, error.to_string()));
+                let key = records.first().map(|it| it.group);
+                let rejection = rejection(&self.aggregation, &error, error.to_string());
                 tally.reject_of_key(merged.last, key, None, &rejection)?;
                 // A record can be skipped, but a backlog cannot.
                 if with_backlog.is_some() {
