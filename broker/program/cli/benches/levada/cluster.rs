@@ -13,7 +13,7 @@ use std::time::Instant;
 
 use nodes::Nodes;
 
-use crate::measuring::turns::in_turns;
+use crate::measuring::turns::{Turns, in_turns};
 use crate::measuring::{is_wanted, median, number, table};
 
 /// Descriptions and flags of `levada bench produce`.
@@ -50,41 +50,38 @@ pub(crate) fn run() {
 /// `levada bench produce` sends idempotent requests to one node, so two thirds of them are for a leader on another node.
 fn produce(turns: u64) {
     let both = [3, 1].map(|count| Nodes::start(count).with_topic(6));
-    let [single, _, batched] = LOADS.map(|(what, flags)| {
+    let [three, one] = in_turns(&LOADS, turns, |(_, flags)| {
         let line = format!("bench produce --acks all --seconds 2 {flags}");
-        let speeds = compare(&both, turns, |nodes| nodes.levada(&line)["records_per_second"].as_f64().expect("a rate"));
-        compare_rates(&format!("three nodes against one, `acks=all`, 1 KiB, {what}"), speeds);
-        speeds
+        both.each_ref().map(|nodes| nodes.levada(&line)["records_per_second"].as_f64().expect("a rate"))
     });
-    compare_rates("three nodes, linger 20 ms against linger 0", [batched[0], single[0]]);
+    for (((what, _), three), one) in LOADS.iter().zip(&three).zip(&one) {
+        compare_rates(&format!("three nodes against one, `acks=all`, 1 KiB, {what}"), three, one);
+    }
+    compare_rates("three nodes, linger 20 ms against linger 0", &three[2], &three[0]);
     for (what, is_at_leader, has_key) in [
         ("at the leader", true, false),
         ("at a follower", false, false),
         ("at the leader, with an idempotency key", true, true),
     ] {
-        compare_p50(what, compare(&both, turns, |nodes| nodes.request_p50_ms(is_at_leader, has_key)));
+        compare_p50(what, &both, turns, |nodes| nodes.request_p50_ms(is_at_leader, has_key));
     }
 }
 
 /// Followers fetch the idle partitions with the same calls as the one that gets the records.
 fn beside_idle(partitions: u64, turns: u64) {
     let both = [3, 1].map(|count| Nodes::start(count).with_topic(partitions));
-    let times = compare(&both, turns, |nodes| nodes.request_p50_ms(true, false));
-    compare_p50(&format!("at the leader, to one of {partitions} partitions"), times);
+    let what = format!("at the leader, to one of {partitions} partitions");
+    compare_p50(&what, &both, turns, |nodes| nodes.request_p50_ms(true, false));
 }
 
-fn compare(both: &[Nodes; 2], turns: u64, measure: impl Fn(&Nodes) -> f64) -> [f64; 2] {
-    let [medians] = in_turns(both, turns, |nodes| [measure(nodes)]);
-    [medians[0], medians[1]]
-}
-
-fn compare_p50(what: &str, [three, one]: [f64; 2]) {
+fn compare_p50(what: &str, both: &[Nodes; 2], turns: u64, measure_ms: impl Fn(&Nodes) -> f64) {
+    let [ms] = in_turns(both, turns, |nodes| [measure_ms(nodes)]);
     let what = format!("three nodes against one, `acks=all`, 1 KiB, p50 of a request {what}");
-    table::row(&what, &format!("{three:.2} ms"), &format!("{one:.2} ms"), three / one);
+    table::row(&what, &format!("{:.2} ms", ms[0]), &format!("{:.2} ms", ms[1]), ms[0].ratio_to(&ms[1]));
 }
 
-fn compare_rates(what: &str, [ours, theirs]: [f64; 2]) {
-    table::row(what, &format!("{ours:.0} records/s"), &format!("{theirs:.0} records/s"), ours / theirs);
+fn compare_rates(what: &str, ours: &Turns, theirs: &Turns) {
+    table::row(what, &format!("{ours:.0} records/s"), &format!("{theirs:.0} records/s"), ours.ratio_to(theirs));
 }
 
 fn failover(turns: u64) {

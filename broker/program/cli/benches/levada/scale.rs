@@ -10,7 +10,8 @@ use reqwest::Method;
 use serde_json::json;
 
 use crate::measuring::broker::Broker;
-use crate::measuring::{median, number, table, temporary_dir};
+use crate::measuring::turns::in_turns;
+use crate::measuring::{number, table, temporary_dir};
 
 /// The small number of topics and of groups.
 const FEW: u64 = 100;
@@ -39,11 +40,9 @@ pub(crate) fn run() {
         ("a page of 50 groups", &of_groups, &groups, list_groups),
         ("the readers of one topic", &of_groups, &groups, list_readers),
     ] {
-        // They take turns, so that a change of the machine's load affects both.
-        let (large, small): (Vec<_>, Vec<_>) = (0..turns).map(|_| (cpu_ms(many, work), cpu_ms(&few, work))).unzip();
-        let [large, small] = [large, small].map(median);
+        let [ms] = in_turns(&[many, &few], turns, |broker| [cpu_ms(broker, work)]);
         let what = format!("CPU time, {beside} against {FEW}: {what}");
-        table::row(&what, &format!("{large:.2} ms"), &format!("{small:.2} ms"), large / small);
+        table::row(&what, &format!("{:.2} ms", ms[0]), &format!("{:.2} ms", ms[1]), ms[0].ratio_to(&ms[1]));
     }
     let brokers = [(&few, &format!("{FEW} topics and {FEW} groups")), (&topics, &of_topics), (&groups, &of_groups)];
     let before = brokers.map(|(broker, _)| broker.server.cpu_seconds());

@@ -20,13 +20,14 @@ type Case = fn(&Setting<'_>);
 
 pub(crate) fn run() {
     let (turns, records) = (number("LEVADA_BENCH_TURNS", 3), number("LEVADA_BENCH_RECORDS", 1_000_000));
-    let all: [(&str, Case); 19] = [
+    let all: [(&str, Case); 20] = [
         ("filter", cases::filter),
         ("tumbling", cases::tumbling),
         ("hopping", cases::hopping),
         ("regroup", cases::regroup),
         ("commit", cases::commit),
         ("single", cases::single),
+        ("demo", cases::demo),
         ("restore", cases::restore),
         ("restore-large", |setting| cases::restore(&Setting { records: 10 * setting.records, turns: 1, ..*setting })),
         ("tasks", cases::tasks),

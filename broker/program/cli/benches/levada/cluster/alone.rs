@@ -12,7 +12,7 @@ use super::LOADS;
 use super::nodes::run_command;
 use crate::measuring::broker::Broker;
 use crate::measuring::process::program;
-use crate::measuring::turns::in_turns;
+use crate::measuring::turns::{Turns, in_turns};
 use crate::measuring::{table, temporary_dir};
 
 /// A build of the program, with its own data directory.
@@ -86,10 +86,10 @@ fn builds() -> Vec<Build> {
         .collect()
 }
 
-fn print(what: &str, medians: &[f64], unit: &str) {
-    let now = format!("{:.1} {unit}", medians[0]);
-    match medians.get(1) {
-        Some(before) => table::row(what, &now, &format!("{before:.1} {unit}"), medians[0] / before),
+fn print(what: &str, builds: &[Turns], unit: &str) {
+    let now = format!("{:.1} {unit}", builds[0]);
+    match builds.get(1) {
+        Some(before) => table::row(what, &now, &format!("{before:.1} {unit}"), builds[0].ratio_to(before)),
         None => table::figure(what, &now),
     }
 }

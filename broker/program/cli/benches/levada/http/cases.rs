@@ -9,7 +9,8 @@ use tokio::net::TcpStream;
 use super::{bare, disk, sockets};
 use crate::measuring::load::{self, Measurement, request};
 use crate::measuring::process::Server;
-use crate::measuring::{median, table};
+use crate::measuring::table;
+use crate::measuring::turns::Turns;
 
 pub(crate) const JSON: (&str, &str) = ("Content-Type", "application/json");
 pub(crate) const BATCH: (&str, &str) = ("Content-Type", "application/vnd.levada.record-batch");
@@ -88,28 +89,24 @@ fn exchange(server: &Server, bytes: &[u8]) -> (Vec<u8>, Range<usize>) {
     })
 }
 
-/// Runs two loads by turns; the median of `figure` on each side, the median of their ratios, and processor time.
+/// Runs two loads by turns. Returns `figure` of each side, their ratio, and the processor time of each side.
 pub(crate) fn by_turns(
     setting: &Setting<'_>,
     mut ours: impl FnMut() -> Measurement,
     mut theirs: impl FnMut() -> Measurement,
     figure: impl Fn(&Measurement) -> f64,
-) -> (f64, f64, f64, [f64; 2]) {
-    medians(&(0..setting.turns).map(|_| (ours(), theirs())).collect::<Vec<_>>(), figure)
+) -> (Turns, Turns, Turns, [Turns; 2]) {
+    compare(&(0..setting.turns).map(|_| [ours(), theirs()]).collect::<Vec<_>>(), figure)
 }
 
 /// What [`by_turns`] returns for these turns.
-pub(crate) fn medians(
-    turns: &[(Measurement, Measurement)],
+pub(crate) fn compare(
+    turns: &[[Measurement; 2]],
     figure: impl Fn(&Measurement) -> f64,
-) -> (f64, f64, f64, [f64; 2]) {
-    let pick = |value: &dyn Fn(&(Measurement, Measurement)) -> f64| median(turns.iter().map(value).collect());
-    (
-        pick(&|(a, _)| figure(a)),
-        pick(&|(_, b)| figure(b)),
-        pick(&|(a, b)| figure(a) / figure(b)),
-        [pick(&|(a, _)| a.server_cpu_us), pick(&|(_, b)| b.server_cpu_us)],
-    )
+) -> (Turns, Turns, Turns, [Turns; 2]) {
+    let [ours, theirs] = [0, 1].map(|side| Turns::of(turns, |turn| figure(&turn[side])));
+    let ratio = ours.ratio_to(&theirs);
+    (ours, theirs, ratio, [0, 1].map(|side| Turns::of(turns, |turn| turn[side].server_cpu_us)))
 }
 
 /// One JSON record a request into `page-cache`, and its latency one by one.
@@ -160,7 +157,8 @@ pub(crate) fn json_one(setting: &Setting<'_>) {
     );
 }
 
-/// A hundred JSON records a request: `page-cache` against the bare server and plain writes, `fsync` against `page-cache`.
+/// A hundred JSON records a request: `page-cache` against two bare servers and plain writes, `fsync` against `page-cache` and
+/// plain writes with syncs.
 pub(crate) fn json_hundred(setting: &Setting<'_>) {
     let levada_dir = setting.fresh("levada");
     let (levada, bare) = (Server::levada(&levada_dir), bare::start(&setting.fresh("bare")));
@@ -168,38 +166,45 @@ pub(crate) fn json_hundred(setting: &Setting<'_>) {
     create(&levada, "sync", 4, "fsync");
     let body = records_json(100);
     let bytes = body.len() as f64;
-    let ours = |topic: &str| [request("POST", &format!("/v1/topics/{topic}/records"), &[JSON], &body)];
-    let theirs = [request("POST", "/json", &[JSON], &body)];
-    let rate = |measured: &Measurement| measured.rate() * bytes / 1e6;
+    let run = |server: &Server, path: &str, connections| {
+        let measured = load::run(server, &[request("POST", path, &[JSON], &body)], connections, setting.duration);
+        [measured.rate() * bytes / 1e6, measured.server_cpu_us]
+    };
     for connections in [1, 16] {
-        let (a, b, ratio, cpu) = by_turns(
-            setting,
-            || load::run(&levada, &ours("cache"), connections, setting.duration),
-            || load::run(&bare, &theirs, connections, setting.duration),
-            rate,
-        );
+        let loads = [(&levada, "/v1/topics/cache/records"), (&bare, "/json"), (&bare, "/stored-json")];
+        let turns: Vec<_> = (0..setting.turns)
+            .map(|_| {
+                let loads = loads.map(|(server, path)| run(server, path, connections));
+                (loads, disk::plain_writes(setting.dir, body.len(), setting.duration, false) / 1e6)
+            })
+            .collect();
+        let [(ours, our_text), (parsed, parsed_text), (stored, stored_text)] = [0, 1, 2].map(|side| {
+            let [rate, cpu] = [0, 1].map(|figure| Turns::of(&turns, |(loads, _)| loads[side][figure]));
+            let text = format!("{rate:.0} MB/s, {cpu:.0} µs CPU");
+            (rate, text)
+        });
+        let plain = Turns::of(&turns, |(_, plain)| *plain);
         let what = format!("100 JSON records of 1 KiB a request, page-cache, {connections} connections");
-        let us = format!("{a:.0} MB/s, {:.0} µs CPU", cpu[0]);
-        table::row(&what, &us, &format!("bare server {b:.0} MB/s, {:.0} µs CPU", cpu[1]), ratio);
-        let plain = median(
-            (0..setting.turns)
-                .map(|_| disk::plain_writes(setting.dir, body.len(), setting.duration, false) / 1e6)
-                .collect(),
-        );
-        table::row("— the same", &us, &format!("plain buffered writes {plain:.0} MB/s"), a / plain);
+        let parsed_text = format!("bare server {parsed_text}");
+        table::row(&what, &our_text, &parsed_text, ours.ratio_to(&parsed));
+        let storing = format!("bare server that also appends the body to a file {stored_text}");
+        table::row("— the same", &our_text, &storing, ours.ratio_to(&stored));
+        table::row("— the same", &our_text, &format!("plain buffered writes {plain:.0} MB/s"), ours.ratio_to(&plain));
+        let what = format!("the bare server if it also appends the body to a file, {connections} connections");
+        table::row(&what, &stored_text, &parsed_text, stored.ratio_to(&parsed));
     }
-    let (a, b, ratio, _) = by_turns(
-        setting,
-        || load::run(&levada, &ours("sync"), 16, setting.duration),
-        || load::run(&levada, &ours("cache"), 16, setting.duration),
-        rate,
-    );
-    let us = format!("{a:.0} MB/s");
-    table::row("the same, fsync, 16 connections", &us, &format!("page-cache {b:.0} MB/s"), ratio);
-    let plain = median(
-        (0..setting.turns).map(|_| disk::plain_writes(setting.dir, body.len(), setting.duration, true) / 1e6).collect(),
-    );
-    table::row("— the same", &us, &format!("plain write + fdatasync {plain:.0} MB/s"), a / plain);
+    let turns: Vec<_> = (0..setting.turns)
+        .map(|_| {
+            let [sync, _] = run(&levada, "/v1/topics/sync/records", 16);
+            let [cache, _] = run(&levada, "/v1/topics/cache/records", 16);
+            [sync, cache, disk::plain_writes(setting.dir, body.len(), setting.duration, true) / 1e6]
+        })
+        .collect();
+    let [sync, cache, plain] = [0, 1, 2].map(|side| Turns::of(&turns, |turn| turn[side]));
+    let us = format!("{sync:.0} MB/s");
+    let what = "100 JSON records of 1 KiB a request, fsync, 16 connections";
+    table::row(what, &us, &format!("page-cache {cache:.0} MB/s"), sync.ratio_to(&cache));
+    table::row("— the same", &us, &format!("plain write + fdatasync {plain:.0} MB/s"), sync.ratio_to(&plain));
 }
 
 /// Record batches in, and out of a warm page cache.
@@ -259,34 +264,35 @@ pub(crate) fn fsync_one(setting: &Setting<'_>) {
     create(&levada, "many", 200, "fsync");
     let body = records_json(1);
     let to = |topic: &str| [request("POST", &format!("/v1/topics/{topic}/records"), &[JSON], &body)];
-    let sync_us = median((0..setting.turns).map(|_| disk::sync_of_zeros_us(setting.dir, 1100, 1000)).collect());
-    let floor = load::run(&bare, &[request("POST", "/json", &[JSON], &body)], 1, setting.duration).percentile_us(50.0);
     let run = |topic: &str, connections| load::run(&levada, &to(topic), connections, setting.duration);
-    let one = run("sync", 1);
-    let p50 = one.percentile_us(50.0);
+    let turns: Vec<_> = (0..setting.turns)
+        .map(|_| {
+            let floor = load::run(&bare, &[request("POST", "/json", &[JSON], &body)], 1, setting.duration);
+            let sync_us = disk::sync_of_zeros_us(setting.dir, 1100, 1000);
+            (sync_us, [floor, run("sync", 1), run("sync", 4), run("sync", 64), run("cache", 64)])
+        })
+        .collect();
+    let sync_us = Turns::of(&turns, |(sync_us, _)| *sync_us);
+    let [floor, p50] = [0, 1].map(|side| Turns::of(&turns, |(_, loads)| loads[side].percentile_us(50.0)));
+    let above = Turns::of(&turns, |(_, [floor, one, ..])| one.percentile_us(50.0) - floor.percentile_us(50.0));
+    let [one, four, many, cache] = [1, 2, 3, 4].map(|side| Turns::of(&turns, |(_, loads)| loads[side].rate()));
     table::row(
         "fsync, one record a request, one connection: p50 less the request's floor",
-        &format!("{p50:.0} - {floor:.0} = {:.0} µs", p50 - floor),
+        &format!("{above:.0} µs (p50 {p50:.0} µs, floor {floor:.0} µs)"),
         &format!("fdatasync of zero-filled bytes {sync_us:.0} µs"),
-        (p50 - floor) / sync_us,
+        above.ratio_to(&sync_us),
     );
-    let four = run("sync", 4);
     table::row(
         "the same, 4 connections",
-        &format!("{:.0} requests/s", four.rate()),
-        &format!("one connection {:.0} requests/s", one.rate()),
-        four.rate() / one.rate(),
+        &format!("{four:.0} requests/s"),
+        &format!("one connection {one:.0} requests/s"),
+        four.ratio_to(&one),
     );
-    let (many, cache) = (run("sync", 64), run("cache", 64));
-    let us = format!("{:.0} requests/s", many.rate());
-    let disk_bound = 1e6 / sync_us;
-    table::row(
-        "the same, 64 connections",
-        &us,
-        &format!("one fdatasync a record {disk_bound:.0}/s"),
-        many.rate() / disk_bound,
-    );
-    table::row("— the same", &us, &format!("page-cache {:.0} requests/s", cache.rate()), many.rate() / cache.rate());
+    let us = format!("{many:.0} requests/s");
+    let disk_bound = sync_us.map(|us| 1e6 / us);
+    let against = format!("one fdatasync a record {disk_bound:.0}/s");
+    table::row("the same, 64 connections", &us, &against, many.ratio_to(&disk_bound));
+    table::row("— the same", &us, &format!("page-cache {cache:.0} requests/s"), many.ratio_to(&cache));
     let targeted: Vec<_> = (0..200)
         .map(|partition| {
             let pinned = body.strip_suffix(b"}]}").expect("our own body");
@@ -295,18 +301,16 @@ pub(crate) fn fsync_one(setting: &Setting<'_>) {
         })
         .collect();
     for connections in [64, 200] {
-        let spread = load::run(&levada, &targeted, connections, setting.duration);
-        let together = run("sync", connections);
+        let turns: Vec<_> = (0..setting.turns)
+            .map(|_| [load::run(&levada, &targeted, connections, setting.duration), run("sync", connections)])
+            .collect();
+        let (spread, together, ratio, _) = compare(&turns, Measurement::rate);
+        let [p50, p99] = [50.0, 99.0].map(|percent| Turns::of(&turns, |[spread, _]| spread.percentile_us(percent)));
         table::row(
             &format!("fsync, one record a request, {connections} connections over as many partitions"),
-            &format!(
-                "{:.0} requests/s, p50 {:.0} µs, p99 {:.0} µs",
-                spread.rate(),
-                spread.percentile_us(50.0),
-                spread.percentile_us(99.0)
-            ),
-            &format!("one partition {:.0} requests/s", together.rate()),
-            spread.rate() / together.rate(),
+            &format!("{spread:.0} requests/s, p50 {p50:.0} µs, p99 {p99:.0} µs"),
+            &format!("one partition {together:.0} requests/s"),
+            ratio,
         );
     }
 }
@@ -406,21 +410,16 @@ pub(crate) fn ws_push(setting: &Setting<'_>) {
         let turns: Vec<_> = (0..setting.turns)
             .map(|_| {
                 let ours = sockets::push(&levada, "/v1/ws", &begin, subscribers, setting.duration);
-                (ours, sockets::push(&bare, "/ws", &message, subscribers, setting.duration))
+                [ours, sockets::push(&bare, "/ws", &message, subscribers, setting.duration)]
             })
             .collect();
-        let pick = |value: &dyn Fn(&(sockets::PushMeasurement, sockets::PushMeasurement)) -> f64| {
-            median(turns.iter().map(value).collect())
-        };
+        let rates = [0, 1].map(|side| Turns::of(&turns, |turn| turn[side].megabytes_a_second));
+        let cpu = [0, 1].map(|side| Turns::of(&turns, |turn| turn[side].server_cpu_us));
         table::row(
             &format!("WebSocket push of 1 KiB records, {subscribers} subscribers"),
-            &format!("{:.0} MB/s, {:.0} µs CPU a MB", pick(&|t| t.0.megabytes_a_second), pick(&|t| t.0.server_cpu_us)),
-            &format!(
-                "bare axum WebSocket from memory {:.0} MB/s, {:.0} µs CPU a MB",
-                pick(&|t| t.1.megabytes_a_second),
-                pick(&|t| t.1.server_cpu_us)
-            ),
-            pick(&|t| t.0.megabytes_a_second / t.1.megabytes_a_second),
+            &format!("{:.0} MB/s, {:.0} µs CPU a MB", rates[0], cpu[0]),
+            &format!("bare axum WebSocket from memory {:.0} MB/s, {:.0} µs CPU a MB", rates[1], cpu[1]),
+            rates[0].ratio_to(&rates[1]),
         );
     }
 }

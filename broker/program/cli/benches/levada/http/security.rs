@@ -5,7 +5,7 @@ use std::sync::Arc;
 use levada_tls::testing::TestAuthority;
 use serde_json::{Value, json};
 
-use super::cases::{JSON, Setting, ask, create, medians, records_json};
+use super::cases::{JSON, Setting, ask, compare, create, records_json};
 use crate::measuring::load::{self, Measurement, request};
 use crate::measuring::process::{Server, program};
 use crate::measuring::table;
@@ -28,21 +28,21 @@ pub(crate) fn token(setting: &Setting<'_>) {
     let bearer = format!("Bearer {}", created["token"].as_str().expect("a token"));
     let with = request("POST", RECORDS, &[JSON, ("Authorization", &bearer)], &records_json(1));
     let without = request("POST", RECORDS, &[JSON], &records_json(1));
-    let compare = |secured: &Server, principals: &str| {
+    let measure = |secured: &Server, principals: &str| {
         let loads = [(secured, &*with), (&open, &*without)];
-        let turns = (0..setting.turns).map(|_| load::alternate(loads, CONNECTIONS, setting.duration).into());
+        let turns = (0..setting.turns).map(|_| load::alternate(loads, CONNECTIONS, setting.duration));
         let what = format!("one JSON record a request with a token, {principals}");
         print_cpu_time(&what, "no login", &turns.collect::<Vec<_>>());
     };
     post(&secured, &operator, "/v1/grants", &json!({ "grants": [grant(0)] }));
-    compare(&secured, "one principal");
+    measure(&secured, "one principal");
     for first in (0..PRINCIPALS).step_by(GRANTS) {
         let grants: Vec<_> = (first..first + GRANTS).map(grant).collect();
         post(&secured, &operator, "/v1/grants", &json!({ "grants": grants }));
     }
-    compare(&secured, &format!("{PRINCIPALS} principals that were just created"));
+    measure(&secured, &format!("{PRINCIPALS} principals that were just created"));
     secured.stop();
-    compare(&Server::levada(&dir), &format!("{PRINCIPALS} principals after a restart"));
+    measure(&Server::levada(&dir), &format!("{PRINCIPALS} principals after a restart"));
 }
 
 /// Writes and reads with TLS and without, at one broker.
@@ -62,14 +62,14 @@ pub(crate) fn tls(setting: &Setting<'_>) {
     ] {
         let turns = (0..setting.turns).map(|_| {
             let ours = load::run_over_tls(&server, &authority, &request, CONNECTIONS, setting.duration);
-            (ours, load::run(&server, std::slice::from_ref(&request), CONNECTIONS, setting.duration))
+            [ours, load::run(&server, std::slice::from_ref(&request), CONNECTIONS, setting.duration)]
         });
         print_cpu_time(&format!("{what} over TLS"), "plain", &turns.collect::<Vec<_>>());
     }
 }
 
-fn print_cpu_time(what: &str, against: &str, turns: &[(Measurement, Measurement)]) {
-    let (ours, theirs, ratio, _) = medians(turns, |measured| measured.server_cpu_us);
+fn print_cpu_time(what: &str, against: &str, turns: &[[Measurement; 2]]) {
+    let (ours, theirs, ratio, _) = compare(turns, |measured| measured.server_cpu_us);
     table::row(&format!("{what}: CPU time"), &format!("{ours:.1} µs"), &format!("{against} {theirs:.1} µs"), ratio);
 }
 

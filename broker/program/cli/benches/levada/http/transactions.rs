@@ -8,7 +8,8 @@ use super::cases::{JSON, Setting, ask, by_turns, create};
 use super::disk;
 use crate::measuring::load::{self, Measurement, Script, request};
 use crate::measuring::process::Server;
-use crate::measuring::{median, table};
+use crate::measuring::table;
+use crate::measuring::turns::Turns;
 
 /// Bytes of a record's value, about.
 const VALUE_BYTES: usize = 1024;
@@ -197,14 +198,13 @@ pub(crate) fn commit(setting: &Setting<'_>) {
         })
         .collect();
     for percent in [50_u32, 99] {
-        let commits = turns.iter().map(|(measured, _)| measured.percentile_us(f64::from(percent)));
-        let syncs = turns.iter().map(|(_, all)| all[(all.len() - 1) * percent as usize / 100]);
-        let ratios = commits.clone().zip(syncs.clone()).map(|(commit, sync)| commit / sync);
+        let commits = Turns::of(&turns, |(measured, _)| measured.percentile_us(f64::from(percent)));
+        let syncs = Turns::of(&turns, |(_, all)| all[(all.len() - 1) * percent as usize / 100]);
         table::row(
             &format!("commit of a transaction with one record, fsync, one producer: p{percent}"),
-            &format!("{:.0} µs", median(commits.collect())),
-            &format!("fdatasync of zero-filled bytes {:.0} µs", median(syncs.collect())),
-            median(ratios.collect()),
+            &format!("{commits:.0} µs"),
+            &format!("fdatasync of zero-filled bytes {syncs:.0} µs"),
+            commits.ratio_to(&syncs),
         );
     }
 }

@@ -6,12 +6,13 @@ use levada_client::{AcksWord, Client, NewRecord};
 use tokio::runtime::Runtime;
 
 use super::broker::Broker;
-use super::median;
+use super::table;
+use super::turns::Turns;
 
 /// Latencies in milliseconds.
 pub(crate) struct Percentiles {
     p50: f64,
-    pub(crate) p99: f64,
+    p99: f64,
 }
 
 impl Percentiles {
@@ -19,18 +20,20 @@ impl Percentiles {
         times_ms.sort_by(f64::total_cmp);
         Self { p50: times_ms[times_ms.len() / 2], p99: times_ms[times_ms.len() * 99 / 100] }
     }
-
-    /// The median of each percentile, so that one stall of the machine does not decide a comparison.
-    pub(crate) fn of_turns(turns: &[Self]) -> Self {
-        let (p50, p99) = turns.iter().map(|turn| (turn.p50, turn.p99)).unzip();
-        Self { p50: median(p50), p99: median(p99) }
-    }
 }
 
 impl std::fmt::Display for Percentiles {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "p50 {:.2} ms, p99 {:.2} ms", self.p50, self.p99)
     }
+}
+
+/// Prints the median of each percentile, so that one stall of the machine does not decide. The ratio is that of p99.
+pub(crate) fn print_comparison(what: &str, ours: &[Percentiles], baseline: &str, theirs: &[Percentiles]) {
+    let p99 = [ours, theirs].map(|turns| Turns::of(turns, |turn| turn.p99));
+    let p50 = [ours, theirs].map(|turns| Turns::of(turns, |turn| turn.p50));
+    let [ours, theirs] = [0, 1].map(|side| format!("p50 {:.2} ms, p99 {:.2} ms", p50[side], p99[side]));
+    table::row(what, &ours, &format!("{baseline} {theirs}"), p99[0].ratio_to(&p99[1]));
 }
 
 pub(crate) fn connect(broker: &Broker) -> (Runtime, Client) {

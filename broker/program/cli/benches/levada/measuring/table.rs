@@ -2,6 +2,8 @@
 
 use std::io::Write;
 
+use super::turns::Turns;
+
 fn line(text: &str) {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{text}").expect("standard output takes it");
@@ -9,16 +11,16 @@ fn line(text: &str) {
 
 /// Prints the head of the table.
 pub(crate) fn head() {
-    line("| what | Levada | against | ratio |");
-    line("|---|---|---|---|");
+    line("| what | Levada | against | ratio | lowest to highest turn |");
+    line("|---|---|---|---|---|");
 }
 
-/// Prints a comparison.
-pub(crate) fn row(what: &str, ours: &str, theirs: &str, ratio: f64) {
-    line(&format!("| {what} | {ours} | {theirs} | {ratio:.2} |"));
+/// Prints a comparison. Its figure is the median of the ratios of all turns.
+pub(crate) fn row(what: &str, ours: &str, theirs: &str, ratio: Turns) {
+    line(&format!("| {what} | {ours} | {theirs} | {ratio:.2} | {} |", ratio.spread(2)));
 }
 
 /// Prints a figure without a baseline.
 pub(crate) fn figure(what: &str, ours: &str) {
-    line(&format!("| {what} | {ours} | | |"));
+    line(&format!("| {what} | {ours} | | | |"));
 }

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::records;
 use crate::measuring::broker::Broker;
 use crate::measuring::load::{self, Measurement};
+use crate::measuring::turns::Turns;
 use crate::measuring::{median, table, thread_cpu_ns};
 
 const JSON: (&str, &str) = ("Content-Type", "application/json");
@@ -62,23 +63,16 @@ pub(crate) fn partitioner(setting: &Setting<'_>) {
         create(&broker, &ours, PARTITIONS, json!({ "durability": durability, "partitioner": "module:keys" }));
         for connections in [1, 16] {
             let run = |topic: &str| load::run(&broker.server, &request(topic), connections, setting.duration);
-            let turns: Vec<_> = (0..setting.turns).map(|_| (run(&ours), run(&theirs))).collect();
-            let pick = |value: &dyn Fn(&(Measurement, Measurement)) -> f64| median(turns.iter().map(value).collect());
+            let turns: Vec<_> = (0..setting.turns).map(|_| [run(&ours), run(&theirs)]).collect();
+            let rates = [0, 1].map(|side| Turns::of(&turns, |turn| turn[side].rate() * 100.0));
+            let cpu = [0, 1].map(|side| Turns::of(&turns, |turn| turn[side].server_cpu_us));
             table::row(
                 &format!(
                     "100 JSON records of 100 B a request, placed by a module, {durability}, {connections} connections"
                 ),
-                &format!(
-                    "{:.0} records/s, {:.0} µs CPU",
-                    pick(&|it| it.0.rate()) * 100.0,
-                    pick(&|it| it.0.server_cpu_us)
-                ),
-                &format!(
-                    "murmur2 {:.0} records/s, {:.0} µs CPU",
-                    pick(&|it| it.1.rate()) * 100.0,
-                    pick(&|it| it.1.server_cpu_us)
-                ),
-                pick(&|it| it.0.rate() / it.1.rate()),
+                &format!("{:.0} records/s, {:.0} µs CPU", rates[0], cpu[0]),
+                &format!("murmur2 {:.0} records/s, {:.0} µs CPU", rates[1], cpu[1]),
+                rates[0].ratio_to(&rates[1]),
             );
         }
         let fallbacks = &broker.get("/v1/modules/keys/stats")["fallbacks"];
@@ -108,12 +102,14 @@ pub(crate) fn topic_to_topic(setting: &Setting<'_>) {
             create(&broker, &sink, 1, json!({ "durability": "page-cache" }));
             turns.push((carry(&broker, guarantee, &sink, (values.len(), passing)), native()));
         }
-        let pick = |value: &dyn Fn(&(Throughput, f64)) -> f64| median(turns.iter().map(value).collect());
+        let cpu = Turns::of(&turns, |(carried, _)| carried.a_cpu_second);
+        let wall = Turns::of(&turns, |(carried, _)| carried.a_second);
+        let native = Turns::of(&turns, |(_, native)| *native);
         table::row(
             &format!("JSON filter from topic to topic, 100 B, {guarantee}, one partition, records per second of CPU"),
-            &format!("{:.0}/s ({:.0}/s of wall time)", pick(&|it| it.0.a_cpu_second), pick(&|it| it.0.a_second)),
-            &format!("native closure in memory {:.0}/s", pick(&|it| it.1)),
-            pick(&|it| it.0.a_cpu_second / it.1),
+            &format!("{cpu:.0}/s ({wall:.0}/s of wall time)"),
+            &format!("native closure in memory {native:.0}/s"),
+            cpu.ratio_to(&native),
         );
     }
 }
@@ -188,13 +184,13 @@ pub(crate) fn start(setting: &Setting<'_>) {
     }
     broker.server.stop();
     Broker::start(&without, &[]).server.stop();
-    let turns: Vec<_> = (0..setting.turns.max(5)).map(|_| (start_time_ms(&with), start_time_ms(&without))).collect();
-    let (a, b) = (median(turns.iter().map(|it| it.0).collect()), median(turns.iter().map(|it| it.1).collect()));
+    let turns: Vec<_> = (0..setting.turns.max(5)).map(|_| [start_time_ms(&with), start_time_ms(&without)]).collect();
+    let [a, b] = [0, 1].map(|side| Turns::of(&turns, |turn| turn[side]));
     table::row(
         &format!("start to readyz with {MODULES} known modules of {} KiB", EVERYTHING.len() / 1024),
         &format!("{a:.1} ms"),
         &format!("without any {b:.1} ms"),
-        a / b,
+        a.ratio_to(&b),
     );
 }
 
@@ -204,9 +200,6 @@ fn start_time_ms(dir: &Path) -> f64 {
     server.stop();
     seconds * 1e3
 }
-
-/// A load beside a hostile one, how many requests of that one were answered, and the load alone.
-type Turn = ((Measurement, u64), Measurement);
 
 /// What a module that never ends costs the producers of another topic.
 pub(crate) fn neighbours(setting: &Setting<'_>) {
@@ -219,24 +212,24 @@ pub(crate) fn neighbours(setting: &Setting<'_>) {
         create(&broker, &calm, 1, json!({ "durability": durability }));
         let request = [load::request("POST", &format!("/v1/topics/{calm}/records"), &[JSON], &body)];
         let run = || load::run(&broker.server, &request, 4, setting.duration);
-        let turns: Vec<Turn> = (0..setting.turns).map(|_| (beside(&broker, &body, run), run())).collect();
-        let pick = |value: &dyn Fn(&Turn) -> f64| median(turns.iter().map(value).collect());
-        let ours = |percent| pick(&|it: &Turn| it.0.0.percentile_us(percent));
-        let theirs = |percent| pick(&|it: &Turn| it.1.percentile_us(percent));
+        let turns = (0..setting.turns).map(|_| (beside(&broker, &body, run), run()));
+        let ((ours, refused), alone): ((Vec<_>, Vec<_>), Vec<_>) = turns.collect();
+        let p50 = [&ours, &alone].map(|turns| Turns::of(turns, |turn| turn.percentile_us(50.0)));
         table::row(
             &format!(
                 "one record a request, 4 connections, {durability}, beside 8 producers of a topic whose validator never ends ({:.0} of their requests refused)",
-                pick(&|it| it.0.1 as f64)
+                Turns::of(&refused, |count| *count as f64)
             ),
-            &latency_text(ours(50.0), ours(99.0), pick(&|it| it.0.0.rate())),
-            &format!("alone {}", latency_text(theirs(50.0), theirs(99.0), pick(&|it| it.1.rate()))),
-            pick(&|it| it.0.0.percentile_us(50.0) / it.1.percentile_us(50.0)),
+            &latency_text(&ours),
+            &format!("alone {}", latency_text(&alone)),
+            p50[0].ratio_to(&p50[1]),
         );
     }
 }
 
-fn latency_text(p50: f64, p99: f64, rate: f64) -> String {
-    format!("p50 {p50:.0} µs, p99 {p99:.0} µs, {rate:.0} requests/s")
+fn latency_text(turns: &[Measurement]) -> String {
+    let [p50, p99] = [50.0, 99.0].map(|percent| Turns::of(turns, |turn| turn.percentile_us(percent)));
+    format!("p50 {p50:.0} µs, p99 {p99:.0} µs, {:.0} requests/s", Turns::of(turns, Measurement::rate))
 }
 
 /// Runs a load beside producers whose module never ends; how many of their requests were answered meanwhile.

@@ -13,8 +13,7 @@ use super::cases::COLD_RECORDS;
 use super::cores::{use_idle_cores, without_halts};
 use super::node::{BATCH_RECORDS, BATCHES, Node, Site, pause, random_batches};
 use super::reader::Reader;
-use crate::measuring::latency::{Percentiles, connect, produce, to_ms};
-use crate::measuring::table;
+use crate::measuring::latency::{Percentiles, connect, print_comparison, produce, to_ms};
 
 /// The bulk load fills two objects in this time.
 const TURN: Duration = Duration::from_millis(6_500);
@@ -42,10 +41,10 @@ pub(crate) fn produce_latency(durability: &str, turns: u64) {
     }
     let (after, seconds) = (sites[0].traffic(), turns as f64 * TURN.as_secs_f64());
     let [uploads, replay] = [0, 1].map(|way| (after[way] - before[way]) as f64 / 1e6 / seconds);
-    let [with, without] = subjects.map(|subject| Percentiles::of_turns(&subject.turns));
+    let [with, without] = subjects.map(|subject| subject.turns);
     let what =
         format!("produce, {durability}, beside uploads of {uploads:.0} MB/s and a cold replay of {replay:.0} MB/s");
-    table::row(&what, &with.to_string(), &format!("without a store {without}"), with.p99 / without.p99);
+    print_comparison(&what, &with, "without a store", &without);
 }
 
 impl Subject {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::node::{BATCHES, Node, QUICK_MAINTENANCE, Site};
 use super::reader::Reader;
-use crate::measuring::turns::in_turns;
+use crate::measuring::turns::{Turns, in_turns};
 use crate::measuring::{median, orders, table};
 
 /// More than the cache has, so that a reader who begins again finds nothing there.
@@ -113,7 +113,12 @@ pub(crate) fn many_partitions(turns: u64) {
         times_ms
     });
     for (what, ms) in ["start with these", "… until the first record is acknowledged"].iter().zip(times) {
-        table::row(what, &format!("{:.1} ms", ms[0]), &format!("without a store {:.1} ms", ms[1]), ms[0] / ms[1]);
+        table::row(
+            what,
+            &format!("{:.1} ms", ms[0]),
+            &format!("without a store {:.1} ms", ms[1]),
+            ms[0].ratio_to(&ms[1]),
+        );
     }
 }
 
@@ -130,7 +135,7 @@ fn measure_peak(site: &Site, what: &str, budget_bytes: usize, work: &dyn Fn(&Nod
     work(&node);
     let (peak_mib, budget_mib) = ((node.0.server.memory_kib("VmHWM:") - idle_kib) / 1024, budget_bytes >> 20);
     let (what, budget) = (format!("peak memory above idle, {what}"), format!("budget {budget_mib} MiB"));
-    table::row(&what, &format!("{peak_mib} MiB"), &budget, peak_mib as f64 / budget_mib as f64);
+    table::row(&what, &format!("{peak_mib} MiB"), &budget, Turns::single(peak_mib as f64 / budget_mib as f64));
     node.stop();
 }
 

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::measuring::broker::Broker;
 use crate::measuring::orders::{self, Count, KeyField};
+use crate::measuring::turns::{Turns, in_turns};
 use crate::measuring::{median, table, thread_cpu_ns};
 
 pub(crate) const PROCESSOR: &str = "/v1/processors/p";
@@ -40,42 +41,65 @@ pub(crate) struct Loaded {
     pub(crate) turns: u64,
 }
 
+/// A processor, and the plain loop that does the same work.
+pub(super) struct Workload<'a> {
+    what: &'a str,
+    document: Value,
+    count_rows: PlainLoop<'a>,
+}
+
+/// Returns the number of rows for these values.
+type PlainLoop<'a> = Box<dyn Fn(&[String]) -> u64 + 'a>;
+
+/// Records for each second of the broker's CPU time, and of wall time.
+pub(super) struct Rates {
+    cpu: Turns,
+    wall: Turns,
+}
+
 /// A filter that passes half of the records, without and with event time from the value.
 pub(crate) fn filter(setting: &Setting<'_>) {
-    let loaded = Loaded::new(setting);
-    let mut document = json!({ "steps": [{ "filter": { "json": "/amount", "greater": 499 } }] });
-    let plain = loaded.rate("filter", &document, orders::filter);
-    document["timestamp"] = json!({ "json": "/time" });
-    let timed = loaded.rate("filter with `timestamp`", &document, orders::filter);
-    ratio("CPU time with `timestamp` to that without", plain / timed);
+    let plain = json!({ "steps": [{ "filter": { "json": "/amount", "greater": 499 } }] });
+    let mut timed = plain.clone();
+    timed["timestamp"] = json!({ "json": "/time" });
+    let [plain, timed] = Loaded::new(setting).measure([
+        Workload::new("filter", plain, orders::filter),
+        Workload::new("filter with `timestamp`", timed, orders::filter),
+    ]);
+    print_ratio("CPU time with `timestamp` to that without", &plain, &timed);
 }
 
 /// A count with a row for each record, built in and as a module.
 pub(crate) fn tumbling(setting: &Setting<'_>) {
     let loaded = Loaded::new(setting);
-    let native = loaded.count("tumbling count, 10,000 keys, every change", TUMBLING);
     loaded.broker.module("count", levada_examples::example("record-count").expect("an example").wasm);
     let mut document = counting(TUMBLING);
     document["aggregate"] = json!({ "module": "count" });
-    let module = loaded.rate("the same with a Wasm aggregator", &document, |values| TUMBLING.fold(values));
-    ratio("rate of the Wasm aggregator to the built-in one", module / native);
+    let [native, module] = loaded.measure([
+        Workload::count("tumbling count, 10,000 keys, every change", TUMBLING),
+        Workload::new("the same with a Wasm aggregator", document, |values| TUMBLING.fold(values)),
+    ]);
+    print_ratio("rate of the Wasm aggregator to the built-in one", &module, &native);
 }
 
 /// Records that are in 2 and in 60 windows.
 pub(crate) fn hopping(setting: &Setting<'_>) {
-    let loaded = Loaded::new(setting);
     let finals = Count { is_final: true, ..HOPPING };
-    let two = loaded.count("hopping 10 s / 5 s, 100 keys, final rows", Count { size_ms: 10_000, ..finals });
-    let sixty = loaded.count("hopping 5 min / 5 s, final rows", finals);
-    ratio("CPU time with 60 windows a record to that with 2", two / sixty);
-    drop(loaded);
+    let [two, sixty] = Loaded::new(setting).measure([
+        Workload::count("hopping 10 s / 5 s, 100 keys, final rows", Count { size_ms: 10_000, ..finals }),
+        Workload::count("hopping 5 min / 5 s, final rows", finals),
+    ]);
+    print_ratio("CPU time with 60 windows a record to that with 2", &two, &sixty);
     let fewer = Loaded::new(&Setting { dir: &setting.dir.join("changes"), records: setting.records / 25, ..*setting });
-    fewer.count("hopping 5 min / 5 s, every change (60 rows a record)", HOPPING);
+    fewer.measure([Workload::count("hopping 5 min / 5 s, every change (60 rows a record)", HOPPING)]);
 }
 
-/// A count whose records change their partition. Wall time shows how many cores it uses.
+/// A count whose records change their partition, and the number of cores that it uses.
 pub(crate) fn regroup(setting: &Setting<'_>) {
-    Loaded::keyed(setting.dir, setting, 4).count("tumbling count, regrouped from 4 partitions", TUMBLING);
+    let count = Workload::count("tumbling count, regrouped from 4 partitions", TUMBLING);
+    let [Rates { cpu, wall }] = Loaded::keyed(setting.dir, setting, 4).measure([count]);
+    let ours = format!("{wall:.0}/s of wall time ({})", wall.spread(0));
+    table::row("… its cores: CPU time to wall time", &ours, &format!("{cpu:.0}/s of CPU time"), wall.ratio_to(&cpu));
 }
 
 /// One record at a time through an idle count that regroups: from its request until its row can be read.
@@ -108,6 +132,26 @@ pub(crate) fn single(setting: &Setting<'_>) {
     let figure =
         format!("its row after {ms:.1} ms and {until_row} syncs, its own included; {all} with the release of its time");
     table::figure("a single record through a regrouped count", &figure);
+}
+
+/// The syncs of `levada serve --demo` without a client, after its processors have caught up with the feed.
+#[expect(clippy::disallowed_methods, reason = "the demo runs alone while the bench sleeps")]
+pub(crate) fn demo(setting: &Setting<'_>) {
+    const PROCESSORS: usize = 5;
+    const TURN: Duration = Duration::from_secs(10);
+    // The demo would listen on Kafka's usual port.
+    let broker = Broker::start(setting.dir, &["--demo", "--kafka-listen=127.0.0.1:0"]);
+    let begun = Instant::now();
+    while count_caught_up(&broker) < PROCESSORS {
+        assert!(begun.elapsed() < WAIT_MAX, "the demo is stuck: {}", broker.get("/v1/processors"));
+        thread::sleep(Duration::from_millis(130));
+    }
+    let [rates] = in_turns(&[broker], setting.turns, |broker| {
+        let (before, begun) = (syncs(broker), Instant::now());
+        thread::sleep(TURN);
+        [(syncs(broker) - before) / begun.elapsed().as_secs_f64()]
+    });
+    table::figure("syncs of the idle demo", &format!("{:.1} a second ({})", rates[0], rates[0].spread(1)));
 }
 
 /// The duration of commits, from the broker's own histogram.
@@ -172,7 +216,7 @@ pub(crate) fn tasks(setting: &Setting<'_>) {
         let mut document = counting(TUMBLING);
         document["group_by"] = json!("key");
         let what = format!("tumbling count by key, number of tasks {partitions}, with their creation");
-        Loaded { turns: 1, ..loaded }.rate(&what, &document, |values| TUMBLING.fold(values));
+        Loaded { turns: 1, ..loaded }.measure([Workload::new(&what, document, |values| TUMBLING.fold(values))]);
     }
 }
 
@@ -194,33 +238,43 @@ impl Loaded {
         Self { broker, values, partitions, turns: setting.turns }
     }
 
-    fn count(&self, what: &str, count: Count) -> f64 {
-        self.rate(what, &counting(count), |values| count.fold(values))
+    /// Runs all processors and their plain loops by turns, and prints a row for each processor.
+    pub(super) fn measure<const N: usize>(&self, workloads: [Workload<'_>; N]) -> [Rates; N] {
+        let [cpu, wall, looped] = in_turns(&workloads, self.turns, |workload| self.take_turn(workload));
+        std::array::from_fn(|index| {
+            let [cpu, wall, looped] = [&cpu[index], &wall[index], &looped[index]];
+            let ours = format!("{cpu:.0}/s ({wall:.0}/s of wall time)");
+            table::row(workloads[index].what, &ours, &format!("plain loop {looped:.0}/s"), cpu.ratio_to(looped));
+            Rates { cpu: cpu.clone(), wall: wall.clone() }
+        })
     }
 
-    /// Runs a processor and a plain loop by turns, and prints a row. Returns the rate of the processor.
-    pub(super) fn rate(&self, what: &str, document: &Value, plain: impl Fn(&[String]) -> u64) -> f64 {
+    /// Returns the processor's rates for CPU time and for wall time, and the rate of the loop.
+    fn take_turn(&self, Workload { what, document, count_rows }: &Workload<'_>) -> [f64; 3] {
         let Self { broker, values, .. } = self;
-        let (mut cpu, mut wall, mut looped) = (Vec::new(), Vec::new(), Vec::new());
-        for _ in 0..self.turns {
-            let begun_ns = thread_cpu_ns();
-            let rows = plain(values);
-            looped.push((thread_cpu_ns() - begun_ns) / 1e9);
+        let begun_ns = thread_cpu_ns();
+        let rows = count_rows(values);
+        let looped = (thread_cpu_ns() - begun_ns) / 1e9;
 
-            create(broker, "out", self.partitions);
-            let (begun, cpu_before) = (Instant::now(), broker.server.cpu_seconds());
-            put(broker, document.clone());
-            wait_for(broker, "records_in", values.len() as u64);
-            let processor = wait_for(broker, "records_out", rows);
-            cpu.push(broker.server.cpu_seconds() - cpu_before);
-            wall.push(begun.elapsed().as_secs_f64());
-            assert_eq!(total(&processor, "records_out"), rows, "{what}: the loop and the processor agree");
-            delete_processor_and_sink(broker);
-        }
-        let [cpu, wall, looped] = [cpu, wall, looped].map(|seconds| values.len() as f64 / median(seconds));
-        let ours = format!("{cpu:.0}/s ({wall:.0}/s of wall time)");
-        table::row(what, &ours, &format!("plain loop {looped:.0}/s"), cpu / looped);
-        cpu
+        create(broker, "out", self.partitions);
+        let (begun, cpu_before) = (Instant::now(), broker.server.cpu_seconds());
+        put(broker, document.clone());
+        wait_for(broker, "records_in", values.len() as u64);
+        let processor = wait_for(broker, "records_out", rows);
+        let seconds = [broker.server.cpu_seconds() - cpu_before, begun.elapsed().as_secs_f64(), looped];
+        assert_eq!(total(&processor, "records_out"), rows, "{what}: the loop and the processor agree");
+        delete_processor_and_sink(broker);
+        seconds.map(|seconds| values.len() as f64 / seconds)
+    }
+}
+
+impl<'a> Workload<'a> {
+    pub(super) fn new(what: &'a str, document: Value, count_rows: impl Fn(&[String]) -> u64 + 'a) -> Self {
+        Self { what, document, count_rows: Box::new(count_rows) }
+    }
+
+    fn count(what: &'a str, count: Count) -> Self {
+        Self::new(what, counting(count), move |values| count.fold(values))
     }
 }
 
@@ -298,6 +352,18 @@ pub(crate) fn wait_until(broker: &Broker, is_done: impl Fn(&Value) -> bool) -> V
     }
 }
 
+/// The processors that run, have read records, and have little lag.
+fn count_caught_up(broker: &Broker) -> usize {
+    /// The feed never stops, so some task almost always has a lag.
+    const LAG_MAX: u64 = 10;
+    let list = broker.get("/v1/processors");
+    let names = list["processors"].as_array().expect("processors").iter().filter_map(|it| it["name"].as_str());
+    names
+        .map(|name| broker.get(&format!("/v1/processors/{name}")))
+        .filter(|it| it["state"] == "running" && total(it, "records_in") > 0 && total(it, "lag") <= LAG_MAX)
+        .count()
+}
+
 fn syncs(broker: &Broker) -> f64 {
     let metrics = broker.text(Method::GET, "/metrics", "", Vec::new());
     metrics.lines().find_map(|line| line.strip_prefix("levada_syncs_total ")?.parse().ok()).expect("the metric")
@@ -307,6 +373,7 @@ pub(crate) fn total(processor: &Value, field: &str) -> u64 {
     processor["tasks"].as_array().expect("tasks").iter().filter_map(|task| task[field].as_u64()).sum()
 }
 
-pub(super) fn ratio(what: &str, ratio: f64) {
-    table::row(what, "", "", ratio);
+/// Prints the ratio of two rates for CPU time.
+pub(super) fn print_ratio(what: &str, ours: &Rates, baseline: &Rates) {
+    table::row(what, "", "", ours.cpu.ratio_to(&baseline.cpu));
 }

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use super::cases::{Loaded, Setting, TUMBLING, counting, ratio};
+use super::cases::{Loaded, Setting, TUMBLING, Workload, counting, print_ratio};
 use crate::measuring::orders;
 use crate::measuring::process::program;
 
@@ -74,17 +74,20 @@ pub(super) fn stateful(setting: &Setting<'_>) {
     }
     let mut count = counting(TUMBLING);
     count["aggregate"] = json!({ "module": "record-count" });
-    let count = loaded.rate("tumbling count with a Wasm aggregator", &count, |values| TUMBLING.fold(values));
-    let mut alert = json!({
+    let many = json!({
         "timestamp": { "json": "/time" },
         "group_by": { "json": "/customer" },
         "stateful": { "module": "silence-alert", "config": { "after_ms": SILENCE_MS } },
     });
-    let many = loaded.rate("silence-alert, 10,000 keys", &alert, alerts);
-    ratio("rate of silence-alert to the count", many / count);
-    alert["group_by"] = json!({ "json": [] });
-    let one = loaded.rate("silence-alert, one key", &alert, |values| orders::silences(values, u64::MAX).ended);
-    ratio("rate with one key to that with 10,000", one / many);
+    let mut one = many.clone();
+    one["group_by"] = json!({ "json": [] });
+    let [count, many, one] = loaded.measure([
+        Workload::new("tumbling count with a Wasm aggregator", count, |values| TUMBLING.fold(values)),
+        Workload::new("silence-alert, 10,000 keys", many, alerts),
+        Workload::new("silence-alert, one key", one, |values| orders::silences(values, u64::MAX).ended),
+    ]);
+    print_ratio("rate of silence-alert to the count", &many, &count);
+    print_ratio("rate with one key to that with 10,000", &one, &many);
 }
 
 /// Modules in the languages that have an interpreter, against the template of a transform in the same language.
@@ -103,15 +106,22 @@ pub(super) fn scripts(setting: &Setting<'_>) {
             name
         });
         let steps = json!({ "steps": [{ "transform": { "module": transform, "config": { "at_least": 500 } } }] });
-        let baseline = loaded.rate(&transform, &steps, orders::filter);
-        for name in [sum, template] {
-            let document = json!({ "aggregate": { "module": name } });
-            let rate = loaded.rate(&name, &document, |values| orders::totals(values).values().map(|it| it.0).sum());
-            ratio("its rate to that of the transform", rate / baseline);
+        let stateful = json!({ "stateful": { "module": alert, "config": { "after_ms": SILENCE_MS } } });
+        let [baseline, others @ ..] = loaded.measure([
+            Workload::new(&transform, steps, orders::filter),
+            Workload::new(&sum, json!({ "aggregate": { "module": sum } }), changes),
+            Workload::new(&template, json!({ "aggregate": { "module": template } }), changes),
+            Workload::new(&alert, stateful, alerts),
+        ]);
+        for (name, rates) in [sum, template, alert].iter().zip(&others) {
+            print_ratio(&format!("rate of {name} to that of the transform"), rates, &baseline);
         }
-        let document = json!({ "stateful": { "module": alert, "config": { "after_ms": SILENCE_MS } } });
-        ratio("its rate to that of the transform", loaded.rate(&alert, &document, alerts) / baseline);
     }
+}
+
+/// The number of rows that an aggregator emits.
+fn changes(values: &[String]) -> u64 {
+    orders::totals(values).values().map(|it| it.0).sum()
 }
 
 /// The number of records that `silence-alert` emits.

@@ -10,6 +10,7 @@ use super::cases::{self, Loaded, REQUEST_RECORDS, Setting};
 use crate::measuring::broker::Broker;
 use crate::measuring::latency::Percentiles;
 use crate::measuring::orders::{self, CUSTOMERS};
+use crate::measuring::turns::Turns;
 use crate::measuring::{median, table, thread_cpu_ns};
 
 const FIELDS: &str = "customer STRING, shop STRING, time BIGINT, amount BIGINT";
@@ -200,6 +201,7 @@ pub(crate) fn wait_for_rows(broker: &Broker, rows: u64) {
 }
 
 fn print_rates(what: &str, records: usize, our_seconds: Vec<f64>, (other, their_seconds): (&str, Vec<f64>)) {
-    let [ours, theirs] = [our_seconds, their_seconds].map(|seconds| records as f64 / median(seconds));
-    table::row(what, &format!("{ours:.0}/s"), &format!("{other} {theirs:.0}/s"), ours / theirs);
+    let [ours, theirs] =
+        [our_seconds, their_seconds].map(|seconds| Turns::of(&seconds, |seconds| records as f64 / seconds));
+    table::row(what, &format!("{ours:.0}/s"), &format!("{other} {theirs:.0}/s"), ours.ratio_to(&theirs));
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::cases::{self, Setting};
 use super::sql;
-use crate::measuring::latency::{Percentiles, connect, produce, to_ms};
+use crate::measuring::latency::{Percentiles, connect, print_comparison, produce, to_ms};
 use crate::measuring::table;
 
 const PERIOD: Duration = Duration::from_millis(4);
@@ -48,9 +48,7 @@ pub(crate) fn beside(setting: &Setting<'_>) {
             }
         }
     });
-    let [alone, beside] = [alone, beside].map(|turns| Percentiles::of_turns(&turns));
-    let what = "SQL: produce beside a heavy bounded query, 250 records/s";
-    table::row(what, &beside.to_string(), &format!("alone {alone}"), beside.p99 / alone.p99);
+    print_comparison("SQL: produce beside a heavy bounded query, 250 records/s", &beside, "alone", &alone);
 }
 
 async fn push_latency(client: &Client, topic: &str, source: &str, count: u64) -> Percentiles {

@@ -11,6 +11,7 @@ use tempfile::TempDir;
 use super::cases::{self, MEMORY_BYTES, PROCESSOR, REQUEST_RECORDS};
 use super::{is_selected, sql};
 use crate::measuring::broker::Broker;
+use crate::measuring::turns::Turns;
 use crate::measuring::{median, table, temporary_dir, visits};
 
 const HOT_KEYS: u64 = 10_000;
@@ -93,7 +94,7 @@ fn compare_starts(run: Run) -> Run {
     let (run, without_file, theirs) =
         run.restart(|dir| std::fs::remove_dir_all(dir.path().join("state")).expect("the state has a file"));
     let what = "… from its start after kill -9 to the next row";
-    table::row(what, &ours, &format!("without the file {theirs}"), with_file / without_file);
+    table::row(what, &ours, &format!("without the file {theirs}"), Turns::single(with_file / without_file));
     run
 }
 
@@ -234,7 +235,7 @@ impl Run {
         let above_mib = (self.broker.server.memory_kib("VmHWM:") - idle_kib) as f64 / 1024.0;
         let limit_mib = self.limit_bytes as f64 / f64::from(1 << 20);
         let (ours, limit) = (format!("{above_mib:.0} MiB"), format!("the limit {limit_mib:.0} MiB"));
-        table::row("… its peak of resident memory above idle", &ours, &limit, above_mib / limit_mib);
+        table::row("… its peak of resident memory above idle", &ours, &limit, Turns::single(above_mib / limit_mib));
     }
 }
 
@@ -242,7 +243,7 @@ impl Cost {
     fn print(&self, what: &str, other: &str, other_rate: f64) {
         let Self { rate, wall_rate, bytes_per_record } = self;
         let ours = format!("{rate:.0}/s ({wall_rate:.0}/s of wall time)");
-        table::row(what, &ours, &format!("{other} {other_rate:.0}/s"), rate / other_rate);
+        table::row(what, &ours, &format!("{other} {other_rate:.0}/s"), Turns::single(rate / other_rate));
         table::figure("… its bytes written for each record", &format!("{bytes_per_record:.0}"));
     }
 }
