@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures Levada, Kafka, Kafka Streams and a bare server with the same clients, and prints a table for broker/docs/performance.md. Linux only."""
+"""Measures Levada, Kafka, Kafka Streams and bare servers with the same clients, and prints a table for broker/docs/performance.md. Linux only."""
 
 import argparse
 import json
@@ -8,16 +8,18 @@ import re
 import statistics
 import sys
 import tempfile
+import time
 from collections import defaultdict, namedtuple
 from collections.abc import Iterator
 from pathlib import Path
 
-from bench_chart import Bar, draw_chart
+from bench_chart import Ratio, draw_chart
 from bench_streams import Queries, Query
 from install import KAFKA, TARGET, install_go, install_java, java_command
 from processes import Kafka, Levada, Sandbox, cpu_seconds, wait_for
 
 LOAD = TARGET / "newest/load"
+RESULTS = TARGET / "bench"
 # As Kafka's scripts start its broker and its tools.
 TOOL_JVM = ["-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35", "-Xmx512M"]
 BROKER_JVM = [*TOOL_JVM, "-Xms1G", "-Xmx1G"]
@@ -31,44 +33,80 @@ KAFKA_TLS = [
     *(f"ssl.{store}.{setting}" for store in ("keystore", "truststore") for setting in ("type=PEM", "location=server.pem")),
 ]
 KAFKA_NAME, BARE_NAME = f"Kafka {KAFKA['broker']}", "bare server"
+KAFKA_FLUSH_NAME, BARE_SYNC_NAME = f"{KAFKA_NAME}, flush.messages=1", "bare server with syncs"
+CACHE_NAME, FSYNC_NAME = "Levada, page-cache", "Levada, fsync"
+# The servers that sync before they acknowledge.
+SYNCING_NAMES = [KAFKA_FLUSH_NAME, FSYNC_NAME, BARE_SYNC_NAME]
+# The columns of the chart, each with its two servers.
+CHART_COLUMNS = {
+    "page-cache to Kafka": (CACHE_NAME, KAFKA_NAME),
+    "fsync to flush.messages=1": (FSYNC_NAME, KAFKA_FLUSH_NAME),
+    "fsync to Kafka without syncs": (FSYNC_NAME, KAFKA_NAME),
+}
+# Further options of Kafka's producer perf test, and the servers that run with these options.
+TOOL_VARIANTS = {
+    "defaults": ("", [KAFKA_NAME, KAFKA_FLUSH_NAME, CACHE_NAME, FSYNC_NAME]),
+    "batches of 256 KiB": ("--command-property acks=all batch.size=262144 linger.ms=5", [KAFKA_NAME, CACHE_NAME]),
+}
+# Levada checks bytes again that it has not written or checked for a minute.
+OLDER_AFTER_S = 65
 
 
-Server = namedtuple("Server", "name address pids durability")
+# The settings are those of its topics, as NAME=VALUE.
+Server = namedtuple("Server", "name address pids settings")
 # Records per second or a latency in µs, and CPU seconds per record.
 Figures = namedtuple("Figures", "value server_cpu client_cpu unit", defaults=["/s"])
+# For each load and each server, the figures of all turns.
+Results = dict[str, dict[str, list[Figures]]]
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("levada", type=Path, help="the program, built with --release")
-    parser.add_argument("--parts", nargs="+", choices=PARTS, help="default: all; with --tls, one-node")
-    parser.add_argument("--records", type=int, default=500_000, help="most records of 1 KiB in one load; a node needs three times this")
+    parser.add_argument("--parts", nargs="*", choices=PARTS, help="default: all; with --tls, one-node. Without a name, only --chart is drawn")
+    parser.add_argument("--records", type=int, default=500_000, help="most records of 1 KiB in one load; a node needs three times this, and six times in the part older")
     parser.add_argument("--query-records", type=int, default=200_000, help="input records of a query in the part streams")
     parser.add_argument("--queries", nargs="+", help="names of the queries of the part streams, such as dedupe; default: all")
     parser.add_argument("--keys", type=int, default=10_000_000, help="keys of the count in the part state, which has one turn")
     parser.add_argument("--state-bytes", type=int, default=256 << 20, help="memory for these keys, in Levada and in RocksDB")
     parser.add_argument("--seconds", type=float, default=1, help="longest time of one load")
-    parser.add_argument("--turns", type=int, default=3, help="turns of each server after its warm-up")
-    parser.add_argument("--tls", action="store_true", help="both brokers use TLS; omits the bare server and Kafka's perf tools")
-    parser.add_argument("--chart", type=Path, help="also writes the ratios to Kafka into this SVG file")
+    parser.add_argument("--turns", type=int, help="turns of each server after its warm-up; default: 5 in the part one-node, else 3")
+    parser.add_argument("--tls", action="store_true", help="both brokers use TLS; omits the bare servers")
+    parser.add_argument(
+        "--chart",
+        type=Path,
+        help="draws the ratios to Kafka into this SVG file. Each part keeps the results of its last run in target/kafka-clients/bench. "
+        "The chart has all parts that are there, also those of earlier runs, in the order of --parts above, and then the run with --tls",
+    )
     options = parser.parse_args()
-    parts = options.parts or (["one-node"] if options.tls else PARTS)
+    parts = options.parts
+    if parts is None:
+        parts = ["one-node"] if options.tls else list(PARTS)
     if options.tls and parts != ["one-node"]:
         parser.error("--tls is only for the part one-node")
-    install_java("broker")
-    if "one-node" in parts or "three-nodes" in parts:
+    if parts:
+        install_java("broker")
+    if set(parts) - {"streams", "state"}:
         install_go("newest", "load")
-    chart = {}
-    for title, run in (PARTS[part] for part in parts):
-        results = defaultdict(lambda: defaultdict(list))
-        with tempfile.TemporaryDirectory(dir=TARGET) as folder, Sandbox(Path(folder)) as sandbox:
-            for name, (load, figures) in run(sandbox, options):
-                print(name, load, figures, file=sys.stderr)
-                results[load][name].append(figures)
-        print_table(title, results)
-        chart[title] = [to_bar(load, turns) for load, turns in results.items()]
-        if options.chart:
-            options.chart.write_text(draw_chart(chart), encoding="utf-8")
+    for part in parts:
+        run_part(part, options)
+    if options.chart:
+        options.chart.write_text(draw_chart(list(CHART_COLUMNS), read_chart_parts()), encoding="utf-8")
+
+
+def run_part(part: str, options: argparse.Namespace) -> None:
+    """Prints the table of the part, and keeps its results for the chart."""
+    turns = options.turns or (5 if part == "one-node" else 3)
+    options = argparse.Namespace(**{**vars(options), "turns": turns})
+    results: Results = defaultdict(lambda: defaultdict(list))
+    with tempfile.TemporaryDirectory(dir=TARGET) as folder, Sandbox(Path(folder)) as sandbox:
+        for name, (load, figures) in PARTS[part][1](sandbox, options):
+            print(name, load, figures, file=sys.stderr)
+            results[load][name].append(figures)
+    stem = "tls" if options.tls else part
+    RESULTS.mkdir(exist_ok=True)
+    (RESULTS / f"{stem}.json").write_text(json.dumps(results))
+    print_table(TITLES[stem], results)
 
 
 def run_one_node(sandbox, options):
@@ -78,11 +116,39 @@ def run_one_node(sandbox, options):
     if options.tls:
         servers = [server._replace(address=f"tls://{server.address}") for server in servers]
     else:
-        bare = sandbox.start(LOAD, "bare")
-        servers.append(Server(BARE_NAME, bare.read(), [bare.child.pid], []))
+        for name, arguments in (BARE_NAME, []), (BARE_SYNC_NAME, ["sync"]):
+            bare = sandbox.start(LOAD, "bare", *arguments)
+            servers.append(Server(name, bare.read(), [bare.child.pid], []))
     yield from measure(sandbox, servers, options)
-    for server in [] if options.tls else servers[:2]:
-        yield from ((server.name, result) for result in run_perf_tests(sandbox, server, options.records))
+
+
+def run_tools(sandbox: Sandbox, options: argparse.Namespace) -> Iterator[tuple[str, tuple[str, Figures]]]:
+    servers = to_servers([Kafka(sandbox, BROKER_JVM, KAFKA_SETTINGS)], [Levada(sandbox, options.levada.resolve())])
+    warm_up(sandbox, servers, options)
+    runs = [(variant, server) for variant, (_, names) in TOOL_VARIANTS.items() for server in servers if server.name in names]
+    for number, (variant, server) in enumerate(runs * options.turns):
+        topic = f"perf-{number}"
+        sandbox.run(LOAD, "create", server.address, topic, 0, *server.settings)
+        yield from ((server.name, result) for result in run_perf_tests(sandbox, server, topic, options.records, variant))
+        sandbox.run(LOAD, "delete", server.address, topic)
+
+
+def run_older(sandbox: Sandbox, options: argparse.Namespace) -> Iterator[tuple[str, tuple[str, Figures]]]:
+    servers = to_servers([Kafka(sandbox, BROKER_JVM, KAFKA_SETTINGS)], [Levada(sandbox, options.levada.resolve())])
+    servers = [server for server in servers if server.name in (KAFKA_NAME, CACHE_NAME)]
+    loads = {"one pass, in the page cache": fill_page_cache, "one pass, from the disk": drop_from_page_cache}
+    # Each pass has its own topic, because Levada has checked the bytes after a pass.
+    passes = [(load, server) for load in loads for server in servers * options.turns]
+    files = [store_topic(sandbox, server, f"older-{number}", options.records) for number, (_, server) in enumerate(passes)]
+    older_at = time.monotonic() + OLDER_AFTER_S
+    warm_up(sandbox, servers, options)
+    time.sleep(max(0, older_at - time.monotonic()))
+    os.sync()
+    for number, (load, server) in enumerate(passes):
+        for path in files[number]:
+            loads[load](path)
+        [line] = sandbox.run(LOAD, "pass", server.address, f"older-{number}", options.records, *server.pids)
+        yield server.name, (load, Figures(*json.loads(line)[1]))
 
 
 def run_three_nodes(sandbox, options):
@@ -114,22 +180,31 @@ def run_state(sandbox: Sandbox, options: argparse.Namespace) -> Iterator[tuple[s
 
 def compare_queries(both: Queries, queries: list[Query]) -> Iterator[tuple[str, tuple[str, Figures]]]:
     for query in queries:
-        for name, run in (KAFKA_NAME, both.in_kafka), ("Levada, fsync", both.in_levada):
+        for name, run in (KAFKA_NAME, both.in_kafka), (FSYNC_NAME, both.in_levada):
             cpu = run(query)
             yield name, (query.title, Figures(1 / sum(cpu), *cpu))
 
 
 PARTS = {
     "one-node": ("One node", run_one_node),
+    "tools": ("Kafka's perf tools, one node", run_tools),
+    "older": ("Reads of data that is older than a minute", run_older),
     "three-nodes": ("Three nodes, acks=all", run_three_nodes),
     "streams": ("Queries, for each CPU second of Levada, and of Kafka Streams and its broker together", run_streams),
     "state": ("A state that is larger than its memory, for each CPU second", run_state),
 }
+# By the name of the file in RESULTS, in the order of the chart.
+TITLES = {**{part: title for part, (title, _) in PARTS.items()}, "tls": "One node, with TLS"}
 
 
 def to_servers(kafkas, levadas):
     kafka, levada = ((nodes[0].address, [node.process.child.pid for node in nodes]) for nodes in (kafkas, levadas))
-    return [Server(KAFKA_NAME, *kafka, []), *(Server(f"Levada, {mode}", *levada, [mode]) for mode in ("page-cache", "fsync"))]
+    return [
+        Server(KAFKA_NAME, *kafka, []),
+        Server(CACHE_NAME, *levada, ["durability=page-cache"]),
+        Server(KAFKA_FLUSH_NAME, *kafka, ["flush.messages=1"]),
+        Server(FSYNC_NAME, *levada, ["durability=fsync"]),
+    ]
 
 
 def prepare_tls(sandbox: Sandbox) -> tuple[list[str], list[str]]:
@@ -142,41 +217,63 @@ def prepare_tls(sandbox: Sandbox) -> tuple[list[str], list[str]]:
 
 
 def measure(sandbox, servers, options):
-    for server in servers:
-        # The JVM needs a long warm-up to compile Kafka, and the JVMs of a cluster share the cores.
-        run_loads(sandbox, server, options.records, options.seconds * (10 * len(server.pids) if server.name == KAFKA_NAME else 0.5))
+    warm_up(sandbox, servers, options)
     for server in servers * options.turns:
         yield from ((server.name, result) for result in run_loads(sandbox, server, options.records, options.seconds))
 
 
+def warm_up(sandbox: Sandbox, servers: list[Server], options: argparse.Namespace) -> None:
+    for server in servers:
+        # The JVM needs a long warm-up to compile Kafka, and the JVMs of a cluster share the cores.
+        run_loads(sandbox, server, options.records, options.seconds * (10 * len(server.pids) if server.name == KAFKA_NAME else 0.5))
+
+
 def run_loads(sandbox, server, records, seconds):
-    lines = sandbox.run(LOAD, server.address, ",".join(map(str, server.pids)), records, seconds, *server.durability)
+    lines = sandbox.run(LOAD, server.address, ",".join(map(str, server.pids)), records, seconds, *server.settings)
     return [(load, Figures(*figures)) for load, figures in map(json.loads, lines)]
 
 
-def run_perf_tests(sandbox, server, records):
-    create = f"--bootstrap-server {server.address} --create --topic perf --partitions 4"
-    sandbox.run(*java_command("kafka-topics", "broker"), *create.split())
-    for mode in server.durability:
-        alter = f"--bootstrap-server {server.address} --alter --topic perf --add-config durability={mode}"
-        sandbox.run(*java_command("kafka-configs", "broker"), *alter.split())
+def store_topic(sandbox: Sandbox, server: Server, topic: str, records: int) -> set[Path]:
+    """Returns the log files of the new topic."""
+    before = set(sandbox.folder.glob("*/**/*.log"))
+    sandbox.run(LOAD, "create", server.address, topic, records, *server.settings)
+    files = set(sandbox.folder.glob("*/**/*.log")) - before
+    assert sum(path.stat().st_size for path in files) >= records * 1024, f"{server.name}: the records are not in {files}"
+    return files
 
-    options = "--record-size 1024 --throughput -1 --command-property acks=all batch.size=262144 linger.ms=5"
-    summary, cpu = run_perf_test(sandbox, server, records, "kafka-producer-perf-test", options)
-    yield "`kafka-producer-perf-test`", Figures(float(re.match(rf"{records} records sent, ([\d.]+) records/sec", summary)[1]), *cpu)
 
-    summary, cpu = run_perf_test(sandbox, server, records, "kafka-consumer-perf-test", "--timeout 120000")
+def fill_page_cache(path: Path) -> None:
+    """The system may have reclaimed idle pages. The server does not see this read."""
+    with path.open("rb") as file:
+        while file.read(1 << 20):
+            pass
+
+
+def drop_from_page_cache(path: Path) -> None:
+    """The file must be synced, because dirty pages stay."""
+    with path.open("rb") as file:
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+def run_perf_tests(sandbox, server, topic, records, variant):
+    options = f"--record-size 1024 --throughput -1 {TOOL_VARIANTS[variant][0]}"
+    summary, cpu = run_perf_test(sandbox, server, topic, records, "kafka-producer-perf-test", options)
+    yield f"`kafka-producer-perf-test`, {variant}", Figures(float(re.match(rf"{records} records sent, ([\d.]+) records/sec", summary)[1]), *cpu)
+    if server.name == KAFKA_FLUSH_NAME:
+        return
+
+    summary, cpu = run_perf_test(sandbox, server, topic, records, "kafka-consumer-perf-test", "")
     columns = summary.split(", ")
     assert int(columns[4]) == records, summary
     # The last column is the rate without the time to join the group.
-    yield "`kafka-consumer-perf-test`", Figures(float(columns[-1]), *cpu)
+    yield f"`kafka-consumer-perf-test`, {variant}", Figures(float(columns[-1]), *cpu)
 
 
-def run_perf_test(sandbox, server, records, tool, options):
+def run_perf_test(sandbox, server, topic, records, tool, options):
     """Returns the tool's summary, and the CPU seconds per record of server and tool."""
     os.sync()
     before = read_clocks(server)
-    options = f"--bootstrap-server {server.address} --topic perf --num-records {records} {options}"
+    options = f"--bootstrap-server {server.address} --topic {topic} --num-records {records} {options}"
     lines = sandbox.run(*java_command(tool, "broker", TOOL_JVM), *options.split())
     return lines[-1], [(end - start) / records for start, end in zip(before, read_clocks(server))]
 
@@ -188,15 +285,30 @@ def read_clocks(server):
 
 def print_table(title, results):
     print(f"\n### {title}\n")
-    print("| load | server | median | lowest to highest turn | to Kafka | to bare | server µs/record | client µs/record |")
-    print("|---" * 8 + "|")
+    ratio_heads = "to Kafka | to Kafka with flush.messages=1 | to the bare server with the same promise | server CPU time to Kafka's"
+    print(f"| load | server | median | lowest to highest turn | {ratio_heads} | server µs/record | client µs/record |")
+    print("|---" * 10 + "|")
     for load, turns in results.items():
-        medians = {name: to_median(figures) for name, figures in turns.items()}
-        for name, (value, *cpu, unit) in medians.items():
-            spread = f"{min(turns[name]).value:,.0f} to {max(turns[name]).value:,.0f}" if len(turns[name]) > 1 else "one turn"
-            ratios = [f"{value / medians[other].value:.2f}" if other in medians else "" for other in (KAFKA_NAME, BARE_NAME)]
+        for name, figures in turns.items():
+            value, *cpu, unit = to_median(figures)
+            spread = f"{min(figures).value:,.0f} to {max(figures).value:,.0f}" if len(figures) > 1 else "one turn"
+            baselines = [KAFKA_NAME, KAFKA_FLUSH_NAME, BARE_SYNC_NAME] if name in SYNCING_NAMES else [KAFKA_NAME, None, BARE_NAME]
+            ratios = [*(format_ratio(turns, name, other, "value") for other in baselines), format_ratio(turns, name, KAFKA_NAME, "server_cpu")]
             cells = [load if name == KAFKA_NAME else "", name, f"{value:,.0f}{unit}", spread, *ratios, *(f"{seconds * 1e6:.2f}" for seconds in cpu)]
             print("|", " | ".join(cells), "|", flush=True)
+
+
+def format_ratio(turns: dict[str, list[Figures]], name: str, baseline: str | None, field: str) -> str:
+    if baseline == name or baseline not in turns:
+        return ""
+    median, lowest, highest = to_ratio(turns[name], turns[baseline], field)
+    return f"{median:.2f} ({lowest:.2f} to {highest:.2f})" if len(turns[name]) > 1 else f"{median:.2f} (one turn)"
+
+
+def to_ratio(ours: list[Figures], baseline: list[Figures], field: str) -> Ratio:
+    """Divides each turn by the same turn of the baseline."""
+    ratios = [getattr(our, field) / getattr(their, field) for our, their in zip(ours, baseline, strict=True)]
+    return Ratio(statistics.median(ratios), min(ratios), max(ratios))
 
 
 def to_median(turns):
@@ -204,11 +316,21 @@ def to_median(turns):
     return Figures(*map(statistics.median, numbers), units[0])
 
 
-def to_bar(load, turns):
-    """Compares the first two servers: Kafka, and Levada with the nearest promise."""
-    kafka, levada, *_ = map(to_median, turns.values())
-    ratio = levada.value / kafka.value if kafka.unit == "/s" else kafka.value / levada.value
-    return Bar(load.strip("`"), *(f"{float(f'{it.value:.3g}'):,.0f}{it.unit}" for it in (levada, kafka)), ratio)
+def read_chart_parts() -> dict[str, dict[str, list[Ratio | None]]]:
+    parts = {}
+    for stem, title in TITLES.items():
+        if (path := RESULTS / f"{stem}.json").exists():
+            loads = json.loads(path.read_text()).items()
+            parts[title] = {load.replace("`", ""): [to_bar(turns, *names) for names in CHART_COLUMNS.values()] for load, turns in loads}
+    return parts
+
+
+def to_bar(turns: dict[str, list[list[float | str]]], levada_name: str, kafka_name: str) -> Ratio | None:
+    """Above 1 if Levada is faster, also for a latency."""
+    if levada_name not in turns or kafka_name not in turns:
+        return None
+    levada, kafka = ([Figures(*figures) for figures in turns[name]] for name in (levada_name, kafka_name))
+    return to_ratio(levada, kafka, "value") if kafka[0].unit == "/s" else to_ratio(kafka, levada, "value")
 
 
 if __name__ == "__main__":

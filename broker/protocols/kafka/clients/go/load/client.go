@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+	"unsafe"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -42,11 +43,11 @@ type clocks struct {
 	server, client float64
 }
 
-func (t *turn) run(address string, durability []string) {
-	for partition := range t.connections {
-		t.connections[partition] = newConnection(must(dial(address)))
-	}
-	t.createTopic(durability)
+func (t *turn) run(address string, settings []string) {
+	t.connect(address)
+	t.topic = fmt.Sprint("load-", os.Getpid())
+	t.createTopic(len(t.pids), settings)
+	readMax := readPasses * int64(t.records) / partitions
 	large, medium, small := newBatch(1000), newBatch(16), newBatch(1)
 	syscall.Sync()
 
@@ -57,7 +58,7 @@ func (t *turn) run(address string, durability []string) {
 	t.report("the same, until all is on the disk", start, records)
 
 	start = t.readClocks()
-	t.report("reads of 1 MiB, 4 connections", start, onAllPartitions(func(partition int32) int64 { return t.read(partition, 0) }))
+	t.report("reads of 1 MiB, 4 connections", start, onAllPartitions(func(partition int32) int64 { return t.read(partition, 0, readMax) }))
 
 	firsts := t.ends
 	start = t.readClocks()
@@ -65,7 +66,7 @@ func (t *turn) run(address string, durability []string) {
 	t.report("batches of 16 records, 4 connections", start, records)
 	syscall.Sync()
 	start = t.readClocks()
-	records = onAllPartitions(func(partition int32) int64 { return t.read(partition, firsts[partition]) })
+	records = onAllPartitions(func(partition int32) int64 { return t.read(partition, firsts[partition], readMax) })
 	t.report("reads of 1 MiB in batches of 16, 4 connections", start, records)
 
 	start = t.readClocks()
@@ -75,7 +76,16 @@ func (t *turn) run(address string, durability []string) {
 	if len(t.pids) > 1 && !t.connectToLeaders() {
 		log.Panic("a replica is not in sync")
 	}
+	t.deleteTopic()
+}
 
+func (t *turn) connect(address string) {
+	for partition := range t.connections {
+		t.connections[partition] = newConnection(must(dial(address)))
+	}
+}
+
+func (t *turn) deleteTopic() {
 	deleted := t.call(0, &kmsg.DeleteTopicsRequest{Version: 3, TopicNames: []string{t.topic}, TimeoutMillis: timeoutMs})
 	check(kerr.ErrorForCode(deleted.(*kmsg.DeleteTopicsResponse).Topics[0].ErrorCode))
 }
@@ -88,16 +98,20 @@ func dial(address string) (net.Conn, error) {
 	return net.Dial("tcp", address)
 }
 
-func (t *turn) createTopic(durability []string) {
-	t.topic = fmt.Sprint("load-", os.Getpid())
-	topic := kmsg.CreateTopicsRequestTopic{Topic: t.topic, NumPartitions: partitions, ReplicationFactor: int16(len(t.pids))}
-	for _, value := range durability {
-		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: "durability", Value: &value})
+// Each setting is NAME=VALUE.
+func (t *turn) createTopic(replicas int, settings []string) {
+	topic := kmsg.CreateTopicsRequestTopic{Topic: t.topic, NumPartitions: partitions, ReplicationFactor: int16(replicas)}
+	for _, setting := range settings {
+		name, value, isValid := strings.Cut(setting, "=")
+		if !isValid {
+			log.Panicf("invalid topic setting %q: expected NAME=VALUE", setting)
+		}
+		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 	}
 	created := t.call(0, &kmsg.CreateTopicsRequest{Version: 4, Topics: []kmsg.CreateTopicsRequestTopic{topic}, TimeoutMillis: timeoutMs})
 	check(kerr.ErrorForCode(created.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode))
 	// Kafka responds before the partitions are ready.
-	for len(t.pids) > 1 && !t.connectToLeaders() {
+	for replicas > 1 && !t.connectToLeaders() {
 		time.Sleep(20 * time.Millisecond)
 	}
 	for partition := range int32(partitions) {
@@ -133,9 +147,9 @@ func (t *turn) newSender(partition int32, batch []byte) func() int64 {
 }
 
 // Reads the partition from `first`, again and again. Only whole batches count: Kafka may end a response within one.
-func (t *turn) read(partition int32, first int64) (records int64) {
+func (t *turn) read(partition int32, first, recordsMax int64) (records int64) {
 	stored := t.ends[partition] - first
-	for start := time.Now(); records < readPasses*int64(t.records)/partitions && time.Since(start) < t.duration; {
+	for start := time.Now(); records < recordsMax && time.Since(start) < t.duration; {
 		result := t.fetch(partition, first+records%stored, timeoutMs)
 		check(kerr.ErrorForCode(result.ErrorCode))
 		for rest := result.RecordBatches; len(rest) >= headerBytes && len(rest) >= batchBytes(rest); rest = rest[batchBytes(rest):] {
@@ -169,9 +183,9 @@ func (t *turn) exchange(partition int32, frame []byte, request kmsg.Request) kms
 }
 
 func (t *turn) readClocks() clocks {
-	now := clocks{wall: time.Now(), client: cpuSeconds("self")}
+	now := clocks{wall: time.Now(), client: cpuSeconds(os.Getpid())}
 	for _, pid := range t.pids {
-		now.server += cpuSeconds(pid)
+		now.server += cpuSeconds(must(strconv.Atoi(pid)))
 	}
 	return now
 }
@@ -221,8 +235,11 @@ func encode(request kmsg.Request) []byte {
 	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("load")).AppendRequest(nil, request, 0)
 }
 
-func cpuSeconds(pid string) float64 {
-	_, stat, _ := strings.Cut(string(must(os.ReadFile("/proc/"+pid+"/stat"))), ") ")
-	fields := strings.Fields(stat)
-	return float64(must(strconv.Atoi(fields[11]))+must(strconv.Atoi(fields[12]))) / 100
+// Reads the clock that clock_getcpuclockid returns on Linux. The steps of 10 ms in /proc are too coarse for a short load.
+func cpuSeconds(pid int) float64 {
+	var now syscall.Timespec
+	if _, _, errno := syscall.Syscall(syscall.SYS_CLOCK_GETTIME, uintptr(^pid<<3|2), uintptr(unsafe.Pointer(&now)), 0); errno != 0 {
+		log.Panicf("reading the CPU time of process %d: %v", pid, errno)
+	}
+	return time.Duration(now.Nano()).Seconds()
 }

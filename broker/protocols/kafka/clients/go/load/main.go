@@ -1,7 +1,12 @@
 // The client and the bare server of bench.py. The client sends prepared requests, so it needs little CPU time.
 //
-//	load bare
-//	load ADDRESS SERVER_PID[,SERVER_PID...] RECORDS SECONDS [DURABILITY]
+//	load bare [sync]                                           a bare server, which prints its address
+//	load ADDRESS PID[,PID...] RECORDS SECONDS [NAME=VALUE...]  all loads, on a new topic with these settings
+//	load create ADDRESS TOPIC RECORDS [NAME=VALUE...]          creates a topic on one node, and stores so many records
+//	load pass ADDRESS TOPIC RECORDS PID                        reads these records once
+//	load delete ADDRESS TOPIC
+//
+// A PID is a process of the server, whose CPU time is measured.
 package main
 
 import (
@@ -34,12 +39,15 @@ type connection struct {
 }
 
 func main() {
-	if os.Args[1] == "bare" {
-		serveBare()
-		return
+	switch os.Args[1] {
+	case "bare":
+		serveBare(slices.Contains(os.Args[2:], "sync"))
+	case "create", "pass", "delete":
+		runOnTopic(os.Args[1], os.Args[2], os.Args[3], os.Args[4:])
+	default:
+		turn := turn{pids: strings.Split(os.Args[2], ","), records: must(strconv.Atoi(os.Args[3])), duration: must(time.ParseDuration(os.Args[4] + "s"))}
+		turn.run(os.Args[1], os.Args[5:])
 	}
-	turn := turn{pids: strings.Split(os.Args[2], ","), records: must(strconv.Atoi(os.Args[3])), duration: must(time.ParseDuration(os.Args[4] + "s"))}
-	turn.run(os.Args[1], os.Args[5:])
 }
 
 func newConnection(socket net.Conn) *connection {
