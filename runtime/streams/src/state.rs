@@ -95,6 +95,15 @@ pub(crate) struct Hops {
 }
 
 impl WindowOptions {
+    /// The next stream time after this one at which a window closes. None if the records decide that, as for sessions.
+    #[must_use]
+    pub fn next_close_after(&self, stream_time: Timestamp) -> Option<Timestamp> {
+        let Windows::Hopping { size_ms, advance_ms } = self.windows else { return None };
+        let hops = Hops { size: size_ms, advance: advance_ms, offset: self.offset_ms };
+        let first_open = hops.first_ending_from(stream_time.0.clamp(0, TIME_MS_MAX) - self.close_delay() + 1);
+        Some(Timestamp(first_open.end + self.close_delay()))
+    }
+
     /// A window closes when stream time is this far after its end.
     pub(crate) fn close_delay(&self) -> i64 {
         match self.windows {

@@ -4,7 +4,6 @@
 
 mod access;
 mod cluster;
-mod depth;
 mod error;
 mod forecast;
 mod groups;
@@ -41,7 +40,6 @@ pub use cluster::{
     ChangedPartitions, Cluster, DiskState, ElectLeaders, HealthReport, HealthStatus, Node, NodeDisk, NodeInvitation,
     PartitionCounts, PartitionReplicas, ReassignPartition,
 };
-pub use depth::is_deeper_than;
 pub use error::{Effect, ErrorCode};
 pub use forecast::{Forecast, ForecastState};
 pub use groups::{
@@ -79,7 +77,7 @@ pub use record_answer::{
     LineAnswer, Offsets, PartitionOffset, Placed, Placement, ProduceAnswer, Producer, ProducerRequest, RawAnswer,
 };
 pub use record_in::{InvalidRecords, RecordIn, parse_execute, parse_record, parse_record_list, parse_records};
-pub use record_out::{RecordOut, Rendering, ValueForm, write_json_string, write_pair};
+pub use record_out::{RecordOut, Rendering, ValueForm, write_pair};
 pub use record_query::{AcksWord, FormatWord, IsolationWord, ResultsWord, UnknownWord};
 pub use record_schema::{
     Aborted, ExecuteBody, ExecuteRecord, Gap, GapCause, GroupRecord, PartitionRecords, ProduceBody, ProduceRecord,

@@ -1,7 +1,7 @@
 //! Reads the records of JSON produce requests in one pass, without building trees of values.
 //!
-//! A value is stored exactly as its text, so only its end and its depth are found. Values, keys and texts without
-//! escapes share the memory of the body. Errors have a JSON pointer. Not here: checks that need a topic (sizes,
+//! A value is stored exactly as its text, so it is only checked. serde reads the other fields from their text. Values, keys and texts
+//! without escapes share the memory of the body. Errors have a JSON pointer. Not here: checks that need a topic (sizes,
 //! partitions, times), which the engine does.
 
 mod execute;
@@ -12,21 +12,24 @@ mod scalars;
 pub use execute::parse_execute;
 
 use std::borrow::Cow;
+use std::convert::Infallible;
 use std::fmt;
 
 use bytes::Bytes;
-use levada_model::limits::REQUEST_RECORDS_MAX;
-use levada_model::{PartitionIndex, Record, Timestamp, Unmarked as _};
+use levada_model::json::{Cursor, JsonError};
+use levada_model::limits::{JSON_DEPTH_MAX, REQUEST_RECORDS_MAX};
+use levada_model::{PartitionIndex, Record, Timestamp};
 use serde::Deserializer;
-use serde::de::{DeserializeSeed, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{Error as _, IgnoredAny, Visitor};
 use thiserror::Error;
 
 use crate::problem::echo;
 use crate::strict::{pointer_token, without_place};
-use fields::RecordSeed;
-use scalars::Text;
+use fields::read_record;
 
+const RECORDS: &str = "records";
 const UNKNOWN_FIELD: &str = "unknown field";
+const REPEATED: &str = "the field is repeated";
 
 /// A record of a produce request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -78,7 +81,22 @@ impl InvalidRecords {
 /// # Errors
 /// The first error; syntax errors come before all others.
 pub fn parse_records(body: &Bytes) -> Result<Vec<RecordIn>, InvalidRecords> {
-    parse(body, |path, de| BodySeed { path, body }.deserialize(de))
+    parse(body, |path, cursor| {
+        let mut records = None;
+        read_object(cursor, "an object with the field records", |cursor, name| {
+            if name != RECORDS {
+                return Err(ReadError::Field(path.unknown(name, RECORDS)));
+            }
+            path.member(RECORDS);
+            if records.is_some() {
+                return Err(ReadError::rule(REPEATED));
+            }
+            records = Some(read_some_records(cursor, path, body)?);
+            path.leave();
+            Ok(())
+        })?;
+        records.ok_or_else(|| ReadError::rule("the field records is missing"))
+    })
 }
 
 /// Reads the list of records alone, `[…]`. JSON pointers begin at the object that would contain it.
@@ -86,14 +104,9 @@ pub fn parse_records(body: &Bytes) -> Result<Vec<RecordIn>, InvalidRecords> {
 /// # Errors
 /// As [`parse_records`].
 pub fn parse_record_list(list: &Bytes) -> Result<Vec<RecordIn>, InvalidRecords> {
-    parse(list, |path, de| {
-        path.member("records");
-        let records = RecordsSeed { path: &mut *path, body: list }.deserialize(de)?;
-        if records.is_empty() {
-            return Err(serde_json::Error::custom("expected at least one record"));
-        }
-        path.leave();
-        Ok(records)
+    parse(list, |path, cursor| {
+        path.member(RECORDS);
+        read_some_records(cursor, path, list)
     })
 }
 
@@ -103,24 +116,21 @@ pub fn parse_record_list(list: &Bytes) -> Result<Vec<RecordIn>, InvalidRecords> 
 /// # Errors
 /// As [`parse_records`].
 pub fn parse_record(line: &Bytes) -> Result<RecordIn, InvalidRecords> {
-    parse(line, |path, de| RecordSeed { path, body: line }.deserialize(de))
+    parse(line, |path, cursor| read_record(cursor, path, line, None))
 }
-
-type Parser<'b> = serde_json::Deserializer<serde_json::de::StrRead<'b>>;
 
 fn parse<'b, T>(
     body: &'b Bytes,
-    read: impl FnOnce(&mut Path, &mut Parser<'b>) -> Result<T, serde_json::Error>,
+    read: impl FnOnce(&mut Path, &mut Cursor<'b>) -> Result<T, ReadError>,
 ) -> Result<T, InvalidRecords> {
-    let text = std::str::from_utf8(body).map_err(|e| not_utf8(body, e.valid_up_to()))?;
-    let text = text.unmarked();
+    let mut cursor = Cursor::new(body).map_err(|error| not_utf8(body, error.position()))?;
+    let text = cursor.rest();
     if text.trim_ascii().is_empty() {
         return Err(InvalidRecords::Malformed { detail: "the body is empty".to_owned(), line: 1, column: 1 });
     }
     let mut path = Path::default();
-    let mut de = serde_json::Deserializer::from_str(text);
-    let parsed = read(&mut path, &mut de);
-    parsed.and_then(|value| de.end().map(|()| value)).map_err(|error| explain(text, &path, &error))
+    let parsed = read(&mut path, &mut cursor).and_then(|value| Ok(cursor.end().map(|()| value)?));
+    parsed.map_err(|error| explain(text, &path, &error))
 }
 
 fn not_utf8(body: &[u8], at: usize) -> InvalidRecords {
@@ -134,7 +144,7 @@ fn not_utf8(body: &[u8], at: usize) -> InvalidRecords {
 }
 
 /// Invalid JSON is reported first, even if it comes after another error.
-fn explain(text: &str, path: &Path, error: &serde_json::Error) -> InvalidRecords {
+fn explain(text: &str, path: &Path, error: &ReadError) -> InvalidRecords {
     if let Err(syntax) = serde_json::from_str::<IgnoredAny>(text) {
         return InvalidRecords::Malformed {
             detail: without_place(&syntax.to_string()),
@@ -146,6 +156,41 @@ fn explain(text: &str, path: &Path, error: &serde_json::Error) -> InvalidRecords
         return InvalidRecords::TooMany;
     }
     InvalidRecords::Field { pointer: path.pointer(), detail: without_place(&error.to_string()) }
+}
+
+/// Why the reading has stopped.
+#[derive(Debug, Error)]
+enum ReadError {
+    /// The message is for a text that is valid JSON, as [`explain`] checks.
+    #[error("the value is nested deeper than {JSON_DEPTH_MAX}; send it as value_text")]
+    Json,
+    #[error(transparent)]
+    Field(#[from] serde_json::Error),
+}
+
+impl From<JsonError> for ReadError {
+    fn from(_: JsonError) -> Self {
+        Self::Json
+    }
+}
+
+impl ReadError {
+    fn rule(rule: impl fmt::Display) -> Self {
+        Self::Field(serde_json::Error::custom(rule))
+    }
+
+    /// The error for the next value, which is not of the expected type.
+    fn wrong_type(cursor: &Cursor<'_>, expected: &'static str) -> Self {
+        struct Expected(&'static str);
+        impl Visitor<'_> for Expected {
+            type Value = Infallible;
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(self.0)
+            }
+        }
+        let Err(error) = serde_json::Deserializer::from_str(cursor.rest()).deserialize_any(Expected(expected));
+        Self::Field(error)
+    }
 }
 
 /// The position of the parser. After an error it is not changed any more.
@@ -185,88 +230,38 @@ impl Path {
     }
 }
 
-/// Defines a type that reads a part of the body, with the position of the parser and the bytes to share.
-macro_rules! seed {
-    ($vis:vis $name:ident: $deserialize:ident => $value:ty) => {
-        $vis struct $name<'p, 'b> {
-            $vis path: &'p mut Path,
-            $vis body: &'b Bytes,
-        }
-
-        impl<'de> DeserializeSeed<'de> for $name<'_, '_> {
-            type Value = $value;
-            fn deserialize<D: Deserializer<'de>>(self, de: D) -> Result<Self::Value, D::Error> {
-                de.$deserialize(self)
-            }
-        }
-    };
-}
-use seed;
-
-seed!(BodySeed: deserialize_map => Vec<RecordIn>);
-
-impl<'de> Visitor<'de> for BodySeed<'_, '_> {
-    type Value = Vec<RecordIn>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object with the field records")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let mut records = None;
-        while let Some(Text(name)) = map.next_key()? {
-            if name != "records" {
-                return Err(self.path.unknown(&name, "records"));
-            }
-            self.path.member("records");
-            if records.is_some() {
-                return Err(A::Error::custom("the field is repeated"));
-            }
-            let read: Vec<RecordIn> = map.next_value_seed(RecordsSeed { path: &mut *self.path, body: self.body })?;
-            if read.is_empty() {
-                return Err(A::Error::custom("expected at least one record"));
-            }
-            self.path.leave();
-            records = Some(read);
-        }
-        records.ok_or_else(|| A::Error::custom("the field records is missing"))
-    }
+/// Reads an object. `read` gets each name, and must take its value.
+fn read_object<'b>(
+    cursor: &mut Cursor<'b>,
+    expected: &'static str,
+    read: impl FnMut(&mut Cursor<'b>, &str) -> Result<(), ReadError>,
+) -> Result<(), ReadError> {
+    if cursor.take_object(read)? { Ok(()) } else { Err(ReadError::wrong_type(cursor, expected)) }
 }
 
-seed!(RecordsSeed: deserialize_seq => Vec<RecordIn>);
-
-impl<'de> Visitor<'de> for RecordsSeed<'_, '_> {
-    type Value = Vec<RecordIn>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a list of records")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, seq: A) -> Result<Self::Value, A::Error> {
-        let body = self.body;
-        read_list(self.path, seq, |path, seq| seq.next_element_seed(RecordSeed { path, body }))
-    }
+/// Reads a list of at least one record.
+fn read_some_records(cursor: &mut Cursor<'_>, path: &mut Path, body: &Bytes) -> Result<Vec<RecordIn>, ReadError> {
+    let records = read_list(cursor, path, |cursor, path| read_record(cursor, path, body, None))?;
+    if records.is_empty() { Err(ReadError::rule("expected at least one record")) } else { Ok(records) }
 }
 
-/// Reads a list of records, each one with `next`.
-fn read_list<'de, T, A: SeqAccess<'de>>(
+/// Reads a list of records, each one with `read`.
+fn read_list<T>(
+    cursor: &mut Cursor<'_>,
     path: &mut Path,
-    mut seq: A,
-    next: impl Fn(&mut Path, &mut A) -> Result<Option<T>, A::Error>,
-) -> Result<Vec<T>, A::Error> {
+    read: impl Fn(&mut Cursor<'_>, &mut Path) -> Result<T, ReadError>,
+) -> Result<Vec<T>, ReadError> {
     let mut records = Vec::new();
-    loop {
+    let is_list = cursor.take_array(|cursor| {
         path.0.push(Step::Index(records.len()));
-        let record = next(path, &mut seq)?;
-        if record.is_some() && records.len() == REQUEST_RECORDS_MAX {
-            return Err(A::Error::custom("too many records"));
+        if records.len() == REQUEST_RECORDS_MAX {
+            return Err(ReadError::rule("too many records"));
         }
+        records.push(read(cursor, path)?);
         path.leave();
-        match record {
-            Some(record) => records.push(record),
-            None => return Ok(records),
-        }
-    }
+        Ok(())
+    })?;
+    if is_list { Ok(records) } else { Err(ReadError::wrong_type(cursor, "a list of records")) }
 }
 
 #[cfg(test)]

@@ -5,12 +5,9 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use levada_model::limits::JSON_DEPTH_MAX;
-use levada_model::{Header, Offset, PartitionIndex, Record, Timestamp, TimestampType, TopicName};
-use serde::de::IgnoredAny;
+use levada_model::{Header, Offset, PartitionIndex, Record, Timestamp, TimestampType, TopicName, json};
 
-use crate::depth::is_deeper_than;
-use crate::value_text::{in_one_line, trim_json};
+use crate::value_text::in_one_line;
 
 /// How values are written (`format`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -87,11 +84,6 @@ pub fn write_pair(out: &mut Vec<u8>, key: Option<&[u8]>, value: Option<&[u8]>, r
     out.push(b'}');
 }
 
-/// Appends a JSON string.
-pub fn write_json_string(out: &mut Vec<u8>, text: &str) {
-    serde_json::to_writer(out, text).expect("a string into memory");
-}
-
 fn write_integer(out: &mut Vec<u8>, n: i64) {
     serde_json::to_writer(out, &n).expect("a number into memory");
 }
@@ -110,7 +102,7 @@ fn write_key(out: &mut Vec<u8>, key: Option<&[u8]>) {
         None => out.extend_from_slice(b"\"key\":null"),
         Some(Ok(text)) => {
             out.extend_from_slice(b"\"key\":");
-            write_json_string(out, text);
+            json::write_string(text, out);
         }
         Some(Err(bytes)) => {
             out.extend_from_slice(b"\"key_base64\":");
@@ -124,13 +116,16 @@ fn write_value(out: &mut Vec<u8>, value: Option<&[u8]>, rendering: Rendering) {
         out.extend_from_slice(b"\"value\":null");
         return;
     };
+    // `"value":null` means a tombstone.
+    if rendering.form == ValueForm::Auto
+        && let Some(json) = json::check(bytes).ok().filter(|json| *json != "null")
+    {
+        return write_json_value(out, bytes, json.as_bytes(), rendering.one_line);
+    }
     match std::str::from_utf8(bytes) {
-        Ok(text) if rendering.form == ValueForm::Auto && is_json(trim_json(text)) => {
-            write_json_value(out, text, rendering.one_line);
-        }
         Ok(text) if rendering.form != ValueForm::Base64 => {
             out.extend_from_slice(b"\"value_text\":");
-            write_json_string(out, text);
+            json::write_string(text, out);
         }
         _ => {
             out.extend_from_slice(b"\"value_base64\":");
@@ -140,38 +135,29 @@ fn write_value(out: &mut Vec<u8>, value: Option<&[u8]>, rendering: Rendering) {
 }
 
 /// Writes `value`, and `value_text` if that loses white space around the JSON, a byte order mark or line breaks.
-fn write_json_value(out: &mut Vec<u8>, text: &str, one_line: bool) {
-    let json = trim_json(text).as_bytes();
-    let loses_line_breaks = one_line && json.iter().any(|byte| matches!(byte, b'\n' | b'\r'));
+fn write_json_value(out: &mut Vec<u8>, value: &[u8], json: &[u8], one_line: bool) {
+    let loses_line_breaks = one_line && memchr::memchr2(b'\n', b'\r', json).is_some();
     out.extend_from_slice(b"\"value\":");
     if loses_line_breaks {
         out.extend(in_one_line(json));
     } else {
         out.extend_from_slice(json);
     }
-    if loses_line_breaks || json.len() < text.len() {
+    if loses_line_breaks || json.len() < value.len() {
         out.extend_from_slice(b",\"value_text\":");
-        write_json_string(out, text);
+        json::write_string(std::str::from_utf8(value).expect("JSON is UTF-8"), out);
     }
-}
-
-/// Whether the text is JSON that `value` can contain. This excludes `null`, which means a tombstone.
-fn is_json(text: &str) -> bool {
-    // The first byte excludes nearly all text that is not JSON.
-    matches!(text.as_bytes().first(), Some(b'{' | b'[' | b'"' | b'-' | b'0'..=b'9' | b't' | b'f'))
-        && serde_json::from_str::<IgnoredAny>(text).is_ok()
-        && !is_deeper_than(text.as_bytes(), JSON_DEPTH_MAX)
 }
 
 fn write_headers(out: &mut Vec<u8>, headers: &[Header]) {
     out.extend_from_slice(b",\"headers\":[");
     for (index, header) in headers.iter().enumerate() {
         out.extend_from_slice(if index == 0 { b"[" } else { b",[" });
-        write_json_string(out, &header.name);
+        json::write_string(&header.name, out);
         out.push(b',');
         match header.value.as_deref().map(|bytes| std::str::from_utf8(bytes).map_err(|_| bytes)) {
             None => out.extend_from_slice(b"null"),
-            Some(Ok(text)) => write_json_string(out, text),
+            Some(Ok(text)) => json::write_string(text, out),
             Some(Err(bytes)) => {
                 out.extend_from_slice(b"{\"base64\":");
                 write_base64(out, bytes);

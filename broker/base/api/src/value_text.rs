@@ -6,7 +6,7 @@ use levada_model::limits::MESSAGE_BYTES_MAX;
 use serde_json::Value;
 
 /// The text without a byte order mark, and without the white space that JSON allows around a value.
-pub(crate) fn trim_json(text: &str) -> &str {
+fn trim_json(text: &str) -> &str {
     text.unmarked().trim_matches([' ', '\t', '\n', '\r'])
 }
 

@@ -1,11 +1,13 @@
 //! The one reader of JSON in records. It reads in place and without recursion: one pass checks a value and finds its members.
-//! Filters, aggregates, SQL, tables and the pointers of a produce all use it.
+//! Produces, reads, filters, aggregates, SQL and tables all use it. UTF-8 and strings are checked with vector instructions.
 
 mod choice;
 mod pointer;
 
 use std::borrow::Cow;
 use std::fmt;
+
+use wide::u8x16;
 
 use crate::Unmarked as _;
 use crate::limits::JSON_DEPTH_MAX;
@@ -33,10 +35,17 @@ pub struct Member<'a> {
     pub value: &'a str,
 }
 
-/// A position in JSON text.
-struct Cursor<'a> {
+/// A position in JSON text. It checks what it passes, so a caller can read a known structure in one pass.
+pub struct Cursor<'a> {
     text: &'a str,
     at: usize,
+}
+
+impl JsonError {
+    /// The index of the first wrong byte.
+    pub fn position(&self) -> usize {
+        self.at
+    }
 }
 
 impl fmt::Display for JsonError {
@@ -65,22 +74,14 @@ pub fn check(bytes: &[u8]) -> Result<&str, JsonError> {
 /// # Errors
 /// As for [`check`]. `visit` has then got the members before the error.
 pub fn scan<'a>(bytes: &'a [u8], visit: &mut dyn FnMut(Member<'a>)) -> Result<&'a str, JsonError> {
-    let text = str::from_utf8(bytes).map_err(|error| JsonError { at: error.valid_up_to(), cause: "expected UTF-8" })?;
-    let mut cursor = Cursor { text, at: text.len() - text.unmarked().len() };
-    let is_object = cursor.peek() == Some(b'{');
+    let mut cursor = Cursor::new(bytes)?;
+    cursor.peek();
     let start = cursor.at;
-    if is_object {
-        cursor.at += 1;
-        let mut has_more = !cursor.take(b'}');
-        while has_more {
-            visit(cursor.member()?);
-            has_more = cursor.has_more(b'}')?;
-        }
-    } else {
-        cursor.value(JSON_DEPTH_MAX)?;
+    if !cursor.take_list([b'{', b'}'], |cursor| cursor.member().map(&mut *visit))? {
+        cursor.take_value()?;
     }
-    let end = cursor.at;
-    if cursor.peek().is_some() { Err(cursor.error("expected the end")) } else { Ok(&text[start..end]) }
+    let json = &cursor.text[start..cursor.at];
+    cursor.end().map(|()| json)
 }
 
 /// The names and values of a valid JSON object; nothing for other JSON.
@@ -137,6 +138,78 @@ pub fn write_compact(json: &str, out: &mut Vec<u8>) {
             cursor.at = start + 1;
         }
         out.extend_from_slice(&json.as_bytes()[start..cursor.at]);
+    }
+}
+
+impl<'a> Cursor<'a> {
+    /// The start of the text in these bytes, after a byte order mark.
+    ///
+    /// # Errors
+    /// If they are not UTF-8.
+    pub fn new(bytes: &'a [u8]) -> Result<Self, JsonError> {
+        match simdutf8::compat::from_utf8(bytes) {
+            Ok(text) => Ok(Self { text, at: text.len() - text.unmarked().len() }),
+            Err(error) => Err(JsonError { at: error.valid_up_to(), cause: "expected UTF-8" }),
+        }
+    }
+
+    /// The text from here on.
+    pub fn rest(&self) -> &'a str {
+        &self.text[self.at..]
+    }
+
+    /// Takes the next value, and returns its text.
+    ///
+    /// # Errors
+    /// If it is not JSON, or nests too deeply.
+    pub fn take_value(&mut self) -> Result<&'a str, JsonError> {
+        self.value(JSON_DEPTH_MAX)
+    }
+
+    /// Takes the next value if it is an object, and returns whether it is one. `read` gets each name, and must take its value.
+    ///
+    /// # Errors
+    /// The first one of the text or of `read`.
+    pub fn take_object<E: From<JsonError>>(
+        &mut self,
+        mut read: impl FnMut(&mut Self, &str) -> Result<(), E>,
+    ) -> Result<bool, E> {
+        self.take_list([b'{', b'}'], |cursor| {
+            let (raw_name, has_escapes) = cursor.name()?;
+            read(cursor, &if has_escapes { unescape(raw_name) } else { raw_name.into() })
+        })
+    }
+
+    /// The same for an array. `read` must take one element.
+    ///
+    /// # Errors
+    /// The first one of the text or of `read`.
+    pub fn take_array<E: From<JsonError>>(&mut self, read: impl FnMut(&mut Self) -> Result<(), E>) -> Result<bool, E> {
+        self.take_list([b'[', b']'], read)
+    }
+
+    /// Checks that only space is left.
+    ///
+    /// # Errors
+    /// If there is more.
+    pub fn end(&mut self) -> Result<(), JsonError> {
+        if self.peek().is_some() { Err(self.error("expected the end")) } else { Ok(()) }
+    }
+
+    fn take_list<E: From<JsonError>>(
+        &mut self,
+        [start, end]: [u8; 2],
+        mut read: impl FnMut(&mut Self) -> Result<(), E>,
+    ) -> Result<bool, E> {
+        if !self.take(start) {
+            return Ok(false);
+        }
+        let mut has_more = !self.take(end);
+        while has_more {
+            read(self)?;
+            has_more = self.has_more(end)?;
+        }
+        Ok(true)
     }
 }
 
@@ -300,20 +373,18 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// The number of bytes before the first quote, backslash or control character. It tests eight bytes at once.
+/// The number of bytes before the first quote, backslash or control character. It tests 16 bytes at once.
+#[inline(always)]
 fn plain_length(bytes: &[u8]) -> usize {
-    const ONES: u64 = u64::from_le_bytes([1; 8]);
     let mut at = 0;
     while let Some(chunk) = bytes[at..].first_chunk() {
-        let word = u64::from_le_bytes(*chunk);
-        let (quotes, backslashes) = (word ^ (ONES * 0x22), word ^ (ONES * 0x5c));
-        // A subtraction sets the high bit of each byte that was smaller. Its borrow changes only later bytes.
-        let below = word.wrapping_sub(ONES * 0x20) | quotes.wrapping_sub(ONES) | backslashes.wrapping_sub(ONES);
-        let found = below & !word & (ONES * 0x80);
-        if found != 0 {
-            return at + found.trailing_zeros() as usize / 8;
+        let block = u8x16::from_array(*chunk);
+        let controls = block.min(u8x16::splat(b' ' - 1)).simd_eq(block);
+        let found = controls | block.simd_eq(u8x16::splat(b'"')) | block.simd_eq(u8x16::splat(b'\\'));
+        if found.any() {
+            return at + found.to_bitmask().trailing_zeros() as usize;
         }
-        at += 8;
+        at += chunk.len();
     }
     at + bytes[at..].iter().take_while(|byte| !matches!(byte, ..b' ' | b'"' | b'\\')).count()
 }

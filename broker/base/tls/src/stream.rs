@@ -35,7 +35,7 @@ pub enum Protocol {
 
 /// A connection with or without TLS.
 pub enum Stream {
-    /// Without.
+    /// Without. Bytes that are [mapped](levada_sendfile::map) go straight from their file to the socket.
     Plain(TcpStream),
     /// With, after the handshake.
     Tls(Box<TlsStream<TcpStream>>),
@@ -133,7 +133,7 @@ impl AsyncRead for Stream {
 impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
         match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_write(cx, data),
+            Self::Plain(stream) => levada_sendfile::poll_write_vectored(stream, cx, &[IoSlice::new(data)]),
             Self::Tls(stream) => Pin::new(stream).poll_write(cx, data),
         }
     }
@@ -144,7 +144,7 @@ impl AsyncWrite for Stream {
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
+            Self::Plain(stream) => levada_sendfile::poll_write_vectored(stream, cx, parts),
             Self::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, parts),
         }
     }

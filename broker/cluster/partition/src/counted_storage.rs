@@ -1,6 +1,7 @@
 //! The storage of a directory. It counts what the limit of open files, the search for a hung disk and the metrics need.
 
 use std::io::{self, IoSlice};
+use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -99,6 +100,10 @@ impl File for CountedFile {
 
     fn read_cached_at(&self, buf: &mut [u8], position: u64) -> bool {
         self.file.read_cached_at(buf, position)
+    }
+
+    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+        self.file.descriptor()
     }
 
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<()> {

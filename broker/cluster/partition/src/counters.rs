@@ -50,6 +50,8 @@ pub struct PartitionCounters {
     pub duplicates: Counter,
     /// Bytes of batches read, from memory and from files.
     pub read_bytes: Counter,
+    /// Those of them that were read without a copy, for `sendfile`.
+    pub mapped_bytes: Counter,
     /// Reads from the tail cache.
     pub tail_cache_hits: Counter,
     /// Reads from files.

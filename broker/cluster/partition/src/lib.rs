@@ -29,7 +29,7 @@ pub use latency::{Latencies, LatencyCounters};
 pub use log_threads::LogThreads;
 pub use partition::{
     Acks, AppendResult, AppendResults, Assignment, ChangedPartitions, CompactError, CompactionLimit, CompactionPause,
-    FetchPosition, FetchReply, Fetcher, LeaderMarks, NewAppend, Partition, PartitionKey, PartitionSpec,
+    FetchPosition, FetchReply, Fetcher, LeaderMarks, MappedBatches, NewAppend, Partition, PartitionKey, PartitionSpec,
     PartitionUnavailable, PassFailure, PendingAppend, Repeat, StopReason, UploadRange, WaitingReader, WaitingReaders,
     remedy,
 };

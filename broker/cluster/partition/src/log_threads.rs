@@ -29,8 +29,9 @@ const LOG_THREADS: usize = 16;
 const ROUND_JOBS_MAX: usize = 128;
 /// Most rounds at once that have one job and sync its segment. So two clients do not wait for each other.
 const LONE_ROUNDS_MAX: usize = 2;
-/// Longest wait of a round for [the next append](crate::NewAppend::waits_for_next).
-const ROUND_WAIT_MAX: Duration = Duration::from_millis(2);
+/// Longest wait of a round for [the next append](crate::NewAppend::waits_for_next). It is long enough for the tasks that one
+/// record wakes to reach their commits on two cores.
+const ROUND_WAIT_MAX: Duration = Duration::from_millis(5);
 
 /// What a log thread does for a partition.
 pub(crate) enum Job {
@@ -148,7 +149,7 @@ impl RunQueue {
         self.scheduled.notify_one();
     }
 
-    /// Lets the next round begin, because an append waits after the job of this partition.
+    /// Lets the next round begin, without a wait for further appends.
     pub(crate) fn end_round_wait(&self, partition: &Partition) {
         if self.state.lock().round_at.take().is_some() {
             simulate_thread(partition, Duration::ZERO);

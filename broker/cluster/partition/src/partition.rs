@@ -8,6 +8,7 @@ mod compaction;
 mod fetch;
 mod following;
 mod leading;
+mod mapped;
 mod misplaced;
 mod owner;
 mod queue;
@@ -27,7 +28,7 @@ use levada_log::{
     LogIdentity, LogOptions, LogReader, LogSnapshot, OpenError, PartitionLog, ProducerState, ReadChunk, ReadError,
     StorageError,
 };
-use levada_model::{Durability, LeaderEpoch, Offset, PartitionIndex, TimestampType, TopicConfig, TopicId};
+use levada_model::{Durability, LeaderEpoch, Offset, PartitionIndex, Timestamp, TimestampType, TopicConfig, TopicId};
 use levada_replication::Stage;
 use levada_threads::{WatchedValue, is_simulated, run_blocking, run_to_completion};
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -35,6 +36,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 pub use compaction::{CompactError, CompactionLimit, CompactionPause, PassFailure, remedy};
 pub use fetch::{ChangedPartitions, FetchPosition, FetchReply, Fetcher, LeaderMarks, PartitionKey};
 pub(crate) use following::ReceivedReply;
+pub use mapped::MappedBatches;
 pub use misplaced::PartitionUnavailable;
 pub use queue::{Acks, AppendResult, AppendResults, NewAppend, PendingAppend, StopReason};
 pub use repeats::Repeat;
@@ -180,6 +182,11 @@ impl Partition {
         self.reader.log_end()
     }
 
+    /// Whether all its records are decided, and this process has written none at or after this time.
+    pub fn is_silent_since(&self, time: Timestamp) -> bool {
+        self.last_stable_offset() == self.log_end() && self.reader.last_append() < Some(time)
+    }
+
     /// What it has stored since the start.
     pub fn appended(&self) -> &AppendCounters {
         &self.appended
@@ -277,7 +284,7 @@ impl Partition {
         !self.committing.is_full() && self.queue.lock().has_room()
     }
 
-    /// Reads from the tail cache, else from the files. All reads of records use this. `from` must be
+    /// Reads from the tail cache, else from the files. All reads of records use this, or [`map`](Self::map). `from` must be
     /// below `bound`, and `bound` at most what [`bound`](Self::bound) returns for the isolation. With
     /// [`Isolation::ReadCommitted`] the chunk names the aborted transactions, whose records the caller skips.
     ///

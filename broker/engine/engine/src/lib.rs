@@ -84,7 +84,7 @@ pub use node::context::EngineStore;
 pub use node::disks::{DiskReport, Watermarks};
 pub use read::{
     FetchRequest, Fetched, FetchedRecords, Filtered, FoundOffset, KafkaFetch, KafkaFetchPartition, KafkaFetched,
-    OffsetQuery, PartitionAddress, Positions, RecordFilter, TimeOffset, TopicPart, TopicReader, TopicStart,
+    OffsetQuery, PartitionAddress, Positions, ReadForm, RecordFilter, TimeOffset, TopicPart, TopicReader, TopicStart,
     TopicsReader, TopicsStart, UnpackedStart, VolumeRequest,
 };
 pub use topics::{AlterTopic, CreateTopic, PartitionDescription, TopicDescription, TopicPage, Truncated};
@@ -102,6 +102,7 @@ pub use levada_module_registry::{
 };
 pub use levada_topic_catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState, leader_deadline, refresh_marks};
 pub use node::broadcast::ANSWER_WAIT_MAX;
+pub use node::expected_commits::ExpectedCommit;
 pub use read::Sections;
 pub use restore::{NewDirectory, NewDirectoryError, NewLog, RestoredLogs};
 pub use services::handle::{CommandError, EngineHandle};

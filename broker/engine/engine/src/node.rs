@@ -7,6 +7,7 @@ pub(crate) mod broadcast;
 pub(crate) mod context;
 pub(crate) mod counters;
 pub(crate) mod disks;
+pub(crate) mod expected_commits;
 pub(crate) mod producer_ids;
 pub(crate) mod start;
 pub(crate) mod storage_quotas;

@@ -72,9 +72,19 @@ pub struct FetchRequest {
     /// Returns only records that pass it. The position moves over all others. A record that replaces another one has
     /// its offset.
     pub filter: Option<RecordFilter>,
-    /// Whether the client wants batches as they are stored. Then the read also ends with control batches alone;
-    /// otherwise it continues after them. Not for reads with a filter.
-    pub as_stored: bool,
+    /// With a filter, only [`ReadForm::Records`].
+    pub form: ReadForm,
+}
+
+/// What a client does with the batches of a read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadForm {
+    /// It takes their records. So the read continues after control batches.
+    Records,
+    /// It takes them as they are stored. So the read may end with control batches alone.
+    Stored,
+    /// The same, for a socket without TLS. So the read may return them [mapped](Fetched::mapped).
+    Mapped,
 }
 
 /// The offset of a partition for a time.
@@ -101,6 +111,8 @@ pub(crate) async fn fetch(
         return Err(FetchError::NoPartition { topic: topic.name().clone(), partition });
     };
     let reader = PartitionReader::new(context, topic, &partition, request.isolation).with_memory(memory);
+    let reader = reader.with_mapping(request.form == ReadForm::Mapped);
+    let as_stored = request.form != ReadForm::Records;
     let mut from = reader.resolve(request.from).await?;
     // A requested offset must exist; a position that the broker found moves with the log start.
     let mut is_exact = matches!(request.from, StartPosition::Offset(_));
@@ -124,13 +136,13 @@ pub(crate) async fn fetch(
             // A retry would do the same work again, and perhaps fail at the same place.
             Err(error) if error.is_busy() => return progress.ok_or(error),
             Err(error) => return Err(error),
-            Ok(fetched) if !fetched.is_empty() && request.as_stored => {
+            Ok(fetched) if !fetched.is_empty() && as_stored => {
                 return Ok(fetched.keep_bytes(room.bytes).await);
             }
             Ok(fetched) if !fetched.is_empty() => {
                 return Ok(fetched.keep_bytes(room.bytes).await.unpack_to_start().await);
             }
-            Ok(fetched) if request.as_stored && !fetched.batches.is_empty() => return Ok(fetched),
+            Ok(fetched) if as_stored && !fetched.batches.is_empty() => return Ok(fetched),
             // No record of this part counts; those after it may.
             Ok(fetched) if fetched.next_offset > from && deadline.allows_another() => {
                 (from, is_exact) = (fetched.next_offset, false);

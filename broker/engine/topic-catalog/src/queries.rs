@@ -11,7 +11,7 @@ use futures_util::future::{BoxFuture, join_all};
 use levada_engine_errors::{ClusterError, QueryError};
 use levada_log::{AppendNumbers, Batch, ProducerState, ReadChunk, ReadError};
 use levada_model::{LeaderEpoch, NodeId, Offset, limits};
-use levada_partition::{Isolation, Partition, PartitionError, Repeat};
+use levada_partition::{Isolation, MappedBatches, Partition, PartitionError, Repeat};
 use levada_replication::EPOCH_START_LEVEL;
 use levada_threads::boxed;
 use tokio::sync::Notify;
@@ -90,6 +90,15 @@ impl PartitionHandle {
     pub async fn ask_log_start(&self) -> Option<Offset> {
         let (answer, _) = self.ask_leader(&Query::StartsAt(Offset(0)), SHORT_WAIT).await.ok()?;
         answer.ok()?.offset()
+    }
+
+    /// As [`Partition::map`], if the replica on this node has all of the read.
+    pub fn map(&self, from: Offset, max_bytes: usize, bound: Offset, isolation: Isolation) -> Option<MappedBatches> {
+        let replica = self.view.read().current().cloned()?;
+        if from < self.log_start() || bound > replica.bound(isolation) {
+            return None;
+        }
+        replica.map(from, max_bytes, bound)
     }
 
     /// As [`Partition::read`], but the chunk may end earlier.

@@ -26,7 +26,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::Response;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use http::{Request, header};
+use http::{Method, Request, header};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -43,6 +43,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::options::ServerOptions;
 use crate::peers::{self, PeerCaller, PeerEndpoint};
+use crate::state::PlainSocket;
 use activity::{Activity, Busy, OpenConnections, Times, WatchedStream, now_ms};
 use body::{LingeringBody, ResponseBody};
 use permits::WaitingConnections;
@@ -281,6 +282,9 @@ impl Acceptor {
             let mut request = request.map(|body| Body::new(LingeringBody::new(body, expects_continue)));
             if request.headers().contains_key(header::UPGRADE) {
                 request.extensions_mut().insert(info.clone());
+            }
+            if request.method() == Method::GET && !info.client.is_tls {
+                request.extensions_mut().insert(PlainSocket);
             }
             self.service.respond(request, &info.client).await
         };

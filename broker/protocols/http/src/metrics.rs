@@ -336,6 +336,7 @@ fn backend_registry(
         ("read_bytes", "Bytes of batches read", stats.read_bytes),
         ("tail_cache_hits", "Reads from memory", stats.tail_cache_hits),
         ("file_reads", "Reads from files", stats.file_reads),
+        ("zero_copy_bytes", "Bytes of batches that were read without a copy, for sendfile", stats.mapped_bytes),
         ("segments_removed", "Segments that retention removed", stats.segments_removed),
         ("compaction_passes", "Completed compactions", stats.compaction_passes),
         ("compaction_read_bytes", "Segment bytes read by compaction", stats.compaction_read_bytes),

@@ -48,6 +48,10 @@ pub(crate) struct WsTimes {
 #[derive(Clone, Copy)]
 pub(crate) struct HasQuota;
 
+/// The extension of a GET whose response goes to a socket without TLS.
+#[derive(Clone, Copy)]
+pub(crate) struct PlainSocket;
+
 /// The shared state; cheap to clone.
 #[derive(Clone)]
 pub(crate) struct AppState(Arc<Shared>);

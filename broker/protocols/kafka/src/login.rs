@@ -111,6 +111,10 @@ impl ClientLogin {
         self.proven.get().unwrap_or(&self.first)
     }
 
+    pub(crate) fn is_tls(&self) -> bool {
+        self.is_tls
+    }
+
     /// Whether the client still has to log in.
     pub(crate) fn is_missing(&self, engine: &Engine) -> bool {
         self.who().is_anonymous() && engine.needs_login()

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_engine::{FetchError, FetchRequest, Fetched, Isolation, StartPosition, Topic};
+use levada_engine::{FetchError, FetchRequest, Fetched, Isolation, ReadForm, StartPosition, Topic};
 use levada_model::limits::READ_BYTES_FREE;
 use levada_sql::limits::SQL_INDEX_WAIT_MS;
 use levada_threads::{CpuWork, run_cpu_work};
@@ -43,7 +43,7 @@ async fn read(service: &QueryService, topic: &Topic, place: Place, key: &[u8]) -
         wait: Duration::ZERO,
         isolation: Isolation::ReadCommitted,
         filter: None,
-        as_stored: false,
+        form: ReadForm::Records,
     };
     let fetched = match service.engine.fetch(topic, place.partition, request).await {
         Err(FetchError::BelowStart { .. } | FetchError::NoPartition { .. }) => return Ok(None),

@@ -18,10 +18,11 @@ pub use checksum::crc32c;
 pub use partition::PlantedFaults;
 pub use partition::{
     AbortedBatches, AbortedTransaction, Append, AppendError, AppendNumbers, Appended, Compacted, CompactionError,
-    CompactionOptions, CompactionPass, CompactionPlan, CompactionState, Damage, JOURNAL_BYTES_MAX, JOURNAL_FILE,
-    Journal, JournalContents, JournalEntry, JournalHost, LogIdentity, LogOptions, LogReader, LogSnapshot, Marks,
-    OpenError, OpenTransaction, PartitionLog, ProducerState, ReadChunk, ReadError, Recovery, Retained, RetentionLimits,
-    SegmentExtent, SegmentFile, SegmentScan, SequenceCheck, Stretch, Uncompacted, UncompactedReason, segment_files,
+    CompactionOptions, CompactionPass, CompactionPlan, CompactionState, Damage, FileRange, JOURNAL_BYTES_MAX,
+    JOURNAL_FILE, Journal, JournalContents, JournalEntry, JournalHost, LogIdentity, LogOptions, LogReader, LogSnapshot,
+    Marks, OpenError, OpenTransaction, PartitionLog, ProducerState, ReadChunk, ReadError, Recovery, Retained,
+    RetentionLimits, SegmentExtent, SegmentFile, SegmentScan, SequenceCheck, Stretch, Uncompacted, UncompactedReason,
+    segment_files,
 };
 pub use producers::{derived_producer_id, is_derived};
 #[cfg(feature = "sim")]

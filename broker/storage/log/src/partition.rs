@@ -8,10 +8,12 @@
 mod aborted;
 mod active;
 mod checkpoint;
+mod checks;
 mod compaction;
 mod epochs;
 mod error;
 mod extents;
+mod file_range;
 mod identity;
 mod index;
 mod journal;
@@ -34,6 +36,7 @@ pub use compaction::{
 };
 pub use error::{AppendError, OpenError, ReadError};
 pub use extents::{RetentionLimits, SegmentExtent};
+pub use file_range::FileRange;
 pub use identity::LogIdentity;
 pub use journal::{JOURNAL_BYTES_MAX, JOURNAL_FILE, Journal, JournalContents, JournalEntry, JournalHost};
 pub use last_records::AbortedBatches;

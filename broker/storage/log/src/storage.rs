@@ -6,6 +6,7 @@ mod held;
 mod sim;
 
 use std::io::{self, ErrorKind, IoSlice};
+use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -124,7 +125,17 @@ pub trait Storage: Send + Sync + 'static {
 /// When the file system fails. `path` is then as before, unless only the last sync has failed. If space is missing, `unfinished`
 /// is removed, and [`StorageError::is_out_of_space`] is true.
 pub fn replace_file(storage: &dyn Storage, path: &Path, unfinished: &Path, bytes: &[u8]) -> Result<(), StorageError> {
-    if let Err(error) = write_new(storage, unfinished, bytes) {
+    replace_file_with(storage, path, unfinished, |file| file.write_at(&[IoSlice::new(bytes)], 0))
+}
+
+/// As [`replace_file`], with the bytes that `write` puts into an empty file.
+pub(crate) fn replace_file_with(
+    storage: &dyn Storage,
+    path: &Path,
+    unfinished: &Path,
+    write: impl FnOnce(&dyn File) -> io::Result<()>,
+) -> Result<(), StorageError> {
+    if let Err(error) = write_new(storage, unfinished, write) {
         if error.is_out_of_space() {
             storage.remove_file(unfinished).map_err(StorageError::at("remove", unfinished))?;
         }
@@ -135,10 +146,14 @@ pub fn replace_file(storage: &dyn Storage, path: &Path, unfinished: &Path, bytes
     storage.sync_dir(dir).map_err(StorageError::at("sync", dir))
 }
 
-fn write_new(storage: &dyn Storage, path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
+fn write_new(
+    storage: &dyn Storage,
+    path: &Path,
+    write: impl FnOnce(&dyn File) -> io::Result<()>,
+) -> Result<(), StorageError> {
     let file = storage.open(path).map_err(StorageError::at("create", path))?;
     file.set_len(0).map_err(StorageError::at("cut", path))?;
-    file.write_at(&[IoSlice::new(bytes)], 0).map_err(StorageError::at("write", path))?;
+    write(&*file).map_err(StorageError::at("write", path))?;
     // Some file systems report a full disk only now. Nothing that was there before is lost by it.
     file.sync_data().map_err(StorageError::at("allocate", path))
 }
@@ -151,6 +166,11 @@ pub trait File: Send + Sync + 'static {
     /// Fills all of `buf` from `position` on, if that needs no wait for the disk. Returns whether it has.
     fn read_cached_at(&self, _buf: &mut [u8], _position: u64) -> bool {
         false
+    }
+
+    /// The file for calls of the system that only read it. None if it is not a file of the system.
+    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+        None
     }
 
     /// Writes all of `parts` one after another from `position` on.

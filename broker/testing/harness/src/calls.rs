@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use levada_engine::{
     CreateTopic, Engine, FetchError, FetchRequest, Fetched, Isolation, ProduceRecord, ProduceRequest, Produced,
-    StartPosition, TopicDescription,
+    ReadForm, StartPosition, TopicDescription,
 };
 use levada_model::{Offset, PartitionIndex, Principal, Record, TopicName};
 use serde_json::Value;
@@ -69,7 +69,7 @@ pub fn read_from(from: StartPosition) -> FetchRequest {
         wait: Duration::ZERO,
         isolation: Isolation::ReadCommitted,
         filter: None,
-        as_stored: false,
+        form: ReadForm::Records,
     }
 }
 

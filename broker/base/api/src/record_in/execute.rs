@@ -1,19 +1,13 @@
 //! Reads whole transactions: records with the names of their topics, and offsets of a group.
 
-use std::fmt;
-
 use bytes::Bytes;
-use serde::Deserializer;
-use serde::de::{DeserializeSeed, Error as _, MapAccess, SeqAccess, Visitor};
-use serde_json::value::RawValue;
+use levada_model::json::Cursor;
 
 use super::fields::read_record;
-use super::scalars::Text;
-use super::{InvalidRecords, Path, RecordIn, parse, read_list, seed};
+use super::{InvalidRecords, Path, RECORDS, REPEATED, ReadError, RecordIn, parse, read_list, read_object};
 use crate::strict::{self, Object};
 use crate::transactions::{ExecuteIn, TransactionOffsets};
 
-const RECORDS: &str = "records";
 const GROUP_OFFSETS: &str = "group_offsets";
 
 /// Reads a whole transaction, `{"records":[{"topic":…, …}],"group_offsets":{…}}`. Both fields may be absent.
@@ -21,9 +15,9 @@ const GROUP_OFFSETS: &str = "group_offsets";
 /// # Errors
 /// The first error; syntax errors come before all others.
 pub fn parse_execute(body: &Bytes) -> Result<ExecuteIn, InvalidRecords> {
-    let (records, group_offsets) = parse(body, |path, de| BodySeed { path, body }.deserialize(de))?;
-    let group_offsets = group_offsets.map_or(Ok(None), |raw| {
-        let read = strict::member::<Option<Object<TransactionOffsets>>>(GROUP_OFFSETS, raw.get());
+    let (records, group_offsets) = parse(body, |path, cursor| read_body(cursor, path, body))?;
+    let group_offsets = group_offsets.map_or(Ok(None), |text| {
+        let read = strict::member::<Option<Object<TransactionOffsets>>>(GROUP_OFFSETS, text);
         read.map_err(|problem| {
             let error = problem.errors.into_iter().next().expect("the error has a pointer");
             InvalidRecords::Field { pointer: error.pointer, detail: error.detail }
@@ -34,69 +28,38 @@ pub fn parse_execute(body: &Bytes) -> Result<ExecuteIn, InvalidRecords> {
 
 type Named = Vec<(String, RecordIn)>;
 
-seed!(BodySeed: deserialize_map => (Named, Option<&'de RawValue>));
-
-impl<'de> Visitor<'de> for BodySeed<'_, '_> {
-    type Value = (Named, Option<&'de RawValue>);
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object with the fields records and group_offsets")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let Self { path, body } = self;
-        let (mut records, mut group_offsets) = (None, None);
-        while let Some(Text(name)) = map.next_key()? {
-            let (name, is_repeated) = match &*name {
-                RECORDS => (RECORDS, records.is_some()),
-                GROUP_OFFSETS => (GROUP_OFFSETS, group_offsets.is_some()),
-                other => return Err(path.unknown(other, "records, group_offsets")),
-            };
-            path.member(name);
-            if is_repeated {
-                return Err(A::Error::custom("the field is repeated"));
-            }
-            if name == RECORDS {
-                records = Some(map.next_value_seed(RecordsSeed { path: &mut *path, body })?);
-            } else {
-                group_offsets = Some(map.next_value::<&RawValue>()?);
-            }
-            path.leave();
+/// The records, and the text of the offsets.
+fn read_body<'b>(
+    cursor: &mut Cursor<'b>,
+    path: &mut Path,
+    body: &Bytes,
+) -> Result<(Named, Option<&'b str>), ReadError> {
+    let (mut records, mut group_offsets) = (None, None);
+    read_object(cursor, "an object with the fields records and group_offsets", |cursor, name| {
+        let (name, is_repeated) = match name {
+            RECORDS => (RECORDS, records.is_some()),
+            GROUP_OFFSETS => (GROUP_OFFSETS, group_offsets.is_some()),
+            other => return Err(ReadError::Field(path.unknown(other, "records, group_offsets"))),
+        };
+        path.member(name);
+        if is_repeated {
+            return Err(ReadError::rule(REPEATED));
         }
-        Ok((records.unwrap_or_default(), group_offsets))
-    }
+        if name == RECORDS {
+            records = Some(read_list(cursor, path, |cursor, path| read_named(cursor, path, body))?);
+        } else {
+            group_offsets = Some(cursor.take_value()?);
+        }
+        path.leave();
+        Ok(())
+    })?;
+    Ok((records.unwrap_or_default(), group_offsets))
 }
 
-seed!(RecordsSeed: deserialize_seq => Named);
-
-impl<'de> Visitor<'de> for RecordsSeed<'_, '_> {
-    type Value = Named;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a list of records")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, seq: A) -> Result<Self::Value, A::Error> {
-        let body = self.body;
-        read_list(self.path, seq, |path, seq| seq.next_element_seed(RecordSeed { path, body }))
-    }
-}
-
-seed!(RecordSeed: deserialize_map => (String, RecordIn));
-
-impl<'de> Visitor<'de> for RecordSeed<'_, '_> {
-    type Value = (String, RecordIn);
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a record object with the field topic")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Self::Value, A::Error> {
-        let mut topic = None;
-        let record = read_record(map, self.path, self.body, Some(&mut topic))?;
-        let topic = topic.ok_or_else(|| A::Error::custom("the field topic is missing"))?;
-        Ok((topic, record))
-    }
+fn read_named(cursor: &mut Cursor<'_>, path: &mut Path, body: &Bytes) -> Result<(String, RecordIn), ReadError> {
+    let mut topic = None;
+    let record = read_record(cursor, path, body, Some(&mut topic))?;
+    Ok((topic.ok_or_else(|| ReadError::rule("the field topic is missing"))?, record))
 }
 
 #[cfg(test)]

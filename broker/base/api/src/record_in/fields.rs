@@ -3,92 +3,73 @@
 //! A record as a read returns it can be produced again. Its `offset` shows that `topic` and `partition` say where it was, and not
 //! where it goes. So they are ignored, and a copy works for any number of partitions.
 
-use std::fmt;
-
 use bytes::Bytes;
-use levada_model::limits::JSON_DEPTH_MAX;
-use serde::Deserializer;
-use serde::de::{DeserializeSeed, Error as _, MapAccess, Visitor};
-use serde_json::value::RawValue;
+use levada_model::json::Cursor;
+use serde::de::DeserializeSeed;
+use serde_json::from_str;
 
 use super::headers::HeadersSeed;
 use super::scalars::{Decoded, Integer, Key, Text, Time};
-use super::{Path, RecordIn, seed};
-use crate::depth::is_deeper_than;
+use super::{Path, REPEATED, ReadError, RecordIn, read_object};
 use crate::value_text::is_same_json;
 
 const RECORD_FIELDS: &str = "key, key_base64, value, value_text, value_base64, headers, timestamp, partition";
 
-seed!(pub(super) RecordSeed: deserialize_map => RecordIn);
-
-impl<'de> Visitor<'de> for RecordSeed<'_, '_> {
-    type Value = RecordIn;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a record object")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Self::Value, A::Error> {
-        read_record(map, self.path, self.body, None)
-    }
-}
-
-/// Reads the fields of a record. With `topic` it is a record of a transaction, which names the topic that it goes to.
-pub(super) fn read_record<'de, A: MapAccess<'de>>(
-    mut map: A,
+/// Reads a record object. With `topic` it is a record of a transaction, which names the topic that it goes to.
+pub(super) fn read_record(
+    cursor: &mut Cursor<'_>,
     path: &mut Path,
     body: &Bytes,
     mut topic: Option<&mut Option<String>>,
-) -> Result<RecordIn, A::Error> {
+) -> Result<RecordIn, ReadError> {
     let mut record = RecordIn::default();
     let mut seen = Seen::default();
     let mut json = None;
-    while let Some(Text(name)) = map.next_key()? {
-        let field = Field::named(&name)
+    let expected = if topic.is_some() { "a record object with the field topic" } else { "a record object" };
+    read_object(cursor, expected, |cursor, name| {
+        let field = Field::named(name)
             .filter(|field| topic.is_none() || !matches!(field, Field::Offset | Field::TimestampType));
         let Some(field) = field else {
             let before = if topic.is_some() { "topic, " } else { "" };
-            return Err(path.unknown(&name, &format!("{before}{RECORD_FIELDS}")));
+            return Err(ReadError::Field(path.unknown(name, &format!("{before}{RECORD_FIELDS}"))));
         };
         path.member(field.name());
-        seen.note(field).map_err(A::Error::custom)?;
+        seen.note(field)?;
+        let text = cursor.take_value()?;
         match field {
             Field::Key => {
-                let key = map.next_value::<Option<Key>>()?.map(|Key(text)| text.share(body));
-                set_once(&mut record.record.key, key, ONE_KEY).map_err(A::Error::custom)?;
+                let key = from_str::<Option<Key>>(text)?.map(|Key(text)| text.share(body));
+                set_once(&mut record.record.key, key, ONE_KEY)?;
             }
-            Field::KeyBase64 => {
-                let key = map.next_value::<Decoded>()?.0;
-                set_once(&mut record.record.key, Some(key), ONE_KEY).map_err(A::Error::custom)?;
-            }
-            Field::Value => json = json_value(map.next_value()?, body).map_err(A::Error::custom)?,
+            Field::KeyBase64 => set_once(&mut record.record.key, Some(from_str::<Decoded>(text)?.0), ONE_KEY)?,
+            Field::Value => json = (text != "null").then(|| body.slice_ref(text.as_bytes())),
             Field::ValueText => {
-                let value = map.next_value::<Text>()?.share(body);
-                set_once(&mut record.record.value, Some(value), ONE_VALUE).map_err(A::Error::custom)?;
+                set_once(&mut record.record.value, Some(from_str::<Text>(text)?.share(body)), ONE_VALUE)?
             }
-            Field::ValueBase64 => {
-                let value = map.next_value::<Decoded>()?.0;
-                set_once(&mut record.record.value, Some(value), ONE_VALUE).map_err(A::Error::custom)?;
+            Field::ValueBase64 => set_once(&mut record.record.value, Some(from_str::<Decoded>(text)?.0), ONE_VALUE)?,
+            Field::Headers => {
+                record.record.headers =
+                    HeadersSeed { path, body }.deserialize(&mut serde_json::Deserializer::from_str(text))?;
             }
-            Field::Headers => record.record.headers = map.next_value_seed(HeadersSeed { path, body })?,
-            Field::Timestamp => record.timestamp = map.next_value::<Option<Time>>()?.map(|Time(time)| time),
+            Field::Timestamp => record.timestamp = from_str::<Option<Time>>(text)?.map(|Time(time)| time),
             Field::Partition => {
-                let partition = map.next_value::<Option<Integer>>()?.map(Integer::partition);
-                record.partition = partition.transpose().map_err(A::Error::custom)?;
+                let partition = from_str::<Option<Integer>>(text)?.map(Integer::partition);
+                record.partition = partition.transpose().map_err(ReadError::rule)?;
             }
             Field::Topic => {
-                let Text(name) = map.next_value()?;
+                let Text(name) = from_str(text)?;
                 if let Some(topic) = &mut topic {
                     **topic = Some(name.into_owned());
                 }
             }
-            Field::Offset => _ = map.next_value::<Integer>()?,
-            Field::TimestampType => _ = map.next_value::<Text>()?,
+            Field::Offset => _ = from_str::<Integer>(text)?,
+            Field::TimestampType => _ = from_str::<Text>(text)?,
         }
         path.leave();
-    }
+        Ok(())
+    })?;
     if !seen.has_value() {
-        return Err(A::Error::custom(NO_VALUE));
+        return Err(ReadError::rule(NO_VALUE));
     }
     let broken = match (json, &record.record.value) {
         (Some(_), Some(_)) if seen.has(Field::ValueBase64) => Some((Field::ValueBase64, ONE_VALUE)),
@@ -100,7 +81,7 @@ pub(super) fn read_record<'de, A: MapAccess<'de>>(
     };
     if let Some((field, rule)) = broken {
         path.member(field.name());
-        return Err(A::Error::custom(rule));
+        return Err(ReadError::rule(rule));
     }
     if seen.has(Field::Offset) {
         record.partition = None;
@@ -174,9 +155,9 @@ impl Field {
 struct Seen(u16);
 
 impl Seen {
-    fn note(&mut self, field: Field) -> Result<(), &'static str> {
+    fn note(&mut self, field: Field) -> Result<(), ReadError> {
         if self.has(field) {
-            return Err("the field is repeated");
+            return Err(ReadError::rule(REPEATED));
         }
         self.0 |= field.bit();
         Ok(())
@@ -203,23 +184,12 @@ impl Seen {
 
 /// Sets a key or value that has several forms. A null in addition to another form counts as absent, because clients
 /// with objects of fixed types send null for each field that was not set.
-fn set_once(field: &mut Option<Bytes>, bytes: Option<Bytes>, rule: &'static str) -> Result<(), &'static str> {
+fn set_once(field: &mut Option<Bytes>, bytes: Option<Bytes>, rule: &'static str) -> Result<(), ReadError> {
     if bytes.is_some() {
         if field.is_some() {
-            return Err(rule);
+            return Err(ReadError::rule(rule));
         }
         *field = bytes;
     }
     Ok(())
-}
-
-fn json_value(value: &RawValue, body: &Bytes) -> Result<Option<Bytes>, String> {
-    let text = value.get();
-    if text == "null" {
-        return Ok(None);
-    }
-    if is_deeper_than(text.as_bytes(), JSON_DEPTH_MAX) {
-        return Err(format!("the value is nested deeper than {JSON_DEPTH_MAX}; send it as value_text"));
-    }
-    Ok(Some(body.slice_ref(text.as_bytes())))
 }

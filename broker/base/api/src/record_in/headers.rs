@@ -9,8 +9,25 @@ use serde::Deserializer;
 use serde::de::{DeserializeSeed, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
 use super::scalars::{Decoded, Text};
-use super::{Path, Step, seed};
+use super::{Path, REPEATED, Step};
 use crate::problem::echo;
+
+/// Defines a type that reads a part of the body, with the position of the parser and the bytes to share.
+macro_rules! seed {
+    ($vis:vis $name:ident: $deserialize:ident => $value:ty) => {
+        $vis struct $name<'p, 'b> {
+            $vis path: &'p mut Path,
+            $vis body: &'b Bytes,
+        }
+
+        impl<'de> DeserializeSeed<'de> for $name<'_, '_> {
+            type Value = $value;
+            fn deserialize<D: Deserializer<'de>>(self, de: D) -> Result<Self::Value, D::Error> {
+                de.$deserialize(self)
+            }
+        }
+    };
+}
 
 seed!(pub(super) HeadersSeed: deserialize_any => Vec<Header>);
 
@@ -110,7 +127,7 @@ impl<'de> Visitor<'de> for HeaderValueSeed<'_, '_> {
             }
             self.path.member("base64");
             if value.is_some() {
-                return Err(A::Error::custom("the field is repeated"));
+                return Err(A::Error::custom(REPEATED));
             }
             value = Some(map.next_value::<Decoded>()?.0);
             self.path.leave();

@@ -1,8 +1,9 @@
 //! Lines as NDJSON in one buffer, so that a row is copied once and needs no allocation.
 
+use levada_model::json;
+
 use super::{SqlLine, SqlLineType};
 use crate::value_text::in_one_line;
-use crate::write_json_string;
 
 /// Some lines of a response to SQL.
 #[derive(Clone, Debug, Default)]
@@ -27,7 +28,7 @@ impl SqlChunk {
         self.text.extend_from_slice(br#"{"type":"row","#);
         if let Some(key) = key {
             self.text.extend_from_slice(br#""key":"#);
-            write_json_string(&mut self.text, key);
+            json::write_string(key, &mut self.text);
             self.text.push(b',');
         }
         self.text.extend_from_slice(br#""row":"#);
@@ -39,7 +40,7 @@ impl SqlChunk {
     /// Adds the deletion of a table's row.
     pub fn push_delete(&mut self, key: &str) {
         self.text.extend_from_slice(br#"{"type":"delete","key":"#);
-        write_json_string(&mut self.text, key);
+        json::write_string(key, &mut self.text);
         self.text.push(b'}');
         self.end_line(SqlLineType::Delete);
     }

@@ -57,7 +57,7 @@ impl Partition {
         if let Some(why) = queue.stopped.filter(|why| *why != StopReason::Retiring || !also_if_retiring) {
             return Err(why.error(self.index));
         }
-        let ends_wait = queue.waits_for_next();
+        let was_waiting = queue.waits_for_next();
         if self.committing.is_full() || queue.push(pending).is_err() {
             return Err(PartitionError::Overloaded(self.index));
         }
@@ -68,11 +68,16 @@ impl Partition {
             } else {
                 self.schedule(Job::Append);
             }
-        } else if ends_wait {
+        } else if was_waiting && !queue.waits_for_next() {
             drop(queue);
-            self.directory.run_queue().end_round_wait(self);
+            self.end_round_wait();
         }
         Ok(results)
+    }
+
+    /// Lets the appends of all partitions begin that [wait for a next one](NewAppend::waits_for_next).
+    pub fn end_round_wait(&self) {
+        self.directory.run_queue().end_round_wait(self);
     }
 
     /// Waits for all accepted appends: its result comes after theirs. None if all have results.

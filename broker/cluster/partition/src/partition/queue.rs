@@ -10,6 +10,9 @@ use tokio::time::Instant;
 
 use crate::{FenceError, PartitionError};
 
+/// More appends of one partition do not wait for a next one, because their producers will soon wait for them.
+const WAITING_FOR_NEXT_MAX: usize = 8;
+
 /// Batches to append, one after another, to one partition.
 #[derive(Debug)]
 pub struct NewAppend {
@@ -212,9 +215,10 @@ impl Queue {
         (self.size_bytes, self.offsets)
     }
 
-    /// Whether the only waiting append waits for another one.
+    /// Whether it has only a few appends, and all of them wait for another one.
     pub(crate) fn waits_for_next(&self) -> bool {
-        self.waiting.len() == 1 && self.waiting[0].append.waits_for_next
+        (1..=WAITING_FOR_NEXT_MAX).contains(&self.waiting.len())
+            && self.waiting.iter().all(|it| it.append.waits_for_next)
     }
 
     /// Whether a waiting append ends a transaction.

@@ -22,7 +22,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use crate::coordinators::groups::OffsetCommit;
 use crate::engine::Engine;
-use crate::read::FetchRequest;
+use crate::read::{FetchRequest, ReadForm};
 use crate::topics::TopicDescription;
 use crate::write::dead_letters::{Origins, Redrive, original_record};
 use crate::write::produce::{Idempotence, Placed, ProduceRecord, ProduceRequest};
@@ -291,7 +291,7 @@ fn read_from(offset: Offset) -> FetchRequest {
         wait: Duration::ZERO,
         isolation: Isolation::ReadCommitted,
         filter: None,
-        as_stored: false,
+        form: ReadForm::Records,
     }
 }
 

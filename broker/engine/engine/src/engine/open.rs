@@ -224,6 +224,7 @@ fn context(options: &EngineOptions, directory: Arc<LogDirectory>, metadata: &Arc
         catalog,
         directory,
         producer_ids: ProducerIds::new(metadata.clone()),
+        expected_commits: Arc::default(),
         metadata: metadata.clone(),
         modules: Arc::new(modules),
         access,

@@ -39,6 +39,8 @@ pub struct Stats {
     pub tail_cache_hits: u64,
     /// Reads from files.
     pub file_reads: u64,
+    /// Bytes of batches that were read without a copy, for `sendfile`.
+    pub mapped_bytes: u64,
     /// Bytes in the tail cache.
     pub tail_cache_bytes: u64,
     /// Bytes in memory of reads that clients have not received yet.
@@ -153,6 +155,7 @@ impl Engine {
             read_bytes: logs.read_bytes.get(),
             tail_cache_hits: logs.tail_cache_hits.get(),
             file_reads: logs.file_reads.get(),
+            mapped_bytes: logs.mapped_bytes.get(),
             tail_cache_bytes: context.directory.tail_cache_bytes() as u64,
             clock_doubted_ms: context.directory.clock().doubted_difference_ms().map_or(0, i64::unsigned_abs),
             reads_held_bytes: context.directory.reads().used_bytes() as u64,

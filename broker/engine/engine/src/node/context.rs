@@ -26,6 +26,7 @@ use tokio::task::JoinSet;
 
 use crate::node::counters::Counters;
 use crate::node::disks::Disks;
+use crate::node::expected_commits::ExpectedCommits;
 use crate::node::producer_ids::ProducerIds;
 use crate::node::storage_quotas::StorageQuotas;
 
@@ -49,6 +50,7 @@ pub(crate) struct Context {
     pub(crate) storage_quotas: StorageQuotas,
     pub(crate) disks: Disks,
     pub(crate) producer_ids: ProducerIds,
+    pub(crate) expected_commits: Arc<ExpectedCommits>,
     pub(crate) counters: Counters,
     pub(crate) store: Option<EngineStore>,
     /// The id that this node proposes for a first store, the same at each try. Locked meanwhile.

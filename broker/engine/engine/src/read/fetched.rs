@@ -7,6 +7,7 @@ use std::vec;
 
 use levada_log::{AbortedTransaction, Batch, Damage, RecordRef, Records, RecordsError};
 use levada_model::{HeldBytes, LeaderEpoch, Offset, PartitionIndex};
+use levada_partition::MappedBatches;
 use levada_threads::{CpuWork, run_cpu_work};
 
 use super::counting;
@@ -25,6 +26,8 @@ pub struct Fetched {
     /// [`ReadCommitted`](levada_partition::Isolation::ReadCommitted) those of aborted transactions are left out.
     /// Control batches are included, and their records never count. Empty for a read with a filter.
     pub batches: Vec<Batch>,
+    /// In the place of `batches`, only with [`ReadForm::Mapped`](super::ReadForm::Mapped).
+    pub mapped: Option<MappedBatches>,
     /// The records that passed the filter; none for a read without one.
     pub filtered: Option<Filtered>,
     /// The aborted transactions in these offsets, by their first offsets, as in the response to Kafka's fetch. Empty
@@ -127,7 +130,8 @@ impl Fetched {
             Piece::Batch(batch) => batch_size(batch),
             Piece::Records(records) => (records.len(), records.iter().map(|record| record.record.size_bytes()).sum()),
         });
-        let sizes = batches.chain(pieces);
+        let mapped = self.mapped.iter().map(|it| ((it.next_offset.0 - self.from.0) as usize, it.bytes.len()));
+        let sizes = batches.chain(pieces).chain(mapped);
         sizes.fold((0, 0), |(records, bytes), (more, size)| (records.saturating_add(more), bytes + size))
     }
 
@@ -174,7 +178,8 @@ impl Fetched {
     /// batches.
     pub(crate) fn is_empty(&self) -> bool {
         let has_pieces = self.filtered.as_ref().is_some_and(|Filtered { pieces, .. }| !pieces.is_empty());
-        self.gaps.is_empty() && !has_pieces && self.batches.iter().all(|batch| batch.header().is_control())
+        let has_batches = self.mapped.is_some() || self.batches.iter().any(|batch| !batch.header().is_control());
+        self.gaps.is_empty() && !has_pieces && !has_batches
     }
 }
 

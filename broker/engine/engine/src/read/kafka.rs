@@ -7,6 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use levada_engine_errors::{FetchError, KafkaReadError};
 use levada_log::Batch;
@@ -33,6 +34,8 @@ pub struct KafkaFetch {
     pub wait: Duration,
     /// Whether to return batches of open and aborted transactions.
     pub isolation: Isolation,
+    /// Whether the batches go to a socket without TLS, so that they may be [mapped](KafkaFetched::mapped).
+    pub may_map: bool,
 }
 
 /// What to read of one partition.
@@ -49,6 +52,8 @@ pub struct KafkaFetchPartition {
 /// What was read of one partition.
 #[derive(Debug)]
 pub struct KafkaFetched {
+    /// Batches that come before the others, as in [`MappedBatches`](levada_partition::MappedBatches).
+    pub mapped: Option<Bytes>,
     /// The first may begin before the requested offset, and the last may be a gap batch.
     pub batches: Vec<Batch>,
     /// The last stable offset.
@@ -66,6 +71,7 @@ struct PartitionRead {
     batches_end: Offset,
     next_offset: Offset,
     bytes_left: usize,
+    mapped: Option<Bytes>,
     batches: Vec<Batch>,
 }
 
@@ -73,6 +79,7 @@ struct PartitionRead {
 struct Progress<'a> {
     context: &'a Context,
     isolation: Isolation,
+    may_map: bool,
     /// The bytes that were read. One holder for all partitions, because a small holder always gets its memory.
     held: HeldBytes,
     bytes_left: usize,
@@ -90,13 +97,21 @@ pub(crate) async fn kafka_fetch(
     who: &Principal,
     request: KafkaFetch,
 ) -> (Vec<Result<KafkaFetched, KafkaReadError>>, HeldBytes) {
-    let KafkaFetch { partitions, min_bytes, max_bytes, wait, isolation } = request;
+    let KafkaFetch { partitions, min_bytes, max_bytes, wait, isolation, may_map } = request;
     let bytes_left = context.access.meter(who).limit_read(max_bytes);
     context.catalog.passes.wait_for_turn(partitions.len()).await;
     let mut reads: Vec<_> = partitions.iter().map(|wanted| PartitionRead::new(context, who, wanted)).collect();
     let held = context.directory.reads().of(who).join();
-    let mut progress =
-        Progress { context, isolation, held, bytes_left, is_complete: false, is_overloaded: false, is_loading: false };
+    let mut progress = Progress {
+        context,
+        isolation,
+        may_map,
+        held,
+        bytes_left,
+        is_complete: false,
+        is_overloaded: false,
+        is_loading: false,
+    };
     let (deadline, woken, mut backoff) = (Deadline::new(wait, false), Arc::new(Notify::new()), BUSY_BACKOFF);
     let mut is_confirmed = false;
     let check = &|| check_all(context, who, &partitions);
@@ -170,11 +185,10 @@ async fn wait_for_memory(budget: &ByteBudget, deadline: &Deadline, backoff: &mut
 async fn confirm(reads: &mut [Result<PartitionRead, KafkaReadError>], progress: &Progress<'_>) -> bool {
     let mut asked = Vec::new();
     for result in reads {
-        let Ok(PartitionRead { source: LeaderPartition { partition, .. }, next_offset, batches, .. }) = &*result else {
-            continue;
-        };
-        let is_unsure = progress.held.bytes() == 0 || partition.is_stalled_at(*next_offset, progress.isolation);
-        if is_unsure && batches.is_empty() && !partition.is_fresh() {
+        let Ok(read) = &*result else { continue };
+        let partition = &read.source.partition;
+        let is_unsure = progress.held.bytes() == 0 || partition.is_stalled_at(read.next_offset, progress.isolation);
+        if is_unsure && read.is_empty() && !partition.is_fresh() {
             let partition = partition.clone();
             asked.push(async move {
                 if let Err(error) = partition.try_refresh().await {
@@ -184,6 +198,20 @@ async fn confirm(reads: &mut [Result<PartitionRead, KafkaReadError>], progress: 
         }
     }
     !join_all(asked).await.is_empty()
+}
+
+impl KafkaFetched {
+    /// The bytes of all its batches, in order.
+    #[must_use]
+    pub fn pieces(&self) -> Vec<Bytes> {
+        self.mapped.iter().cloned().chain(Batch::pieces(&self.batches)).collect()
+    }
+
+    /// Whether it has no batch.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.mapped.is_none() && self.batches.is_empty()
+    }
 }
 
 impl Progress<'_> {
@@ -210,8 +238,13 @@ impl PartitionRead {
             batches_end: wanted.from,
             next_offset: wanted.from,
             bytes_left: wanted.max_bytes,
+            mapped: None,
             batches: Vec::new(),
         })
+    }
+
+    fn is_empty(&self) -> bool {
+        self.mapped.is_none() && self.batches.is_empty()
     }
 
     /// Adds the batches that are available now and fit.
@@ -226,6 +259,7 @@ impl PartitionRead {
         }
         let bound = self.source.partition.bound(progress.isolation);
         let reader = self.source.reader(progress.context, progress.isolation);
+        let reader = reader.with_mapping(progress.may_map && self.is_empty());
         let read = reader.read(self.next_offset, usize::MAX, self.bytes_left.min(progress.bytes_left));
         let Some(read) = self.source.partition.unless_stalled(self.next_offset, progress.isolation, read).await else {
             progress.is_complete = true;
@@ -245,7 +279,7 @@ impl PartitionRead {
             (progress.bytes_left, progress.is_complete) = (0, true);
             return Ok(());
         }
-        if !self.batches.is_empty() && bytes > self.bytes_left {
+        if !self.is_empty() && bytes > self.bytes_left {
             progress.is_complete = true;
             return Ok(());
         }
@@ -253,6 +287,10 @@ impl PartitionRead {
             progress.held.give_back(bytes);
             progress.note_overload();
             return Ok(());
+        }
+        if let Some(mapped) = fetched.mapped {
+            self.batches_end = mapped.next_offset;
+            self.mapped = Some(mapped.bytes);
         }
         self.batches_end = fetched.batches.last().map_or(self.batches_end, |last| last.header().next_offset());
         self.next_offset = fetched.next_offset;
@@ -284,6 +322,7 @@ impl PartitionRead {
         }
         let partition = &self.source.partition;
         KafkaFetched {
+            mapped: self.mapped,
             batches: self.batches,
             // First, so that it is not beyond the high watermark.
             last_stable_offset: partition.last_stable_offset(),

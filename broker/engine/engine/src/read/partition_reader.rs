@@ -28,6 +28,8 @@ pub(crate) struct PartitionReader<'a> {
     pub(crate) topic: &'a Topic,
     pub(crate) partition: &'a Arc<PartitionHandle>,
     pub(crate) isolation: Isolation,
+    /// Whether a read may return [mapped](Fetched::mapped) batches.
+    may_map: bool,
 }
 
 impl<'a> PartitionReader<'a> {
@@ -38,12 +40,17 @@ impl<'a> PartitionReader<'a> {
         partition: &'a Arc<PartitionHandle>,
         isolation: Isolation,
     ) -> Self {
-        Self { context, memory: context.directory.reads(), topic, partition, isolation }
+        Self { context, memory: context.directory.reads(), topic, partition, isolation, may_map: false }
     }
 
     /// Limits the reader to this memory, such as that of the client's principal.
     pub(crate) fn with_memory(self, memory: &'a ByteBudget) -> Self {
         Self { memory, ..self }
+    }
+
+    /// Allows [mapped](Fetched::mapped) batches, or not.
+    pub(crate) fn with_mapping(self, may_map: bool) -> Self {
+        Self { may_map, ..self }
     }
 
     /// The offset of a start position, in the log as it is now. A requested offset is returned as it is.
@@ -109,6 +116,17 @@ impl<'a> PartitionReader<'a> {
             return Err(FetchError::BeyondEnd { partition: partition.index(), requested: from, high_watermark });
         }
         let mut held = self.memory.share(max_bytes, limits::READ_BYTES_DEFAULT);
+        if self.may_map
+            && let Some(mapped) =
+                partition.map(from, held.bytes(), bound.min(end_after(from, max_records as u64)), self.isolation)
+        {
+            // A socket reads them into memory if the page cache loses them.
+            if !held.set(mapped.bytes.len()) {
+                return Err(FetchError::Overloaded);
+            }
+            let fetched = self.fetched(from, max_records, ReadChunk::empty_at(mapped.next_offset), held).await;
+            return Ok(Fetched { mapped: Some(mapped), ..fetched });
+        }
         let chunk = if from < bound {
             let max_bytes = held.bytes();
             // Reads that wait for a slow store must not fill the memory for reads.
@@ -119,7 +137,7 @@ impl<'a> PartitionReader<'a> {
         } else if from < partition.log_start() {
             Err(ReadError::BelowStart { requested: from, log_start: partition.log_start() }.into())
         } else {
-            Ok(ReadChunk { batches: Vec::new(), gaps: Vec::new(), next_offset: from, aborted: Vec::new() })
+            Ok(ReadChunk::empty_at(from))
         };
         match chunk {
             Ok(chunk) if held.set(needed_bytes(&chunk)) && held.set(size_bytes(&chunk)) => {
@@ -146,7 +164,7 @@ impl<'a> PartitionReader<'a> {
         let mut offsets = (max_records as u64).saturating_add(MARKERS_AFTER);
         loop {
             // This is enough if none of the records was removed or aborted, or is a marker.
-            let near = bound.min(Offset(from.0.saturating_add(offsets)));
+            let near = bound.min(end_after(from, offsets));
             let chunk = self.partition.read(from, max_bytes, near, self.isolation).await?;
             let is_all = near == bound || size_bytes(&chunk) >= max_bytes || chunk.next_offset < near;
             if is_all || counting::record_count(&chunk, from) >= max_records as u64 {
@@ -201,6 +219,7 @@ impl<'a> PartitionReader<'a> {
         Fetched {
             partition: self.partition.index(),
             batches,
+            mapped: None,
             filtered: None,
             aborted,
             from,
@@ -215,6 +234,10 @@ impl<'a> PartitionReader<'a> {
             unpacked_start: UnpackedStart::default(),
         }
     }
+}
+
+fn end_after(from: Offset, offsets: u64) -> Offset {
+    Offset(from.0.saturating_add(offsets))
 }
 
 fn size_bytes(chunk: &ReadChunk) -> usize {

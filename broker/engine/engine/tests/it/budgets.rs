@@ -149,7 +149,14 @@ async fn a_kafka_fetch_with_batches_does_not_wait_for_more_while_half_of_the_mem
     let address = PartitionAddress { topic: name("t"), partition: p(0), leader_epoch: None };
     let partitions = vec![KafkaFetchPartition { address, from: Offset(0), max_bytes: 1 << 20 }];
     let isolation = Isolation::ReadCommitted;
-    let fetch = KafkaFetch { partitions, min_bytes: 1 << 20, max_bytes: 1 << 20, wait: Duration::MAX, isolation };
+    let fetch = KafkaFetch {
+        may_map: false,
+        partitions,
+        min_bytes: 1 << 20,
+        max_bytes: 1 << 20,
+        wait: Duration::MAX,
+        isolation,
+    };
     let mut others = read(&engine, read_from(StartPosition::Latest)).await.held.expect("its memory").join();
     assert!(poll_times(engine.kafka_fetch(&me(), fetch.clone()), 1).await.is_none(), "it waits while there is room");
     assert!(others.set(READS_BYTES_MAX / 2));
@@ -193,7 +200,7 @@ fn a_kafka_fetch_does_not_read_its_batch_again_while_the_memory_is_full() {
         let address = PartitionAddress { topic: name("t"), partition: p(0), leader_epoch: None };
         let partitions = vec![KafkaFetchPartition { address, from: Offset(0), max_bytes: READ_BYTES_MAX }];
         let (wait, isolation) = (Duration::from_secs(5), Isolation::ReadUncommitted);
-        let fetch = KafkaFetch { partitions, min_bytes: 1, max_bytes: READ_BYTES_MAX, wait, isolation };
+        let fetch = KafkaFetch { may_map: false, partitions, min_bytes: 1, max_bytes: READ_BYTES_MAX, wait, isolation };
         let before = engine.stats().read_bytes;
         let (_, held) = engine.kafka_fetch(&me(), fetch).await;
         assert_eq!((held.bytes(), (engine.stats().read_bytes - before) / 1_000_000), (0, 1));

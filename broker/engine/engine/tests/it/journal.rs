@@ -77,7 +77,7 @@ async fn begin(engine: &Engine, partition: u32, waits_for_next: bool) -> Accepte
 fn an_append_that_waits_for_the_next_one_shares_its_sync_and_never_delays_it() {
     simulate(0, async {
         let (_bench, _disk, engine) = with_entries().await;
-        for (next, wanted_ms) in [(Some(0), 1), (Some(1), 1), (None, 2)] {
+        for (next, wanted_ms) in [(Some(0), 1), (Some(1), 1), (None, 5)] {
             // The timer of the last wait must not end this one.
             pass(Duration::from_millis(10)).await;
             let (syncs, begun) = (engine.stats().syncs, tokio::time::Instant::now());
@@ -100,7 +100,7 @@ async fn a_log_thread_stores_an_append_after_its_wait_if_no_other_comes() {
     for offset in 1..20 {
         let begun = Instant::now();
         assert_eq!(offsets(&begin(&engine, 0, true).await.produced().await), [offset]);
-        assert!(begun.elapsed() >= Duration::from_millis(2));
+        assert!(begun.elapsed() >= Duration::from_millis(5));
     }
 }
 

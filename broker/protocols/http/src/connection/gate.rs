@@ -44,7 +44,7 @@ pub(crate) struct Client {
     address: IpAddr,
     /// The address of this machine to which it has connected.
     local_address: IpAddr,
-    is_tls: bool,
+    pub(super) is_tls: bool,
     /// The identity in its certificate, if it has sent one.
     certificate: Option<Result<ExternalIdentity, LoginError>>,
     login: Mutex<RecentLogin>,

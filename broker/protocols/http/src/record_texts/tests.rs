@@ -17,6 +17,7 @@ pub(crate) fn read_of(batches: Vec<Batch>) -> Fetched {
     Fetched {
         partition: PartitionIndex(0),
         batches,
+        mapped: None,
         filtered: None,
         aborted: Vec::new(),
         from: Offset(0),

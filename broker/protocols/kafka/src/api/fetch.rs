@@ -5,7 +5,6 @@
 use std::sync::atomic::Ordering;
 
 use levada_engine::{Isolation, KafkaFetch, KafkaFetchPartition, KafkaFetched};
-use levada_log::Batch;
 use levada_model::{Offset, limits};
 
 use super::brokers::Brokers;
@@ -37,10 +36,11 @@ pub(super) async fn fetch(call: &Call<'_>, request: Request) -> Response {
         wait: wait_time(request.max_wait_ms),
         partitions,
         isolation,
+        may_map: !call.session.login.is_tls(),
     };
     let (mut results, held) = call.engine.kafka_fetch(call.who, read).await;
     *call.read_memory.lock() = Some(held);
-    if let Some(last) = results.iter().rposition(|result| result.as_ref().is_ok_and(|read| !read.batches.is_empty())) {
+    if let Some(last) = results.iter().rposition(|result| result.as_ref().is_ok_and(|read| !read.is_empty())) {
         call.session.first_partition.store(first + last + 1, Ordering::Relaxed);
     }
     results.rotate_right(first);
@@ -107,7 +107,7 @@ fn set_records(entry: &mut PartitionData, fetched: KafkaFetched, read_replica: O
     entry.log_start_offset = fetched.log_start_offset.0.cast_signed();
     match read_replica {
         Some(broker) => entry.preferred_read_replica = broker,
-        None => entry.records = Records(Batch::pieces(&fetched.batches)),
+        None => entry.records = Records(fetched.pieces()),
     }
 }
 

@@ -23,6 +23,7 @@ async fn fetches_of_many_small_parts_stay_within_the_memory_for_reads() {
     store(&mut client, 0, batch(&[&"a".repeat(30_000)])).await;
     let address = PartitionAddress { topic: name("t"), partition: PartitionIndex(0), leader_epoch: None };
     let request = KafkaFetch {
+        may_map: false,
         partitions: vec![KafkaFetchPartition { address, from: Offset(0), max_bytes: 1 }; 1_000],
         min_bytes: 1,
         max_bytes: limits::READ_BYTES_MAX,

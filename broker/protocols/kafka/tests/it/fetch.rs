@@ -233,3 +233,26 @@ async fn a_bit_that_flips_after_a_fetch_is_reported_and_its_batch_is_not_sent_ag
     assert_eq!(outlines(&mut client, &fetch_request(&[0])).await, ["0-0, 2-2"]);
     assert_eq!(broker.engine.stats().damaged_ranges, 1);
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn recent_batches_are_sent_from_their_file_and_the_first_fetch_after_a_minute_finds_damage() {
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let broker = Broker::start_on_disk(dir.path());
+    let topic = broker.create_topic("t", 2).await;
+    let (mut client, large) = (broker.client().await, batch(&[&"a".repeat(100_000), "b"]));
+    for partition in [0, 0, 0, 1] {
+        store(&mut client, partition, large.clone()).await;
+    }
+    assert_eq!(outlines(&mut client, &fetch_request(&[3, 0])).await, ["2-3, 4-5", "0-1"]);
+    assert_eq!(broker.engine.stats().mapped_bytes, 3 * large.len() as u64);
+
+    let segment = dir.path().join(format!("log/{topic}/0/00000000000000000000.log"));
+    let file = std::fs::File::options().write(true).open(segment).expect("it exists");
+    std::os::unix::fs::FileExt::write_all_at(&file, b"c", 1_000).expect("it is written");
+    // The tail cache has only the newest batches.
+    store(&mut client, 0, batch(&[&"a".repeat(300_000)])).await;
+    broker.clock.advance(60_000);
+    assert_eq!(outlines(&mut client, &fetch_request(&[0])).await, ["2-3, 4-5, 6-6"]);
+    assert_eq!(broker.engine.stats().mapped_bytes, 3 * large.len() as u64);
+}

@@ -36,6 +36,16 @@ impl Broker {
         Self::open(SimStorage::new(clock.clone()), clock, ClusterOptions::default(), change)
     }
 
+    /// A broker whose logs are real files in this directory. It cannot restart.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn start_on_disk(dir: &std::path::Path) -> Self {
+        let clock = Arc::new(ManualClock::at(START));
+        let disk = SimStorage::new(clock.clone());
+        let options = options(Arc::new(levada_log::DiskStorage), clock.clone(), ClusterOptions::default());
+        let engine = Engine::open(EngineOptions { data_dir: dir.to_owned(), ..options }).expect("the engine opens");
+        Self { listener: listen(&engine, |_| {}), engine, clock, disk, change: |_| {} }
+    }
+
     /// A node of a cluster, which is not ready yet.
     pub(crate) fn start_in(cluster: ClusterOptions) -> Self {
         let clock = Arc::new(ManualClock::at(START));
@@ -48,27 +58,7 @@ impl Broker {
         cluster: ClusterOptions,
         change: fn(&mut EngineOptions),
     ) -> Self {
-        let mut options = EngineOptions {
-            clock: clock.clone(),
-            storage: Arc::new(disk.clone()),
-            data_dir: "data".into(),
-            groups: GroupOptions { initial_rebalance_delay: Duration::ZERO, ..GroupOptions::default() },
-            access: Default::default(),
-            auto_create_topics: false,
-            num_partitions: 1,
-            transaction_timeout_max: Duration::from_mins(15),
-            producer_expiration: Duration::from_hours(24),
-            maintenance_interval: Duration::from_hours(1),
-            journal_bytes: 32 << 10,
-            linger: Duration::ZERO,
-            compaction_memory_bytes: 1 << 20,
-            log_files_max: usize::MAX,
-            file_bytes_max: None,
-            watermarks: Default::default(),
-            modules: None,
-            store: None,
-            cluster,
-        };
+        let mut options = options(Arc::new(disk.clone()), clock.clone(), cluster);
         change(&mut options);
         let engine = Engine::open(options).expect("the engine opens");
         Self { listener: listen(&engine, |_| {}), engine, clock, disk, change }
@@ -111,6 +101,30 @@ impl Broker {
             }
             wait.pause(&format!("{line} is in {page}")).await;
         }
+    }
+}
+
+fn options(storage: Arc<dyn levada_log::Storage>, clock: Arc<ManualClock>, cluster: ClusterOptions) -> EngineOptions {
+    EngineOptions {
+        clock,
+        storage,
+        data_dir: "data".into(),
+        groups: GroupOptions { initial_rebalance_delay: Duration::ZERO, ..GroupOptions::default() },
+        access: Default::default(),
+        auto_create_topics: false,
+        num_partitions: 1,
+        transaction_timeout_max: Duration::from_mins(15),
+        producer_expiration: Duration::from_hours(24),
+        maintenance_interval: Duration::from_hours(1),
+        journal_bytes: 32 << 10,
+        linger: Duration::ZERO,
+        compaction_memory_bytes: 1 << 20,
+        log_files_max: usize::MAX,
+        file_bytes_max: None,
+        watermarks: Default::default(),
+        modules: None,
+        store: None,
+        cluster,
     }
 }
 

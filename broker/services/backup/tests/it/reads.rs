@@ -136,7 +136,10 @@ async fn kafka_fetch(
     });
     let (partitions, isolation) = (partitions.collect(), Isolation::ReadCommitted);
     engine
-        .kafka_fetch(&me(), KafkaFetch { partitions, min_bytes: 1, max_bytes, wait: Duration::ZERO, isolation })
+        .kafka_fetch(
+            &me(),
+            KafkaFetch { may_map: false, partitions, min_bytes: 1, max_bytes, wait: Duration::ZERO, isolation },
+        )
         .await
         .0
 }

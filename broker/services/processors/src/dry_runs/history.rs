@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_engine::{EngineHandle, FetchError, FetchRequest, Topic};
+use levada_engine::{EngineHandle, FetchError, FetchRequest, ReadForm, Topic};
 use levada_extension::CallBatch;
 use levada_metadata::StartPosition;
 use levada_model::{Offset, PartitionIndex};
@@ -53,7 +53,7 @@ impl History {
                 wait: Duration::ZERO,
                 isolation: Isolation::ReadCommitted,
                 filter: None,
-                as_stored: false,
+                form: ReadForm::Records,
             };
             let fetched = engine.fetch(&self.topic, self.partition, request).await?;
             let Input { batch, next, .. } = Input::new(self.topic.name(), fetched, until, DRY_RUN_MOMENT).await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_engine::{
-    EngineHandle, FetchError, FetchRequest, ModuleError, ModuleUser, Place, choose_partitions, config_error,
+    EngineHandle, FetchError, FetchRequest, ModuleError, ModuleUser, Place, ReadForm, choose_partitions, config_error,
     host_error, in_parts, judge,
 };
 use levada_extension::{
@@ -148,7 +148,7 @@ async fn read_stored(
                 wait: Duration::ZERO,
                 isolation: Isolation::ReadCommitted,
                 filter: None,
-                as_stored: false,
+                form: ReadForm::Records,
             };
             let topic = engine.readable_topic(who, name).await?;
             let mut fetched = engine.fetch(&topic, partition, request).await?;

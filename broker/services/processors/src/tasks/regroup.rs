@@ -132,7 +132,14 @@ impl RegroupTask {
             let ends: Vec<_> = sources.iter().map(|source| source.partition.last_stable_offset()).collect();
             let has_history = sources.iter().zip(&ends).any(|(source, end)| source.position.next < *end);
             let processed = sources.iter().filter_map(|source| source.position.stream_time).max();
-            self.hold = Some(TimeHold::new(&ends, has_history, self.layout.task_count as usize, processed));
+            let task_count = self.layout.task_count as usize;
+            let mut hold = TimeHold::new(&ends, has_history, self.aggregation.options, task_count, processed);
+            let since = Timestamp(processors.engine.now().0 - time_hold::HOLD.as_millis() as i64);
+            let is_silent = |it: &Source| it.partition.leading().is_some_and(|replica| replica.is_silent_since(since));
+            if has_history && sources.iter().all(is_silent) {
+                hold.skip_start();
+            }
+            self.hold = Some(hold);
         }
         Ok(())
     }
@@ -167,10 +174,15 @@ impl RegroupTask {
             source.progress.lock().behind_ms = behind.filter(|(source, _)| *source == index).map(|(_, ms)| ms);
         }
         let now = processors.engine.now();
-        let records = tasks.into_iter().map(|index| (index, vec![(now, release_record(time))])).collect();
+        let records = tasks.iter().map(|index| (*index, vec![(now, release_record(time))])).collect();
         append(&self.groups, task, processors, records).await?;
-        hold.note_release(time);
+        hold.note_release(time, &tasks);
         Ok(())
+    }
+
+    /// Whether a release can wait for the next records, and share their commit: no row waits for it, and records keep coming.
+    fn release_can_wait(&self) -> bool {
+        self.hold.as_ref().is_some_and(TimeHold::has_active_source) && !self.aggregation.waits_for_time()
     }
 
     /// A turn without new records.
@@ -178,7 +190,12 @@ impl RegroupTask {
         if self.hold.as_ref().is_some_and(TimeHold::holds_any) {
             self.follow_writers(task, processors).await?;
             task.refresh_sources().await?;
-            self.release_time(task, processors).await?;
+            if let Some(hold) = &mut self.hold {
+                hold.note_ends();
+            }
+            if !self.release_can_wait() {
+                self.release_time(task, processors).await?;
+            }
             if let Some(lag) = self.writer_hold.as_ref().and_then(WriterHold::stopped_writer) {
                 return Err(Halt::Backoff(match self.aggregation.is_stateful() {
                     true => format!("{lag}, so the timers of this processor wait"),

@@ -17,7 +17,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_access::QuotaExceeded;
-use levada_engine::{Committed, ModuleUser, Place, Topic, refresh_marks};
+use levada_engine::{Committed, ExpectedCommit, ModuleUser, Place, Topic, refresh_marks};
 use levada_extension::{LogLevel, TopicPartition};
 use levada_metadata::ProcessorSpec;
 use levada_model::{Backoff, GroupName, Offset, Principal, TopicId, limits};
@@ -46,6 +46,9 @@ use stage_rows::delete_read_rows;
 const RETRY_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The waits before a retry.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), RETRY_WAIT_MAX);
+
+/// A task that needs more turns after a wait has much to do, so the commits of other tasks do not wait for its commit.
+const EXPECTED_TURNS_MAX: u32 = 4;
 
 /// A processor's document, prepared for its tasks.
 pub(crate) struct Plan {
@@ -108,12 +111,14 @@ pub(crate) struct Task {
     pub(crate) sources: Vec<Source>,
     pub(crate) session: CommitSession,
     pace: CommitPace,
+    /// From the end of a wait until the commit of the records that have ended it, with the number of turns that may still pass.
+    expected_commit: Option<(ExpectedCommit, u32)>,
 }
 
 impl Task {
     pub(crate) fn new(plan: Arc<Plan>, sources: Vec<Source>) -> Self {
         let pace = CommitPace::new(Duration::from_millis(plan.spec.commit_interval_ms));
-        Self { plan, sources, session: CommitSession::default(), pace }
+        Self { plan, sources, session: CommitSession::default(), pace, expected_commit: None }
     }
 
     /// Runs until it is stopped or cannot continue.
@@ -123,6 +128,7 @@ impl Task {
             let began = Instant::now();
             let result = self.run_from_committed(&mut work).await;
             self.sources.iter_mut().for_each(|source| source.ahead = None);
+            self.expected_commit = None;
             if let Some(processors) = self.plan.processors.upgrade() {
                 std::mem::take(&mut self.session).abort(&processors).await;
             }
@@ -251,6 +257,10 @@ impl Task {
             }
             let turn = self.take_turn(work, &processors).await;
             drop(processors);
+            self.expected_commit.take_if(|(_, turns_left)| {
+                *turns_left -= 1;
+                *turns_left == 0 || !matches!(turn, Ok(Turn::Done))
+            });
             match turn {
                 Ok(Turn::Retry(source, waiting)) => {
                     let wait = BACKOFF.wait_after(waiting.attempts.unwrap_or(1));
@@ -265,7 +275,10 @@ impl Task {
                 Ok(turn) => {
                     backoff.reset();
                     match turn {
-                        Turn::Nothing(wait_max) => self.wait(wait_max).await,
+                        Turn::Nothing(wait_max) => {
+                            self.wait(wait_max).await;
+                            self.expect_commit();
+                        }
                         Turn::Pause(time) => _ = self.sleep(time).await,
                         _ => (),
                     }
@@ -275,11 +288,21 @@ impl Task {
         }
     }
 
+    /// One record often wakes several tasks. If each announces its commit, they share their syncs.
+    fn expect_commit(&mut self) {
+        if self.pace.has_credit()
+            && let Some(processors) = self.plan.processors.upgrade()
+        {
+            self.expected_commit = self.session.expect_commit(&processors).map(|commit| (commit, EXPECTED_TURNS_MAX));
+        }
+    }
+
     /// Commits what it has written, and waits while a backup holds the tasks.
     async fn wait_for_backup(&mut self, work: &mut impl Work, processors: Arc<Processors>) -> Result<(), Halt> {
         if self.session.has_work() {
             self.commit(work, &processors).await?;
         }
+        self.expected_commit = None;
         let holds = processors.holds.clone();
         drop(processors);
         tokio::select! {
@@ -338,6 +361,7 @@ impl Task {
             Halt::Backoff(reason) => Halt::Restart(reason),
             halt => halt,
         })?;
+        self.expected_commit = None;
         processors.counters.commits.lock().add(began.elapsed());
         self.pace.note_commit(began);
         if has_findings {

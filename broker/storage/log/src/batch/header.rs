@@ -186,6 +186,11 @@ impl BatchHeader {
         self.attributes & LOST_BIT != 0
     }
 
+    /// Whether every reader gets it as it is: it has a record for each offset, and belongs to no transaction.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.record_count == self.last_offset_delta + 1 && !self.is_transactional() && !self.is_control()
+    }
+
     /// The last offset of the batch; its record may be gone.
     #[must_use]
     pub fn last_offset(&self) -> Offset {

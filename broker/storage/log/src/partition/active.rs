@@ -70,7 +70,8 @@ impl Active {
         appends.meter.note(now, self.end.offset);
         appends.span = Some(AppendSpan { first: *self.first_append.get_or_insert(now), last: now });
         drop(appends);
-        self.segment.extend(self.end.position, batches, state.index_interval_bytes());
+        state.checks.set_time(now);
+        self.segment.extend(self.end.position, batches, state.index_interval_bytes(), now);
         self.end = BatchBoundary { position: self.end.position + written, offset: last.header().next_offset() };
         self.file_bytes = self.file_bytes.max(self.end.position);
         self.last_append = now;

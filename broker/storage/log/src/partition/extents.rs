@@ -39,6 +39,12 @@ impl LogReader {
         self.state().appends.lock().meter.clone()
     }
 
+    /// When the last batch was written; none if that was before the log was opened, and in an older segment. Does not block.
+    #[must_use]
+    pub fn last_append(&self) -> Option<Timestamp> {
+        self.state().appends.lock().span.map(|span| span.last)
+    }
+
     /// The segments from the one that holds `from` up to the active one, and the first append to that, or `now` if it is empty.
     /// It reads the index of each sealed segment once.
     ///

@@ -5,11 +5,13 @@
 //! is proven in the log before it is used (see `segment`). Format: `broker/docs/formats/log-directory.md`.
 
 use std::io::IoSlice;
+use std::ops::Range;
 
 use bytes::{Buf, BufMut};
 use levada_model::{Offset, Timestamp};
 
 use super::aborted::{self, AbortedIndex, OpenSet};
+use super::checks::UNCHECKED;
 use super::identity::{LogIdentity, Origin};
 use super::walk::BatchBoundary;
 use crate::{BatchHeader, File, crc32c};
@@ -28,6 +30,8 @@ struct Stretch {
     start: BatchBoundary,
     /// Largest timestamp of its batches.
     max_timestamp: Timestamp,
+    /// When this process began to write them or checked them, if all are plain. It is not in the file.
+    checked_at: Timestamp,
 }
 
 /// When a segment was appended to first and last.
@@ -93,14 +97,50 @@ impl Index {
             _ => self.stretches.push(Stretch {
                 start: BatchBoundary { position, offset: header.base_offset },
                 max_timestamp: header.max_timestamp,
+                checked_at: UNCHECKED,
             }),
         }
     }
 
+    /// As [`note`](Self::note), for a batch that this process has just written.
+    pub(super) fn note_written(&mut self, position: u64, header: &BatchHeader, interval_bytes: u64, now: Timestamp) {
+        self.note(position, header, interval_bytes);
+        let last = self.stretches.last_mut().expect("it has the batch");
+        if !header.is_plain() {
+            last.checked_at = UNCHECKED;
+        } else if last.start.position == position {
+            last.checked_at = now;
+        }
+    }
+
+    /// Notes a check of plain batches, for the stretches that it covers wholly. The segment has `segment_bytes`.
+    pub(super) fn note_checked(&mut self, positions: Range<u64>, segment_bytes: u64, time: Timestamp) {
+        let first = self.stretches.partition_point(|stretch| stretch.start.position < positions.start);
+        for index in first..self.stretches.len() {
+            if self.stretches.get(index + 1).map_or(segment_bytes, |next| next.start.position) > positions.end {
+                break;
+            }
+            self.stretches[index].checked_at = time;
+        }
+    }
+
+    /// The earliest time of the stretches with these bytes.
+    pub(super) fn checked_at(&self, positions: Range<u64>) -> Option<Timestamp> {
+        let first =
+            self.stretches.partition_point(|stretch| stretch.start.position <= positions.start).checked_sub(1)?;
+        let stretches = self.stretches[first..].iter().take_while(|stretch| stretch.start.position < positions.end);
+        stretches.map(|stretch| stretch.checked_at).min()
+    }
+
+    /// The start of the last stretch that begins at or before both a position and an offset.
+    pub(super) fn last_start(&self, position: u64, offset: Offset) -> Option<BatchBoundary> {
+        let after = self.stretches.partition_point(|it| it.start.position <= position && it.start.offset <= offset);
+        after.checked_sub(1).map(|index| self.stretches[index].start)
+    }
+
     /// The start of the stretch that holds `offset`, or none if it lies before the first.
     pub(super) fn holding(&self, offset: Offset) -> Option<BatchBoundary> {
-        let after = self.stretches.partition_point(|stretch| stretch.start.offset <= offset);
-        after.checked_sub(1).map(|index| self.stretches[index].start)
+        self.last_start(u64::MAX, offset)
     }
 
     /// The first stretch that ends after `from` and claims a timestamp of `time` or later: its start, and the offset
@@ -217,7 +257,7 @@ impl Index {
             if !rises || position >= log_bytes {
                 return None;
             }
-            stretches.push(Stretch { start: BatchBoundary { position, offset }, max_timestamp });
+            stretches.push(Stretch { start: BatchBoundary { position, offset }, max_timestamp, checked_at: UNCHECKED });
         }
         // A chunk continues after the last stretch, or replaces what is known from its first stretch on: after a restart the
         // writer begins at an older one.

@@ -12,7 +12,7 @@ use super::recovery;
 use super::segment::Segment;
 use super::state::State;
 use super::types::{AbortedTransaction, Damage, PlantedFaults, ReadChunk};
-use super::walk::Step;
+use super::walk::{Step, Walk};
 use crate::{Batch, BatchHeader, DiskStorage, StorageError};
 
 /// Least and most bytes of one read of a file.
@@ -39,7 +39,7 @@ impl LogReader {
         Self::new(Arc::new(state))
     }
 
-    pub(super) fn state(&self) -> &State {
+    pub(super) fn state(&self) -> &Arc<State> {
         &self.state
     }
 
@@ -78,10 +78,11 @@ impl LogReader {
         if max_bytes > CACHED_READ_BYTES_MAX || !(self.state.log_start()..end).contains(&from) {
             return None;
         }
-        let (segment, _) = from_offset(&segments, from).next().filter(|(_, first)| *first == from)?;
+        let segment = segment_at(&segments, from)?;
         // The use of the segment is not noted, because that may close another one.
         let mut walk = segment.cached_walk(&self.state, from)?;
-        let mut gathering = Gathering { chunk: ReadChunk::from(from), bytes: 0, max_bytes, end, is_wanted: |_| true };
+        let mut gathering =
+            Gathering { chunk: ReadChunk::empty_at(from), bytes: 0, max_bytes, end, is_wanted: |_| true };
         while !gathering.is_complete() {
             let header = walk.next_header().ok()??;
             if !gathering.chunk.batches.is_empty() && header.size_bytes > gathering.bytes_left() {
@@ -95,6 +96,7 @@ impl LogReader {
             // The next batch may not fit.
             walk.set_window_bytes(0);
         }
+        segment.note_checked(&self.state, &walk);
         Some(gathering.chunk)
     }
 
@@ -163,7 +165,7 @@ impl LogReader {
         if from > end {
             return Err(ReadError::BeyondEnd { requested: from, end });
         }
-        let mut gathering = Gathering { chunk: ReadChunk::from(from), bytes: 0, max_bytes, end, is_wanted };
+        let mut gathering = Gathering { chunk: ReadChunk::empty_at(from), bytes: 0, max_bytes, end, is_wanted };
         for (segment, first) in from_offset(segments, from) {
             if gathering.chunk.next_offset < first {
                 let missing = Damage { from: gathering.chunk.next_offset, to: first };
@@ -337,6 +339,12 @@ impl LogReader {
         let boundary = segment.locate(&self.state, gathering.chunk.next_offset)?;
         self.state.note_used(segment);
         let mut walk = segment.walk(&self.state, boundary, self.window_for(gathering))?;
+        let has_more = self.gather_from(segment, &mut walk, gathering)?;
+        segment.note_checked(&self.state, &walk);
+        Ok(has_more)
+    }
+
+    fn gather_from(&self, segment: &Segment, walk: &mut Walk, gathering: &mut Gathering) -> Result<bool, ReadError> {
         loop {
             // A batch that does not fit is not fetched.
             if !gathering.chunk.batches.is_empty() {
@@ -469,12 +477,6 @@ impl Gathering {
     }
 }
 
-impl ReadChunk {
-    fn from(next_offset: Offset) -> Self {
-        Self { batches: Vec::new(), gaps: Vec::new(), next_offset, aborted: Vec::new() }
-    }
-}
-
 /// All aborted transactions with offsets from `from` on and below `to`, by their first offsets.
 pub(super) fn aborted_in(
     state: &State,
@@ -506,6 +508,11 @@ pub(super) fn aborted_in(
     }
     found.aborted.sort_unstable();
     Ok(found)
+}
+
+/// The segment that holds an offset.
+pub(super) fn segment_at(segments: &[Arc<Segment>], offset: Offset) -> Option<&Arc<Segment>> {
+    from_offset(segments, offset).next().filter(|(_, first)| *first == offset).map(|(segment, _)| segment)
 }
 
 /// The segments from the one that holds `from` on, each with its first offset that counts.

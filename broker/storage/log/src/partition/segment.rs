@@ -3,6 +3,7 @@
 mod transactions;
 
 use std::io::{ErrorKind, IoSlice};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -214,6 +215,26 @@ impl Segment {
         Some(Walk::new(file, boundary, extent.bytes?, extent.next_offset, 0).with_epochs(state.epochs()).only_cached())
     }
 
+    /// The last boundary in the index that is at or before both a position and an offset. None unless the index is loaded.
+    pub(super) fn last_boundary(&self, position: u64, offset: Offset) -> Option<BatchBoundary> {
+        self.index.try_lock()?.as_ref()?.last_start(position, offset)
+    }
+
+    /// The time since which these bytes are known to be plain and intact. None unless the index is loaded.
+    pub(super) fn checked_at(&self, positions: Range<u64>) -> Option<Timestamp> {
+        self.index.try_lock()?.as_ref()?.checked_at(positions)
+    }
+
+    /// Notes what a walk has checked, unless that needs a wait.
+    pub(super) fn note_checked(&self, state: &State, walk: &Walk) {
+        // The writer changes the extent only while it has the index.
+        if let Some(Some(index)) = self.index.try_lock().as_deref_mut()
+            && let Some(bytes) = self.extent.read().bytes
+        {
+            index.note_checked(walk.plain_positions(), bytes, state.checks.time());
+        }
+    }
+
     /// A batch boundary at or before `offset`, proven in the log. A wrong index is built again.
     pub(super) fn locate(&self, state: &State, offset: Offset) -> Result<BatchBoundary, StorageError> {
         let start = BatchBoundary { position: 0, offset: self.base_offset };
@@ -294,13 +315,13 @@ impl Segment {
     }
 
     /// Notes batches that were written from `position` on; readers may see them from now on.
-    pub(super) fn extend(&self, mut position: u64, batches: &[Batch], interval_bytes: u64) {
+    pub(super) fn extend(&self, mut position: u64, batches: &[Batch], interval_bytes: u64, now: Timestamp) {
         let mut index = self.index.lock();
         let loaded = index.as_mut().expect("the writer loads the index first");
         let mut aborted = self.aborted.lock();
         let aborted = aborted.as_mut().expect("the writer loads it first");
         for batch in batches {
-            loaded.note(position, batch.header(), interval_bytes);
+            loaded.note_written(position, batch.header(), interval_bytes, now);
             aborted.note(position, batch);
             position += batch.header().size_bytes as u64;
         }

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use levada_model::{Offset, RateMeter};
 use parking_lot::{Mutex, RwLock};
 
+use super::checks::CheckTimes;
 use super::compaction::Progress;
 use super::epochs::Epochs;
 use super::identity::LogIdentity;
@@ -55,6 +56,9 @@ pub(super) struct State {
     /// Sealed segments that are open, the one used last in front.
     open_segments: Mutex<VecDeque<Arc<Segment>>>,
     pub(super) appends: Mutex<RecentAppends>,
+    pub(super) checks: CheckTimes,
+    /// Sockets may refer to the pages of the batches before this offset.
+    lent_end: Mutex<Offset>,
 }
 
 /// When the log was appended to, for readers that must not wait for the writer.
@@ -93,6 +97,8 @@ impl State {
             damage: Mutex::default(),
             open_segments: Mutex::default(),
             appends: Mutex::default(),
+            checks: CheckTimes::default(),
+            lent_end: Mutex::default(),
         }
     }
 
@@ -164,6 +170,21 @@ impl State {
     pub(super) fn close_sealed(&self) {
         let open = std::mem::take(&mut *self.open_segments.lock());
         open.iter().for_each(|segment| segment.close());
+    }
+
+    /// Notes that a socket gets the pages of a segment, up to an offset. Returns false if the segment is being cut or replaced.
+    pub(super) fn lend(&self, segment: &Segment, end: Offset) -> bool {
+        let mut lent_end = self.lent_end.lock();
+        *lent_end = end.max(*lent_end);
+        !segment.is_replaced()
+    }
+
+    /// Whether sockets may refer to batches from `end` on, which the caller removes. Their segments must be retired.
+    pub(super) fn take_lent_from(&self, end: Offset) -> bool {
+        let mut lent_end = self.lent_end.lock();
+        let is_lent = end < *lent_end;
+        *lent_end = end.min(*lent_end);
+        is_lent
     }
 
     pub(super) fn log_start(&self) -> Offset {
@@ -305,6 +326,7 @@ impl State {
 
     /// Notes damage; what is known already is not noted twice.
     pub(super) fn report(&self, new: Damage) {
+        self.checks.forget();
         let mut all = self.damage.lock();
         if all.iter().any(|old| old.from <= new.from && new.to <= old.to) {
             return;

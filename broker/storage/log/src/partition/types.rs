@@ -207,6 +207,14 @@ pub struct ReadChunk {
     pub aborted: Vec<AbortedTransaction>,
 }
 
+impl ReadChunk {
+    /// A read that has nothing, and continues at this offset.
+    #[must_use]
+    pub fn empty_at(next_offset: Offset) -> Self {
+        Self { batches: Vec::new(), gaps: Vec::new(), next_offset, aborted: Vec::new() }
+    }
+}
+
 /// What a retention pass removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retained {

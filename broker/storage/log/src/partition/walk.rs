@@ -4,6 +4,7 @@
 //! CRC covers neither base offset nor leader epoch, both must also fit the neighbours and the known epochs.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -21,7 +22,7 @@ const LENGTH_AT: usize = 8;
 const UNCOUNTED_BYTES: usize = 12;
 
 /// A batch boundary in a segment file: the batch at `position` begins with `offset`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct BatchBoundary {
     pub(super) position: u64,
     pub(super) offset: Offset,
@@ -44,6 +45,8 @@ pub(super) struct Walk {
     /// Offsets at or beyond this lie in the next segment, or are not there yet.
     end: Offset,
     at: BatchBoundary,
+    /// From this position on, the walk has checked all batches, and has found them plain.
+    plain_from: u64,
     /// Whether no batch was found after the last damage.
     stranded: bool,
     epochs: Epochs,
@@ -62,6 +65,7 @@ impl Walk {
             limit,
             end,
             at,
+            plain_from: at.position,
             stranded: false,
             epochs: Epochs::default(),
             window: Window::default(),
@@ -104,6 +108,20 @@ impl Walk {
         self.at
     }
 
+    /// The bytes of the segment that the walk has not passed.
+    pub(super) fn bytes_left(&self) -> u64 {
+        self.limit.saturating_sub(self.at.position)
+    }
+
+    /// The positions of the last batches that it has returned, as far as they are plain and without damage between them.
+    pub(super) fn plain_positions(&self) -> Range<u64> {
+        self.plain_from..self.at.position
+    }
+
+    pub(super) fn into_file(self) -> Arc<dyn File> {
+        self.file
+    }
+
     /// Whether the last damage reaches to the end of the file, so that no batch can follow in it.
     pub(super) fn is_stranded(&self) -> bool {
         self.stranded
@@ -126,7 +144,7 @@ impl Walk {
         };
         self.stranded = resume.is_none();
         let resume = resume.unwrap_or(BatchBoundary { position, offset: self.end });
-        self.at = BatchBoundary { offset: resume.offset.min(self.end), ..resume };
+        self.jump(BatchBoundary { offset: resume.offset.min(self.end), ..resume });
         Ok(Some(Step::Gap(Damage { from: expected, to: self.at.offset })))
     }
 
@@ -153,6 +171,25 @@ impl Walk {
         }))
     }
 
+    /// Skips batches by their headers alone, as long as the boundary after the next one passes a test. None if a header is wrong.
+    pub(super) fn skip_unchecked(&mut self, passes: impl Fn(BatchBoundary) -> bool) -> Option<()> {
+        while self.at.offset < self.end {
+            let after = self.after_unchecked()?;
+            if !passes(after) {
+                break;
+            }
+            self.jump(after);
+        }
+        Some(())
+    }
+
+    /// The boundary after the next batch, by its header alone. None if that is wrong.
+    pub(super) fn after_unchecked(&mut self) -> Option<BatchBoundary> {
+        let header = self.next_header().ok()?.filter(|header| self.belongs(header, self.at.offset))?;
+        let position = self.at.position + header.size_bytes as u64;
+        (position <= self.limit).then(|| BatchBoundary { position, offset: header.next_offset() })
+    }
+
     /// Whether the bytes at the walk's position are a header of nothing but zeros.
     #[cfg(feature = "sim")]
     pub(super) fn is_at_zeros(&mut self) -> io::Result<bool> {
@@ -162,9 +199,9 @@ impl Walk {
     }
 
     /// Continues at another position.
-    #[cfg(feature = "sim")]
     pub(super) fn jump(&mut self, to: BatchBoundary) {
         self.at = to;
+        self.plain_from = to.position;
     }
 
     /// What is wrong at `boundary`, where no batch of the log begins.
@@ -195,6 +232,9 @@ impl Walk {
         let header = batch.header();
         let position = self.at.position + header.size_bytes as u64;
         self.at = BatchBoundary { position, offset: header.next_offset() };
+        if !header.is_plain() {
+            self.plain_from = position;
+        }
     }
 
     fn belongs(&self, header: &BatchHeader, expected: Offset) -> bool {

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{self, ErrorKind, IoSlice};
-use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -92,6 +92,10 @@ impl File for DiskFile {
     fn read_cached_at(&self, buf: &mut [u8], position: u64) -> bool {
         let (bytes, flags) = (buf.len(), rustix::io::ReadWriteFlags::NOWAIT);
         rustix::io::preadv2(&self.0, &mut [io::IoSliceMut::new(buf)], position, flags) == Ok(bytes)
+    }
+
+    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+        Some(self.0.as_fd())
     }
 
     fn write_at(&self, parts: &[IoSlice<'_>], mut position: u64) -> io::Result<()> {

@@ -2,6 +2,8 @@
 
 mod cached;
 mod failing;
+#[cfg(target_os = "linux")]
+mod file_ranges;
 mod housekeeping;
 mod producers;
 mod reading;

@@ -44,6 +44,7 @@ const ORDERS: &[Order] = &[
         modules: &[
             "counters",
             "producer_ids",
+            "expected_commits",
             "storage_quotas",
             "disks",
             "context",

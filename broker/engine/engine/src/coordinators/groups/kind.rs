@@ -87,7 +87,8 @@ impl Kind for GroupKind {
             (!records.is_empty()).then_some(Entry::Records(records))
         };
         let news = changed.into_iter().map(|(_, member)| member).collect();
-        StepParts { result: answer, entry, news, effects: (assign, responses) }
+        let producer = entry.as_ref().and_then(Entry::producer);
+        StepParts { result: answer, entry, producer, news, effects: (assign, responses) }
     }
 
     fn start_effects(shard: &ShardContext<'_, Self>, (tasks, responses): Self::Effects) {

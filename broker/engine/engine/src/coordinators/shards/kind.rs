@@ -2,7 +2,7 @@
 
 use levada_coordinator::{CoordinatorRecord, Now, Producer, TransactionOutcome};
 use levada_log::{BatchBuf, BatchBuilder, Marker, NewBatch, SequenceCheck, TransactionEnd};
-use levada_model::{LeaderEpoch, PartitionIndex, Record, Sequence, Tick, Timestamp, TopicName};
+use levada_model::{LeaderEpoch, PartitionIndex, ProducerId, Record, Sequence, Tick, Timestamp, TopicName};
 use levada_topic_catalog::Catalog;
 
 use super::calls::CoordinatorCall;
@@ -65,6 +65,8 @@ pub(crate) struct StepParts<T, K: Kind> {
     pub(crate) result: T,
     /// Everything that the step changed; none if it changed nothing.
     pub(crate) entry: Option<Entry>,
+    /// The producer whose commit waits for the entry, if any.
+    pub(crate) producer: Option<ProducerId>,
     /// The requests to notify.
     pub(crate) news: Vec<K::Watched>,
     pub(crate) effects: K::Effects,
@@ -115,6 +117,14 @@ pub(crate) enum Entry {
 }
 
 impl Entry {
+    /// The producer of its transaction, if it belongs to one.
+    pub(crate) fn producer(&self) -> Option<ProducerId> {
+        match self {
+            Self::Records(_) => None,
+            Self::Transactional { producer, .. } | Self::Marker { producer, .. } => Some(producer.id),
+        }
+    }
+
     /// The batch, and how the log checks its sequence.
     pub(crate) fn batch(self, now: Timestamp) -> (BatchBuf, SequenceCheck) {
         let (new, check, records) = match self {

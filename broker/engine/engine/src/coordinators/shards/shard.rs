@@ -306,7 +306,13 @@ impl<K: Kind> Shard<K> {
         let stepped = self.run_step(set, state, storing, &mut |machine, now, catalog| {
             let parts = K::parts(step.take().expect("a step runs once")(machine, now, catalog));
             result = Some(parts.result);
-            StepParts { result: (), entry: parts.entry, news: parts.news, effects: parts.effects }
+            StepParts {
+                result: (),
+                entry: parts.entry,
+                producer: parts.producer,
+                news: parts.news,
+                effects: parts.effects,
+            }
         });
         Some(stepped?.map(|Stepped { receipt, has_entry, .. }| Stepped {
             result: result.expect("the step has run"),
@@ -333,12 +339,18 @@ impl<K: Kind> Shard<K> {
         *state = State::Unloaded { previous: Some(loaded.progress.clone()) };
         let due_before = K::next_due(&loaded.machine);
         let now = set.now();
-        let StepParts { result, entry, news, effects } = step(&mut loaded.machine, now, &set.context.catalog);
+        let StepParts { result, entry, producer, news, effects } = step(&mut loaded.machine, now, &set.context.catalog);
         let has_entry = entry.is_some();
         let stored = match (entry, storing) {
             (None, _) => Ok(()),
             (Some(Entry::Records(records)), Storing::Later) => self.defer(set, &mut loaded, records, now),
-            (Some(entry), _) => loaded.push(entry, now.time.latest),
+            (Some(entry), _) => {
+                let waits_for_next = match producer {
+                    Some(producer) => set.context.expected_commits.end_step(producer, &loaded.partition),
+                    None => false,
+                };
+                loaded.push(entry, waits_for_next, now.time.latest)
+            }
         };
         if let Err(error) = stored {
             self.watches.notify_all();
@@ -367,7 +379,7 @@ impl<K: Kind> Shard<K> {
     ) -> Result<(), PartitionError> {
         loaded.deferred.extend(records);
         if size_bytes(&loaded.deferred) > DEFERRED_BYTES_MAX {
-            return loaded.push(Entry::Records(Vec::new()), now.time.latest);
+            return loaded.push(Entry::Records(Vec::new()), false, now.time.latest);
         }
         if !std::mem::replace(&mut loaded.has_timer, true) {
             let (set, shard) = (Arc::downgrade(set), Arc::downgrade(self));
@@ -426,7 +438,7 @@ fn store_deferred<K: Kind>(set: &Arc<ShardSet<K>>, state: &mut State<K>) -> bool
     if !loaded.partition.has_room() {
         return false;
     }
-    if let Err(error) = loaded.push(Entry::Records(Vec::new()), set.now().time.latest) {
+    if let Err(error) = loaded.push(Entry::Records(Vec::new()), false, set.now().time.latest) {
         tracing::warn!(coordinator = K::NAME, %error, "deferred records were not stored; the coordinator is loaded again");
         state.unload();
     }
@@ -495,7 +507,7 @@ impl<K: Kind> Load<K> {
 
 impl<K: Kind> LoadedShard<K> {
     /// Adds an entry to the partition's queue, as one batch after all earlier ones.
-    fn push(&mut self, mut entry: Entry, now: Timestamp) -> Result<(), PartitionError> {
+    fn push(&mut self, mut entry: Entry, waits_for_next: bool, now: Timestamp) -> Result<(), PartitionError> {
         match &mut entry {
             Entry::Records(records) => {
                 let deferred = std::mem::take(&mut self.deferred);
@@ -508,8 +520,12 @@ impl<K: Kind> LoadedShard<K> {
         let (batch, check) = entry.batch(now);
         let count = u64::from(batch.header().record_count);
         let expected_offset = Some(self.next_offset);
-        let append =
-            NewAppend { expected_offset, leader_epoch: Some(self.epoch), ..NewAppend::new(vec![batch], check) };
+        let append = NewAppend {
+            expected_offset,
+            leader_epoch: Some(self.epoch),
+            waits_for_next,
+            ..NewAppend::new(vec![batch], check)
+        };
         let append = self.partition.push(append)?;
         self.next_offset = self.next_offset.advance(count);
         // The task ends only with its runtime, and then all waiting requests end too.

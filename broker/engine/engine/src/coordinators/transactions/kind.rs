@@ -78,6 +78,7 @@ impl Kind for TransactionKind {
         StepParts {
             result: answer,
             entry: (!records.is_empty()).then_some(Entry::Records(records)),
+            producer: markers.first().map(|markers| markers.transaction.producer_id),
             news: completed,
             effects: (markers, counts),
         }

@@ -72,6 +72,7 @@ fn a_batch_that_cannot_be_read_is_an_error_at_its_offsets() {
     let fetched = Fetched {
         partition: PartitionIndex(0),
         batches: vec![batch(0), broken(2), batch(4)],
+        mapped: None,
         filtered: None,
         aborted: Vec::new(),
         from: Offset(1),

@@ -14,6 +14,7 @@ use levada_threads::boxed;
 use levada_topic_catalog::{PartitionHandle, Topic};
 
 use super::EngineHandle;
+use crate::node::expected_commits::ExpectedCommit;
 use crate::read::{FetchRequest, Fetched, PartitionReader, fetch};
 use crate::write::dead_letters::DeadLetterError;
 use crate::write::produce::{Accepted, ProduceRecord, ProduceRequest, Produced};
@@ -180,6 +181,13 @@ impl EngineHandle {
     ) -> Result<(), TransactionError> {
         let pending = self.groups.pending_positions(group, positions).await.map_err(TransactionError::Group)?;
         self.transactions.add_offsets(transaction, pending).await
+    }
+
+    /// Announces that a producer will commit in a moment, so that the commits of several producers share their syncs. None in a
+    /// cluster, where these syncs are on several nodes.
+    #[must_use]
+    pub fn expect_commit(&self, producer: Producer) -> Option<ExpectedCommit> {
+        self.context.is_alone().then(|| self.context.expected_commits.expect(producer.id))
     }
 
     /// Ends a transaction. Returns when the outcome can be read, with the producer for the next transaction.

@@ -25,7 +25,8 @@ async fn start_reads(engine: &Engine, who: &Principal) -> Vec<(&'static str, Joi
         engine.topic_reader(who, &name("t"), start, COMMITTED).await.expect("a reader").filtered(filter.clone());
     let address = PartitionAddress { topic: name("t"), partition: p(0), leader_epoch: None };
     let partitions = vec![KafkaFetchPartition { address, from: Offset(0), max_bytes: 1 << 20 }];
-    let kafka = KafkaFetch { partitions, min_bytes: 1, max_bytes: 1 << 20, wait: HOUR, isolation: COMMITTED };
+    let kafka =
+        KafkaFetch { may_map: false, partitions, min_bytes: 1, max_bytes: 1 << 20, wait: HOUR, isolation: COMMITTED };
     let poll = FetchRequest { wait: HOUR, filter: Some(filter), ..from_start() };
     let [(e1, w1), (e2, w2), (e3, w3)] = [(); 3].map(|()| (engine.clone(), who.clone()));
     let reads: [(_, BoxFuture<'static, _>); 5] = [

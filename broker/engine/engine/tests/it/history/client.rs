@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use levada_engine::{
     Engine, ExecuteRecord, ExecuteRequest, FetchError, FetchRequest, GroupError, Idempotence, Isolation, OffsetCommit,
-    PartitionError, ProduceError, ProduceRequest, Produced, Producer, StartPosition, StoreError, TransactionError,
-    TransactionHandle, TransactionOffset, TransactionOffsets,
+    PartitionError, ProduceError, ProduceRequest, Produced, Producer, ReadForm, StartPosition, StoreError,
+    TransactionError, TransactionHandle, TransactionOffset, TransactionOffsets,
 };
 use levada_harness::{me, to};
 use levada_history::{Broker, Found, Marks, Partition, Refusal, Setting, TransactionOutcome, Value, View, Workload};
@@ -277,7 +277,7 @@ impl<E: Engines> Broker for Client<E> {
             wait: E::READ_WAIT,
             isolation,
             filter: None,
-            as_stored: false,
+            form: ReadForm::Records,
         };
         let fetched = self
             .engines

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use levada_engine::{
-    AssignorName, EngineOptions, FetchRequest, GroupFetch, GroupOptions, GroupStart, JoinGroup, TopicReader, TopicStart,
+    AssignorName, EngineOptions, FetchRequest, GroupFetch, GroupOptions, GroupStart, JoinGroup, ReadForm, TopicReader,
+    TopicStart,
 };
 use levada_harness::{Bench, LONG, START, create, produce, to};
 use levada_log::AbortedTransaction;
@@ -111,7 +112,7 @@ async fn a_reader_of_stored_batches_also_gets_markers_without_records() {
                     let (mut next, mut got) = (first, Vec::new());
                     while next < 4 {
                         let from = StartPosition::Offset(Offset(next));
-                        let request = FetchRequest { isolation, max_bytes, as_stored: true, ..read_from(from) };
+                        let request = FetchRequest { isolation, max_bytes, form: ReadForm::Stored, ..read_from(from) };
                         let fetched = engine.fetch(&me(), &name("t"), p(0), request).await.expect("a read");
                         assert!(fetched.next_offset.0 > next);
                         got.extend(fetched.batches.iter().map(|batch| batch.header().base_offset.0));

@@ -40,7 +40,7 @@ impl LineSplitter {
 
     /// The next whole line that is not empty; none if more bytes are needed.
     pub(super) fn next_line(&mut self) -> Option<Line> {
-        while let Some(at) = self.piece.iter().position(|byte| *byte == b'\n') {
+        while let Some(at) = memchr::memchr(b'\n', &self.piece) {
             let end = self.piece.split_to(at);
             self.piece.advance(1);
             let line = self.complete(end);

@@ -10,11 +10,11 @@ use axum::response::Response;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName};
 use levada_api::media::JSON;
-use levada_api::{AcksWord, ErrorCode, Problem, ProduceAnswer, is_deeper_than};
+use levada_api::{AcksWord, ErrorCode, Problem, ProduceAnswer};
 use levada_engine::{Idempotence, ProduceError, ProduceRecord, ProduceRequest};
 use levada_input_formats::{Door, Entry, ErrorKind, InputError};
 use levada_model::limits::{GROWTH_FACTOR_MAX, JSON_DEPTH_MAX, PROBLEM_ERRORS_MAX, REQUEST_RECORDS_MAX};
-use levada_model::{Header, HeldBytes, Record};
+use levada_model::{Header, HeldBytes, Record, json};
 use levada_threads::{CpuWork, run_cpu_work};
 
 use super::digest::digest;
@@ -154,8 +154,7 @@ impl Values {
     }
 
     fn push(&mut self, entry: Entry, added_bytes: usize) -> Result<(), Problem> {
-        if matches!(&entry.value, levada_input_formats::Value::Json(json) if is_deeper_than(json.get().as_bytes(), JSON_DEPTH_MAX))
-        {
+        if matches!(&entry.value, levada_input_formats::Value::Json(text) if is_too_deep(text.get().as_bytes())) {
             let detail = format!("the value is nested deeper than {JSON_DEPTH_MAX}; format=text stores it as text");
             return Err(Problem::new(ErrorCode::InvalidRecord, detail).in_line(entry.line));
         }
@@ -220,4 +219,9 @@ fn rejected(error: ProduceError, lines: &[u64]) -> Problem {
         problem = problem.hint("name its field with key_pointer, like key_pointer=/id");
     }
     first.map(|index| lines[index]).into_iter().fold(problem, Problem::in_line).at_each(errors.into_iter())
+}
+
+/// Whether valid JSON nests too deeply. Most texts have too few brackets for that.
+fn is_too_deep(text: &[u8]) -> bool {
+    memchr::memchr2_iter(b'[', b'{', text).nth(JSON_DEPTH_MAX).is_some() && json::check(text).is_err()
 }

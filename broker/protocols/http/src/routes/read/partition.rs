@@ -1,11 +1,12 @@
 //! `GET …/partitions/{partition}/records`: a read of one partition, in one of three forms.
 
+use axum::Extension;
 use axum::response::Response;
 use http::HeaderMap;
 use levada_access::Quota;
 use levada_api::media::{JSON, NDJSON, RECORD_BATCH};
 use levada_api::{ErrorCode, PartitionRecords, Problem, ReadRecord};
-use levada_engine::{FetchRequest, Fetched};
+use levada_engine::{FetchRequest, Fetched, ReadForm};
 use levada_model::limits::{READ_RECORDS_DEFAULT, READ_RECORDS_MAX};
 
 use super::params::{FilterParams, FilterRequest, SizeParams, Sizes, isolation, partition_start, sizes, value_form};
@@ -15,7 +16,7 @@ use crate::problems::fetch;
 use crate::request::{Params, PartitionPath, accepts};
 use crate::response::ProblemResponse;
 use crate::routes::throttle::Throttle;
-use crate::state::{Caller, OpenEngine};
+use crate::state::{Caller, OpenEngine, PlainSocket};
 
 /// Read a partition
 ///
@@ -62,6 +63,7 @@ pub(super) async fn read_partition(
     Caller(who): Caller,
     PartitionPath(topic, partition): PartitionPath,
     mut params: Params,
+    socket: Option<Extension<PlainSocket>>,
     headers: HeaderMap,
 ) -> Result<Response, ProblemResponse> {
     let media = accepts(&headers, &[JSON, NDJSON, RECORD_BATCH])?;
@@ -82,8 +84,12 @@ pub(super) async fn read_partition(
         Some(filter) => Some(filter.open(&engine, &who).await?),
         None => None,
     };
-    let request =
-        FetchRequest { from, max_records, max_bytes, wait, isolation, filter, as_stored: media == RECORD_BATCH };
+    let read_form = match media {
+        RECORD_BATCH if socket.is_some() => ReadForm::Mapped,
+        RECORD_BATCH => ReadForm::Stored,
+        _ => ReadForm::Records,
+    };
+    let request = FetchRequest { from, max_records, max_bytes, wait, isolation, filter, form: read_form };
     let fetched = engine.fetch(&who, &topic, partition, request).await.map_err(|error| fetch::problem(&error))?;
     Ok(throttle.count_response(match media {
         RECORD_BATCH => response::batches(fetched),

@@ -9,7 +9,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use levada_access::Quota;
 use levada_api::media::{JSON, OCTET_STREAM};
 use levada_api::{ErrorCode, FormatWord, IsolationWord, Problem, ReadRecord, Rendering, ValueForm, echo};
-use levada_engine::{FetchError, FetchRequest, Isolation, StartPosition};
+use levada_engine::{FetchError, FetchRequest, Isolation, ReadForm, StartPosition};
 use levada_log::RecordRef;
 use levada_model::{Offset, PartitionIndex, Record};
 use levada_processors::Freshness;
@@ -78,7 +78,7 @@ pub(super) async fn read_record(
         wait: Duration::ZERO,
         isolation,
         filter: None,
-        as_stored: false,
+        form: ReadForm::Records,
     };
     let mut fetched = match engine.fetch(&who, &topic, partition, request).await {
         Ok(fetched) => fetched,

@@ -118,10 +118,9 @@ pub(super) fn batches(fetched: Fetched) -> Response {
     let last_end = fetched.batches.last().map(|batch| batch.header().next_offset());
     let next_offset = last_end.map_or(fetched.next_offset, |last_end| last_end.max(fetched.next_offset));
     let offsets = offset_headers(&fetched, next_offset);
-    let frames: VecDeque<Bytes> = Batch::pieces(&fetched.batches)
-        .into_iter()
-        .map(|bytes| Bytes::from_owner(CountedPiece { bytes, _held: fetched.held.clone() }))
-        .collect();
+    let pieces = fetched.mapped.iter().map(|mapped| mapped.bytes.clone()).chain(Batch::pieces(&fetched.batches));
+    let frames: VecDeque<Bytes> =
+        pieces.map(|bytes| Bytes::from_owner(CountedPiece { bytes, _held: fetched.held.clone() })).collect();
     let left = frames.iter().map(|frame| frame.len() as u64).sum();
     let mut response = Body::new(Frames { frames, left }).into_response();
     response.extensions_mut().insert(IsCounted);

@@ -208,3 +208,37 @@ async fn offsets_of_a_time_are_found_in_each_partition() {
     harness.get("/v1/topics/t/offsets").await.expect(400);
     harness.get("/v1/topics/nowhere/offsets?time=1").await.expect(404);
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn recent_batches_are_sent_from_their_file_with_the_bytes_and_headers_of_a_checked_read() {
+    const QUERIES: [&str; 3] = ["?offset=7&max_bytes=8000000", "?max_bytes=500000", "?offset=2&max_records=9"];
+    let mut harness = Harness::start(|_| {}).await;
+    harness.topic("t").await;
+    for _ in 0..20 {
+        let records = vec![json!({ "value": "a".repeat(50_000) }); 4];
+        produce(&harness, "t", json!({ "records": records }).to_string()).await.expect(200);
+    }
+    for query in QUERIES {
+        // After a restart, this read checks all batches.
+        read_batches(&harness, "?max_bytes=8000000").await;
+        let sent_before = harness.metric("levada_zero_copy_bytes_total").await;
+        let mapped = read_batches(&harness, query).await;
+        assert_eq!(
+            harness.metric("levada_zero_copy_bytes_total").await - sent_before,
+            mapped.0.len() as u64,
+            "{query}"
+        );
+        harness = harness.restart(|_| {}).await;
+        assert!(read_batches(&harness, query).await == mapped, "{query}");
+        assert_eq!(harness.metric("levada_zero_copy_bytes_total").await, 0);
+    }
+}
+
+/// The batches, and the next offset.
+#[cfg(target_os = "linux")]
+async fn read_batches(harness: &Harness, query: &str) -> (bytes::Bytes, String) {
+    let request = harness.request(Method::GET, &format!("{PATH}{query}"));
+    let answer = harness.send(request.header("accept", "application/vnd.levada.record-batch")).await.expect(200);
+    (answer.body.clone(), answer.header("levada-next-offset").to_owned())
+}

@@ -8,8 +8,12 @@
 //! - no partition is behind it that has unread records, or that got one within [`HOLD`], and
 //! - no earlier record can still come from the processors that write a source (`mixed`).
 //!
-//! The records that exist when the task starts are *history*. The task waits for [`HOLD`] once, and then merges them without a
-//! hold, so that the same history always gives the same rows. A mixed source has no history: all its records are held.
+//! A record needs no hold if it closes no window: its window task has already reached a time after which the same windows are open.
+//! That saves the two commits of a release. It is known only for tumbling and hopping windows.
+//!
+//! The records that exist when the task starts are *history*. The task waits for [`HOLD`] once, unless it knows that they are
+//! older. Then it merges them without a hold, so that the same history always gives the same rows. A mixed source has no history:
+//! all its records are held.
 
 mod mixed;
 
@@ -17,7 +21,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use levada_model::{Offset, PartitionIndex, Timestamp};
-use levada_streams::TIME_MS_MAX;
+use levada_streams::{TIME_MS_MAX, WindowOptions};
 use tokio::time::Instant;
 
 use crate::steps::outcome::ReleasedTime;
@@ -45,6 +49,11 @@ pub(super) struct TimeHold {
     releasable: Timestamp,
     /// For each window task, the latest time of its held records.
     held: Vec<Option<Timestamp>>,
+    /// The same without the records of earlier tasks, whose times are only guessed.
+    taken: Vec<Option<Timestamp>>,
+    windows: WindowOptions,
+    /// For each window task: records before this time close none of its windows.
+    next_close: Vec<Option<Timestamp>>,
     /// The age and the limit of the last release.
     released: (Duration, Timestamp),
 }
@@ -87,7 +96,13 @@ pub(crate) struct Release {
 
 impl TimeHold {
     /// `history_ends` has one offset for each source. Earlier tasks may have left held records, up to the time `processed`.
-    pub(crate) fn new(history_ends: &[Offset], has_history: bool, tasks: usize, processed: Option<Timestamp>) -> Self {
+    pub(crate) fn new(
+        history_ends: &[Offset],
+        has_history: bool,
+        windows: WindowOptions,
+        tasks: usize,
+        processed: Option<Timestamp>,
+    ) -> Self {
         let sources =
             history_ends.iter().map(|end| SourceTime { history_end: *end, latest: None, active_until: Duration::ZERO });
         Self {
@@ -98,6 +113,9 @@ impl TimeHold {
             waiting: VecDeque::from([(HOLD, Timestamp(0))]),
             releasable: Timestamp(0),
             held: vec![processed.map(|time| time.min(Timestamp(TIME_MS_MAX))); tasks],
+            taken: vec![None; tasks],
+            windows,
+            next_close: vec![None; tasks],
             released: (Duration::ZERO, Timestamp(0)),
         }
     }
@@ -117,9 +135,19 @@ impl TimeHold {
         !self.is_live && self.age < HOLD
     }
 
+    /// Ends the wait before the history, because the sources have been silent for [`HOLD`] already.
+    pub(super) fn skip_start(&mut self) {
+        self.age = HOLD;
+    }
+
     /// Whether any window task waits for a release.
     pub(super) fn holds_any(&self) -> bool {
         self.held.iter().any(Option::is_some)
+    }
+
+    /// Whether a source has got a record within [`HOLD`].
+    pub(super) fn has_active_source(&self) -> bool {
+        self.sources.iter().any(|source| self.age < source.active_until)
     }
 
     pub(super) fn holds(&self, task: PartitionIndex) -> bool {
@@ -142,16 +170,24 @@ impl TimeHold {
         let source = &mut self.sources[source];
         source.latest = source.latest.max(Some(time));
         self.is_live |= offset >= source.history_end;
-        if self.is_live {
-            let (held, releasable_at) = (&mut self.held[task.0 as usize], self.age + HOLD);
-            *held = (*held).max(Some(time));
-            match self.waiting.back_mut() {
-                Some((_, last)) if *last >= time => (),
-                Some((age, last)) if *age == releasable_at => *last = time,
-                _ => self.waiting.push_back((releasable_at, time)),
-            }
+        let next_close = &mut self.next_close[task.0 as usize];
+        if Some(time) < *next_close {
+            return false;
         }
-        self.is_live
+        if !self.is_live {
+            *next_close = self.windows.next_close_after(time);
+            return false;
+        }
+        for latest in [&mut self.held[task.0 as usize], &mut self.taken[task.0 as usize]] {
+            *latest = (*latest).max(Some(time));
+        }
+        let releasable_at = self.age + HOLD;
+        match self.waiting.back_mut() {
+            Some((_, last)) if *last >= time => (),
+            Some((age, last)) if *age == releasable_at => *last = time,
+            _ => self.waiting.push_back((releasable_at, time)),
+        }
+        true
     }
 
     /// Notes that a source has had records with a time, up to the position `next`. If the steps passed none of them, `dropped`
@@ -202,9 +238,16 @@ impl TimeHold {
         Some(Release { time: ReleasedTime { limit, is_last }, tasks: tasks.map(|(task, _)| task).collect(), behind })
     }
 
-    /// Notes that a release is written.
-    pub(super) fn note_release(&mut self, ReleasedTime { limit, is_last }: ReleasedTime) {
+    /// Notes that a release is written for these window tasks.
+    pub(super) fn note_release(&mut self, ReleasedTime { limit, is_last }: ReleasedTime, tasks: &[PartitionIndex]) {
         self.released = (self.age, limit.min(self.releasable));
-        self.held.iter_mut().for_each(|held| *held = held.filter(|held| *held > limit && !is_last));
+        for task in tasks.iter().map(|task| task.0 as usize) {
+            // A window task advances no further than its own records.
+            let next_close = self.taken[task].and_then(|time| self.windows.next_close_after(time.min(limit)));
+            self.next_close[task] = self.next_close[task].max(next_close);
+        }
+        for latest in self.held.iter_mut().chain(&mut self.taken) {
+            *latest = latest.filter(|time| *time > limit && !is_last);
+        }
     }
 }

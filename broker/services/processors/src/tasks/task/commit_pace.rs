@@ -47,11 +47,15 @@ impl CommitPace {
         self.due.take().is_some()
     }
 
+    /// Whether a task that has caught up may commit at once.
+    pub(super) fn has_credit(&self) -> bool {
+        self.spent_until + self.interval <= Instant::now()
+    }
+
     /// Decides after a turn whether the task commits now. `running` is the number of commits on this node.
     pub(super) fn decide(&mut self, has_caught_up: bool, running: usize) -> bool {
         let (now, is_quiet) = (Instant::now(), has_caught_up && running < FEW_COMMITS);
-        let has_credit = self.spent_until + self.interval <= now;
-        let is_due = self.due.is_some_and(|due| due <= now || (is_quiet && has_credit));
+        let is_due = self.due.is_some_and(|due| due <= now || (is_quiet && self.has_credit()));
         self.is_delayed = is_due && now < self.pause_end && !is_quiet;
         is_due && !self.is_delayed
     }

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 
 use levada_engine::{
-    Accepted, AcceptedAppend, Committed, Idempotence, PartitionHandle, ProduceError, ProduceRecord, ProduceRequest,
-    Producer, RecordFault, Topic, TopicState, TransactionError, TransactionHandle, TransactionOutcome,
+    Accepted, AcceptedAppend, Committed, ExpectedCommit, Idempotence, PartitionHandle, ProduceError, ProduceRecord,
+    ProduceRequest, Producer, RecordFault, Topic, TopicState, TransactionError, TransactionHandle, TransactionOutcome,
 };
 use levada_extension::{ModuleCallError, TopicPartition};
 use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
@@ -86,6 +86,11 @@ impl CommitSession {
         }
         ticket.end_work();
         Ok(Self { ticket: Some(ticket), ..session })
+    }
+
+    /// Announces a commit in a moment, if it has transactions.
+    pub(super) fn expect_commit(&self, processors: &Processors) -> Option<ExpectedCommit> {
+        processors.engine.expect_commit(self.producer?)
     }
 
     /// Whether it has something to commit.

@@ -60,6 +60,83 @@ fn the_appends_of_each_round_share_one_sync() {
 }
 
 #[test]
+fn a_record_that_closes_no_window_needs_no_release() {
+    simulate(1, async {
+        let cluster = start(1, 2).await;
+        let engine = cluster.node(1);
+        put(&engine, aggregating(by_pointer(count()))).await;
+        pass(Duration::from_secs(10)).await;
+        let mut commits = Vec::new();
+        for record in ["a@1", "a@9", "a@10", "a@3", "a@19", "a@20"] {
+            let before = engine.stats().transactions_committed;
+            offsets(&produce(&engine, "in", records(record)).await);
+            pass(Duration::from_secs(10)).await;
+            commits.push(engine.stats().transactions_committed - before);
+        }
+        assert_eq!(commits, [4, 2, 4, 2, 2, 4]);
+        assert_eq!(rows(&engine).await, ["a[0,10)=1", "a[0,10)=2", "a[10,20)=1", "a[10,20)=2", "a[20,30)=1"]);
+    });
+}
+
+#[test]
+fn a_history_is_read_at_once_only_if_its_sources_have_been_silent() {
+    for (silence_ms, wanted) in [(500, 0), (1_500, 1)] {
+        simulate(1, async move {
+            let cluster = start(1, 2).await;
+            let engine = cluster.node(1);
+            offsets(&produce(&engine, "in", records("a@1")).await);
+            pass(Duration::from_millis(silence_ms)).await;
+            put(&engine, aggregating(by_pointer(count()))).await;
+            pass(Duration::from_millis(400)).await;
+            assert_eq!(rows(&engine).await.len(), wanted, "after {silence_ms} ms");
+            catch_up(&engine).await;
+            assert_eq!(rows(&engine).await, ["a[0,10)=1"]);
+        });
+    }
+}
+
+#[test]
+fn processors_that_one_record_wakes_share_their_syncs() {
+    simulate(1, async {
+        let cluster = start(1, 2).await;
+        let engine = cluster.node(1);
+        for processor in ["p", "q", "r"] {
+            put_as(&engine, processor, aggregating(by_pointer(count()))).await;
+        }
+        let mut syncs = Vec::new();
+        for count in 1..=3 {
+            pass(Duration::from_secs(10)).await;
+            let before = engine.stats().syncs;
+            offsets(&produce(&engine, "in", records("a@1")).await);
+            pass(Duration::from_millis(100)).await;
+            assert_eq!(rows(&engine).await.len(), 3 * count);
+            syncs.push(engine.stats().syncs - before);
+        }
+        assert!(syncs[1..].iter().all(|count| *count <= 10), "{syncs:?}, where each processor alone needs 6");
+    });
+}
+
+#[test]
+fn a_release_that_gives_no_rows_shares_the_commit_of_later_records() {
+    for (emit, commits) in [(EmitSpec::Changes, 40..=42), (EmitSpec::Final, 70..=80)] {
+        simulate(1, async move {
+            let cluster = start(1, 2).await;
+            let engine = cluster.node(1);
+            put(&engine, aggregating(by_pointer(windowed(TUMBLING, 0, emit)))).await;
+            pass(Duration::from_secs(10)).await;
+            let before = engine.stats().transactions_committed;
+            for window in 0..20 {
+                offsets(&produce(&engine, "in", records(&format!("a@{window}0"))).await);
+                pass(Duration::from_millis(390)).await;
+            }
+            catch_up(&engine).await;
+            let committed = engine.stats().transactions_committed - before;
+            assert!(commits.contains(&committed), "{committed} commits with {emit:?}");
+        });
+    }
+}
+
+#[test]
 fn a_steady_load_has_one_commit_for_each_interval() {
     simulate(2, async {
         let cluster = start(1, 1).await;

@@ -61,6 +61,24 @@ fn shares_of_sorted_requests_that_appear_one_by_one_give_the_rows_of_a_later_run
 }
 
 #[test]
+fn after_a_restart_the_records_of_a_window_task_that_is_behind_the_others_are_held() {
+    simulate(1, async {
+        let cluster = running(1, 2, final_count()).await;
+        let engine = cluster.node(1);
+        let [ahead, behind] = [0, 1].map(|task| key_of_partition(task, 2));
+        process(&engine, in_partition(0, records(&format!("{behind}@50 {ahead}@100")))).await;
+        pause(&engine, true).await;
+        pause(&engine, false).await;
+        pass(Duration::from_secs(3)).await;
+        send(&engine, 0, &format!("{behind}@105")).await;
+        pass(Duration::from_millis(120)).await;
+        process(&engine, in_partition(1, records(&format!("{behind}@58")))).await;
+        assert_eq!(late(&engine).await, 0);
+        assert_eq!(rows(&engine).await, [format!("{behind}[50,60)=2")]);
+    });
+}
+
+#[test]
 fn a_silent_partition_delays_final_rows_briefly_and_rows_of_changes_not_at_all() {
     for (aggregation, at_once, later) in [(final_count(), 0, 1), (count(), 2, 2)] {
         simulate(3, async move {

@@ -3,28 +3,30 @@
 //! Each step is durable before the next. So a crash leaves a log that is longer than it should be, and never one with a hole
 //! or with batches whose leader epoch is forgotten. Not here: where the logs diverge.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::sync::Arc;
 
 use levada_model::Offset;
 
 use super::PartitionLog;
-use crate::StorageError;
 use crate::partition::checkpoint::{Checkpoint, CheckpointFile, SnapshotAt};
 use crate::partition::epochs::Epochs;
 use crate::partition::error::{OpenError, ReadError};
 use crate::partition::identity;
-use crate::partition::listing::Kind;
+use crate::partition::listing::{Kind, UNFINISHED};
 use crate::partition::recovery;
-use crate::partition::segment::{Extent, Segment, each_batch};
+use crate::partition::segment::{Extent, Segment, WALK_WINDOW_BYTES, each_batch};
 use crate::partition::snapshot::{self, LogSnapshot};
 use crate::partition::walk::BatchBoundary;
 use crate::producers::{AppendTimes, Producers};
+use crate::storage::replace_file_with;
+use crate::{File, StorageError};
 
 impl PartitionLog {
     /// Removes all batches from `end` on, durably, and forgets what they have changed of producers, transactions and
     /// leader epochs. Returns the new end: `end`, or the first offset of the batch that holds it, and never an offset below the log
-    /// start. Batches that are staged are written before. A pass of compaction that runs meanwhile cannot be installed.
+    /// start. Batches that are staged are written before. A pass of compaction that runs meanwhile cannot be installed. A cut
+    /// below a [`FileRange`](crate::FileRange) needs space for a copy of one segment.
     ///
     /// # Errors
     /// When the file system fails; the log then accepts no more writes, and the next open finds a log that ends at the new end
@@ -161,6 +163,11 @@ impl PartitionLog {
         self.sync_dir()?;
         let path = segment.log_path();
         let file = storage.open_existing(path).map_err(StorageError::at("open", path))?;
+        // A cut would write zeros into pages that sockets have not sent yet. So these sockets keep the old file.
+        if state.take_lent_from(end.offset) {
+            let unfinished = path.with_added_extension(UNFINISHED);
+            return replace_file_with(storage, path, &unfinished, |copy| copy_start(&*file, copy, end.position));
+        }
         file.set_len(end.position).map_err(StorageError::at("cut", path))?;
         file.sync_data().map_err(StorageError::at("sync", path))
     }
@@ -253,4 +260,15 @@ impl PartitionLog {
         self.continue_with(&state, found, &recovery);
         Ok(())
     }
+}
+
+/// Copies the first bytes of a file.
+fn copy_start(file: &dyn File, copy: &dyn File, bytes: u64) -> io::Result<()> {
+    let mut window = vec![0; WALK_WINDOW_BYTES];
+    for position in (0..bytes).step_by(WALK_WINDOW_BYTES) {
+        let wanted = usize::try_from(bytes - position).unwrap_or(usize::MAX).min(WALK_WINDOW_BYTES);
+        let have = file.read_at(&mut window[..wanted], position)?;
+        copy.write_at(&[IoSlice::new(&window[..have])], position)?;
+    }
+    Ok(())
 }

@@ -310,7 +310,14 @@ fn address() -> PartitionAddress {
 
 fn kafka_fetch() -> KafkaFetch {
     let partitions = vec![KafkaFetchPartition { address: address(), from: Offset(0), max_bytes: 1 << 20 }];
-    KafkaFetch { partitions, min_bytes: 1, max_bytes: 1 << 20, wait: Duration::ZERO, isolation: COMMITTED }
+    KafkaFetch {
+        may_map: false,
+        partitions,
+        min_bytes: 1,
+        max_bytes: 1 << 20,
+        wait: Duration::ZERO,
+        isolation: COMMITTED,
+    }
 }
 
 fn offsets(w: &World) -> TransactionOffsets {
