@@ -128,6 +128,13 @@ enum Command {
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+/// All threads share the free blocks of 1 MiB and more. Otherwise each arena keeps its own, and work that moves between threads
+/// takes several times its budget.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[expect(unsafe_code, reason = "jemalloc reads this symbol as a pointer to a text that ends with a zero")]
+#[unsafe(export_name = "malloc_conf")]
+static ALLOCATOR_OPTIONS: &[u8; 27] = b"oversize_threshold:1048576\0";
+
 fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,

@@ -20,6 +20,9 @@ const ROW_GROUP_BYTES: usize = 16 << 20;
 /// The size of a page and of a dictionary. No other thread gets the core while a page is compressed.
 const PAGE_BYTES: usize = 256 << 10;
 const FILE_BYTES_MAX: usize = 64 << 20;
+/// A file with a full row group gets all its room at once. Room that stays unused takes no memory, but each step of growing
+/// leaves a copy that the allocator keeps for seconds.
+const LARGE_FILE_CAPACITY_BYTES: usize = FILE_BYTES_MAX + 2 * ROW_GROUP_BYTES;
 /// Ends a file of records that compress very well. Each row group stays in memory as a part of the footer.
 const ROW_GROUPS_MAX: usize = 128;
 /// The order of a column's statistics in the footer, in Thrift's compact form.
@@ -57,7 +60,12 @@ impl FileBuilder {
 
     /// Call it after adding rows.
     pub(crate) fn end_full_row_group(&mut self) -> Result<()> {
-        if self.open_bytes() >= ROW_GROUP_BYTES { self.end_row_group() } else { Ok(()) }
+        if self.open_bytes() < ROW_GROUP_BYTES {
+            return Ok(());
+        }
+        let file = self.file.inner_mut();
+        file.reserve_exact(LARGE_FILE_CAPACITY_BYTES.saturating_sub(file.len()));
+        self.end_row_group()
     }
 
     /// Adds the rows of a file. Columns match by field id, and those that the file lacks are null.

@@ -1,5 +1,5 @@
-//! What an installation needs of the program: its man pages, and a notice if it is the wrong build. Not here: the package, which
-//! `.ci/package` installs.
+//! What an installation needs of the program: its man pages, its allocator, and a notice if it is the wrong build. Not here: the
+//! package, which `.ci/package` installs.
 
 use std::fs::{self, File};
 
@@ -26,6 +26,15 @@ fn each_visible_command_has_a_man_page_with_its_options() {
     write_file(&file, "");
     let error = run(program().arg("man").arg(&file), b"").failed(1);
     assert!(error.contains(&format!("cannot write the man pages to {}", file.display())), "{error}");
+}
+
+#[test]
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+fn the_allocator_shares_large_blocks_and_returns_free_memory() {
+    let options = run(program().arg("--version").env("MALLOC_CONF", "stats_print:true"), b"").err;
+    for option in ["opt.oversize_threshold: 1048576", "opt.background_thread: true"] {
+        assert!(options.contains(option), "{options}");
+    }
 }
 
 #[test]
