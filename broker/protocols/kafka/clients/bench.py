@@ -346,6 +346,9 @@ def read_chart_parts() -> dict[str, dict[str, list[Ratio | None]]]:
     for stem, title in TITLES.items():
         if (path := RESULTS / f"{stem}.json").exists():
             loads = json.loads(path.read_text()).items()
+            if stem == "three-nodes":
+                # The rate of this load can overload three Kafka nodes on one machine. Its bars would dwarf all others.
+                loads = [(load, turns) for load, turns in loads if not load.startswith("latency")]
             parts[title] = {load.replace("`", ""): [to_bar(turns, *names) for names in CHART_COLUMNS.values()] for load, turns in loads}
     return parts
 
