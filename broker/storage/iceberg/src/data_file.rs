@@ -21,7 +21,8 @@ const ROW_GROUP_BYTES: usize = 16 << 20;
 const PAGE_BYTES: usize = 256 << 10;
 const FILE_BYTES_MAX: usize = 64 << 20;
 /// A file with a full row group gets all its room at once. Room that stays unused takes no memory, but each step of growing
-/// leaves a copy that the allocator keeps for seconds.
+/// leaves a copy that the allocator keeps for seconds. A file ends after the row group that fills it, and a large record can make
+/// that group larger than the others.
 const LARGE_FILE_CAPACITY_BYTES: usize = FILE_BYTES_MAX + 2 * ROW_GROUP_BYTES;
 /// Ends a file of records that compress very well. Each row group stays in memory as a part of the footer.
 const ROW_GROUPS_MAX: usize = 128;

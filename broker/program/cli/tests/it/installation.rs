@@ -30,7 +30,7 @@ fn each_visible_command_has_a_man_page_with_its_options() {
 
 #[test]
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
-fn the_allocator_shares_large_blocks_and_returns_free_memory() {
+fn the_options_of_the_allocator_reach_jemalloc() {
     let options = run(program().arg("--version").env("MALLOC_CONF", "stats_print:true"), b"").err;
     for option in ["opt.oversize_threshold: 1048576", "opt.background_thread: true"] {
         assert!(options.contains(option), "{options}");

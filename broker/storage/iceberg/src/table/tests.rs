@@ -338,6 +338,16 @@ fn a_writer_compresses_its_rows_when_they_fill_a_row_group() {
 }
 
 #[test]
+fn only_a_file_with_a_full_row_group_reserves_the_room_of_a_full_file() {
+    let capacity_bytes = |records| {
+        let data = Stored::new(&json!({})).write(&vec![record(&[b'x'; 1 << 20]); records]);
+        data.file.finish().expect("a file").capacity()
+    };
+    assert!(capacity_bytes(15) < 1 << 20);
+    assert!(capacity_bytes(17) > 80 << 20);
+}
+
+#[test]
 fn each_column_has_the_order_that_all_readers_of_parquet_know() {
     // Thrift has two forms for the length of a list.
     for doubles in [1, 20] {
