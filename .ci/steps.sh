@@ -89,17 +89,21 @@ cargo_test() {
 }
 
 # Runs scripts of this folder one after the other in the background, with the program, also after a failure. `finish` prints their
-# output in one piece.
+# output in one piece, and then repeats the last lines of each script that has failed.
 lanes=()
 start() {
+  local log=$folder/$1.log
   (
     failure=0
     for script; do
-      step ".ci/$script" "$program" || { failure=$?; echo "failed: .ci/$script" >>"$failures"; }
+      step ".ci/$script" "$program" || {
+        failure=$?
+        { tail -n 30 "$log" | cut -b -300; echo "failed: .ci/$script"; } >>"$failures"
+      }
     done
     exit "$failure"
-  ) >"$folder/$1.log" &
-  lanes+=("$!:$folder/$1.log")
+  ) >"$log" &
+  lanes+=("$!:$log")
 }
 
 # Waits for all of them, and fails if one has failed, or if the caller's own step has.
