@@ -49,7 +49,7 @@ class Sandbox:
 class Process:
     def __init__(self, command, log):
         self.log, self.lines = log, queue.Queue()
-        env = {name: value for name, value in os.environ.items() if not name.startswith("LEVADA_")}
+        env = {name: value for name, value in os.environ.items() if not name.startswith("LEVADA_") or name.startswith("LEVADA_DISK_")}
         with log.open("w") as errors:
             pipe = subprocess.PIPE
             self.child = subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=errors, cwd=log.parent, env=env, encoding="utf-8")

@@ -66,7 +66,7 @@ def main():
     levada, directory = sys.argv[1:]
     command = [levada, "serve", "--data-dir", directory, "--output", "ndjson"]
     command += ["--listen", "127.0.0.1:0", "--kafka-listen", "127.0.0.1:0"]
-    env = {k: v for k, v in os.environ.items() if not k.startswith("LEVADA_")}
+    env = {k: v for k, v in os.environ.items() if not k.startswith("LEVADA_") or k.startswith("LEVADA_DISK_")}
     with subprocess.Popen(command, env=env, stdout=subprocess.PIPE) as broker:
         try:
             check(json.loads(broker.stdout.readline())["url"].rstrip("/"))
