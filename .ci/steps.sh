@@ -93,6 +93,7 @@ cargo_test() {
 lanes=()
 start() {
   local log=$folder/$1.log
+  # shellcheck disable=SC2094 # The log is read only after the script has ended.
   (
     failure=0
     for script; do
