@@ -67,21 +67,25 @@ impl Broker {
     pub(crate) async fn filtered(&self, topic: &str, filter: &str) -> Result<Vec<String>, Problem> {
         let url = format!("{}/v1/topics/{topic}/partitions/0/records", self.server.url);
         let query = [("filter", filter), ("max_records", "10000"), ("max_bytes", "16777216"), ("format", "text")];
-        let response = http_client().get(url).query(&query).send().await.expect("a response");
-        let is_success = response.status().is_success();
-        let body = response.bytes().await.expect("a body");
-        if !is_success {
-            return Err(serde_json::from_slice(&body).expect("a problem"));
-        }
-        let body: Value = serde_json::from_slice(&body).expect("JSON");
-        Ok(body["records"]
-            .as_array()
-            .expect("records")
-            .iter()
-            .map(|record: &Value| {
+        let (mut values, mut next) = (Vec::new(), 0);
+        // A read ends early if its module is slow.
+        loop {
+            let request = http_client().get(&url).query(&query).query(&[("offset", next)]);
+            let response = request.send().await.expect("a response");
+            let is_success = response.status().is_success();
+            let body = response.bytes().await.expect("a body");
+            if !is_success {
+                return Err(serde_json::from_slice(&body).expect("a problem"));
+            }
+            let body: Value = serde_json::from_slice(&body).expect("JSON");
+            values.extend(body["records"].as_array().expect("records").iter().map(|record: &Value| {
                 record["value_text"].as_str().map_or_else(|| record["value"].to_string(), str::to_owned)
-            })
-            .collect())
+            }));
+            next = body["next_offset"].as_u64().expect("an offset");
+            if next >= body["last_stable_offset"].as_u64().expect("an offset") {
+                return Ok(values);
+            }
+        }
     }
 
     /// The committed records of a partition.

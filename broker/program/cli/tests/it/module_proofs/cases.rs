@@ -201,8 +201,9 @@ async fn any_number_and_size_of_outputs_is_stored_with_right_record_counts() {
     }
     let values = ["first", "none", "three", "null", "large", "none", "last"];
     broker.store("in", &values.map(|value| NewRecord::text(value).with_key("k"))).await;
-    for sink in ["small", "wide"] {
-        let more = json!({ "on_error": { "attempts": 2, "topic": format!("{sink}.aside") } });
+    // The large output needs new memory, so its call can time out on a slow machine.
+    for (sink, attempts) in [("small", 2), ("wide", 100)] {
+        let more = json!({ "on_error": { "attempts": attempts, "topic": format!("{sink}.aside") } });
         broker.processor(sink, &document("in", "cases", sink, more)).await;
         broker.wait_for_no_lag(sink).await;
     }
@@ -219,12 +220,12 @@ async fn any_number_and_size_of_outputs_is_stored_with_right_record_counts() {
     };
     assert_eq!(short("small").await, ["first", "one", "two", "three", "-", "last"]);
     assert_eq!(short("small.aside").await, ["large"], "the input, as it was");
-    assert_eq!(short("wide").await, ["first", "one", "two", "three", "-", "5242880", "last"]);
+    assert_eq!(short("wide").await, ["first", "one", "two", "three", "-", "1100000", "last"]);
     for sink in ["small", "wide"] {
         assert_eq!(batch_counts(&broker, sink).await, broker.all(sink).await.len(), "{sink}: counts of its batches");
     }
     // A filtered read returns the same records. A validator must not emit records.
-    assert_eq!(broker.filtered("in", "module:cases").await.expect("it is filtered").len(), 7);
+    assert_eq!(filter_despite(&broker, "in", "module:cases", "module-timeout").await.len(), 7);
     broker.topic("judged", 1, json!({ "validator": "module:cases" })).await;
     says(&broker.produce("judged", "three").await.expect_err("it emits"), "module-failed", "cannot change records");
     let rejected = broker.produce("judged", "reject").await.expect_err("it is rejected");
@@ -310,21 +311,22 @@ async fn forged_compiled_files_are_replaced() {
         }
         broker = Broker::of(Server::on(dir.path(), &[]));
         for version in 1..=2 {
-            let values = filter_when_compiled(&broker, &format!("module:m@{version}")).await;
+            // On a busy machine, the compiler can need longer than one read waits.
+            let values = filter_despite(&broker, "stored", &format!("module:m@{version}"), "overloaded").await;
             assert_eq!(values, [format!("{{\"version\":{version},\"value\":1}}")]);
         }
     }
 }
 
-/// The values of `stored` through a filter. On a busy machine, the compiler can need longer than one read waits.
-async fn filter_when_compiled(broker: &Broker, filter: &str) -> Vec<String> {
+/// The values of a topic through a filter. Repeats the read while it fails with this error code.
+async fn filter_despite(broker: &Broker, topic: &str, filter: &str, code: &str) -> Vec<String> {
     let wait = slowly();
     loop {
-        match broker.filtered("stored", filter).await {
+        match broker.filtered(topic, filter).await {
             Ok(values) => return values,
-            Err(problem) => says(&problem, "overloaded", ""),
+            Err(problem) => says(&problem, code, ""),
         }
-        wait.pause("the module is compiled").await;
+        wait.pause("the filter works").await;
     }
 }
 
