@@ -56,9 +56,9 @@ impl Engine {
                     })
                     .await
             }
-            ShardCall::<GroupKind>::NAME => peers.serve(message, |call| parts.groups.shards().serve(call)).await,
+            ShardCall::<GroupKind>::NAME => peers.serve(message, |call| parts.groups.shards().serve_peer(call)).await,
             ShardCall::<TransactionKind>::NAME => {
-                peers.serve(message, |call| parts.transactions.shards().serve(call)).await
+                peers.serve(message, |call| parts.transactions.shards().serve_peer(call)).await
             }
             ReadGroupActivity::NAME => {
                 peers

@@ -77,6 +77,17 @@ impl<K: Kind> ShardSet<K> {
         Ok(Gathered { nodes, arrived: Vec::new(), extract })
     }
 
+    /// Runs a call of another node. A call that can be repeated ends when it counts as lost, also if its connection seems open.
+    /// Otherwise the lost copies would stay ahead of the retries, and each could begin a transaction that nothing continues.
+    pub(crate) async fn serve_peer(self: &Arc<Self>, call: ShardCall<K>) -> Vec<CallResult<K>> {
+        if matches!(call.call.delivery(), Delivery::OncePerEpoch | Delivery::Once) {
+            return self.serve(call).await;
+        }
+        let count = call.targets.len();
+        let served = self.serve_until(call, Instant::now() + ATTEMPT_WAIT).await;
+        served.unwrap_or_else(|error| (0..count).map(|_| Err(ShardError::Cluster(error.clone()).into())).collect())
+    }
+
     fn ask_nodes(
         self: &Arc<Self>,
         topic: &Topic,
@@ -129,6 +140,14 @@ impl<K: Kind> ShardSet<K> {
         if node != self.context.node() {
             return self.context.peers.call(node, &call, deadline).await.map_err(|error| error.at(node));
         }
+        self.serve_until(call, deadline).await
+    }
+
+    async fn serve_until(
+        self: &Arc<Self>,
+        call: ShardCall<K>,
+        deadline: Instant,
+    ) -> Result<Vec<CallResult<K>>, ClusterError> {
         timeout_at(deadline, self.serve(call)).await.map_err(|_| {
             let message = format!(
                 "the coordinator of {} still waits for other nodes; `levada cluster describe` shows which are missing",

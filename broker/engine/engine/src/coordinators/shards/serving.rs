@@ -57,7 +57,7 @@ impl LeaderEpochs {
 
 impl<K: Kind> ShardSet<K> {
     /// Runs a call of this node or of another one. Returns a result for each target.
-    pub(crate) fn serve(
+    pub(super) fn serve(
         self: &Arc<Self>,
         ShardCall { targets, call }: ShardCall<K>,
     ) -> BoxFuture<'_, Vec<CallResult<K>>> {

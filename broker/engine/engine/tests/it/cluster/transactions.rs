@@ -263,6 +263,29 @@ fn a_transaction_of_one_request_is_done_once_when_its_node_dies_and_another_gets
 }
 
 #[test]
+fn retries_whose_responses_were_lost_do_not_block_their_key() {
+    simulate(9, async {
+        let (cluster, who) = (cluster().await, me());
+        cluster.node(1).execute_transaction(&who, execution("a", None)).await.expect("done");
+        // At least one of the two nodes is not the coordinator of its key.
+        for (node, key) in [(1, "k"), (2, "l")] {
+            let engine = cluster.node(node);
+            cluster.block(Calls::all().from(node).named("transactions"), Effect::LoseResponse);
+            for _ in 0..10 {
+                drop(timeout(MOMENT, engine.execute_transaction(&who, execution(key, Some(key)))).await);
+            }
+            pass(Duration::from_secs(30)).await;
+            cluster.heal();
+            let begun = Instant::now();
+            engine.execute_transaction(&who, execution(key, Some(key))).await.expect("done");
+            assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+            assert_eq!(open_ids(&engine).await, [""; 0]);
+        }
+        assert_eq!(read(&cluster.node(1), "out").await, ["a", "k", "l"]);
+    });
+}
+
+#[test]
 fn a_transaction_of_one_request_begins_again_when_the_leader_of_its_partition_dies() {
     simulate(7, async {
         let (cluster, who) = (cluster().await, me());

@@ -185,9 +185,11 @@ impl Load {
             records.push(all(&engine, KEYED, partition, 0).await);
         }
         // The transaction of a dead node keeps readers from later outputs until it times out.
-        eventually("no transaction with outputs is open", async || {
-            let Ok(open) = engine.transactions(&me(), None, 100).await else { return false };
-            open.unread == 0 && open.transactions.iter().all(|it| it.participants.partitions.is_empty())
+        eventually("no transaction is open", async || {
+            engine
+                .transactions(&me(), None, 100)
+                .await
+                .is_ok_and(|open| open.unread == 0 && open.transactions.is_empty())
         })
         .await;
         let (outputs, letters) = (stored(&engine, "out").await, letters(&engine, "keyed.dead-letter").await);
