@@ -11,3 +11,5 @@ mod links;
 mod node_keys;
 pub(crate) mod nodes;
 mod operation;
+mod queues;
+mod socket;

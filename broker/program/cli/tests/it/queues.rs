@@ -13,6 +13,30 @@ use tokio::sync::mpsc;
 
 use crate::program::{PATIENCE, Printed, Server, run, slowly, write_file};
 
+/// The test's own server on loopback, which responds with 200 until the runtime ends.
+pub(crate) struct Endpoint {
+    pub(crate) address: String,
+    requests: mpsc::UnboundedReceiver<(HeaderMap, String)>,
+}
+
+impl Endpoint {
+    pub(crate) async fn start() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let address = listener.local_addr().expect("it is bound").to_string();
+        let (sender, requests) = mpsc::unbounded_channel();
+        let handler = move |headers: HeaderMap, body: String| async move {
+            sender.send((headers, body)).expect("the test waits")
+        };
+        tokio::spawn(axum::serve(listener, Router::new().route("/", post(handler))).into_future());
+        Self { address, requests }
+    }
+
+    /// The headers and the body of the next request.
+    pub(crate) async fn next(&mut self) -> (HeaderMap, String) {
+        tokio::time::timeout(PATIENCE, self.requests.recv()).await.expect("in time").expect("a request")
+    }
+}
+
 /// A broker with the queue `q` for the topic `t`, which has these values. No lock expires during a test.
 fn server(flags: &[&str], values: &[&str]) -> Server {
     let server = Server::new(flags);
@@ -123,12 +147,8 @@ fn a_queue_is_paused_reset_listed_and_deleted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_webhook_gets_its_secret_values_from_files_and_variables_and_never_prints_them() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let address = listener.local_addr().expect("it is bound").to_string();
-    let (sender, mut requests) = mpsc::unbounded_channel();
-    let handler =
-        move |headers: HeaderMap, body: String| async move { sender.send((headers, body)).expect("the test waits") };
-    tokio::spawn(axum::serve(listener, Router::new().route("/", post(handler))).into_future());
+    let mut endpoint = Endpoint::start().await;
+    let address = endpoint.address.clone();
     let server = tokio::task::block_in_place(|| server(&["--webhook-allow", &address], &["1", "2"]));
     let dir = TempDir::new().expect("a directory");
     let file = dir.path().join("login");
@@ -143,7 +163,7 @@ async fn a_webhook_gets_its_secret_values_from_files_and_variables_and_never_pri
     let line = format!("{set} --steps {steps} --header Authorization=@{} --header X-Key:env:KEY", file.display());
     let created = run(server.command(&line.split(' ').collect::<Vec<_>>()).env("KEY", "hidden-2"), b"").ok();
     assert!(created.contains("whsec_") && !created.contains("hidden"), "{created}");
-    let (headers, body) = tokio::time::timeout(PATIENCE, requests.recv()).await.expect("in time").expect("a request");
+    let (headers, body) = endpoint.next().await;
     assert_eq!(
         (headers["authorization"].as_bytes(), headers["x-key"].as_bytes()),
         (&b"Bearer hidden-1"[..], &b"hidden-2"[..])

@@ -7,6 +7,8 @@ use levada_access::{AccessChange, Grant, Pattern, Quota, Subject};
 use levada_engine::QueueError;
 use levada_fake_host::module;
 use levada_harness::{modules, request, simulate};
+use levada_metadata::Command;
+use levada_model::limits::WEBHOOKS_MAX;
 use levada_model::{Operation, ResourceKind};
 use levada_processors::ProcessorError;
 use tracing::Level;
@@ -117,6 +119,32 @@ fn a_webhook_needs_its_queue_and_keeps_it_from_being_deleted() {
         node.delete_queue(&me(), &jobs()).await.expect("it has no webhook");
         let refused = node.try_put(&me(), &jobs(), json!({})).await;
         assert!(matches!(refused, Err(WebhookError::Queue(QueueError::NotFound(_)))));
+    });
+}
+
+#[test]
+fn a_principal_gets_its_share_of_the_webhooks_and_the_operator_gets_the_last_one() {
+    simulate(1, async {
+        let (_cluster, node, _) = start(1, &[]).await;
+        let (operator, other) = (Principal::operator(), GroupName::new("other").expect("a name"));
+        node.add_queue(&other, &[]).await;
+        let (document, ada) = (prepare_ada(&node).await, Principal::named("ada"));
+        node.try_put(&ada, &jobs(), document.clone()).await.expect("it is the first");
+        let engine = &node.webhooks.senders.engine;
+        let webhook = engine.image().webhooks.get(&jobs()).expect("it is stored").clone();
+        node.webhooks.delete_webhook(&ada, &jobs()).await.expect("it exists");
+        for number in 1..WEBHOOKS_MAX {
+            let queue = GroupName::new(&format!("q{number}")).expect("a name");
+            let command = Command::PutWebhook { queue, webhook: webhook.clone() };
+            engine.propose(&operator, command).await.expect("it is stored");
+        }
+        let refused = node.try_put(&ada, &jobs(), document).await;
+        assert!(matches!(&refused, Err(WebhookError::TooMany(why)) if why.ends_with("one of its own")), "{refused:?}");
+        for is_new in [true, false] {
+            assert_eq!(node.try_put(&operator, &jobs(), json!({})).await.expect("it is stored").1, is_new);
+        }
+        let refused = node.try_put(&operator, &other, json!({})).await;
+        assert!(matches!(&refused, Err(WebhookError::TooMany(why)) if why.contains("1000 webhooks")), "{refused:?}");
     });
 }
 

@@ -1,37 +1,11 @@
 //! Each kind of request at a node that has no copy of its records.
 
-use futures_util::{SinkExt, StreamExt};
 use levada_client::NewRecord;
-use serde_json::{Value, json};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
-use tokio_tungstenite::WebSocketStream;
-use tokio_tungstenite::tungstenite::Message;
+use serde_json::json;
 
 use super::nodes::Nodes;
+use super::socket::Socket;
 use crate::module_proofs::broker::texts;
-use crate::program::PATIENCE;
-
-type Socket = WebSocketStream<TcpStream>;
-
-async fn send(socket: &mut Socket, frame: Value) {
-    socket.send(Message::text(frame.to_string())).await.expect("it is open");
-}
-
-/// The next frame of this type.
-async fn receive(socket: &mut Socket, kind: &str) -> Value {
-    let receiving = async {
-        loop {
-            let Message::Text(text) = socket.next().await.expect("it is open").expect("a message") else { continue };
-            let frame: Value = serde_json::from_str(&text).expect("JSON");
-            assert_ne!(frame["type"], "error", "{frame}");
-            if frame["type"] == kind {
-                return frame;
-            }
-        }
-    };
-    timeout(PATIENCE, receiving).await.expect("the frame arrives")
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cursors_long_polls_event_streams_websockets_and_groups_work_at_every_node() {
@@ -40,19 +14,17 @@ async fn cursors_long_polls_event_streams_websockets_and_groups_work_at_every_no
     let mut cursor = nodes.at(3).client.fetch_topic("t", "latest", None, 0).await.expect("it exists at once").cursor;
     for node in 1..=3 {
         let events = nodes.spawn(node, &format!("consume t --follow --from={cursor}"));
-        let stream = TcpStream::connect(nodes.address(node)).await.expect("it listens");
-        let url = format!("ws://{}/v1/ws", nodes.address(node));
-        let (mut socket, _) = tokio_tungstenite::client_async(url, stream).await.expect("a WebSocket");
-        send(&mut socket, json!({ "type": "subscribe", "id": 1, "topics": ["t"], "cursor": cursor })).await;
-        receive(&mut socket, "subscribed").await;
-        send(&mut socket, json!({ "type": "credit", "id": 1, "records": 10 })).await;
+        let mut socket = Socket::open(nodes.address(node)).await;
+        socket.send(json!({ "type": "subscribe", "id": 1, "topics": ["t"], "cursor": cursor })).await;
+        socket.receive("subscribed").await;
+        socket.send(json!({ "type": "credit", "id": 1, "records": 10 })).await;
 
         let produce = json!({ "type": "produce", "id": 2, "topic": "t", "records": [{ "value": node }] });
         let poll = nodes.at(node).client.fetch_topic("t", &cursor, None, 60_000);
-        let polled = tokio::join!(poll, send(&mut socket, produce)).0.expect("a page");
+        let polled = tokio::join!(poll, socket.send(produce)).0.expect("a page");
         assert_eq!(texts(&polled.records), [Some(node.to_string())]);
         assert_eq!(events.line(), node.to_string());
-        assert_eq!(receive(&mut socket, "records").await["records"][0]["value"], node);
+        assert_eq!(socket.receive("records").await["records"][0]["value"], node);
         // The group continues after what it has committed at the node before.
         assert_eq!(nodes.levada(node, "consume t --group g --follow --max 1").ok(), format!("{node}\n"));
         cursor = polled.cursor;

@@ -83,7 +83,7 @@ async fn check_records(nodes: &Nodes, node: u32, acknowledged: &Places, keyless:
 }
 
 /// The partition whose leader coordinates the only group.
-async fn partition_of_group(nodes: &Nodes) -> Partition {
+pub(super) async fn partition_of_group(nodes: &Nodes) -> Partition {
     let mut found = None;
     patiently("a leader has the group", async || {
         let partitions = nodes.at(1).client.topic(OFFSETS).await.expect("a topic").partitions;
