@@ -123,7 +123,7 @@ fn a_webhook_needs_its_queue_and_keeps_it_from_being_deleted() {
 }
 
 #[test]
-fn a_principal_gets_its_share_of_the_webhooks_and_the_operator_gets_the_last_one() {
+fn one_principal_cannot_use_all_webhooks_and_the_operator_cannot_exceed_the_limit() {
     simulate(1, async {
         let (_cluster, node, _) = start(1, &[]).await;
         let (operator, other) = (Principal::operator(), GroupName::new("other").expect("a name"));
@@ -144,7 +144,7 @@ fn a_principal_gets_its_share_of_the_webhooks_and_the_operator_gets_the_last_one
             assert_eq!(node.try_put(&operator, &jobs(), json!({})).await.expect("it is stored").1, is_new);
         }
         let refused = node.try_put(&operator, &other, json!({})).await;
-        assert!(matches!(&refused, Err(WebhookError::TooMany(why)) if why.contains("1000 webhooks")), "{refused:?}");
+        assert!(matches!(&refused, Err(WebhookError::TooMany(why)) if why.contains("already")), "{refused:?}");
     });
 }
 

@@ -267,12 +267,14 @@ fn retries_whose_responses_were_lost_do_not_block_their_key() {
     simulate(9, async {
         let (cluster, who) = (cluster().await, me());
         cluster.node(1).execute_transaction(&who, execution("a", None)).await.expect("done");
-        // At least one of the two nodes is not the coordinator of its key.
+        let mut blocked = 0;
         for (node, key) in [(1, "k"), (2, "l")] {
             let engine = cluster.node(node);
             cluster.block(Calls::all().from(node).named("transactions"), Effect::LoseResponse);
+            // Many retries, because the coordinator notices only some of the closed connections.
             for _ in 0..10 {
-                drop(timeout(MOMENT, engine.execute_transaction(&who, execution(key, Some(key)))).await);
+                let retry = engine.execute_transaction(&who, execution(key, Some(key)));
+                blocked += u32::from(timeout(MOMENT, retry).await.is_err());
             }
             pass(Duration::from_secs(30)).await;
             cluster.heal();
@@ -281,6 +283,7 @@ fn retries_whose_responses_were_lost_do_not_block_their_key() {
             assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
             assert_eq!(open_ids(&engine).await, [""; 0]);
         }
+        assert!(blocked >= 10, "each node is the coordinator of its own key");
         assert_eq!(read(&cluster.node(1), "out").await, ["a", "k", "l"]);
     });
 }

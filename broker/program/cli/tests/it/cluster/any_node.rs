@@ -43,9 +43,7 @@ async fn a_module_counts_each_record_once_after_the_node_of_its_upload_and_of_it
     let record = [NewRecord { timestamp: Some(1), ..NewRecord::text("x").with_key("k") }];
     nodes.at(other).store("in", &record).await;
     assert_eq!(nodes.at(other).rows("counts", 1).await, ["k [0,1000)=1"]);
-    nodes.wait_until_in_sync();
-    nodes.kill(first);
-    nodes.until("the node is dead", |cluster| !cluster.nodes[first as usize - 1].alive).await;
+    nodes.fail_over(first).await;
     nodes.at(other).store("in", &record).await;
     assert_eq!(nodes.at(other).rows("counts", 2).await, ["k [0,1000)=1", "k [0,1000)=2"]);
 }

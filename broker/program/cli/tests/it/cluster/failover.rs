@@ -83,7 +83,7 @@ async fn check_records(nodes: &Nodes, node: u32, acknowledged: &Places, keyless:
 }
 
 /// The partition whose leader coordinates the only group.
-pub(super) async fn partition_of_group(nodes: &Nodes) -> Partition {
+async fn partition_of_group(nodes: &Nodes) -> Partition {
     let mut found = None;
     patiently("a leader has the group", async || {
         let partitions = nodes.at(1).client.topic(OFFSETS).await.expect("a topic").partitions;
@@ -94,6 +94,15 @@ pub(super) async fn partition_of_group(nodes: &Nodes) -> Partition {
     found.expect("it was found")
 }
 
+/// Makes node 1 the coordinator of the only group or queue. Returns the arguments that name its partition.
+pub(super) async fn coordinate_at_node_1(nodes: &Nodes) -> String {
+    let of_group = format!("{OFFSETS} --partition {}", partition_of_group(nodes).await.partition);
+    nodes.levada(1, &format!("cluster reassign {of_group} --replicas 1,2,3")).ok();
+    nodes.wait_until_in_sync();
+    nodes.levada(1, &format!("cluster elect {of_group}")).ok();
+    of_group
+}
+
 /// The steps of "Kill a node under load" in `broker/docs/cluster.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kill_9_under_load_loses_and_doubles_nothing_and_the_node_returns_to_the_in_sync_set() {
@@ -102,10 +111,7 @@ async fn kill_9_under_load_loses_and_doubles_nothing_and_the_node_returns_to_the
     assert_eq!(nodes.levada(2, &format!("{BENCH} --linger-ms 20")).json()["records"], 600);
     let member = nodes.spawn(3, "consume orders --group billing --follow --output ndjson");
     let mut consumed = BTreeSet::from([member.line()]);
-    let of_group = format!("{OFFSETS} --partition {}", partition_of_group(&nodes).await.partition);
-    nodes.levada(1, &format!("cluster reassign {of_group} --replicas 1,2,3")).ok();
-    nodes.wait_until_in_sync();
-    nodes.levada(1, &format!("cluster elect {of_group}")).ok();
+    let of_group = coordinate_at_node_1(&nodes).await;
 
     let producers = Producers::start(&nodes, &[2, 3]);
     producers.make_progress().await;

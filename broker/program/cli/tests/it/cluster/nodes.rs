@@ -107,6 +107,13 @@ impl Nodes {
         self.take(node).running.signal(Signal::KILL);
     }
 
+    /// Kills a node while all are in sync, and waits until the others know that it is dead.
+    pub(super) async fn fail_over(&mut self, node: u32) {
+        self.wait_until_in_sync();
+        self.kill(node);
+        self.until("the node is dead", |cluster| !cluster.nodes[node as usize - 1].alive).await;
+    }
+
     pub(super) fn stop(&mut self, node: u32) {
         assert!(self.take(node).terminate().0.success(), "node {node} shuts down cleanly");
     }

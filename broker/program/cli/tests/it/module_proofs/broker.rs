@@ -68,6 +68,7 @@ impl Broker {
         let url = format!("{}/v1/topics/{topic}/partitions/0/records", self.server.url);
         let query = [("filter", filter), ("max_records", "10000"), ("max_bytes", "16777216"), ("format", "text")];
         let (mut values, mut next) = (Vec::new(), 0);
+        let wait = Wait::patient();
         // A read ends early if its module is slow.
         loop {
             let request = http_client().get(&url).query(&query).query(&[("offset", next)]);
@@ -85,6 +86,7 @@ impl Broker {
             if next >= body["last_stable_offset"].as_u64().expect("an offset") {
                 return Ok(values);
             }
+            wait.pause("the read has reached the end").await;
         }
     }
 

@@ -202,8 +202,8 @@ async fn any_number_and_size_of_outputs_is_stored_with_right_record_counts() {
     let values = ["first", "none", "three", "null", "large", "none", "last"];
     broker.store("in", &values.map(|value| NewRecord::text(value).with_key("k"))).await;
     // The large output needs new memory, so its call can time out on a slow machine.
-    for (sink, attempts) in [("small", 2), ("wide", 100)] {
-        let more = json!({ "on_error": { "attempts": attempts, "topic": format!("{sink}.aside") } });
+    for sink in ["small", "wide"] {
+        let more = json!({ "on_error": { "attempts": 100, "topic": format!("{sink}.aside") } });
         broker.processor(sink, &document("in", "cases", sink, more)).await;
         broker.wait_for_no_lag(sink).await;
     }
@@ -220,12 +220,14 @@ async fn any_number_and_size_of_outputs_is_stored_with_right_record_counts() {
     };
     assert_eq!(short("small").await, ["first", "one", "two", "three", "-", "last"]);
     assert_eq!(short("small.aside").await, ["large"], "the input, as it was");
+    let error = header(&broker.letters("small").await[0], "error");
+    assert!(error.contains("max.message.bytes"), "{error}");
     assert_eq!(short("wide").await, ["first", "one", "two", "three", "-", "1100000", "last"]);
     for sink in ["small", "wide"] {
         assert_eq!(batch_counts(&broker, sink).await, broker.all(sink).await.len(), "{sink}: counts of its batches");
     }
     // A filtered read returns the same records. A validator must not emit records.
-    assert_eq!(filter_despite(&broker, "in", "module:cases", "module-timeout").await.len(), 7);
+    assert_eq!(filter_with_retries(&broker, "in", "module:cases", "module-timeout").await.len(), 7);
     broker.topic("judged", 1, json!({ "validator": "module:cases" })).await;
     says(&broker.produce("judged", "three").await.expect_err("it emits"), "module-failed", "cannot change records");
     let rejected = broker.produce("judged", "reject").await.expect_err("it is rejected");
@@ -312,14 +314,14 @@ async fn forged_compiled_files_are_replaced() {
         broker = Broker::of(Server::on(dir.path(), &[]));
         for version in 1..=2 {
             // On a busy machine, the compiler can need longer than one read waits.
-            let values = filter_despite(&broker, "stored", &format!("module:m@{version}"), "overloaded").await;
+            let values = filter_with_retries(&broker, "stored", &format!("module:m@{version}"), "overloaded").await;
             assert_eq!(values, [format!("{{\"version\":{version},\"value\":1}}")]);
         }
     }
 }
 
 /// The values of a topic through a filter. Repeats the read while it fails with this error code.
-async fn filter_despite(broker: &Broker, topic: &str, filter: &str, code: &str) -> Vec<String> {
+async fn filter_with_retries(broker: &Broker, topic: &str, filter: &str, code: &str) -> Vec<String> {
     let wait = slowly();
     loop {
         match broker.filtered(topic, filter).await {
