@@ -79,8 +79,10 @@ impl<K: Kind> ShardSet<K> {
         Ok(Gathered { nodes, arrived: Vec::new(), extract })
     }
 
-    /// Runs a call of another node. A call that can be repeated ends when it counts as lost, also if its connection seems open.
-    /// Otherwise the lost copies would stay ahead of the retries, and each could begin a transaction that nothing continues.
+    /// Runs a call of another node. If the call can be repeated, that node gives up after `ATTEMPT_WAIT`, so the call ends then too.
+    ///
+    /// This node may not notice a closed connection. Without the limit, an abandoned call could get its turn before the retry.
+    /// It could then begin a transaction that no node continues, and so block an idempotency key.
     pub(crate) async fn serve_peer(self: &Arc<Self>, call: ShardCall<K>) -> Vec<CallResult<K>> {
         if matches!(call.call.delivery(), Delivery::OncePerEpoch | Delivery::Once) {
             return self.serve(call).await;

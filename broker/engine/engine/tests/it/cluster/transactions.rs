@@ -283,7 +283,7 @@ fn retries_whose_responses_were_lost_do_not_block_their_key() {
             assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
             assert_eq!(open_ids(&engine).await, [""; 0]);
         }
-        assert!(blocked >= 10, "each node is the coordinator of its own key");
+        assert!(blocked >= 10, "no response was lost: use a key that another node coordinates");
         assert_eq!(read(&cluster.node(1), "out").await, ["a", "k", "l"]);
     });
 }
