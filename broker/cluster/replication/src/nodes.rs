@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 /// The node that founds a cluster. It has all partitions of a data directory from before there were clusters.
 pub const FIRST_NODE: NodeId = NodeId(1);
 
-/// Says which commands and peer calls this version knows. A version that adds one raises it.
-pub const FEATURE_LEVEL: u32 = 14;
+/// Says which commands and peer calls this version knows. The first change after a release raises it, and all changes until the next
+/// release share that one level.
+pub const FEATURE_LEVEL: u32 = 15;
 
 /// From this feature level on, a node may ask a leader to become [final](crate::Leader::is_final).
 pub const EPOCH_START_LEVEL: u32 = 2;
