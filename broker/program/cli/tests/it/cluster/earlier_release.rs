@@ -4,6 +4,7 @@
 
 mod large_groups;
 mod logins_sql_and_store;
+mod schemas_queues_and_state;
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -76,6 +77,10 @@ fn unpack(fixture: &str) -> Nodes {
     let archive = zstd::Decoder::new(archive).expect("a decoder");
     tar::Archive::new(archive).unpack(nodes.path("")).expect("the archive is whole");
     nodes
+}
+
+fn store_flag(nodes: &Nodes) -> String {
+    format!("--store-url=file://{}", nodes.path("store").display())
 }
 
 async fn repeat_exchanges(nodes: &Nodes, release: &str) {

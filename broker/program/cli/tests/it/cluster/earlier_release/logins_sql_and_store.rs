@@ -11,7 +11,7 @@ use levada_kafka::messages::{metadata, sasl_authenticate, sasl_handshake};
 use levada_kafka::{ErrorCode, TestClient};
 use serde_json::json;
 
-use super::{repeat_exchanges, unpack};
+use super::{repeat_exchanges, store_flag, unpack};
 use crate::cluster::nodes::Nodes;
 use crate::program::{PATIENCE, Printed, ReservedPort, Server, levada, run};
 use crate::tables::table_rows;
@@ -66,10 +66,6 @@ fn the_backup_restores_with_its_records_grants_and_table() {
     let ages = operator.pipe("sql --output=csv", "SELECT id, age FROM customers ORDER BY id").ok();
     assert_eq!(ages, "id,age\nana,30\nbo,50\ncy,40\n");
     continue_the_table(&operator);
-}
-
-fn store_flag(nodes: &Nodes) -> String {
-    format!("--store-url=file://{}", nodes.path("store").display())
 }
 
 fn log_in_with_tokens(nodes: &Nodes) {
