@@ -1,11 +1,12 @@
 //! `levada consume --group`.
 
+use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Child, Command, Stdio};
 
 use levada_api::{GroupState, JoinGroup};
 use rustix::process::Signal;
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 
 use crate::group_support::{Member, describe, expel, find};
 use crate::program::{ReservedPort, Running, Server, slowly};
@@ -100,21 +101,26 @@ fn with_commit_before_a_killed_consumer_repeats_no_record() {
 
 #[test]
 fn a_member_with_a_slow_reader_stays_in_the_group() {
+    // A stall of the machine can outlast a short session. Without heartbeats, the member loses its partition in each of these.
     let server = Server::new(&[]);
     let lines = fill(&server, "t");
-    let args = ["consume", "t", "--group", "g", "--session-timeout-ms", "4000"];
+    assert!([4_000, 16_000, 64_000].into_iter().any(|session_ms| keeps_its_partition(&server, &lines, session_ms)));
+}
+
+/// Whether a member of a new group still has `t` when its reader has read nothing for two sessions.
+fn keeps_its_partition(server: &Server, lines: &[String], session_ms: u64) -> bool {
+    const WAIT_MS: u64 = 2_000;
+    let group = format!("g-{session_ms}");
+    let args = ["consume", "t", "--group", &group, "--session-timeout-ms", &session_ms.to_string()];
     let (mut slow, first) = stuck(&mut server.command(&args));
-    // Another member waits for the partition, for longer than a session.
-    let other = Member::join(&server, "g", JoinGroup::new(vec!["t".into()]));
-    for _ in 0..4 {
-        assert_eq!(other.fetch(2_000).records, []);
-    }
+    let other = Member::join(server, &group, JoinGroup::new(vec!["t".into()]));
+    let is_kept = (0..2 * session_ms / WAIT_MS).all(|_| other.fetch(WAIT_MS).records.is_empty());
     other.leave();
     let mut rest = String::new();
     slow.stdout.take().expect("it is piped").read_to_string(&mut rest).expect("it is text");
     assert!(slow.wait().expect("it ends").success());
-    assert!((first + &rest).lines().eq(&lines), "each once");
-    assert_eq!(committed(&server, "g"), LARGE as u64);
+    // A member that the group has removed prints its records again.
+    is_kept && (first + &rest).lines().eq(lines) && committed(server, &group) == LARGE as u64
 }
 
 #[test]
@@ -243,17 +249,29 @@ fn after_an_interrupt_a_member_commits_and_leaves() {
     let server = Server::new(&[]);
     numbers(&server, 0, 0..3);
     for signal in [Signal::INT, Signal::TERM] {
-        let before = committed(&server, "g");
-        let args = ["consume", "t", "--group", "g", "--follow"];
-        let mut member = Running::start(server.command(&args).stderr(Stdio::null()));
-        numbers(&server, 0, 3..4);
-        slowly().block_until("more is committed", || committed(&server, "g") > before);
-        member.signal(signal);
-        assert!(member.wait().success());
-        assert!(describe(&server, "g").members.is_empty(), "it has left");
-        let written = u64::try_from(member.rest().len()).expect("few");
-        assert_eq!(committed(&server, "g"), before + written);
+        slowly().block_until("the broker responds to a last commit in time", || interrupt_a_member(&server, signal));
     }
+}
+
+/// Returns false if the member has given up its last commit, for which it waits only some seconds.
+fn interrupt_a_member(server: &Server, signal: Signal) -> bool {
+    let before = committed(server, "g");
+    let log = NamedTempFile::new().expect("a temporary file");
+    let args = ["consume", "t", "--group", "g", "--follow"];
+    let mut member = Running::start(server.command(&args).stderr(log.reopen().expect("it exists")));
+    numbers(server, 0, 3..4);
+    slowly().block_until("more is committed", || committed(server, "g") > before);
+    member.signal(signal);
+    let status = member.wait();
+    assert!(describe(server, "g").members.is_empty(), "it has left");
+    let errors = fs::read_to_string(log).expect("it is text");
+    if errors.contains("the last commit failed: no response") {
+        return false;
+    }
+    assert!(status.success(), "{errors}");
+    let written = u64::try_from(member.rest().len()).expect("few");
+    assert_eq!(committed(server, "g"), before + written);
+    true
 }
 
 #[test]

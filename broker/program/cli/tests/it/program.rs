@@ -51,6 +51,11 @@ pub(crate) fn program() -> Command {
     command
 }
 
+/// Lets a broker take its disk for hung, and reject writes, only after one sync has lasted for [`PATIENCE`].
+pub(crate) fn tolerate_slow_syncs(serve: &mut Command) -> &mut Command {
+    serve.env("LEVADA_REPLICA_LAG_MS", PATIENCE.as_millis().to_string())
+}
+
 /// The output and the exit code of a command.
 #[derive(Debug)]
 pub(crate) struct Printed {
@@ -200,8 +205,7 @@ impl Server {
     /// A broker that this command starts. The arguments of the program follow those of the command.
     pub(crate) fn by(command: &mut Command, dir: &Path, port: u16, flags: &[&str]) -> Self {
         command.envs(WATERMARKS.map(|name| (name, "0")));
-        // After one sync of this length, a broker takes its disk for hung, and rejects writes.
-        command.env("LEVADA_REPLICA_LAG_MS", PATIENCE.as_millis().to_string());
+        tolerate_slow_syncs(command);
         command.args(["serve", "--output", "json", "--log-level", "off", "--listen", &format!("127.0.0.1:{port}")]);
         Self::when_ready(Running::start(command.arg("--data-dir").arg(dir).args(flags)), dir)
     }

@@ -14,7 +14,7 @@ use std::process::Command;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::program::{Printed, Running, http_client, program, run, write_file};
+use crate::program::{Printed, Running, http_client, program, run, tolerate_slow_syncs, write_file};
 
 /// A public key, and a JWT that it checks: for `ada` in the group `staff`, until the year 2100.
 pub(crate) const JWKS: &str =
@@ -67,7 +67,7 @@ impl Home {
     fn start(&self, flags: &str) -> Broker<'_> {
         drop(fs::remove_file(self.path("log")));
         let log = File::create_new(self.path("log")).expect("a file");
-        let running = Running::start(self.serve(flags).arg("--output=json").stderr(log));
+        let running = Running::start(tolerate_slow_syncs(&mut self.serve(flags)).arg("--output=json").stderr(log));
         let ready: Value = serde_json::from_str(&running.line()).expect("the ready line is JSON");
         let url = ready["url"].as_str().expect("a url").replace("0.0.0.0", "127.0.0.1");
         Broker { home: self, running, ready, url }

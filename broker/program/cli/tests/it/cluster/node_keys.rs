@@ -1,8 +1,12 @@
 //! TLS between real nodes: invitations, the move away from a shared secret, and who may make the calls of a node.
 
 use std::fs;
-use std::process::{Command, Stdio};
+use std::process::Command;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
 
+use levada_api::ErrorCode;
 use levada_harness::patiently;
 use levada_kafka::TestClient;
 use levada_kafka::messages::{metadata, sasl_authenticate, sasl_handshake};
@@ -10,8 +14,28 @@ use reqwest::StatusCode;
 use serde_json::{Value, json};
 
 use super::nodes::Nodes;
-use crate::program::{Printed, ReservedPort, http_client, run, write_file};
+use crate::program::{PATIENCE, Printed, ReservedPort, http_client, pause_between_checks, run, write_file};
 use crate::security::{JWKS, JWT};
+
+/// A request that fails only after this time has waited in vain, as for a disk that stalls.
+const STALL: Duration = Duration::from_secs(1);
+
+/// Whether a stall of the machine explains the error of a request. No refusal counts that comes at once.
+fn is_stall(first_attempt: Instant, error: &str) -> bool {
+    let is_retryable = ErrorCode::ALL.iter().any(|code| code.retryable() && error.contains(code.as_str()));
+    is_retryable && (STALL..PATIENCE).contains(&first_attempt.elapsed())
+}
+
+/// Runs a command, and again after a stall.
+fn run_past_stalls(mut command: Command) -> Printed {
+    let first_attempt = Instant::now();
+    loop {
+        let printed = run(&mut command, b"");
+        if printed.code == Some(0) || !is_stall(first_attempt, &printed.err) {
+            return printed;
+        }
+    }
+}
 
 /// A command with the operator token of a node.
 fn operator_command(nodes: &Nodes, node: u32, line: &str) -> Command {
@@ -21,7 +45,11 @@ fn operator_command(nodes: &Nodes, node: u32, line: &str) -> Command {
 }
 
 fn as_operator(nodes: &Nodes, node: u32, line: &str) -> Printed {
-    run(&mut operator_command(nodes, node, line), b"")
+    run_past_stalls(operator_command(nodes, node, line))
+}
+
+fn wait_until_in_sync(nodes: &Nodes, node: u32) {
+    as_operator(nodes, node, &format!("cluster describe --wait {}", PATIENCE.as_secs())).ok();
 }
 
 /// Lets node 1 invite a node, and gives it the file.
@@ -38,11 +66,22 @@ async fn plain_call(nodes: &Nodes, node: u32) -> (StatusCode, String) {
     (response.status(), response.text().await.expect("a text"))
 }
 
-/// Stores a record in each partition of `t`, and returns the status.
+/// Stores a record in each partition of `t`, and returns the status. After a stall, it retries with the same key.
 async fn produce(nodes: &Nodes, node: u32, token: &str) -> StatusCode {
+    static KEYS: AtomicU64 = AtomicU64::new(0);
+    let key = KEYS.fetch_add(1, Ordering::Relaxed);
     let records: Vec<Value> = (0..3).map(|partition| json!({ "partition": partition, "value": 1 })).collect();
-    let request = http_client().post(format!("{}/v1/topics/t/records", nodes.at(node).server.url)).bearer_auth(token);
-    request.json(&json!({ "records": records })).send().await.expect("a response").status()
+    let url = format!("{}/v1/topics/t/records", nodes.at(node).server.url);
+    let first_attempt = Instant::now();
+    loop {
+        let request = http_client().post(&url).bearer_auth(token).header("Idempotency-Key", key);
+        let response = request.json(&json!({ "records": records })).send().await.expect("a response");
+        let status = response.status();
+        if !is_stall(first_attempt, &response.text().await.expect("a body")) {
+            return status;
+        }
+        pause_between_checks().await;
+    }
 }
 
 fn operator_token(nodes: &Nodes, node: u32) -> String {
@@ -71,7 +110,7 @@ fn rejected_start(nodes: &Nodes, node: u32) -> String {
 /// NATS's advisory 2026-16: the port of nodes accepted commands before a login.
 #[tokio::test]
 async fn with_a_login_only_an_unused_invitation_makes_a_node() {
-    let mut nodes = Nodes::new();
+    let mut nodes = Nodes::patient();
     nodes.flags.insert(1, "--auth=on".to_owned());
     nodes.start(1);
     let (status, text) = plain_call(&nodes, 1).await;
@@ -103,19 +142,19 @@ async fn with_a_login_only_an_unused_invitation_makes_a_node() {
     fs::remove_file(nodes.path("invitation-2")).expect("it was written");
     invite(&mut nodes, 2);
     nodes.start(2);
-    as_operator(&nodes, 2, "cluster describe --wait 60").ok();
+    wait_until_in_sync(&nodes, 2);
 }
 
 #[tokio::test]
 async fn a_node_that_was_down_learns_newer_keys_and_a_removed_node_loses_its_key() {
-    let mut nodes = Nodes::new();
+    let mut nodes = Nodes::patient();
     nodes.flags.insert(1, "--auth=on".to_owned());
     nodes.start(1);
     for node in 2..=3 {
         invite(&mut nodes, node);
         nodes.start(node);
     }
-    as_operator(&nodes, 1, "cluster describe --wait 60").ok();
+    wait_until_in_sync(&nodes, 1);
     invite(&mut nodes, 4);
     nodes.stop(3);
     nodes.start(4);
@@ -146,12 +185,14 @@ async fn a_node_that_was_down_learns_newer_keys_and_a_removed_node_loses_its_key
 
 #[tokio::test]
 async fn a_running_cluster_moves_from_its_secret_to_tls_and_a_login_without_a_stop() {
-    let mut nodes = Nodes::new();
+    let mut nodes = Nodes::patient();
     write_file(&nodes.path("secret"), "0123456789abcdef");
     let secret = format!("--cluster-secret-file={}", nodes.path("secret").display());
     nodes.flags = (1..=4).map(|node| (node, format!("--auth=off {secret}"))).collect();
     let mut nodes = nodes.with_three().await;
-    nodes.levada(1, "topic create t --partitions 3").ok();
+    let created = run_past_stalls(nodes.at(1).server.command(&["topic", "create", "t", "--partitions=3"]));
+    // An attempt that has stalled may have created it.
+    assert!(created.code == Some(0) || created.err.contains("topic-exists"), "{created:?}");
 
     // One client has the same JWT from the first step to the last, and another one the operator token of each node.
     write_file(&nodes.path("jwks.json"), JWKS);
@@ -166,7 +207,7 @@ async fn a_running_cluster_moves_from_its_secret_to_tls_and_a_login_without_a_st
         }
         nodes.flags.insert(node, format!("{secret} {jwt} --jwt-audience=levada --kafka-listen={}", port.address()));
         nodes.start(node);
-        as_operator(&nodes, node, "cluster describe --wait 60").ok();
+        wait_until_in_sync(&nodes, node);
         for other in 1..=3 {
             // A restarted node knows the JWT, whose principal cannot have a grant yet.
             let expected = if other <= node { StatusCode::FORBIDDEN } else { StatusCode::OK };
@@ -176,14 +217,15 @@ async fn a_running_cluster_moves_from_its_secret_to_tls_and_a_login_without_a_st
         }
     }
 
-    let mut securing = operator_command(&nodes, 2, "cluster secure").stdout(Stdio::null()).spawn().expect("it starts");
-    while securing.try_wait().expect("it is a child").is_none() {
+    let secure = operator_command(&nodes, 2, "cluster secure");
+    let securing = thread::spawn(|| run_past_stalls(secure));
+    while !securing.is_finished() {
         for node in 1..=3 {
             assert_eq!(produce(&nodes, node, &operator_token(&nodes, node)).await, StatusCode::OK);
             stored += 1;
         }
     }
-    assert!(securing.wait().expect("it has ended").success());
+    securing.join().expect("it does not panic").ok();
     assert_eq!(as_operator(&nodes, 3, "cluster describe --output json").json()["secured"], true);
     drop(nodes.start_until_logged(4, "the nodes of this cluster use TLS").await);
 
@@ -198,8 +240,9 @@ async fn a_running_cluster_moves_from_its_secret_to_tls_and_a_login_without_a_st
         assert_eq!(kafka_client(port, &JWT.replace("._7MK", "._8MK")).await.err(), Some(58));
         connections.push(kafka_client(port, &token).await.expect("the token logs in"));
     }
-    let read = run(nodes.at(3).server.command(&["consume", "t"]).env("LEVADA_TOKEN", &token), b"").ok();
-    assert_eq!(read.lines().count(), 3 * stored);
+    let mut consume = nodes.at(3).server.command(&["consume", "t"]);
+    consume.env("LEVADA_TOKEN", &token);
+    assert_eq!(run_past_stalls(consume).ok().lines().count(), 3 * stored);
     as_operator(&nodes, 1, &format!("token revoke {token}")).ok();
     for connection in &mut connections {
         assert_eq!(connection.receive_frame().await, None);

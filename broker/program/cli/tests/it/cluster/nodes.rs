@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::module_proofs::broker::Broker;
-use crate::program::{PATIENCE, Printed, ReservedPort, Running, Server, http_client, program};
+use crate::program::{PATIENCE, Printed, ReservedPort, Running, Server, http_client, program, tolerate_slow_syncs};
 
 const NODES_MAX: usize = 4;
 /// How much of each node's log a failed test shows.
@@ -23,6 +23,7 @@ pub(super) struct Nodes {
     running: BTreeMap<u32, Broker>,
     /// Further flags for each start of a node.
     pub(super) flags: BTreeMap<u32, String>,
+    is_patient: bool,
     ports: [ReservedPort; NODES_MAX],
     root: TempDir,
 }
@@ -31,7 +32,15 @@ impl Nodes {
     /// No node runs yet.
     pub(super) fn new() -> Self {
         let ports = std::array::from_fn(|_| ReservedPort::new());
-        Self { running: BTreeMap::new(), flags: BTreeMap::new(), ports, root: TempDir::new().expect("a directory") }
+        let root = TempDir::new().expect("a directory");
+        Self { running: BTreeMap::new(), flags: BTreeMap::new(), is_patient: false, ports, root }
+    }
+
+    /// The same, but the nodes take a slow node or disk for failed only after [`PATIENCE`]. They still notice a stop or a kill at once.
+    pub(super) fn patient() -> Self {
+        let mut nodes = Self::new();
+        nodes.is_patient = true;
+        nodes
     }
 
     /// Starts nodes 1 to 3, and waits until all of them vote.
@@ -71,6 +80,9 @@ impl Nodes {
         command.arg(self.path(node)).arg(format!("--listen={}", self.address(node)));
         command.args(self.running.keys().map(|other| format!("--join={}", self.address(*other))));
         command.args(self.flags.get(&node).into_iter().flat_map(|flags| flags.split(' ')));
+        if self.is_patient {
+            tolerate_slow_syncs(&mut command).env("LEVADA_NODE_TIMEOUT_MS", PATIENCE.as_millis().to_string());
+        }
         command.stderr(File::options().create(true).append(true).open(self.log_path(node)).expect("a log"));
         command
     }

@@ -30,7 +30,7 @@ async fn no_secret_is_shown_after_every_kind_of_credential_was_sent_to_every_pla
     write_file(&home.path("cluster-secret"), CLUSTER_SECRET);
     let flags = format!(
         "--log-level=trace --kafka-listen=127.0.0.1:0 --cluster-secret-file=cluster-secret {JWT_FLAGS} \
-         --oidc-issuer={} --oidc-client-id=levada --oidc-client-secret-file=oidc-secret",
+         --oidc-issuer={} --oidc-client-id=levada --oidc-client-secret-file=oidc-secret --maintenance-interval-ms=2000",
         provider.issuer
     );
     let broker = home.start(&flags);
@@ -65,8 +65,10 @@ async fn no_secret_is_shown_after_every_kind_of_credential_was_sent_to_every_pla
 
     let metrics = text(http_client().get(format!("{}/metrics", broker.url)).bearer_auth(operator.trim())).await;
     let printed = run(&mut home.serve(&format!("{flags} --print-config")), b"").ok();
+    // The maintenance writes the sums of logins. A shutdown does so too, but does not wait for a slow disk.
+    patiently("the last login is audited", async || broker.levada("audit --from earliest").out.contains("jwt:bob"))
+        .await;
     let log = broker.stop();
-    // The shutdown has written the sums of the failed logins.
     let broker = home.start("--log-level=trace");
     let (invitation, invited_logs) = invite_node(&broker);
     others.extend(invitation.into_iter().chain([OIDC_SECRET, CLUSTER_SECRET].map(str::to_owned)));
