@@ -1,0 +1,124 @@
+"""Upgrades a cluster from the program OLD to the program NEW, with the steps of broker/docs/operations/upgrade.md: `main.py OLD NEW`.
+
+The first node returns to OLD once. All loads must advance after each step, and in the end each acknowledged order counts once. A load
+that OLD cannot run begins after the last node. .ci/upgrade builds OLD, and installs the Kafka client.
+"""
+
+import json
+import re
+import sys
+import tempfile
+from contextlib import ExitStack
+from pathlib import Path
+
+from loads import HttpProducer, KafkaGroup, KafkaProducer, Load, Query, QueueWorker, assert_has_each_once
+from nodes import Cluster, Node, Problem, has_command
+from processes import TIMEOUT_S, Sandbox, wait_for
+
+# Each load finishes at least so many orders between two steps.
+STEP_ORDERS = 50
+
+
+class Upgrade:
+    def __init__(self, sandbox: Sandbox, old: str, new: str) -> None:
+        self.sandbox = sandbox
+        self.old = old
+        self.new = new
+        self.cluster = Cluster(sandbox, old)
+        self.running: list[Load] = []
+
+    def run(self, cleanup: ExitStack) -> None:
+        cluster = self.cluster
+        first, second, third = cluster.nodes
+        wait_for(lambda: [node["voter"] for node in json.loads(cluster.request(cluster.operator_token, "cluster"))["nodes"]], [True] * 3)
+        cluster.run(self.old, "topic create orders --partitions 3 --replication-factor 3")
+        token, revoked = self.create_tokens() if cluster.has_login else (None, None)
+        writers = [HttpProducer(cluster, token), KafkaProducer(cluster, token)]
+        readers = [KafkaGroup(cluster, token), Query(cluster, token), QueueWorker(cluster, token)]
+        for load in writers + readers:
+            cleanup.callback(load.is_stopping.set)
+        self.start_loads(self.old, [load for load in writers + readers if has_command(self.old, load.command)])
+
+        self.restart(first, self.new)
+        old_level = self.level_at(first)
+        self.restart(first, self.old)
+        self.restart(first, self.new)
+        self.restart(second, self.new)
+        assert self.level_at(second) == old_level, "the cluster keeps its level until the last node"
+        self.restart(third, self.new)
+        new_level = int(re.findall(r"feature level (\d+)", self.sandbox.run(self.new, "--version")[0])[0])
+        wait_for(lambda: [self.level_at(node) for node in cluster.nodes], [new_level] * 3)
+        self.start_loads(self.new, [load for load in readers if load not in self.running])
+
+        for writer in writers:
+            writer.stop()
+        orders = [order for writer in writers for order in writer.acknowledged]
+        assert_has_each_once(cluster, "orders", orders)
+        for reader in readers:
+            reader.check(orders)
+            reader.stop()
+        if revoked:
+            self.assert_is_rejected(revoked)
+        if old_level < new_level:
+            self.assert_cannot_return(third)
+        for process in self.sandbox.processes:
+            assert "panicked" not in process.log.read_text(), process.child.args
+        print(f"from feature level {old_level} to {new_level}: each of {len(orders)} orders counts once")
+
+    def create_tokens(self) -> tuple[str, str]:
+        """Two tokens of a principal that may use only the names that begin with `orders`. The second is revoked."""
+        for preset in ("produce", "consume"):
+            self.cluster.run(self.old, f"grant shop {preset} orders")
+        token, revoked = (self.cluster.run(self.old, "token create shop").strip() for _ in range(2))
+        self.cluster.run(self.old, f"token revoke {revoked}")
+        return token, revoked
+
+    def start_loads(self, program: str, loads: list[Load]) -> None:
+        for load in loads:
+            load.start(program)
+            self.running.append(load)
+        self.wait_for_progress()
+
+    def restart(self, node: Node, program: str) -> None:
+        print(f"node {node.number} gets the {'old' if program == self.old else 'new'} program", flush=True)
+        node.stop()
+        node.start(program)
+        self.cluster.run(program, f"cluster describe --wait {TIMEOUT_S // 2}", node)
+        self.wait_for_progress()
+
+    def wait_for_progress(self) -> None:
+        goals = {load: load.progress() + STEP_ORDERS for load in self.running}
+        wait_for(lambda: [type(load).__name__ for load, goal in goals.items() if load.progress() < goal], [])
+
+    def level_at(self, node: Node) -> int:
+        """The feature level of the cluster, as a node with the new program reports it. The text must say whether nodes can return."""
+        described = json.loads(self.cluster.run(self.new, "cluster describe --output json", node))
+        levels = {node["feature_level"] for node in described["nodes"]}
+        assert described["feature_level"] == min(levels), described
+        if len(levels) > 1:
+            text = self.cluster.run(self.new, "cluster describe", node)
+            assert f"feature level {min(levels)}: an upgrade is not finished" in text, text
+        return min(levels)
+
+    def assert_is_rejected(self, token: str) -> None:
+        try:
+            self.cluster.request(token, "topics/orders")
+        except Problem as problem:
+            assert problem.code == "unauthenticated", problem
+        else:
+            raise AssertionError("a revoked token logs in")
+
+    def assert_cannot_return(self, node: Node) -> None:
+        """The old program stops at its start, and leaves a directory that the new one opens."""
+        node.stop()
+        node.launch(self.old)
+        assert node.process.child.wait(TIMEOUT_S) == 1, "the old program fails"
+        print("the old program says:", node.process.log.read_text().splitlines()[-1])
+        node.start(self.new)
+        self.cluster.run(self.new, f"cluster describe --wait {TIMEOUT_S // 2}", node)
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory(prefix="levada-upgrade-") as folder, Sandbox(Path(folder)) as sandbox, ExitStack() as cleanup:
+        Upgrade(sandbox, *sys.argv[1:]).run(cleanup)
+    print("1 passed, 0 failed")

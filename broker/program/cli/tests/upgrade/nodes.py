@@ -1,0 +1,128 @@
+"""Three nodes that keep their addresses over restarts, and their clients. `processes` is that of broker/protocols/kafka/clients."""
+
+import http.client
+import json
+import random
+import socket
+import subprocess
+import time
+import urllib.error
+import urllib.request
+from typing import Any
+
+from processes import HTTP, TIMEOUT_S, Process, Sandbox
+
+Json = dict[str, Any]
+
+
+class Problem(Exception):
+    """The error of a request that no retry changes."""
+
+    def __init__(self, body: Json) -> None:
+        super().__init__(body)
+        self.code: str = body["code"]
+
+
+class Node:
+    process: Process
+
+    def __init__(self, sandbox: Sandbox, number: int) -> None:
+        self.sandbox = sandbox
+        self.number = number
+        self.address = reserve_address()
+        self.kafka_address = reserve_address()
+        self.flags: list[str] = []
+
+    def launch(self, program: str) -> None:
+        listeners = ["--listen", self.address, "--kafka-listen", self.kafka_address]
+        output = ["--output", "ndjson", "--log-level", "info,levada::access=off"]
+        self.process = self.sandbox.start(program, "serve", "--data-dir", self.number, *listeners, *output, *self.flags)
+
+    def start(self, program: str) -> None:
+        """Returns when the node is ready."""
+        self.launch(program)
+        self.process.read()
+
+    def stop(self) -> None:
+        self.process.child.terminate()
+        self.process.finish()
+
+
+class Cluster:
+    """With a login, the operator has the token of the administrator `ada`."""
+
+    def __init__(self, sandbox: Sandbox, program: str) -> None:
+        self.sandbox = sandbox
+        self.nodes = [Node(sandbox, number) for number in (1, 2, 3)]
+        self.has_login = has_command(program, "token")
+        self.operator_token: str | None = None
+        first, *others = self.nodes
+        first.flags = ["--auth=on"] if self.has_login else []
+        first.start(program)
+        if self.has_login:
+            self.operator_token = (sandbox.folder / "1/operator-token").read_text().strip()
+            self.run(program, "grant ada admin")
+            self.operator_token = self.run(program, "token create ada").strip()
+        for node in others:
+            if self.has_login:
+                self.run(program, f"cluster invite invitation-{node.number}")
+                node.flags = ["--auth=on", f"--cluster-secret-file=invitation-{node.number}"]
+            node.flags.append(f"--join={first.address}")
+            node.start(program)
+        first.flags.append(f"--join={others[0].address}")
+
+    def run(self, program: str, line: str, node: Node | None = None) -> str:
+        """Runs a command as the operator, by default at the first node."""
+        login = [f"LEVADA_TOKEN={self.operator_token}"] if self.operator_token else []
+        url = f"http://{(node or self.nodes[0]).address}"
+        return "\n".join(self.sandbox.run("env", *login, program, *line.split(), "--url", url))
+
+    def request(self, token: str | None, path: str, body: Json | None = None, key: str | None = None) -> bytes:
+        """Tries random nodes until one gives a final response, as a client behind a load balancer does. `key` makes a retry safe."""
+        headers = {"Content-Type": "application/json"}
+        if token:
+            headers["Authorization"] = f"Bearer {token}"
+        if key:
+            headers["Idempotency-Key"] = key
+        data = None if body is None else json.dumps(body).encode()
+        deadline = time.monotonic() + TIMEOUT_S
+        while True:
+            request = urllib.request.Request(f"http://{random.choice(self.nodes).address}/v1/{path}", data, headers)
+            try:
+                with HTTP.open(request, timeout=TIMEOUT_S) as response:
+                    return bytes(response.read())
+            except urllib.error.HTTPError as error:
+                problem = json.load(error)
+                if not problem["retryable"]:
+                    raise Problem(problem) from None
+                failure = str(problem)
+            except (OSError, http.client.HTTPException) as error:
+                failure = str(error)
+            assert time.monotonic() < deadline, f"{path}: {failure}"
+            time.sleep(0.05)
+
+    def values(self, topic: str) -> list[Json]:
+        """All committed values of a topic."""
+        values: list[Json] = []
+        cursor = "earliest"
+        while True:
+            page = json.loads(self.request(self.operator_token, f"topics/{topic}/records?from={cursor}&max_records=10000"))
+            assert not page.get("gaps"), page["gaps"]
+            if not page["records"] and page["cursor"] == cursor:
+                return values
+            values += [record["value"] for record in page["records"]]
+            cursor = page["cursor"]
+
+
+def has_command(program: str, name: str) -> bool:
+    return subprocess.run([program, "help", name], capture_output=True, check=False).returncode == 0
+
+
+def reserve_address() -> str:
+    """The socket stays bound without listening: a node can use the port, but the system gives it to no other program."""
+    probe = socket.socket()
+    probe.bind(("127.0.0.1", 0))
+    probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    port = probe.getsockname()[1]
+    probe.detach()
+    return f"127.0.0.1:{port}"
