@@ -14,6 +14,7 @@ x-node: &node
   build:
     context: ../../..
     dockerfile: broker/program/deploy/Containerfile
+    args: [BUILD_COMMIT]
   environment:
     LEVADA_CLUSTER_SECRET_FILE: /run/secrets/cluster-secret
     LEVADA_KAFKA_LISTEN: 0.0.0.0:9092,inside=0.0.0.0:19092

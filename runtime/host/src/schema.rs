@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 
+use levada_converter::module_config;
 use levada_extension::{ModuleBusy, ModuleConfigError, ModuleDigest, ModuleLoadError, StopCause};
 use levada_model::limits::{MODULE_CONFIG_BYTES_MAX, MODULE_REASON_BYTES_MAX};
 use parking_lot::Mutex;
@@ -32,7 +33,7 @@ impl Schema {
             let detail = format!("it has {} bytes; at most {MODULE_CONFIG_BYTES_MAX} are allowed", config.len());
             return Err(ModuleConfigError::Schema { detail });
         }
-        let Some(schema) = &self.text else { return levada_schema::parse(config).map(drop).map_err(schema_error) };
+        let Some(schema) = &self.text else { return module_config::parse(config).map(drop).map_err(schema_error) };
         let digest = ModuleDigest::of(config.as_bytes());
         if let Some(known) = self.checked.lock().get(&digest) {
             return known.clone();

@@ -2990,11 +2990,19 @@ export interface components {
              * @description Its id, created when its first node started.
              */
             cluster_id: string;
+            /** @description The commit that the program of the responding node is built from; absent if its build had no git. */
+            commit?: string;
             /**
              * Format: int32
              * @description The node that manages the metadata; null during its election, and without a quorum.
              */
             controller: number | null;
+            /**
+             * Format: int32
+             * @description The lowest feature level of all nodes. A node can return to an older version only if that version has this level. Absent in the
+             *     response of a version below level 15.
+             */
+            feature_level?: number;
             /**
              * Format: int32
              * @description The node that responds.
@@ -4876,6 +4884,11 @@ export interface components {
             disk?: components["schemas"]["NodeDisk"];
             /** @description Whether its replicas move to other nodes. */
             draining: boolean;
+            /**
+             * Format: int32
+             * @description The feature level of the version that it has started last. Absent in the response of a version below level 15.
+             */
+            feature_level?: number;
             /**
              * Format: int32
              * @description The node's id.

@@ -3,6 +3,7 @@ import type { Schemas } from '../../src/api/client';
 import { describeForecast, findUrgent } from '../../src/forecast';
 import { parseMetrics } from '../../src/pages/server/metrics';
 import { describeMove } from '../../src/pages/server/moves';
+import { describeUpgrade } from '../../src/pages/server/upgrade';
 
 function reader(state: Schemas['ForecastState'], catch_up_ms: number | null, loss_in_ms: number | null) {
   return { catch_up_ms, loss_in_ms, forecast: { state, text: '' } };
@@ -32,6 +33,14 @@ test.each([
   [[1, 2], [2, 1], 'the leader to node 2'],
 ])('a move from %j to %j goes %s', (from, to, expected) => {
   expect(describeMove({ from, to })).toBe(expected);
+});
+
+test('an upgrade is described only while the nodes have different feature levels', () => {
+  const nodes = [15, 14, 14].map((feature_level, index) => ({ id: index + 1, feature_level }));
+  expect(describeUpgrade({ feature_level: 14, nodes })).toBe(
+    'The upgrade waits for nodes 2 and 3. Until then, each node can return to a version with feature level 14.',
+  );
+  expect(describeUpgrade({ feature_level: 14, nodes: nodes.slice(1) })).toBeUndefined();
 });
 
 test('metrics are summed over their labels, and forecasts are left out', () => {

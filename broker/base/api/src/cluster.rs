@@ -13,6 +13,15 @@ pub struct Cluster {
     pub cluster_id: String,
     /// The version of the node that responds.
     pub version: String,
+    /// The commit that the program of the responding node is built from; absent if its build had no git.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub commit: Option<String>,
+    /// The lowest feature level of all nodes. A node can return to an older version only if that version has this level. Absent in the
+    /// response of a version below level 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub feature_level: Option<u32>,
     /// The node that responds.
     pub node: u32,
     /// All nodes, by id.
@@ -65,6 +74,10 @@ pub struct Node {
     pub draining: bool,
     /// Whether it votes on changes of the metadata.
     pub voter: bool,
+    /// The feature level of the version that it has started last. Absent in the response of a version below level 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub feature_level: Option<u32>,
     /// Number of partitions that it leads.
     pub leaders: u64,
     /// Number of partitions of which it has a replica.

@@ -10,6 +10,8 @@ mod place;
 mod records;
 mod reject;
 
+#[cfg(feature = "openapi")]
+pub(crate) use self::{commit::CommitFields, offsets::PLACE_RULE};
 pub use commit::{CommitGroup, CommittedGroup, RefusedCommit};
 pub use describe::{
     AssignorFallback, GroupDescription, GroupLag, GroupList, GroupMember, GroupState, GroupSummary, MemberState,

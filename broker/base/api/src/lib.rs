@@ -2,6 +2,14 @@
 //!
 //! Not here: HTTP itself (no axum), and what the engine does.
 
+#![cfg_attr(
+    not(feature = "openapi"),
+    expect(dead_code, unused_imports, reason = "some types and imports are only for the OpenAPI document")
+)]
+
+#[cfg(not(feature = "openapi"))]
+extern crate levada_no_openapi as utoipa;
+
 mod access;
 mod cluster;
 mod error;
@@ -10,6 +18,8 @@ mod groups;
 mod login;
 pub mod media;
 mod modules;
+#[cfg(feature = "openapi")]
+mod openapi;
 mod problem;
 mod processors;
 mod queues;

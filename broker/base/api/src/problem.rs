@@ -9,7 +9,6 @@ use levada_model::limits::{DETAIL_CHARS_MAX, ECHO_CHARS_MAX, PROBLEM_ERRORS_MAX}
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::record_answer::results_schema;
 use crate::{Effect, ErrorCode, ModuleUse, Placement, RefusedCommit};
 
 /// An error in the request's body.
@@ -120,7 +119,7 @@ pub struct Members {
     pub length: Option<u64>,
     /// The result of each record, if a produce with an `Idempotency-Key` has stored only some of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(schema_with = results_schema)]
+    #[schema(schema_with = crate::openapi::records::results)]
     pub records: Vec<Placement>,
 }
 

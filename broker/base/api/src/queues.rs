@@ -6,6 +6,8 @@ mod describe;
 mod webhook;
 mod work;
 
+#[cfg(feature = "openapi")]
+pub(crate) use describe::QueueSettings;
 pub use describe::{PutQueue, Queue, QueueList, QueuePartition, ResetQueue};
 pub use webhook::{PutWebhook, Webhook, WebhookBodyWord, WebhookFailure};
 pub use work::{Acknowledge, Acknowledged, Receive, ReceivedRecords, RefusedReceipt, TransactionAccept};

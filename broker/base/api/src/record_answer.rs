@@ -1,12 +1,9 @@
 //! The responses to produce requests and to searches by time. Not here: the records themselves.
 
 use serde::{Deserialize, Deserializer, Serialize};
-use utoipa::openapi::schema::{KnownFormat, Type};
-use utoipa::openapi::{ArrayBuilder, ObjectBuilder, Ref, RefOr, Schema};
-use utoipa::{PartialSchema, ToSchema};
+use utoipa::ToSchema;
 
 use crate::Problem;
-use crate::record_schema::{integer, time};
 use crate::strict::Whole;
 
 /// The position of a stored record.
@@ -33,41 +30,6 @@ pub enum Placement {
         /// The error.
         problem: Box<Problem>,
     },
-}
-
-impl ToSchema for Placement {
-    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
-        schemas.push((Problem::name().into_owned(), Problem::schema()));
-        Problem::schemas(schemas);
-    }
-}
-
-/// One object and not a choice between two, so that generated clients have the offset as a property.
-impl PartialSchema for Placement {
-    fn schema() -> RefOr<Schema> {
-        placed_schema("The position of a stored record, or (status 207 only) why it was not stored")
-            .property("problem", Ref::from_schema_name(Problem::name()))
-            .into()
-    }
-}
-
-/// The schema of the placements in a problem. It does not refer to that of a problem, because generators fail on such a cycle.
-pub(crate) fn results_schema() -> ArrayBuilder {
-    let problem = ObjectBuilder::new().schema_type(Type::Object).description(Some("A `Problem`"));
-    let result = placed_schema("The position of a stored record, or why it was not stored")
-        .title(Some("RecordResult"))
-        .property("problem", problem);
-    let about = "The result of each record, if a produce with an `Idempotency-Key` has stored only some (`effect` is `partial`)";
-    ArrayBuilder::new().description(Some(about)).items(RefOr::<Schema>::from(result))
-}
-
-fn placed_schema(description: &str) -> ObjectBuilder {
-    ObjectBuilder::new()
-        .schema_type(Type::Object)
-        .description(Some(description))
-        .property("partition", integer("Its partition", KnownFormat::Int32))
-        .property("offset", integer("Its offset; absent with `acks=none`", KnownFormat::Int64))
-        .property("timestamp", time("Its time as stored, in milliseconds since 1970"))
 }
 
 /// The response to a produce request with several records.

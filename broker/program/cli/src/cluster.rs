@@ -34,7 +34,7 @@ const ROWS_MAX: usize = 20;
 pub(crate) enum ClusterCommand {
     /// Run a cluster of three nodes on this machine, to try things out.
     Local(local::LocalCommand),
-    /// Show the nodes, and the partitions that are not in sync.
+    /// Show the nodes, the feature level, and the partitions that are not in sync.
     Describe {
         /// First wait until voters are alive, replicas are in sync, draining nodes are empty, and no rebalance runs. Fail after
         /// so many seconds, or at once if that needs an operator.
@@ -238,18 +238,33 @@ fn cluster_text(cluster: &Cluster) -> String {
     let rebalance =
         if cluster.rebalancing { "\na rebalance runs; see `levada cluster rebalance --status`" } else { "" };
     let secured = if cluster.secured { "; the nodes use TLS" } else { "" };
+    let commit = cluster.commit.as_ref().map(|commit| format!(", commit {commit}")).unwrap_or_default();
+    let level = level_line(cluster);
     let rows = cluster.nodes.iter().map(|node| node_row(node, cluster));
-    let nodes = table(["NODE", "ADDRESS", "RACK", "STATE", "ROLE", "LEADERS", "REPLICAS", "FREE DISK"], rows);
+    let nodes = table(["NODE", "ADDRESS", "RACK", "STATE", "ROLE", "LEADERS", "REPLICAS", "LEVEL", "FREE DISK"], rows);
     let in_sync = if warning.is_empty() { "all replicas are in sync" } else { "these numbers may be out of date" };
     let partitions = partition_table(&cluster.out_of_sync, in_sync);
     format!(
-        "cluster {cluster_id}, as node {node} (version {version}) knows it{secured}{warning}{obstacles}{rebalance}\n\n{nodes}\n\n\
+        "cluster {cluster_id}, as node {node} (version {version}{commit}) knows it{secured}{level}{warning}{obstacles}{rebalance}\n\n\
+         {nodes}\n\n\
          {total} partitions: {under_replicated} under-replicated, {below_minimum} below their minimum, {leaderless} leaderless, \
          {catching_up} catching up\n{partitions}"
     )
 }
 
-fn node_row(node: &Node, cluster: &Cluster) -> [String; 8] {
+/// Says whether a node can go back to an older version. Empty if the responding node is too old to report levels.
+fn level_line(cluster: &Cluster) -> String {
+    let Some(level) = cluster.feature_level else { return String::new() };
+    if cluster.nodes.iter().all(|node| node.feature_level == Some(level)) {
+        format!("\nfeature level {level}: no node can return to a version with a lower level")
+    } else {
+        format!(
+            "\nfeature level {level}: an upgrade is not finished, so each node can return to a version with this level"
+        )
+    }
+}
+
+fn node_row(node: &Node, cluster: &Cluster) -> [String; 9] {
     // Only a controller finds out that a node has died or returned.
     let state = match (cluster.warning.is_some() && node.id != cluster.node, node.alive) {
         (true, _) => "unknown",
@@ -269,6 +284,7 @@ fn node_row(node: &Node, cluster: &Cluster) -> [String; 8] {
         role.to_owned(),
         node.leaders.to_string(),
         node.replicas.to_string(),
+        node.feature_level.map_or_else(|| "-".to_owned(), |level| level.to_string()),
         node.disk.map_or_else(|| "-".to_owned(), disk_text),
     ]
 }

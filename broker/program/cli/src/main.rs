@@ -30,6 +30,7 @@ mod store;
 mod table;
 mod topic;
 mod transaction;
+mod version;
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -45,7 +46,7 @@ use output::{Format, Output, Printer};
 
 /// A durable, partitioned log over plain HTTP.
 #[derive(Debug, Parser)]
-#[command(name = "levada", version, propagate_version = true, max_term_width = 100)]
+#[command(name = "levada", version = version::VERSION.as_str(), propagate_version = true, max_term_width = 100)]
 struct Cli {
     #[command(flatten)]
     connection: Connection,

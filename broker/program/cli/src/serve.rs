@@ -241,6 +241,7 @@ impl ServeConfig {
                 ws_slow_reader_timeout: Duration::from_millis(self.ws_slow_reader_timeout_ms),
                 #[cfg(feature = "dashboard")]
                 dashboard: levada_dashboard::FILES,
+                commit: crate::version::commit(),
                 ..ServerOptions::default()
             },
         }

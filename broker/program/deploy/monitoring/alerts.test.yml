@@ -95,9 +95,9 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'levada_build_info{job="levada", instance="a", version="1"}', values: 1x370}
-      - {series: 'levada_build_info{job="levada", instance="b", version="2"}', values: 1x370}
-      - {series: 'levada_build_info{job="levada-b", instance="c", version="2"}', values: 1x370}
-      - {series: 'levada_build_info{job="levada-b", instance="d", version="2"}', values: 1x370}
+      - {series: 'levada_build_info{job="levada", instance="b", version="1", commit="aa"}', values: 1x370}
+      - {series: 'levada_build_info{job="levada-b", instance="c", version="1", commit="aa"}', values: 1x370}
+      - {series: 'levada_build_info{job="levada-b", instance="d", version="1", commit="aa"}', values: 1x370}
     alert_rule_test:
       - {alertname: LevadaVersionsDiffer, eval_time: 359m, exp_alerts: []}
       - alertname: LevadaVersionsDiffer

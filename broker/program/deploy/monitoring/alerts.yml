@@ -60,7 +60,7 @@ groups:
           runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#the-cluster-waits-for-you
 
       - alert: LevadaVersionsDiffer
-        expr: count by (job) (count by (job, version) (levada_build_info)) > 1
+        expr: count by (job) (count by (job, version, commit) (levada_build_info)) > 1
         for: 6h
         labels: {severity: warning}
         annotations:

@@ -6,9 +6,16 @@
 //! `server`.
 //! Not here: wire types (`levada_api`), and what the calls do (`levada_engine`, `levada_processors`, `levada_queries`).
 
+#![cfg_attr(not(test), expect(unused_imports, reason = "some types are only named in the descriptions of handlers"))]
+
+#[cfg(not(test))]
+extern crate levada_no_openapi as utoipa;
+
 mod backend;
 mod connection;
 mod cursor;
+#[cfg(test)]
+mod derived_document;
 mod login;
 mod metrics;
 mod openapi;

@@ -10,7 +10,6 @@ mod topics;
 
 pub(crate) use cluster::PartitionHealth;
 
-use std::borrow::Cow;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
@@ -18,7 +17,7 @@ use std::time::Duration;
 use axum::extract::MatchedPath;
 use http::{Method, StatusCode};
 use levada_access::Quota;
-use levada_engine::{Durations, GroupStats, Health};
+use levada_engine::{Durations, FEATURE_LEVEL, GroupStats, Health};
 use parking_lot::Mutex;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use prometheus_client::encoding::{
@@ -157,7 +156,7 @@ fn histogram() -> Histogram {
 }
 
 impl Metrics {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(commit: Option<&'static str>) -> Self {
         let mut registry = Registry::with_prefix("levada");
         let requests = Family::default();
         let durations = Family::new_with_constructor(histogram as fn() -> Histogram);
@@ -180,10 +179,14 @@ impl Metrics {
             // An alert sees the first increase only of a series that exists.
             exceeded_quotas.get_or_create(&QuotaLabels { quota: quota.as_str() }).inc_by(0);
         }
-        let version = (Cow::Borrowed("version"), Cow::Borrowed(env!("CARGO_PKG_VERSION")));
-        registry.sub_registry_with_label(version).register(
+        let build = [
+            ("version".into(), env!("CARGO_PKG_VERSION").into()),
+            ("commit".into(), commit.unwrap_or("unknown").into()),
+            ("feature_level".into(), FEATURE_LEVEL.to_string().into()),
+        ];
+        registry.sub_registry_with_labels(build.into_iter()).register(
             "build_info",
-            "1, with the version of the program",
+            "1, with the version, the commit and the feature level of the program",
             gauge(1),
         );
         Self {

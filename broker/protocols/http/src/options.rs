@@ -189,6 +189,8 @@ pub struct ServerOptions {
     pub ws_slow_reader_timeout: Duration,
     /// The files of the dashboard. Without any, the server has a plain page instead.
     pub dashboard: WebFiles,
+    /// The commit that the program is built from, if it is known.
+    pub commit: Option<&'static str>,
 }
 
 impl Default for ServerOptions {
@@ -215,6 +217,7 @@ impl Default for ServerOptions {
             ws_ping_interval: Duration::from_secs(20),
             ws_slow_reader_timeout: Duration::from_secs(30),
             dashboard: &[],
+            commit: None,
         }
     }
 }

@@ -16,7 +16,7 @@ pub(crate) use confluent_error::{
 pub(crate) use event_stream::{
     LAST_EVENT_ID, RETRY_MS, is_event_stream_request, problem_as_event, streamed, write_problem_event,
 };
-pub(crate) use iceberg_error::{as_iceberg_error, iceberg_error_schema, is_catalog_path};
+pub(crate) use iceberg_error::{as_iceberg_error, is_catalog_path};
 pub(crate) use json::{Json, raw_json, to_line};
 pub(crate) use memory::{IsCounted, ResponseMemory, count_memory};
 pub(crate) use problem::ProblemResponse;

@@ -34,13 +34,23 @@ use axum::Router;
 use tower::layer::layer_fn;
 
 use crate::connection::{no_route, note_route};
-use crate::openapi;
+use crate::openapi::{self, ApiRouter};
 use crate::options::WebFiles;
 use crate::state::AppState;
 
 /// The router of all routes, with the OpenAPI document that describes them.
 pub(crate) fn router(state: AppState, dashboard: WebFiles) -> Router {
-    let api = cluster::routes()
+    openapi::with_document(api())
+        .merge(pages::routes(dashboard))
+        .merge(docs::routes())
+        .fallback(no_route)
+        .layer(layer_fn(note_route))
+        .with_state(state)
+}
+
+/// The routes that the OpenAPI document has.
+pub(crate) fn api() -> ApiRouter {
+    cluster::routes()
         .merge(store::routes())
         .merge(activity::routes())
         .merge(access::routes())
@@ -56,11 +66,5 @@ pub(crate) fn router(state: AppState, dashboard: WebFiles) -> Router {
         .merge(sql::routes())
         .merge(registry::routes())
         .merge(iceberg::routes())
-        .merge(ws::routes());
-    openapi::with_document(api)
-        .merge(pages::routes(dashboard))
-        .merge(docs::routes())
-        .fallback(no_route)
-        .layer(layer_fn(note_route))
-        .with_state(state)
+        .merge(ws::routes())
 }

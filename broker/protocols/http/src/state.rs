@@ -61,6 +61,7 @@ struct Shared {
     engine_for_peers: Arc<SetOnce<Engine>>,
     limits: BodyLimits,
     module_limits: BodyLimits,
+    commit: Option<&'static str>,
     metrics: Metrics,
     samples: SampleRing,
     readers: LiveReaders,
@@ -90,7 +91,8 @@ impl AppState {
                 setting: "--max-module-bytes",
                 timeout: body_timeout,
             },
-            metrics: Metrics::new(),
+            commit: options.commit,
+            metrics: Metrics::new(options.commit),
             samples: SampleRing::default(),
             readers: LiveReaders::default(),
             record_texts: RecordTexts::default(),
@@ -163,6 +165,11 @@ impl AppState {
     /// The limits on modules.
     pub(crate) fn module_limits(&self) -> BodyLimits {
         self.0.module_limits
+    }
+
+    /// The commit that the program is built from, if it is known.
+    pub(crate) fn commit(&self) -> Option<&'static str> {
+        self.0.commit
     }
 
     pub(crate) fn metrics(&self) -> &Metrics {

@@ -4,6 +4,7 @@ use std::io::{self, Read, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 
+use levada_converter::module_config;
 use rustix::process::{Resource, Rlimit, getrlimit, setpriority_process, setrlimit};
 use wasi_preview1_component_adapter_provider::{
     WASI_SNAPSHOT_PREVIEW1_ADAPTER_NAME, WASI_SNAPSHOT_PREVIEW1_REACTOR_ADAPTER,
@@ -100,12 +101,12 @@ pub(super) fn run_task(engines: Option<&Engines>, task: Task, input: &[u8]) -> R
             let engine = engines.expect("the caller has engines for a compilation").get(meter);
             compile(engine, input).map_err(|error| format!("{error:#}"))
         }
-        Task::Schema => levada_schema::check_schema(text(input)?).map(|()| Vec::new()),
+        Task::Schema => module_config::check_schema(text(input)?).map(|()| Vec::new()),
         Task::Config => {
             let (length, texts) = input.split_first_chunk().ok_or("the input is too short")?;
             let length = usize::try_from(u64::from_be_bytes(*length)).map_err(|_| "the input is too short")?;
             let (schema, config) = texts.split_at_checked(length).ok_or("the input is too short")?;
-            levada_schema::check_config(text(schema)?, text(config)?).map(|()| Vec::new())
+            module_config::check_config(text(schema)?, text(config)?).map(|()| Vec::new())
         }
     }
 }

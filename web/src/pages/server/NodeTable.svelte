@@ -57,13 +57,14 @@
       {#each cluster.nodes as node (node.id)}
         {const { id, address, rack, voter, disk, replicas, leaders } = $derived(node)}
         {const rates = $derived(samples.rates(nodeMetric(id, 'records_in'), 180))}
+        {const level = $derived(node.feature_level ? `, level ${node.feature_level}` : '')}
         {const isSilent = $derived(!node.alive || samples.latest?.cluster?.missing_nodes.includes(id))}
         <tr>
           <td><b>Node {id}</b> <small class="opt">{address}{rack ? `, rack ${rack}` : ''}</small></td>
           <td class={{ fail: !node.alive }}>
             <Status {...statusOf(node)} />
             <small class="role">
-              {id === cluster.controller ? 'controller' : voter ? 'voter' : 'no voter'}
+              {id === cluster.controller ? 'controller' : voter ? 'voter' : 'no voter'}{level}
             </small>
           </td>
           <td class="opt"><Sparkline values={rates} /></td>

@@ -13,6 +13,7 @@
   import { formatMetric, isFault, parseMetrics, type Metric } from './metrics';
   import Nodes from './Nodes.svelte';
   import NodeTable from './NodeTable.svelte';
+  import { describeUpgrade } from './upgrade';
 
   const cluster = new Resource(readCluster, 2000);
   const metrics = new Resource(
@@ -22,6 +23,7 @@
   let search = $state('');
 
   const hasPeers = $derived((cluster.value?.nodes.length ?? 0) > 1);
+  const upgrade = $derived(cluster.value && describeUpgrade(cluster.value));
   const [disk] = $derived(
     cluster.value ? [...findDisks(cluster.value, 'critical'), ...findDisks(cluster.value, 'low')] : [],
   );
@@ -37,8 +39,11 @@
   {#if cluster.value}
     <div class="facts">
       <span>this is node <b>{cluster.value.node}</b></span>
+      {#if cluster.value.commit}<span>commit <code>{cluster.value.commit}</code></span>{/if}
+      {#if cluster.value.feature_level}<span>feature level <b>{cluster.value.feature_level}</b></span>{/if}
       <span>cluster <code>{cluster.value.cluster_id}</code></span>
     </div>
+    {#if upgrade}<p>{upgrade}</p>{/if}
     {#if cluster.value.warning}<p class="fail">{cluster.value.warning}</p>{/if}
   {/if}
   {#each metrics.value?.filter(isFault) ?? [] as fault (fault.name)}<p class="fail">

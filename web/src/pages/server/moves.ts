@@ -12,6 +12,7 @@ export function describeMove({ from, to }: Pick<Schemas['PartitionMove'], 'from'
   return removed.length > 0 ? `off ${nameNodes(removed)}` : `the leader to node ${to[0]}`;
 }
 
-function nameNodes(nodes: number[]): string {
+/** "node 1", or "nodes 2 and 3". */
+export function nameNodes(nodes: number[]): string {
   return `${nodes.length > 1 ? 'nodes' : 'node'} ${formatList(nodes.map(String))}`;
 }

@@ -2,8 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
-use utoipa::openapi::{RefOr, Schema};
-use utoipa::{PartialSchema, ToSchema};
+use utoipa::ToSchema;
 
 use super::GroupPlace;
 use crate::strict::Object;
@@ -28,7 +27,7 @@ pub enum CommitGroup {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"offsets": [{"topic": "orders", "partition": 0, "offset": 10}]}))]
-struct CommitFields {
+pub(crate) struct CommitFields {
     /// The cursor of a fetch: commits all records that were delivered up to it. Committed offsets never move back.
     #[serde(default)]
     #[schema(nullable = false)]
@@ -39,21 +38,9 @@ struct CommitFields {
     offsets: Option<Vec<Object<GroupPlace>>>,
 }
 
-impl ToSchema for CommitGroup {
-    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
-        CommitFields::schemas(schemas);
-    }
-}
-
-impl PartialSchema for CommitGroup {
-    fn schema() -> RefOr<Schema> {
-        CommitFields::schema()
-    }
-}
-
 #[derive(Debug, Error)]
 #[error("expected exactly one of cursor and offsets")]
-struct NotOne;
+pub(crate) struct NotOne;
 
 impl TryFrom<CommitFields> for CommitGroup {
     type Error = NotOne;

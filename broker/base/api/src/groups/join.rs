@@ -2,16 +2,12 @@
 
 use std::fmt;
 
-use levada_model::limits::{
-    ASSIGNOR_CONFIG_BYTES_MAX, GROUP_TOPICS_MAX, MAX_POLL_INTERVAL_MS, REBALANCE_TIMEOUT_MS, SESSION_TIMEOUT_MS,
-};
+use levada_model::limits::{ASSIGNOR_CONFIG_BYTES_MAX, MAX_POLL_INTERVAL_MS, REBALANCE_TIMEOUT_MS, SESSION_TIMEOUT_MS};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 use thiserror::Error;
-use utoipa::openapi::schema::{ArrayBuilder, ObjectBuilder, Type};
-use utoipa::openapi::{RefOr, Schema};
-use utoipa::{PartialSchema, ToSchema};
+use utoipa::ToSchema;
 
 use super::{GroupPartition, GroupStart, MemberState};
 use crate::strict::whole_within;
@@ -27,7 +23,7 @@ const MAX_POLL_INTERVAL_MS_DEFAULT: u64 = 300_000;
     "rebalance_timeout_ms": 60000, "max_poll_interval_ms": 300_000, "start": "earliest", "instance_id": null}))]
 pub struct JoinGroup {
     /// The topics to read: at least one, without repetitions.
-    #[schema(schema_with = topics)]
+    #[schema(schema_with = crate::openapi::groups::topics)]
     pub topics: Vec<String>,
     /// How the partitions are assigned. If members want different assignors, the most frequent one is used;
     /// `cooperative-sticky` if it is absent.
@@ -192,18 +188,6 @@ impl From<AssignorWord> for String {
     }
 }
 
-impl ToSchema for AssignorWord {}
-
-impl PartialSchema for AssignorWord {
-    fn schema() -> RefOr<Schema> {
-        ObjectBuilder::new()
-            .schema_type(Type::String)
-            .pattern(Some("^(range|round-robin|sticky|cooperative-sticky|module:.+)$"))
-            .description(Some("How partitions are shared among members"))
-            .into()
-    }
-}
-
 /// The response to a join. Joining never waits, so the partitions come with the first fetch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(example = json!({"member_id": "0198c0de", "generation": 0, "assignment": [], "state": "assigning", "cursor": ""}))]
@@ -243,16 +227,6 @@ fn read_rebalance_timeout_ms<'de, D: Deserializer<'de>>(deserializer: D) -> Resu
 
 fn read_max_poll_interval_ms<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     whole_within(deserializer, MAX_POLL_INTERVAL_MS)
-}
-
-fn topics() -> ArrayBuilder {
-    let name = ObjectBuilder::new().schema_type(Type::String).pattern(Some("^[a-zA-Z0-9._-]{1,249}$"));
-    ArrayBuilder::new()
-        .items(name)
-        .min_items(Some(1))
-        .max_items(Some(GROUP_TOPICS_MAX))
-        .unique_items(true)
-        .description(Some("What it reads: at least one topic, each once"))
 }
 
 #[cfg(test)]

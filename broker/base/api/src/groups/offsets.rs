@@ -6,7 +6,6 @@ use levada_model::limits::JSON_INTEGER_MAX;
 use serde::de::{Error, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use utoipa::ToSchema;
-use utoipa::openapi::schema::{KnownFormat, ObjectBuilder, OneOfBuilder, SchemaFormat, Type};
 
 use super::GroupStart;
 use crate::strict::{objects, whole};
@@ -60,7 +59,7 @@ pub struct SetGroupOffset {
     #[serde(deserialize_with = "whole")]
     pub partition: u32,
     /// The offset to read next.
-    #[schema(schema_with = offset_schema)]
+    #[schema(schema_with = crate::openapi::groups::offset)]
     pub offset: OffsetPlace,
 }
 
@@ -77,7 +76,7 @@ pub enum OffsetPlace {
     Time(i64),
 }
 
-const PLACE_RULE: &str = "an integer from 0 to 9007199254740991, \"earliest\", \"latest\", \"time:MS\" or a date like \"time:2026-01-31T12:00:00Z\"";
+pub(crate) const PLACE_RULE: &str = "an integer from 0 to 9007199254740991, \"earliest\", \"latest\", \"time:MS\" or a date like \"time:2026-01-31T12:00:00Z\"";
 
 impl Serialize for OffsetPlace {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -115,16 +114,6 @@ impl<'de> Deserialize<'de> for OffsetPlace {
         }
         deserializer.deserialize_any(Place)
     }
-}
-
-fn offset_schema() -> OneOfBuilder {
-    let number = ObjectBuilder::new()
-        .schema_type(Type::Integer)
-        .format(Some(SchemaFormat::KnownFormat(KnownFormat::Int64)))
-        .minimum(Some(0))
-        .maximum(Some(JSON_INTEGER_MAX as f64));
-    let text = ObjectBuilder::new().schema_type(Type::String).pattern(Some(super::place::START_PATTERN));
-    OneOfBuilder::new().item(number).item(text).description(Some(PLACE_RULE))
 }
 
 /// The committed offsets, or with `dry_run` those that would be committed.

@@ -6,15 +6,10 @@ use std::str::FromStr;
 use levada_model::limits::JSON_INTEGER_MAX;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
-use utoipa::openapi::schema::{ObjectBuilder, Type};
-use utoipa::openapi::{RefOr, Schema};
-use utoipa::{PartialSchema, ToSchema};
+use utoipa::ToSchema;
 
 use crate::read_time;
 use crate::strict::whole;
-
-/// The texts of a [`GroupStart`].
-pub(super) const START_PATTERN: &str = "^(earliest|latest|time:.{1,100})$";
 
 /// A partition of one of the topics of a group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema)]
@@ -97,17 +92,5 @@ impl TryFrom<String> for GroupStart {
 impl From<GroupStart> for String {
     fn from(start: GroupStart) -> Self {
         start.to_string()
-    }
-}
-
-impl ToSchema for GroupStart {}
-
-impl PartialSchema for GroupStart {
-    fn schema() -> RefOr<Schema> {
-        ObjectBuilder::new()
-            .schema_type(Type::String)
-            .pattern(Some(START_PATTERN))
-            .description(Some("Where the group starts in topics that are new to it: `earliest`, `latest`, `time:MS` or `time:DATE`. Fixed once: later members begin there too, where nothing is committed. Partitions that are added later are read from their start"))
-            .into()
     }
 }

@@ -1,10 +1,7 @@
 //! Records that a member cannot process, which are copied to the dead letters.
 
-use levada_model::limits::{REJECT_REASON_CHARS_MAX, REJECT_RECORDS_MAX};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-use utoipa::openapi::schema::{ArrayBuilder, ObjectBuilder, Type};
-use utoipa::openapi::{Ref, RefOr, Schema};
 
 use super::GroupPlace;
 use crate::strict::{Whole, objects};
@@ -16,10 +13,10 @@ use crate::strict::{Whole, objects};
 pub struct RejectRecords {
     /// The records. The member must own their partitions.
     #[serde(deserialize_with = "objects")]
-    #[schema(schema_with = records)]
+    #[schema(schema_with = crate::openapi::groups::records)]
     pub records: Vec<GroupPlace>,
     /// The reason, stored in the header `error` of the dead letters.
-    #[schema(schema_with = reason)]
+    #[schema(schema_with = crate::openapi::groups::reason)]
     pub reason: String,
     /// The number of attempts, stored in the header `attempts` of the dead letters.
     #[serde(default, deserialize_with = "count", skip_serializing_if = "Option::is_none")]
@@ -36,21 +33,6 @@ pub struct DeadLetters {
 /// An integer or null.
 fn count<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<u32>, D::Error> {
     Ok(Option::<Whole<u32>>::deserialize(deserializer)?.map(|Whole(count)| count))
-}
-
-fn records() -> ArrayBuilder {
-    ArrayBuilder::new()
-        .items(RefOr::<Schema>::Ref(Ref::from_schema_name("GroupPlace")))
-        .min_items(Some(1))
-        .max_items(Some(REJECT_RECORDS_MAX))
-        .description(Some("Which; the member must hold their partitions"))
-}
-
-fn reason() -> ObjectBuilder {
-    ObjectBuilder::new()
-        .schema_type(Type::String)
-        .max_length(Some(REJECT_REASON_CHARS_MAX))
-        .description(Some("Why: the dead letters' header `error`"))
 }
 
 #[cfg(test)]

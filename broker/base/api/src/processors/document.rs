@@ -7,9 +7,7 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
-use utoipa::openapi::schema::{AdditionalProperties, Type};
-use utoipa::openapi::{ObjectBuilder, Ref, RefOr, Schema};
-use utoipa::{PartialSchema, ToSchema};
+use utoipa::ToSchema;
 
 use super::aggregation::{EmitWord, GroupBy, JsonKey, LateRecords, ProcessorAggregate, ProcessorWindow, SinkKeyWord};
 use super::joins::ProcessorJoin;
@@ -213,35 +211,6 @@ pub enum ProcessorStep {
     Call(CallStep),
 }
 
-impl ToSchema for ProcessorStep {
-    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
-        schemas.push((FilterStep::name().into_owned(), FilterStep::schema()));
-        schemas.push((MapStep::name().into_owned(), MapStep::schema()));
-        schemas.push((JsonKey::name().into_owned(), JsonKey::schema()));
-        schemas.push((TransformStep::name().into_owned(), TransformStep::schema()));
-        schemas.push((SelectStep::name().into_owned(), SelectStep::schema()));
-        schemas.push((CallStep::name().into_owned(), CallStep::schema()));
-    }
-}
-
-impl PartialSchema for ProcessorStep {
-    fn schema() -> RefOr<Schema> {
-        ObjectBuilder::new()
-            .schema_type(Type::Object)
-            .description(Some(
-                "A step: exactly one of filter, map, rekey, transform, select and call. The next step gets its records",
-            ))
-            .property("filter", Ref::from_schema_name(FilterStep::name()))
-            .property("map", Ref::from_schema_name(MapStep::name()))
-            .property("rekey", Ref::from_schema_name(JsonKey::name()))
-            .property("transform", Ref::from_schema_name(TransformStep::name()))
-            .property("select", Ref::from_schema_name(SelectStep::name()))
-            .property("call", Ref::from_schema_name(CallStep::name()))
-            .additional_properties(Some(AdditionalProperties::<Schema>::FreeForm(false)))
-            .into()
-    }
-}
-
 /// Keeps the records whose value passes all tests at one place. There must be at least one test.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -266,23 +235,6 @@ pub struct FilterStep {
     /// It is a text that contains this text, or an array with this element.
     #[serde(default, deserialize_with = "there", skip_serializing_if = "Option::is_none")]
     pub contains: Option<Value>,
-}
-
-impl ToSchema for FilterStep {}
-
-/// An object with any properties: null differs from absent here, which generated classes do not distinguish, and Java
-/// classes cannot have a property `equals`.
-impl PartialSchema for FilterStep {
-    fn schema() -> RefOr<Schema> {
-        let about = "Keeps the records whose value passes all tests. `json` is the place to test, a JSON pointer; an empty \
-            one is the whole value. The tests, at least one: `equals` and `not_equals` (any JSON), `less` and `greater` (a \
-            number or a text), `exists` (true or false), `contains` (a text in a text, or an element of an array)";
-        ObjectBuilder::new()
-            .schema_type(Type::Object)
-            .description(Some(about))
-            .additional_properties(Some(AdditionalProperties::<Schema>::FreeForm(true)))
-            .into()
-    }
 }
 
 /// Makes a new JSON object from the value: first `pick`, then `copy`, then `set`. At least one of them is needed.

@@ -2,16 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use levada_model::{QueueConfig, TopicName};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use utoipa::openapi::schema::{KnownFormat, ObjectBuilder, SchemaFormat};
-use utoipa::openapi::{RefOr, Schema};
-use utoipa::{PartialSchema, ToSchema};
+use utoipa::ToSchema;
 
 use crate::GroupStart;
 use crate::strict::unique_names;
-use crate::topics::kind;
 
 /// A queue to create, or new settings of a queue.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -109,23 +105,4 @@ pub struct QueuePartition {
 
 /// The schema of settings. As for topics, a setting has its default only in its description.
 #[derive(Debug)]
-struct QueueSettings;
-
-impl ToSchema for QueueSettings {}
-
-impl PartialSchema for QueueSettings {
-    fn schema() -> RefOr<Schema> {
-        let topic = TopicName::new("TOPIC").expect("it is a name");
-        let defaults = QueueConfig::for_topic(&topic, BTreeMap::new()).expect("the defaults are valid").effective();
-        let mut settings = ObjectBuilder::new().description(Some("Settings of a queue by name"));
-        for key in QueueConfig::keys() {
-            let default = &defaults[key.name];
-            let setting = ObjectBuilder::new()
-                .description(Some(format!("{}; allowed: {}; default: {default}", key.effect, key.rule)))
-                .schema_type(kind(default))
-                .format(default.is_number().then_some(SchemaFormat::KnownFormat(KnownFormat::Int64)));
-            settings = settings.property(key.name, setting);
-        }
-        settings.into()
-    }
-}
+pub(crate) struct QueueSettings;

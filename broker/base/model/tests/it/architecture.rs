@@ -4,6 +4,7 @@ mod layers;
 mod markdown;
 mod module_order;
 mod pages;
+mod targets;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -21,6 +22,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levada-tls", &["levada-access", "levada-model", "levada-sendfile"]),
     ("levada-metadata", &["levada-access", "levada-replication", "levada-model"]),
     ("levada-boxed", &[]),
+    ("levada-no-openapi", &[]),
     ("levada-threads", &["levada-boxed"]),
     ("levada-sendfile", &["levada-threads"]),
     ("levada-raft", &["levada-replication", "levada-model", "levada-threads"]),
@@ -61,7 +63,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levada-streams", &["levada-extension", "levada-model"]),
     ("levada-state-file", &["levada-extension", "levada-log", "levada-streams"]),
     ("levada-fake-host", &["levada-extension", "levada-model"]),
-    ("levada-api", &["levada-model"]),
+    ("levada-api", &["levada-model", "levada-no-openapi"]),
     ("levada-sql", &["levada-api", "levada-extension", "levada-model"]),
     ("levada-input-formats", &["levada-api", "levada-model"]),
     (
@@ -245,6 +247,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levada-input-formats",
             "levada-log",
             "levada-model",
+            "levada-no-openapi",
             "levada-processors",
             "levada-queries",
             "levada-sql",
@@ -328,10 +331,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levada-kafka-fuzz", &["levada-kafka"]),
     ("levada-log-fuzz", &["levada-log", "levada-model"]),
     ("levada-sql-fuzz", &["levada-model", "levada-sql"]),
+    ("levada-oracles", &[]),
     ("levada-fixtures", &[]),
     ("guests", &["levada-plugin"]),
-    ("levada-schema", &[]),
-    ("levada-host", &["levada-extension", "levada-model", "levada-schema"]),
+    ("levada-host", &["levada-converter", "levada-extension", "levada-model"]),
     // What plug-in authors use knows the contract and nothing of the broker.
     ("levada-plugin", &[]),
     ("dedupe", &["levada-plugin"]),
@@ -490,6 +493,7 @@ fn released() -> Vec<(String, Vec<String>)> {
 fn nothing_that_is_only_for_tests_is_released() {
     let released = released();
     for name in [
+        "levada-api",
         "levada-tls",
         "levada-metadata",
         "levada-log",
@@ -503,11 +507,11 @@ fn nothing_that_is_only_for_tests_is_released() {
         let crates: Vec<_> = released.iter().filter(|(found, _)| found == name).collect();
         assert!(!crates.is_empty(), "the program is built from {name}");
         let planted = crates.iter().any(|(_, features)| {
-            features.iter().any(|feature| ["sim", "arbitrary", "testing"].contains(&feature.as_str()))
+            features.iter().any(|feature| ["sim", "arbitrary", "testing", "openapi"].contains(&feature.as_str()))
         });
         assert!(!planted, "a release has what is only for the tests of {name}");
     }
-    for name in ["levada-history", "levada-fake-host", "levada-harness"] {
+    for name in ["levada-history", "levada-fake-host", "levada-harness", "utoipa"] {
         assert!(!released.iter().any(|(found, _)| found == name), "a release has what is for tests: {name}");
     }
 }

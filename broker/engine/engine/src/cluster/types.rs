@@ -100,6 +100,12 @@ impl ClusterDescription {
         })
     }
 
+    /// The lowest feature level of all nodes, also of dead ones. A version with a lower level cannot run in the cluster.
+    #[must_use]
+    pub fn feature_level(&self) -> u32 {
+        self.image.nodes.feature_level()
+    }
+
     /// Whether a rebalance runs.
     #[must_use]
     pub fn is_rebalancing(&self) -> bool {

@@ -1,11 +1,12 @@
-//! What an installation needs of the program: its man pages, its allocator, and a notice if it is the wrong build. Not here: the
-//! package, which `.ci/package` installs.
+//! What an installation needs of the program: its man pages, its allocator, its version, and a notice if it is the wrong build.
+//! Not here: the package, which `.ci/package` installs.
 
 use std::fs::{self, File};
 
+use levada_node::FEATURE_LEVEL;
 use tempfile::TempDir;
 
-use crate::program::{Running, Server, program, run, write_file};
+use crate::program::{Running, Server, http_client, levada, program, run, write_file};
 
 #[test]
 fn each_visible_command_has_a_man_page_with_its_options() {
@@ -34,6 +35,35 @@ fn the_options_of_the_allocator_reach_jemalloc() {
     let options = run(program().arg("--version").env("MALLOC_CONF", "stats_print:true"), b"").err;
     for option in ["opt.oversize_threshold: 1048576", "opt.background_thread: true"] {
         assert!(options.contains(option), "{options}");
+    }
+}
+
+#[tokio::test]
+async fn the_version_the_cluster_and_the_metrics_show_the_same_commit_and_level() {
+    let built = option_env!("BUILD_COMMIT");
+    let is_clone = fs::exists(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../.git")).expect("it is readable");
+    assert!(built.is_some() || !is_clone, "the build of a clone knows its commit");
+    let commit = built.unwrap_or("unknown");
+    let version = env!("CARGO_PKG_VERSION");
+    let printed = levada(&["--version"]).ok();
+    assert_eq!(printed, format!("levada {version} (commit {commit}, feature level {FEATURE_LEVEL})\n"));
+
+    let server = Server::new(&[]);
+    let cluster = server.levada(&["cluster", "describe", "--output=json"]).json();
+    assert_eq!(cluster["commit"].as_str(), built);
+    assert_eq!(cluster["feature_level"], FEATURE_LEVEL);
+    assert_eq!(cluster["nodes"][0]["feature_level"], FEATURE_LEVEL);
+    let text = server.levada(&["cluster", "describe"]).ok();
+    assert_eq!(text.contains(&format!(", commit {commit})")), built.is_some(), "{text}");
+    assert!(text.contains(&format!("\nfeature level {FEATURE_LEVEL}: no node can return")), "{text}");
+
+    let response = http_client().get(format!("{}/metrics", server.url)).send().await.expect("a response");
+    let metrics = response.text().await.expect("a page");
+    for line in [
+        format!(r#"levada_build_info{{version="{version}",commit="{commit}",feature_level="{FEATURE_LEVEL}"}} 1"#),
+        format!("levada_cluster_feature_level {FEATURE_LEVEL}"),
+    ] {
+        assert!(metrics.lines().any(|found| found == line), "{line}: {metrics}");
     }
 }
 

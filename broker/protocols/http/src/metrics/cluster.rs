@@ -55,6 +55,7 @@ pub(super) fn register(registry: &mut Registry, cluster: &ClusterDescription) {
             "The id of the controller, or 0 if there is none",
             cluster.controller.map_or(0, |id| id.0.into()),
         ),
+        ("cluster_feature_level", "The lowest feature level of all nodes", cluster.feature_level().into()),
         ("cluster_rebalancing", "1 while a rebalance of the cluster runs", cluster.is_rebalancing().into()),
         (
             "cluster_obstacles",

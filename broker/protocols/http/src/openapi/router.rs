@@ -1,63 +1,78 @@
-//! A router that can describe its handlers later. The router of `utoipa_axum` describes them at once, which would be a third of
-//! the time of a start.
+//! A router that takes the method and the path of each handler from its description. Only tests have the rest of the descriptions.
 
 use axum::Router;
 use axum::handler::Handler;
 use axum::middleware;
 use axum::routing::{MethodFilter, MethodRouter, on};
-use utoipa::openapi::HttpMethod;
-use utoipa_axum::PathItemExt;
+#[cfg(test)]
 use utoipa_axum::router::UtoipaMethodRouter;
 
 use crate::request::require_json;
 use crate::state::AppState;
 
-/// The [`Operation`] of a handler with the attribute `utoipa::path`, which puts the type `__path_HANDLER` beside it.
+/// The [`Operation`] of a handler with the attribute `utoipa::path`. That attribute puts the type `__path_HANDLER` beside the handler,
+/// and in the program the constant `__ROUTE_HANDLER` instead.
 macro_rules! operation {
     ($handler:ident) => {
         $crate::openapi::operation!(self::$handler)
     };
     ($module:ident::$handler:ident) => {
-        pastey::paste! {
-            $crate::openapi::Operation::new::<$module::[<__path_ $handler>], _>($module::$handler, || {
-                utoipa_axum::routes!($module::$handler)
-            })
-        }
+        pastey::paste! {{
+            #[cfg(not(test))]
+            let operation = $crate::openapi::Operation::new($module::[<__ROUTE_ $handler:upper>], $module::$handler);
+            #[cfg(test)]
+            let operation = $crate::openapi::Operation::described::<$module::[<__path_ $handler>], _>(
+                $module::$handler,
+                utoipa_axum::routes!($module::$handler),
+            );
+            operation
+        }}
     };
 }
 pub(crate) use operation;
 
-/// Builds the description of a handler, with its schemas.
-pub(super) type Describe = fn() -> UtoipaMethodRouter<AppState>;
-
-/// A handler with the path and the methods of its description.
+/// A handler with the path and the method of its description.
 pub(crate) struct Operation {
     path: String,
     methods: MethodRouter<AppState>,
-    describe: Describe,
+    #[cfg(test)]
+    description: Option<UtoipaMethodRouter<AppState>>,
 }
 
 /// The routes of the API. Each is in the OpenAPI document.
 #[derive(Default)]
 pub(crate) struct ApiRouter {
     pub(super) router: Router<AppState>,
-    pub(super) descriptions: Vec<Describe>,
+    #[cfg(test)]
+    pub(crate) descriptions: Vec<UtoipaMethodRouter<AppState>>,
 }
 
 impl Operation {
-    pub(crate) fn new<P: utoipa::Path, T: 'static>(handler: impl Handler<T, AppState>, describe: Describe) -> Self {
-        Self { path: P::path(), methods: on(filter_of(&P::methods()), handler), describe }
+    pub(crate) fn new<T: 'static>((method, path): (MethodFilter, &str), handler: impl Handler<T, AppState>) -> Self {
+        Self {
+            path: path.to_owned(),
+            methods: on(method, handler),
+            #[cfg(test)]
+            description: None,
+        }
     }
-}
 
-fn filter_of(methods: &[HttpMethod]) -> MethodFilter {
-    methods.iter().map(HttpMethod::to_method_filter).reduce(MethodFilter::or).expect("an operation has a method")
+    #[cfg(test)]
+    pub(crate) fn described<P: utoipa::Path, T: 'static>(
+        handler: impl Handler<T, AppState>,
+        description: UtoipaMethodRouter<AppState>,
+    ) -> Self {
+        let method = utoipa_axum::PathItemExt::to_method_filter(&P::methods()[0]);
+        Self { description: Some(description), ..Self::new((method, &P::path()), handler) }
+    }
 }
 
 impl ApiRouter {
     pub(crate) fn route(mut self, operation: Operation) -> Self {
-        self.descriptions.push(operation.describe);
-        Self { router: self.router.route(&operation.path, operation.methods), ..self }
+        #[cfg(test)]
+        self.descriptions.extend(operation.description);
+        self.router = self.router.route(&operation.path, operation.methods);
+        self
     }
 
     /// The same, and also serves the operation under this prefix, which the document does not list.
@@ -67,12 +82,15 @@ impl ApiRouter {
     }
 
     pub(crate) fn merge(mut self, other: Self) -> Self {
+        #[cfg(test)]
         self.descriptions.extend(other.descriptions);
-        Self { router: self.router.merge(other.router), ..self }
+        self.router = self.router.merge(other.router);
+        self
     }
 
     /// Makes the routes added so far reject clients that do not accept JSON.
-    pub(crate) fn require_json(self) -> Self {
-        Self { router: self.router.route_layer(middleware::from_fn(require_json)), ..self }
+    pub(crate) fn require_json(mut self) -> Self {
+        self.router = self.router.route_layer(middleware::from_fn(require_json));
+        self
     }
 }

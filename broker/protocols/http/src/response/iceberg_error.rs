@@ -5,7 +5,7 @@ use axum::response::Response;
 use http::{HeaderValue, Method, StatusCode, header};
 use levada_api::Problem;
 use levada_api::media::JSON;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::json::to_line;
 
@@ -14,25 +14,6 @@ const READ_ONLY: &str = "this catalog is read-only: produce to the topic, or cha
 /// Whether a path belongs to the catalog.
 pub(crate) fn is_catalog_path(path: &str) -> bool {
     path.starts_with("/iceberg/")
-}
-
-/// The schema of these errors, for the OpenAPI document.
-pub(crate) fn iceberg_error_schema() -> Value {
-    json!({
-        "type": "object",
-        "description": "An error of the Iceberg catalog.",
-        "required": ["error"],
-        "properties": { "error": {
-            "type": "object",
-            "title": "IcebergErrorModel",
-            "required": ["message", "type", "code"],
-            "properties": {
-                "message": { "type": "string", "description": "What failed, and what to do." },
-                "type": { "type": "string", "description": "The name of Iceberg's exception." },
-                "code": { "type": "integer", "format": "int32", "description": "The status of the response." },
-            },
-        } },
-    })
 }
 
 /// Rewrites a problem; it keeps the status and the headers. Other responses stay as they are.

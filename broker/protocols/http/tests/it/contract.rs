@@ -1,5 +1,4 @@
-//! Compares every response with `openapi/v1.json`, and this document with the code. Each response in the document must
-//! occur in a test.
+//! Compares every response with `openapi/v1.json`. Each response in the document must occur in a test.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -196,16 +195,11 @@ fn close_schemas(document: &mut Value) {
 }
 
 #[tokio::test]
-async fn the_committed_document_is_the_generated_one() {
+async fn the_served_document_is_the_committed_one_and_names_each_operation_once() {
     let harness = Harness::start(|_| {}).await;
     let live = harness.send(harness.request(Method::GET, "/openapi.json")).await.expect(200).json();
-    let text = format!("{}\n", serde_json::to_string_pretty(&live).expect("plain data"));
-    if std::env::var_os("LEVADA_BLESS").is_some() {
-        #[expect(clippy::disallowed_methods, reason = "the document is no file of the broker")]
-        std::fs::write(document_path(), &text).expect("it is written");
-    }
-    let committed = std::fs::read_to_string(document_path()).expect("openapi/v1.json is committed");
-    assert!(committed == text, "openapi/v1.json is not up to date; run `.ci/generate` and commit it");
+    let committed = std::fs::read(document_path()).expect("openapi/v1.json is committed");
+    assert!(live == serde_json::from_slice::<Value>(&committed).expect("JSON"), "it serves openapi/v1.json");
     let ids: Vec<_> = harness.contract.operations().map(|(_, _, operation)| operation["operationId"].clone()).collect();
     assert_eq!(ids.iter().map(Value::to_string).collect::<BTreeSet<_>>().len(), ids.len(), "{ids:?}");
     assert!(

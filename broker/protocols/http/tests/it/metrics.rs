@@ -6,7 +6,7 @@ use std::time::Duration;
 use http::Method;
 use levada_harness::patiently;
 use levada_model::limits::METRIC_NAMES_MAX;
-use levada_node::Watermarks;
+use levada_node::{FEATURE_LEVEL, Watermarks};
 use serde_json::{Value, json};
 
 use crate::contract::Contract;
@@ -121,7 +121,8 @@ async fn the_disk_and_the_process_are_shown_also_while_a_commit_waits_for_the_di
     let ((), page) = tokio::join!(commit(&harness, "g", &topics, 1), scrape_and_heal);
 
     assert!((1e9..3e9).contains(&page.sum("levada_disk_free_bytes")) && page.sum("levada_disk_critical") == 0.0);
-    assert_eq!(page.sum(concat!("levada_build_info{version=\"", env!("CARGO_PKG_VERSION"), "\"}")), 1.0);
+    let build = format!(r#"version="{}",commit="unknown",feature_level="{FEATURE_LEVEL}""#, env!("CARGO_PKG_VERSION"));
+    assert_eq!(page.sum(&format!("levada_build_info{{{build}}}")), 1.0);
     assert!(page.sum("levada_sync_duration_seconds_count") >= page.sum("levada_syncs_total"));
     if cfg!(target_os = "linux") {
         assert!((1e6..page.sum("levada_memory_bytes_max")).contains(&page.sum("process_resident_memory_bytes")));

@@ -1,16 +1,13 @@
-//! Every version of every message, compared with two other implementations; and the decoder on hostile bytes.
+//! Every version of every message is read as it was written; and the decoder on hostile bytes. Not here: the comparison with other
+//! implementations (`broker/testing/oracles`).
 
 use std::fmt::Debug;
 
-use bytes::{Bytes, BytesMut};
-use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
 use levada_kafka::codec::{Api, ApiRequest, Decoder, Encoder, Sample, Wire};
 use levada_kafka::messages::{api_versions, delete_groups};
 use levada_kafka::{APIS, ApiVisitor, TestClient, visit_apis};
 use levada_model::limits::KAFKA_ELEMENTS_MAX;
 
-/// What kafka-clients made of the messages that the crate `kafka-protocol` lacks. See `generate/Vectors.java`.
-const KAFKA_CLIENTS: &str = include_str!("../kafka-clients.txt");
 /// The lengths -1, 0 and 2^31 - 1 (or the largest one) with 16 bits, 32 bits and a variable number of bits.
 const LENGTHS: [&[u8]; 10] = [
     &[0xff; 2],
@@ -25,73 +22,25 @@ const LENGTHS: [&[u8]; 10] = [
     &[0xff; 6],
 ];
 
-/// The messages that no other implementation confirms.
-struct Comparison(Vec<String>);
+struct RoundTrips;
 
-impl ApiVisitor for Comparison {
+impl ApiVisitor for RoundTrips {
     fn visit<R: ApiRequest>(&mut self) {
-        let key = ApiKey::try_from(R::API.key).expect("a known key");
         for version in R::API.versions.clone() {
-            assert_eq!(R::API.is_flexible(version), key.request_header_version(version) == 2, "{key:?} {version}");
-            self.compare_both::<R>(R::API, "request", version);
-            self.compare_both::<R::Response>(R::API, "response", version);
+            write_and_read::<R>(R::API, version);
+            write_and_read::<R::Response>(R::API, version);
         }
     }
 }
 
-impl Comparison {
-    /// A message with all values, and one with defaults, nulls and no tagged fields.
-    fn compare_both<T: Wire + Default + Debug + PartialEq>(&mut self, api: &Api, direction: &str, version: i16) {
-        let full: T = Sample::message(version);
-        let bytes = self.compare(api, direction, version, &full, &format!("{full:?}"));
-        assert_eq!(Decoder::new(bytes[..].into(), version, api.is_flexible(version)).read(), Ok(full));
-        self.compare(api, direction, version, &T::default(), "");
-    }
-
-    /// The other implementation must write the same bytes, and must have each number of `fields` under the same name.
-    fn compare(&mut self, api: &Api, direction: &str, version: i16, message: &dyn Wire, fields: &str) -> Vec<u8> {
-        let mut output = Encoder::new(version, api.is_flexible(version));
-        message.encode(&mut output);
-        let bytes = output.into_pieces().concat();
-        let line = format!(
-            "{} {direction} {version} {} ",
-            api.key,
-            bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()
-        );
-        let recorded = KAFKA_CLIENTS.lines().find_map(|known| known.strip_prefix(&line)).map(str::to_owned);
-        match recorded.or_else(|| oracle(api, direction, version, &bytes)).map(|theirs| numbers(&theirs)) {
-            Some(theirs) => {
-                assert!(numbers(fields).iter().all(|ours| theirs.contains(ours)), "{line}{fields} {theirs:?}")
-            }
-            None => self.0.push(line),
-        }
-        bytes
-    }
-}
-
-/// The fields that `kafka-protocol` finds in a message; none if it cannot read this version.
-fn oracle(api: &Api, direction: &str, version: i16, bytes: &[u8]) -> Option<String> {
-    let (key, mut input, mut output) = (api.key.try_into().ok()?, Bytes::copy_from_slice(bytes), BytesMut::new());
-    let (written, fields) = if direction == "request" {
-        RequestKind::decode(key, &mut input, version)
-            .map(|it| (it.encode(&mut output, version), format!("{it:?}")))
-            .ok()?
-    } else {
-        ResponseKind::decode(key, &mut input, version)
-            .map(|it| (it.encode(&mut output, version), format!("{it:?}")))
-            .ok()?
-    };
-    assert!(written.is_ok() && output == bytes, "{} {direction} {version}: {written:?} {fields}", api.name);
-    Some(fields)
-}
-
-/// The small positive numbers of a message that Rust or Java has printed, each with the name of its field.
-fn numbers(fields: &str) -> Vec<(String, u8)> {
-    let plain = fields.replace("ErrorCode(", "").replace(": ", "=").replace('_', "").to_lowercase();
-    let pairs = plain.split([' ', ',', '(', ')']).filter_map(|part| part.split_once('='));
-    pairs
-        .filter_map(|(name, value)| Some((name.to_owned(), value.parse().ok().filter(|number| *number > 0)?)))
-        .collect()
+fn write_and_read<T: Wire + Default + Debug + PartialEq>(api: &Api, version: i16) {
+    let full: T = Sample::message(version);
+    let mut output = Encoder::new(version, api.is_flexible(version));
+    full.encode(&mut output);
+    assert_eq!(
+        Decoder::new(output.into_pieces().concat()[..].into(), version, api.is_flexible(version)).read(),
+        Ok(full)
+    );
 }
 
 struct HostileLengths;
@@ -115,10 +64,8 @@ impl ApiVisitor for HostileLengths {
 }
 
 #[test]
-fn other_implementations_read_and_write_every_message_alike() {
-    let mut unconfirmed = Comparison(Vec::new());
-    visit_apis(&mut unconfirmed);
-    assert!(unconfirmed.0.is_empty(), "the input for generate/Vectors.java:\n{}", unconfirmed.0.join("\n"));
+fn every_message_is_read_as_it_was_written() {
+    visit_apis(&mut RoundTrips);
 }
 
 #[test]

@@ -15,5 +15,4 @@ mod query_access;
 mod relations;
 mod schemas;
 mod shares;
-mod sqlite;
 mod statements;

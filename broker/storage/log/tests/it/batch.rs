@@ -4,7 +4,6 @@
 mod corpus;
 mod damage;
 mod hostile;
-mod oracle;
 mod round_trip;
 mod vectors;
 

@@ -345,6 +345,7 @@ const ORDERS: &[Order] = &[
             "connection",
             "routes",
             "server",
+            "derived_document",
         ],
     },
     Order {

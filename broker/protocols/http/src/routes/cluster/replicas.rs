@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use axum::extract::State;
 use http::StatusCode;
 use levada_api::{
     ChangedPartitions, Cluster, ElectLeaders, Node, NodeDisk, PartitionReplicas, Problem, ReassignPartition,
@@ -17,7 +18,7 @@ use crate::problems::{invalid_field, topic_name};
 use crate::request::{JsonBody, NoParams, NodePath};
 use crate::response::{Json, ProblemResponse};
 use crate::routes::topics::node_numbers;
-use crate::state::{Caller, OpenEngine};
+use crate::state::{AppState, Caller, OpenEngine};
 
 /// Longest wait for the controller. An operator needs the description most when there is none.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
@@ -39,6 +40,7 @@ pub(super) fn routes() -> ApiRouter {
 #[utoipa::path(get, path = "/v1/cluster", operation_id = "describe_cluster", tag = "Cluster",
     responses((status = 200, description = "The cluster as this node sees it", body = Cluster)))]
 async fn describe(
+    State(state): State<AppState>,
     OpenEngine(engine): OpenEngine,
     Caller(who): Caller,
     _: NoParams,
@@ -51,6 +53,8 @@ async fn describe(
     Ok(Json(Cluster {
         cluster_id: cluster.cluster_id.to_string(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
+        commit: state.commit().map(str::to_owned),
+        feature_level: Some(cluster.feature_level()),
         node: cluster.node.0,
         controller: cluster.controller.filter(|_| warning.is_none()).map(|node| node.0),
         warning,
@@ -192,6 +196,7 @@ fn nodes(engine: &Engine, cluster: &ClusterDescription) -> Vec<Node> {
             alive: node.is_live,
             draining: node.is_draining,
             voter: node.is_voter,
+            feature_level: Some(node.details.feature_level),
             leaders,
             replicas,
             disk: engine.disk_of(node.id).filter(|_| node.is_live).map(disk),

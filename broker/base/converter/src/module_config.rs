@@ -1,7 +1,7 @@
 //! Checks the config of a module against the module's JSON Schema. A small schema can request a check that never ends, so only the
 //! compiler's process calls this, under its limits.
 //!
-//! `jsonschema` is generic, so it is compiled in the crate that calls it. This crate lets a release build leave it unoptimised.
+//! `jsonschema` is generic, so it is compiled in the crate that calls it. In a crate of its own, this file would cost a second copy.
 
 use jsonschema::{PatternOptions, Validator};
 use serde_json::Value;

@@ -1,30 +1,31 @@
 //! Another codec (the crate `kafka-protocol`, with the reference LZ4) reads what ours wrote, and ours what it wrote.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use kafka_protocol::indexmap::IndexMap;
 use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records as other;
-use levada_log::{NewBatch, RecordRef};
+use levada_log::{Batch, BatchBuf, BatchBuilder, NewBatch, RecordRef};
 use levada_model::{Compression, Header, LeaderEpoch, Offset, Record, Timestamp, TimestampType};
-use proptest::prelude::{ProptestConfig, Strategy, prop_assert_eq, proptest};
+use proptest::collection::{btree_map, vec};
+use proptest::option;
+use proptest::prelude::{ProptestConfig, Strategy, any, prop_assert_eq, prop_oneof, proptest};
 use proptest::sample::select;
-
-use super::{build, check, parse, parse_buf, some_records};
 
 /// The other codec's zstd is the same C library as ours, so it is left out.
 const SHARED: [Compression; 4] = [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4];
 
 /// Records as the other codec can hold them: a header's name comes once, and times are after 1970.
 fn some_plain_records() -> impl Strategy<Value = Vec<(Timestamp, Record)>> {
-    some_records().prop_map(|mut records| {
-        for (timestamp, record) in &mut records {
-            timestamp.0 = timestamp.0.rem_euclid(1 << 44);
-            for (index, header) in record.headers.iter_mut().enumerate() {
-                header.name = format!("{index}{}", header.name);
-            }
-        }
-        records
-    })
+    let headers = btree_map(".{0,8}", some_bytes(8), 0..4)
+        .prop_map(|headers| headers.into_iter().map(|(name, value)| Header { name, value }).collect());
+    let record =
+        (some_bytes(20), some_bytes(300), headers).prop_map(|(key, value, headers)| Record { key, value, headers });
+    let timestamp = prop_oneof![0..1_i64 << 44, 1_700_000_000_000..1_700_000_100_000_i64].prop_map(Timestamp);
+    vec((timestamp, record), 1..20)
+}
+
+fn some_bytes(max: usize) -> impl Strategy<Value = Option<Bytes>> {
+    option::of(vec(any::<u8>(), 0..max).prop_map(Bytes::from))
 }
 
 fn their_compression(compression: Compression) -> other::Compression {
@@ -72,7 +73,11 @@ proptest! {
 
     #[test]
     fn the_other_codec_reads_our_batches(compression in select(&SHARED), records in some_plain_records()) {
-        let batch = build(NewBatch { compression, ..NewBatch::default() }, &records).stamp(Offset(9), LeaderEpoch(4));
+        let mut builder = BatchBuilder::new(NewBatch { compression, ..NewBatch::default() }, 0);
+        for (timestamp, record) in &records {
+            builder.push(*timestamp, record);
+        }
+        let batch = builder.finish().expect("packs into memory").stamp(Offset(9), LeaderEpoch(4));
         let theirs = other::RecordBatchDecoder::decode(&mut batch.bytes().clone()).expect("a batch");
         prop_assert_eq!(theirs.compression, their_compression(compression));
         let ours: Result<Vec<_>, _> = batch.records().expect("unpacks").collect();
@@ -85,9 +90,10 @@ proptest! {
         let options = other::RecordEncodeOptions { version: 2, compression: their_compression(compression) };
         let mut bytes = BytesMut::new();
         other::RecordBatchEncoder::encode(&mut bytes, &theirs, &options).expect("encodes");
-        let batch = parse(&bytes).expect("one batch");
+        let batch = Batch::parse(&mut bytes.clone().freeze()).expect("one batch");
         prop_assert_eq!(batch.header().size_bytes, bytes.len());
-        check(&parse_buf(&bytes), 1 << 20).expect("dense and well-formed");
+        let unchecked = BatchBuf::parse(&mut bytes).expect("a batch");
+        unchecked.check_records(1 << 20, |_| Ok(())).expect("dense and well-formed");
         let ours: Result<Vec<_>, _> = batch.records().expect("unpacks").collect();
         prop_assert_eq!(ours.expect("well-formed"), theirs.into_iter().map(to_ours).collect::<Vec<_>>());
     }

@@ -1,0 +1,314 @@
+//! The schemas of records, and of their placements. The contract test of the server compares responses with them.
+
+use levada_model::limits::{JSON_INTEGER_MAX, RECORD_HEADERS_MAX};
+use utoipa::openapi::schema::{AdditionalProperties, KnownFormat, SchemaFormat, SchemaType, Type};
+use utoipa::openapi::{ArrayBuilder, ObjectBuilder, OneOfBuilder, Ref, RefOr, Schema};
+use utoipa::{PartialSchema, ToSchema};
+
+use crate::record_schema::RecordHeader;
+use crate::{
+    ExecuteBody, ExecuteRecord, GroupRecord, Placement, Problem, ProduceBody, ProduceRecord, QueueRecord, ReadRecord,
+    TransactionAccept, TransactionOffsets,
+};
+
+/// The schema has only the list: a choice of two forms would change the types of generated clients.
+const PRODUCED_HEADERS: &str = "Each [name, text or null or {\"base64\":…}]; order and repetitions are kept. The broker also accepts \
+                                an object, such as {\"trace\":\"a1\"}";
+
+impl ToSchema for ProduceBody {
+    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
+        schemas.push((ProduceRecord::name().into_owned(), ProduceRecord::schema()));
+        ProduceRecord::schemas(schemas);
+    }
+}
+
+impl PartialSchema for ProduceBody {
+    fn schema() -> RefOr<Schema> {
+        let record = Ref::from_schema_name(ProduceRecord::name());
+        closed("Records to store. Either all are stored or none")
+            .property("records", ArrayBuilder::new().items(RefOr::Ref(record)).min_items(Some(1)))
+            .required("records")
+            .examples([serde_json::json!({"records": [{"key": "user-7", "value": {"n": 1}}]})])
+            .into()
+    }
+}
+
+impl ToSchema for ProduceRecord {
+    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
+        schemas.push((RecordHeader::name().into_owned(), RecordHeader::schema()));
+    }
+}
+
+impl PartialSchema for ProduceRecord {
+    fn schema() -> RefOr<Schema> {
+        let copies = "A record as a read returns it is accepted too: its topic, partition and offset are ignored";
+        record_to_store(closed(format!("A record to store: {ONE_VALUE}. {copies}"))).into()
+    }
+}
+
+impl ToSchema for ExecuteRecord {
+    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
+        ProduceRecord::schemas(schemas);
+    }
+}
+
+impl PartialSchema for ExecuteRecord {
+    fn schema() -> RefOr<Schema> {
+        let record = closed(format!("A record to store, with its topic: {ONE_VALUE}"));
+        record_to_store(record.property("topic", text("Its topic")).required("topic")).into()
+    }
+}
+
+/// The rule for keys and values in requests.
+const ONE_VALUE: &str = "one of value, value_text and value_base64, and at most one of key and key_base64. \
+    A null in addition to another form counts as absent. If value and value_text are the same JSON, value_text is stored. \
+    With a schema's id, a part may have both its JSON and its stored bytes, as in a read; these bytes are stored";
+
+impl ToSchema for RecordHeader {}
+
+impl PartialSchema for RecordHeader {
+    fn schema() -> RefOr<Schema> {
+        let bytes = closed("Bytes that are not UTF-8")
+            .title(Some("HeaderBytes"))
+            .property("base64", base64("The bytes"))
+            .required("base64");
+        let value = OneOfBuilder::new().item(text_or_null("Text, or null")).item(bytes);
+        // `maxItems` already forbids more items. `items: false` would repeat that, and stops openapi-python-client.
+        ArrayBuilder::new()
+            .description(Some("A name, and its value: text, null, or {\"base64\":…}"))
+            .prefix_items([Schema::Object(text("The name").build()), Schema::OneOf(value.build())])
+            .min_items(Some(2))
+            .max_items(Some(2))
+            .into()
+    }
+}
+
+impl ToSchema for ExecuteBody {
+    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
+        schemas.push((ExecuteRecord::name().into_owned(), ExecuteRecord::schema()));
+        ExecuteRecord::schemas(schemas);
+        schemas.push((TransactionOffsets::name().into_owned(), TransactionOffsets::schema()));
+        TransactionOffsets::schemas(schemas);
+        schemas.push((TransactionAccept::name().into_owned(), TransactionAccept::schema()));
+    }
+}
+
+impl PartialSchema for ExecuteBody {
+    fn schema() -> RefOr<Schema> {
+        let record = Ref::from_schema_name(ExecuteRecord::name());
+        let offsets = Ref::from_schema_name(TransactionOffsets::name());
+        let accept = Ref::from_schema_name(TransactionAccept::name());
+        let nothing = ObjectBuilder::new().schema_type(Type::Null).build();
+        closed("Records to store, offsets to commit and records of a queue to accept, atomically; at least one of the three")
+            .property("records", ArrayBuilder::new().items(RefOr::Ref(record)))
+            .property("group_offsets", OneOfBuilder::new().item(nothing.clone()).item(RefOr::<Schema>::Ref(offsets)))
+            .property("accept", OneOfBuilder::new().item(nothing).item(RefOr::<Schema>::Ref(accept)))
+            .examples([serde_json::json!({"records": [{"topic": "invoices", "key": "user-7", "value": {"total": 3}}]})])
+            .into()
+    }
+}
+
+impl ToSchema for ReadRecord {
+    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
+        ProduceRecord::schemas(schemas);
+    }
+}
+
+impl PartialSchema for ReadRecord {
+    fn schema() -> RefOr<Schema> {
+        let about = "A record: one of key and key_base64, and at least one of value, value_text and value_base64";
+        let topic = text("Only in the dry run of a processor: the topic that would get it");
+        read_record(open(about).property("topic", topic)).into()
+    }
+}
+
+impl ToSchema for GroupRecord {
+    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
+        ProduceRecord::schemas(schemas);
+    }
+}
+
+impl PartialSchema for GroupRecord {
+    fn schema() -> RefOr<Schema> {
+        let about = "A record with its topic: one of key and key_base64, and at least one of value, value_text and value_base64";
+        read_record(open(about).property("topic", text("Its topic")).required("topic")).into()
+    }
+}
+
+impl ToSchema for QueueRecord {
+    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
+        ProduceRecord::schemas(schemas);
+    }
+}
+
+impl PartialSchema for QueueRecord {
+    fn schema() -> RefOr<Schema> {
+        let record = open("A locked record: as reads return it, with its topic and its receipt")
+            .property("topic", text("Its topic"))
+            .property("receipt", text("Names this delivery in an acknowledgement, at any node"))
+            .property("delivery_count", integer("The number of this delivery, from 1", KnownFormat::Int32));
+        read_record(record.required("topic").required("receipt").required("delivery_count")).into()
+    }
+}
+
+/// Adds the properties of a record to store.
+fn record_to_store(record: ObjectBuilder) -> ObjectBuilder {
+    record
+        .property(
+            "key",
+            text_or_null("Stored as UTF-8; null or absent is the null key. An integer is stored as its digits"),
+        )
+        .property("key_base64", base64("The key's bytes"))
+        .property(
+            "value",
+            json("Any JSON with a depth of at most 128, stored as exactly this text; null is a tombstone"),
+        )
+        .property("value_text", text("Stored as UTF-8"))
+        .property("value_base64", base64("The value's bytes"))
+        .property("key_schema_id", schema_id("Encode the key with this schema; the key is JSON text, or a bare string"))
+        .property("key_message", text_or_null("The full name of the key's Protobuf message; default: the first one"))
+        .property("value_schema_id", schema_id("Encode the value with this schema"))
+        .property(
+            "value_message",
+            text_or_null("The full name of the value's Protobuf message; default: the first one"),
+        )
+        .property("headers", headers().description(Some(PRODUCED_HEADERS)))
+        .property(
+            "timestamp",
+            integer_or_null(
+                "Milliseconds since 1970; null is the current time. A date in a string is accepted too",
+                KnownFormat::Int64,
+                JSON_INTEGER_MAX,
+            ),
+        )
+        .property(
+            "partition",
+            integer_or_null("Null: the partitioner selects one", KnownFormat::Int32, u64::from(u32::MAX)),
+        )
+}
+
+/// Adds the properties of a record in a response.
+fn read_record(record: ObjectBuilder) -> ObjectBuilder {
+    let timestamp_type = text("Whether the timestamp comes from the producer (`create`) or the broker (`append`)")
+        .enum_values(Some(["create", "append"]));
+    let mut record = record
+        .property("partition", integer("Its partition", KnownFormat::Int32))
+        .property("offset", integer("Its offset", KnownFormat::Int64))
+        .property("timestamp", time("Milliseconds since 1970"))
+        .property("timestamp_type", timestamp_type)
+        .property("key", text_or_null("The key's text; null is the null key"))
+        .property("key_base64", base64("A key that is not UTF-8. Beside key: the stored bytes of a decoded key"))
+        .property(
+            "value",
+            json("A value that is JSON; null is a tombstone. It is unchanged unless value_text is beside it"),
+        )
+        .property(
+            "value_text",
+            text("A value that is other UTF-8. Beside value: its exact text, with white space that value lacks"),
+        )
+        .property("value_base64", base64("A value that is not UTF-8. With value_schema_id: the stored bytes"))
+        .property("headers", headers());
+    for part in ["key", "value"] {
+        let id = integer(&format!("The schema with which the {part} was decoded"), KnownFormat::Int32);
+        record = record
+            .property(format!("{part}_schema_id"), id)
+            .property(format!("{part}_message"), text(&format!("The full name of the {part}'s Protobuf message")))
+            .property(format!("{part}_error"), text(&format!("Why the {part} was not decoded, though it has a frame")));
+    }
+    for always in ["partition", "offset", "timestamp", "timestamp_type", "headers"] {
+        record = record.required(always);
+    }
+    record
+}
+
+/// An object that may get more properties in later versions, as responses do.
+fn open(description: impl Into<String>) -> ObjectBuilder {
+    ObjectBuilder::new().schema_type(Type::Object).description(Some(description))
+}
+
+/// An object without other properties than the named ones.
+fn closed(description: impl Into<String>) -> ObjectBuilder {
+    open(description).additional_properties(Some(AdditionalProperties::<Schema>::FreeForm(false)))
+}
+
+fn json(description: &str) -> ObjectBuilder {
+    ObjectBuilder::new().schema_type(SchemaType::AnyValue).description(Some(description))
+}
+
+fn text(description: &str) -> ObjectBuilder {
+    ObjectBuilder::new().schema_type(Type::String).description(Some(description))
+}
+
+fn text_or_null(description: &str) -> ObjectBuilder {
+    text(description).schema_type(SchemaType::from_iter([Type::String, Type::Null]))
+}
+
+fn base64(description: &str) -> ObjectBuilder {
+    text(description)
+        .content_encoding("base64")
+        .pattern(Some("^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/][AQgw]==|[A-Za-z0-9+/]{2}[AEIMQUYcgkosw048]=)?$"))
+}
+
+/// Without a format, generated clients in Java and C# use 32 bits.
+fn integer(description: &str, format: KnownFormat) -> ObjectBuilder {
+    time(description).format(Some(SchemaFormat::KnownFormat(format))).minimum(Some(0))
+}
+
+fn schema_id(description: &str) -> ObjectBuilder {
+    integer_or_null(description, KnownFormat::Int32, i32::MAX.unsigned_abs().into())
+}
+
+fn integer_or_null(description: &str, format: KnownFormat, max: u64) -> ObjectBuilder {
+    let either = SchemaType::from_iter([Type::Integer, Type::Null]);
+    integer(description, format).schema_type(either).maximum(Some(max as f64))
+}
+
+/// An integer that may be negative: a time before 1970.
+fn time(description: &str) -> ObjectBuilder {
+    ObjectBuilder::new()
+        .schema_type(Type::Integer)
+        .format(Some(SchemaFormat::KnownFormat(KnownFormat::Int64)))
+        .description(Some(description))
+}
+
+fn headers() -> ArrayBuilder {
+    ArrayBuilder::new()
+        .description(Some("Each [name, text or null or {\"base64\":…}]; order and repetitions are kept"))
+        .items(RefOr::<Schema>::Ref(Ref::from_schema_name(RecordHeader::name())))
+        .max_items(Some(RECORD_HEADERS_MAX))
+}
+
+impl ToSchema for Placement {
+    fn schemas(schemas: &mut Vec<(String, RefOr<Schema>)>) {
+        schemas.push((Problem::name().into_owned(), Problem::schema()));
+        Problem::schemas(schemas);
+    }
+}
+
+/// One object and not a choice between two, so that generated clients have the offset as a property.
+impl PartialSchema for Placement {
+    fn schema() -> RefOr<Schema> {
+        placed_schema("The position of a stored record, or (status 207 only) why it was not stored")
+            .property("problem", Ref::from_schema_name(Problem::name()))
+            .into()
+    }
+}
+
+/// The schema of the placements in a problem. It does not refer to that of a problem, because generators fail on such a cycle.
+pub(crate) fn results() -> ArrayBuilder {
+    let problem = ObjectBuilder::new().schema_type(Type::Object).description(Some("A `Problem`"));
+    let result = placed_schema("The position of a stored record, or why it was not stored")
+        .title(Some("RecordResult"))
+        .property("problem", problem);
+    let about = "The result of each record, if a produce with an `Idempotency-Key` has stored only some (`effect` is `partial`)";
+    ArrayBuilder::new().description(Some(about)).items(RefOr::<Schema>::from(result))
+}
+
+fn placed_schema(description: &str) -> ObjectBuilder {
+    ObjectBuilder::new()
+        .schema_type(Type::Object)
+        .description(Some(description))
+        .property("partition", integer("Its partition", KnownFormat::Int32))
+        .property("offset", integer("Its offset; absent with `acks=none`", KnownFormat::Int64))
+        .property("timestamp", time("Its time as stored, in milliseconds since 1970"))
+}
