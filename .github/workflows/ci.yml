@@ -1,0 +1,42 @@
+# Each step is a script of .ci/, so that it also runs without GitHub. broker/docs/contributing.md describes them.
+name: CI
+
+on:
+  push:
+    branches: [main]
+    tags: ['*']
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  check:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+      # As root, because the script installs its tools with apt-get.
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/run
+
+  publish:
+    if: github.ref_type == 'tag'
+    needs: check
+    strategy:
+      matrix:
+        machine: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.machine }}
+    # The program needs the C library of this system, or a newer one.
+    container: rust:1.95.0-bookworm
+    timeout-minutes: 120
+    permissions:
+      contents: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+      # In a container, another user owns the clone. Otherwise git would refuse to read it.
+      GIT_CONFIG_COUNT: 1
+      GIT_CONFIG_KEY_0: safe.directory
+      GIT_CONFIG_VALUE_0: '*'
+    steps:
+      - uses: actions/checkout@v5
+      - run: .ci/publish "$GITHUB_REF_NAME"
