@@ -48,7 +48,7 @@ has_python || install python3 python3-venv
 has_python || missing "Python 3.10 with venv is needed; this system has an older one"
 has_java || install default-jdk-headless maven
 has_java || missing "Java 17 with Maven is needed"
-# For Kafka's client in Go. From 1.21 on, Go gets the release that a module needs by itself.
+# For Kafka's client in Go, and its lints. From 1.21 on, Go gets the release that a module needs by itself.
 has_go() {
   go env GOTOOLCHAIN | grep .
 } >/dev/null 2>&1
@@ -58,10 +58,20 @@ has_go || missing "Go 1.21 is needed; this system has an older one"
 command -v make >/dev/null || install make
 command -v c++ >/dev/null || install g++
 
+# Runs a command, and prints its time. `print_times` repeats that line.
 step() {
   echo "== $*"
-  local TIMEFORMAT="== $*: %0R s, with %0U + %0S s of CPU time"
-  { time "$@"; } 2>&1
+  local TIMEFORMAT="%0R s, with %0U + %0S s of CPU time: $*" status=0 line output
+  exec {output}>&1
+  line=$({ time "$@" >&"$output" 2>&1 {output}>&-; } 2>&1) || status=$?
+  exec {output}>&-
+  echo "== $line" | tee --append "$times"
+  return "$status"
+}
+
+# Runs a command whose cargo lints the crates of the workspace as it compiles them. Builds with and without this share only libraries.
+with_clippy() {
+  RUSTC_WORKSPACE_WRAPPER=$PWD/.ci/clippy "$@"
 }
 
 # Runs cargo with huge pages for the allocator of rustc, which then has fewer page faults. Levada would read the variable too.
@@ -77,11 +87,13 @@ program=$folder/levada
 # What has failed. It is printed last, because a long output is often cut to its end.
 failures=$folder/failures.log
 : >"$failures"
+times=$folder/times.log
+: >"$times"
 
 # Runs cargo test, and notes its errors and the output of the tests that fail.
 cargo_test() {
   local status=0
-  step cargo test "$@" | tee "$folder/tests.log" || status=$?
+  step cargo test --config "target.'cfg(all())'.runner = '.ci/timed'" "$@" | tee "$folder/tests.log" || status=$?
   if [ "$status" -ne 0 ]; then
     sed -n -e '/^failures:$/,/^test result:/p' -e '/^error: /p' "$folder/tests.log" >>"$failures"
   fi
@@ -117,4 +129,14 @@ finish() {
   lanes=()
   cat "$failures"
   return "$status"
+}
+
+# Prints the time of each step, and the slowest tests of the last `cargo_test`. Their times include waits, also for other tests.
+print_times() {
+  echo "== the steps"
+  cat "$times"
+  echo "== the 30 slowest tests"
+  sed -n 's/^test \(.*\) \.\.\. ok <\([0-9.]*\)s>$/\2 s  \1/p' "$folder/tests.log" | LC_ALL=C sort --numeric-sort --reverse | sed -n 1,30p
+  echo "== in all: $SECONDS s; CPU time of this shell, and of all steps:"
+  times
 }

@@ -2,7 +2,7 @@
 
 import pytest
 
-from install import RELEASES
+from install import CLIENT, HAS_ALL_CLIENTS, RELEASES
 from processes import Levada, Sandbox
 
 
@@ -10,9 +10,19 @@ def pytest_addoption(parser):
     parser.addoption("--levada", help="absolute path of the built program")
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "other_clients: it tests another client or tool than librdkafka")
+
+
 def pytest_collection_modifyitems(items):
-    """A test that names a release in its parameters runs only if that is one of RELEASES."""
-    items[:] = [item for item in items if not hasattr(item, "callspec") or item.callspec.params.get("release", "newest") in RELEASES]
+    items[:] = [item for item in items if HAS_ALL_CLIENTS or not needs_other_clients(item)]
+
+
+def needs_other_clients(item: pytest.Item) -> bool:
+    """By its mark, or by the client and the release in its parameters."""
+    parameters = item.callspec.params if hasattr(item, "callspec") else {}
+    is_other = parameters.get("client", CLIENT) != CLIENT or parameters.get("release", "newest") != "newest"
+    return is_other or item.get_closest_marker("other_clients") is not None
 
 
 @pytest.fixture(params=RELEASES)

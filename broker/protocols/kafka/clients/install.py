@@ -9,7 +9,10 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 TARGET = HERE.parents[3] / "target/kafka-clients"
-RELEASES = ["newest", "old"] if os.environ.get("LEVADA_SOAK") else ["newest"]
+# Otherwise only CLIENT is tested. Kafka's tools then only set up its clusters.
+HAS_ALL_CLIENTS = bool(os.environ.get("LEVADA_SOAK"))
+CLIENT = "confluent-kafka"
+RELEASES = ["newest", "old"] if HAS_ALL_CLIENTS else ["newest"]
 # The bench and the migration run Kafka's broker, in the release whose protocol Levada has.
 KAFKA = {"newest": "4.4.0", "old": "3.9.1", "broker": "4.3.1"}
 KAFKAJS = {"newest": "2.2.4", "old": "1.16.0"}
@@ -118,15 +121,23 @@ def install_schema_clients() -> None:
     """Needs the jars of the newest Kafka."""
     install_go("newest", "schemas")
     run_in("node", "npm", "install", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix", SCHEMA_CLIENTS, *SCHEMA_PACKAGES)
+    install_schema_python()
+    install_schema_jar()
+    options = [*(f"-J{option}" for option in QUICK_JVM), "-proc:none", "-cp", f"{jars('newest')}/*:{SCHEMA_CLIENTS}/*"]
+    run_in("java", "javac", *options, "-d", SCHEMA_CLIENTS, *sorted((HERE / "java/schemas").glob("*.java")))
+
+
+def install_schema_python() -> None:
     shutil.rmtree(SCHEMA_CLIENTS / "python", ignore_errors=True)
     # One process imports a small part of these libraries, so compiling all of them would take longer.
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile"]
     run_in("python", *pip, "--target", SCHEMA_CLIENTS / "python", "--requirement", "schemas.txt")
+
+
+def install_schema_jar() -> None:
     for jar in SCHEMA_CLIENTS.glob("*.jar"):
         jar.unlink()
     run_maven("copy", f"-Dkafka.version={KAFKA['newest']}", f"-Dartifact={SCHEMA_JAR}", f"-DoutputDirectory={SCHEMA_CLIENTS}")
-    options = [*(f"-J{option}" for option in QUICK_JVM), "-proc:none", "-cp", f"{jars('newest')}/*:{SCHEMA_CLIENTS}/*"]
-    run_in("java", "javac", *options, "-d", SCHEMA_CLIENTS, *sorted((HERE / "java/schemas").glob("*.java")))
 
 
 def run_maven(goal: str, *options: str) -> None:
@@ -146,11 +157,12 @@ def install_releases(install):
 
 
 if __name__ == "__main__":
+    others = [install_go, install_node] if HAS_ALL_CLIENTS else []
     with ThreadPoolExecutor() as pool:
-        list(pool.map(install_releases, [install_java, install_go, install_python, install_node]))
-    install_go("newest", "login")
-    install_go("newest", "worker")
-    install_schema_clients()
-    if "old" not in RELEASES:
-        # Some tests need requests that only the old kafka-python sends.
-        install_python("old")
+        list(pool.map(install_releases, [install_java, install_python, *others]))
+    if HAS_ALL_CLIENTS:
+        install_go("newest", "login")
+        install_go("newest", "worker")
+        install_schema_clients()
+    else:
+        install_schema_python()

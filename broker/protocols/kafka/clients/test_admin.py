@@ -5,12 +5,14 @@ import socket
 import sys
 from contextlib import ExitStack
 
+import pytest
 from install import HERE, TARGET, client_command, java_command
 from processes import TIMEOUT_S, Levada, orders, run_steps, wait_for
 
 LIBRDKAFKA = client_command("confluent-kafka", "newest")
 
 
+@pytest.mark.other_clients
 def test_delete_records_does_not_empty_a_compacted_topic(sandbox, broker):
     broker.http("topics", {"name": "orders", "config": {"cleanup.policy": "compact"}})
     broker.produce(orders(0, 3))
@@ -20,6 +22,7 @@ def test_delete_records_does_not_empty_a_compacted_topic(sandbox, broker):
     assert broker.lines() == orders(0, 3)
 
 
+@pytest.mark.other_clients
 def test_reassign_partitions_verifies_and_cancels(sandbox, broker):
     broker.create_orders(1)
     write_partition(sandbox, replicas=[1])
@@ -28,6 +31,7 @@ def test_reassign_partitions_verifies_and_cancels(sandbox, broker):
     assert "Clearing broker-level" in tool(sandbox, broker, f"{line} --cancel")
 
 
+@pytest.mark.other_clients
 def test_a_running_classic_group_deletes_offsets_of_other_topics(sandbox, broker):
     broker.create_orders(2)
     broker.http("topics", {"name": "refunds"})
@@ -47,6 +51,7 @@ def test_a_running_classic_group_deletes_offsets_of_other_topics(sandbox, broker
     assert [offset["topic"] for offset in offsets] == ["orders"]
 
 
+@pytest.mark.other_clients
 def test_a_kip_848_group_has_its_own_timeout_and_keeps_its_type(sandbox, broker):
     broker.create_orders(1)
     broker.produce(orders(0, 1))
@@ -64,6 +69,7 @@ def test_a_kip_848_group_has_its_own_timeout_and_keeps_its_type(sandbox, broker)
     assert "billing Consumer" in listed
 
 
+@pytest.mark.other_clients
 def test_a_topic_that_is_named_twice_is_not_created(sandbox, broker):
     # The other libraries do not send such a request.
     python = ["env", f"PYTHONPATH={TARGET}/old/python", sys.executable]
@@ -72,6 +78,7 @@ def test_a_topic_that_is_named_twice_is_not_created(sandbox, broker):
     assert broker.http("topics")["topics"] == []
 
 
+@pytest.mark.other_clients
 def test_the_options_of_serve_are_described_and_have_their_effect(
     sandbox, pytestconfig
 ):

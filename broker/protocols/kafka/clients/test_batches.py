@@ -2,9 +2,11 @@
 
 import sys
 
+import pytest
 from install import HERE, TARGET, client_command, java_command
 from processes import orders
 
+pytestmark = pytest.mark.other_clients
 UNKNOWN_PRODUCER_ID = "59"
 
 

@@ -95,6 +95,7 @@ def test_transactions_commit_abort_time_out_and_are_fenced(sandbox, broker, clie
     assert sandbox.run(*command, "consume", len(visible), "classic", 30_000) == visible
 
 
+@pytest.mark.other_clients
 @pytest.mark.parametrize("guarantee", ["at_least_once", "exactly_once_v2"])
 def test_streams_counts_windows_and_restores_them_from_the_changelog(sandbox, broker, guarantee, release):
     broker.create_orders(2)

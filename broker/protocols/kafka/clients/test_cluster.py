@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from install import RELEASES, client_command, java_command, worker_command
+from install import client_command, java_command, worker_command
 from processes import TIMEOUT_S, Levada, orders, run_steps, wait_for
 
 
@@ -60,7 +60,7 @@ def test_an_open_transaction_commits_after_its_coordinator_is_killed(sandbox, br
     assert sorted(sandbox.run(*program, nodes[0].address, "consume", 30, "classic", 30_000)) == sorted(orders(0, 30))
 
 
-@pytest.mark.parametrize("client", ["java", "franz-go", "confluent-kafka"] if "old" in RELEASES else ["java"])
+@pytest.mark.parametrize("client", ["java", "franz-go", "confluent-kafka"])
 def test_a_worker_continues_when_the_coordinator_of_its_queue_is_killed(sandbox, broker, nodes, client):
     # The locks of a session on the killed node expire only by their time.
     config = {"share.record.lock.duration.ms": 3_000, "share.delivery.count.limit": 1_000}

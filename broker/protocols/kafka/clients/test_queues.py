@@ -63,6 +63,7 @@ def test_a_poll_accepts_the_records_before_it_and_a_killed_worker_loses_its_lock
     assert [(record["key"], record["delivery_count"]) for record in receive(broker, 10)] == [("last", 2)]
 
 
+@pytest.mark.other_clients
 def test_the_tools_configure_read_describe_reset_and_delete_a_share_group(broker, tool):
     broker.create_orders(1)
     broker.produce(f"{number} job-{number}" for number in range(5))

@@ -13,6 +13,7 @@ import struct
 import uuid
 
 import fastavro
+import pytest
 from install import schema_java_command
 
 SOAK = 10 if os.environ.get("LEVADA_SOAK") else 1
@@ -268,6 +269,7 @@ def test_the_broker_decodes_what_fastavro_encodes_and_the_reverse(broker):
             assert read_with_fastavro(ours, frame, parsed) == read_with_fastavro(theirs, frame, parsed), f"seed {seed}: {schema}"
 
 
+@pytest.mark.other_clients
 def test_compatibility_is_that_of_java(sandbox, broker):
     java = sandbox.start(*schema_java_command("CanRead"))
     verdicts = []

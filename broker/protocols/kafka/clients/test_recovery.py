@@ -1,7 +1,10 @@
 """Applications continue after a long pause and after the restart of a member."""
 
+import pytest
 from install import java_command
 from processes import wait_for
+
+pytestmark = pytest.mark.other_clients
 
 
 def test_streams_continues_after_its_transaction_times_out(sandbox, broker):

@@ -3,7 +3,7 @@
 import json
 import sys
 
-from install import HERE, SCHEMA_CLIENTS, TARGET, schema_java_command
+from install import CLIENT, HAS_ALL_CLIENTS, HERE, SCHEMA_CLIENTS, TARGET, schema_java_command
 from processes import Levada, run_steps, wait_for
 
 
@@ -100,7 +100,8 @@ def start_clients(sandbox, broker):
         "java": schema_java_command("WithRegistry"),
         "confluent": [*node, "confluent"],
     }
-    return {name: sandbox.start(*command, broker.address, broker.url, token["id"], token["token"]) for name, command in commands.items()}
+    names = commands if HAS_ALL_CLIENTS else [CLIENT]
+    return {name: sandbox.start(*commands[name], broker.address, broker.url, token["id"], token["token"]) for name in names}
 
 
 def order(writer):
@@ -120,7 +121,9 @@ def test_clients_http_and_sql_read_each_others_records(sandbox, pytestconfig):
     """One test for all cases, because the start of the clients takes most of the time."""
     broker = LevadaWithLogin(sandbox, pytestconfig.getoption("levada"))
     clients = start_clients(sandbox, broker)
-    for kind, header, writers, readers in CASES:
+    for kind, header, all_writers, all_readers in CASES:
+        writers = [name for name in all_writers if name in clients]
+        readers = [name for name in all_readers if name in clients]
         topic = f"shop_{kind}_{'header' if header else 'prefix'}".lower()
         step = {"topic": topic, "type": kind, "header": header, **SCHEMAS[kind]}
         broker.http("topics", {"name": topic, "partitions": 1, "config": {"schema.required": "value"}})

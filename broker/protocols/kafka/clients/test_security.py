@@ -89,6 +89,7 @@ def test_a_client_logs_in_and_is_denied_throttled_and_revoked(sandbox: Sandbox, 
     assert secure.records(name)[-1]["value_text"] == "b"
 
 
+@pytest.mark.other_clients
 def test_old_kafka_python_logs_in_with_frames_that_have_no_header(sandbox: Sandbox, secure: SecureLevada) -> None:
     token = secure.create_user("raw")
     for mechanism in MECHANISMS[:2]:
@@ -108,6 +109,7 @@ def run_tool(sandbox: Sandbox, broker: SecureLevada, line: str) -> str:
     return "\n".join(sandbox.run(*java_command(name, "newest"), *options, *arguments))
 
 
+@pytest.mark.other_clients
 def test_acls_and_configs_manage_a_user(sandbox: Sandbox, secure: SecureLevada) -> None:
     secure.http("topics", {"name": "orders", "partitions": 1})
     ada = "--entity-type users --entity-name ada"

@@ -8,6 +8,8 @@ import pytest
 from install import client_command, java_command
 from processes import TIMEOUT_S, orders, wait_for
 
+pytestmark = pytest.mark.other_clients
+
 
 @pytest.fixture
 def tool(sandbox, broker, release):

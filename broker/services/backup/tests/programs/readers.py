@@ -1,16 +1,21 @@
 """Reads the table `topics.orders` with real engines, and says which rows they must find."""
 
 import json
+import os
 from datetime import datetime, timedelta
 from pathlib import Path
 
-import duckdb
-import polars
-from duckdb_extensions import import_extension
 from processes import wait_for
 from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.table import Table
 from servers import ACCESS_KEY, REGION, SECRET_KEY, Json, Node, Store, value_of
+
+# Otherwise only pyiceberg is installed.
+HAS_ALL_READERS = bool(os.environ.get("LEVADA_SOAK"))
+if HAS_ALL_READERS:
+    import duckdb
+    import polars
+    from duckdb_extensions import import_extension
 
 EPOCH = datetime.fromisoformat("1970-01-01T00:00:00+00:00")
 PROPERTIES = {
@@ -36,7 +41,7 @@ def open_pyiceberg(node: Node, store: Store) -> Table:
     return table
 
 
-def open_duckdb(store: Store, folder: Path) -> duckdb.DuckDBPyConnection:
+def open_duckdb(store: Store, folder: Path) -> "duckdb.DuckDBPyConnection":
     """It downloads nothing: the extensions are from their Python packages."""
     offline = {"autoinstall_known_extensions": "false", "autoload_known_extensions": "false"}
     connection = duckdb.connect(config={**offline, "extension_directory": str(folder / "duckdb")})
@@ -57,16 +62,17 @@ def wait_for_table(node: Node, records: list[Json]) -> None:
 
 
 def check_table(node: Node, store: Store, columns: list[str]) -> list[Json]:
-    """Checks that both engines find exactly the records of the topic through the catalog. Returns these."""
+    """Checks that the engines find exactly the records of the topic through the catalog. Returns these."""
     records = node.read("orders")
     wait_for_table(node, records)
     expected = expected_rows(records, columns)
     assert comparable(open_pyiceberg(node, store).scan().to_arrow().to_pylist()) == expected
-    with open_duckdb(store, node.sandbox.folder) as connection:
-        login = f"TOKEN '{node.token}'" if node.token else "AUTHORIZATION_TYPE 'none'"
-        options = f"TYPE iceberg, ENDPOINT '{node.url}/iceberg', {login}, ACCESS_DELEGATION_MODE 'none'"
-        connection.sql(f"ATTACH '' AS levada ({options})")
-        assert comparable(connection.sql("FROM levada.topics.orders").to_arrow_table().to_pylist()) == expected
+    if HAS_ALL_READERS:
+        with open_duckdb(store, node.sandbox.folder) as connection:
+            login = f"TOKEN '{node.token}'" if node.token else "AUTHORIZATION_TYPE 'none'"
+            options = f"TYPE iceberg, ENDPOINT '{node.url}/iceberg', {login}, ACCESS_DELEGATION_MODE 'none'"
+            connection.sql(f"ATTACH '' AS levada ({options})")
+            assert comparable(connection.sql("FROM levada.topics.orders").to_arrow_table().to_pylist()) == expected
     assert node.describe("orders")["table"]["bad_rows"] == sum(row["record_error"] for row in expected)
     return records
 

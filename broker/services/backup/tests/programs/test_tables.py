@@ -9,6 +9,7 @@ import pytest
 from processes import Sandbox, wait_for
 from pyiceberg.table import StaticTable
 from readers import (
+    HAS_ALL_READERS,
     PROPERTIES,
     TABLE_CONFIG,
     check_table,
@@ -76,9 +77,11 @@ def test_a_table_is_read_when_empty_after_merges_and_a_new_column_and_without_a_
     # The hint is written after the commit.
     wait_for(lambda: StaticTable.from_metadata(table.location(), s3_properties(store)).scan().count(), len(records))
     node.process.kill()
-    with open_duckdb(store, sandbox.folder) as connection:
-        rows = connection.sql(f"FROM iceberg_scan('{table.location()}')").to_arrow_table().to_pylist()
-    assert comparable(rows) == expected_rows(records, [*COLUMNS, "coupon"])
+    expected = expected_rows(records, [*COLUMNS, "coupon"])
+    assert comparable(StaticTable.from_metadata(table.location(), s3_properties(store)).scan().to_arrow().to_pylist()) == expected
+    if HAS_ALL_READERS:
+        with open_duckdb(store, sandbox.folder) as connection:
+            assert comparable(connection.sql(f"FROM iceberg_scan('{table.location()}')").to_arrow_table().to_pylist()) == expected
 
 
 def test_a_table_continues_in_a_data_directory_that_has_moved(sandbox: Sandbox, program: str) -> None:
@@ -92,7 +95,8 @@ def test_a_table_continues_in_a_data_directory_that_has_moved(sandbox: Sandbox, 
     check_table(node, store, COLUMNS)
     node.produce("orders", orders(range(30, 60)))
     records = check_table(node, store, COLUMNS)
-    assert comparable(read_with_polars(open_pyiceberg(node, store))) == expected_rows(records, COLUMNS)
+    if HAS_ALL_READERS:
+        assert comparable(read_with_polars(open_pyiceberg(node, store))) == expected_rows(records, COLUMNS)
 
 
 def test_the_examples_of_the_manual_read_the_table(sandbox: Sandbox, program: str, capsys: pytest.CaptureFixture[str]) -> None:
@@ -103,8 +107,9 @@ def test_the_examples_of_the_manual_read_the_table(sandbox: Sandbox, program: st
     wait_for_table(node, values)
     exec(example("python", node), {})  # noqa: S102
     assert ast.literal_eval(capsys.readouterr().out) == [{"id": 1, "city": "Funchal"}]
-    with open_duckdb(Store("", None), sandbox.folder) as connection:
-        assert connection.sql(example("sql", node)).fetchall() == [("Funchal", 28.5)]
+    if HAS_ALL_READERS:
+        with open_duckdb(Store("", None), sandbox.folder) as connection:
+            assert connection.sql(example("sql", node)).fetchall() == [("Funchal", 28.5)]
 
 
 def test_spark_finds_the_records_of_the_topic(sandbox: Sandbox, program: str, store: Store, pytestconfig: pytest.Config) -> None:
