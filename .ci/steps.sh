@@ -101,7 +101,7 @@ cargo_test() {
 }
 
 # Runs scripts of this folder one after the other in the background, with the program, also after a failure. `finish` prints their
-# output in one piece, and then repeats the last lines of each script that has failed.
+# output in one piece. The last lines of a script that has failed are repeated at the end of the run.
 lanes=()
 start() {
   local log=$folder/$1.log
@@ -127,7 +127,6 @@ finish() {
     cat "${lane#*:}"
   done
   lanes=()
-  cat "$failures"
   return "$status"
 }
 
@@ -140,3 +139,5 @@ print_times() {
   echo "== in all: $SECONDS s; CPU time of this shell, and of all steps:"
   times
 }
+: >"$folder/tests.log"
+trap 'print_times; cat "$failures"' EXIT

@@ -23,6 +23,8 @@ jobs:
     if: github.ref_type == 'tag'
     needs: check
     strategy:
+      # A failure for one architecture leaves the packages of the other.
+      fail-fast: false
       matrix:
         machine: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.machine }}
