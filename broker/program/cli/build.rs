@@ -34,8 +34,9 @@ fn checked_out_commit() -> Option<String> {
     if !Path::new(ROOT).join(".git").exists() {
         return None;
     }
-    // A checkout changes the first, and a commit one of the others. For a missing path, cargo would run this script in each build.
-    for name in ["HEAD", "refs/heads", "reftable"] {
+    // A checkout and a commit both add to the log of HEAD, which each worktree has for itself. For a missing path, cargo would run this
+    // script in each build.
+    for name in ["HEAD", "logs/HEAD", "reftable"] {
         let path = Path::new(ROOT).join(git(&["rev-parse", "--git-path", name])?);
         if path.exists() {
             println!("cargo::rerun-if-changed={}", path.display());

@@ -2999,8 +2999,8 @@ export interface components {
             controller: number | null;
             /**
              * Format: int32
-             * @description The lowest feature level of all nodes. A node can return to an older version only if that version has this level. Absent in the
-             *     response of a version below level 15.
+             * @description The lowest feature level of all nodes. A node can return to an older version only if that version has at least this level. Absent
+             *     in the response of a version below level 15.
              */
             feature_level?: number;
             /**

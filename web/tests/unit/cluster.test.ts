@@ -41,6 +41,7 @@ test('an upgrade is described only while the nodes have different feature levels
     'The upgrade waits for nodes 2 and 3. Until then, each node can return to a version with feature level 14.',
   );
   expect(describeUpgrade({ feature_level: 14, nodes: nodes.slice(1) })).toBeUndefined();
+  expect(describeUpgrade({ feature_level: 14, warning: 'no quorum', nodes })).toBeUndefined();
 });
 
 test('metrics are summed over their labels, and forecasts are left out', () => {

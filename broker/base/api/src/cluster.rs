@@ -17,8 +17,8 @@ pub struct Cluster {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub commit: Option<String>,
-    /// The lowest feature level of all nodes. A node can return to an older version only if that version has this level. Absent in the
-    /// response of a version below level 15.
+    /// The lowest feature level of all nodes. A node can return to an older version only if that version has at least this level. Absent
+    /// in the response of a version below level 15.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub feature_level: Option<u32>,

@@ -252,14 +252,22 @@ fn cluster_text(cluster: &Cluster) -> String {
     )
 }
 
-/// Says whether a node can go back to an older version. Empty if the responding node is too old to report levels.
+/// Says whether a node can go back to an older version.
 fn level_line(cluster: &Cluster) -> String {
-    let Some(level) = cluster.feature_level else { return String::new() };
-    if cluster.nodes.iter().all(|node| node.feature_level == Some(level)) {
+    let Some(level) = cluster.feature_level else {
+        return "\nthis node has an older version, which shows no feature level; ask an upgraded node".to_owned();
+    };
+    if cluster.warning.is_some() {
+        return format!("\nfeature level {level} or higher: no controller confirms it");
+    }
+    let older: Vec<_> =
+        cluster.nodes.iter().filter(|node| node.feature_level == Some(level)).map(|node| node.id).collect();
+    if older.len() == cluster.nodes.len() {
         format!("\nfeature level {level}: no node can return to a version with a lower level")
     } else {
+        let older = format!("{} {}", if older.len() == 1 { "node" } else { "nodes" }, node_list(&older));
         format!(
-            "\nfeature level {level}: an upgrade is not finished, so each node can return to a version with this level"
+            "\nfeature level {level}: the upgrade waits for {older}; until then, each node can return to a version with this level"
         )
     }
 }

@@ -5,14 +5,23 @@ mod router;
 
 pub(crate) use router::{ApiRouter, Operation, operation};
 
+use std::sync::LazyLock;
+
 use axum::Router;
 use axum::routing::get;
 use http::header;
 use levada_api::media::JSON;
+use levada_model::json;
 
 use crate::state::AppState;
 
 pub(crate) const DOCUMENT: &str = include_str!("../../../../openapi/v1.json");
+/// What the program serves: the document without its indentation, which is almost half of it.
+static COMPACT_DOCUMENT: LazyLock<Vec<u8>> = LazyLock::new(|| {
+    let mut compact = Vec::new();
+    json::write_compact(DOCUMENT.trim_end(), &mut compact);
+    compact
+});
 
 /// The operations that need no login. The gate rejects all others without one.
 const OPEN_OPERATIONS: [(&str, &str); 7] = [
@@ -36,5 +45,5 @@ pub(crate) struct Binary;
 
 /// The routes of the API, with their document at `/openapi.json`.
 pub(crate) fn with_document(api: ApiRouter) -> Router<AppState> {
-    api.router.route("/openapi.json", get(async || ([(header::CONTENT_TYPE, JSON)], DOCUMENT)))
+    api.router.route("/openapi.json", get(async || ([(header::CONTENT_TYPE, JSON)], COMPACT_DOCUMENT.as_slice())))
 }

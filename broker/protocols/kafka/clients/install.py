@@ -9,7 +9,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 TARGET = HERE.parents[3] / "target/kafka-clients"
-# Otherwise only CLIENT is tested. Kafka's tools then only set up its clusters.
+# Without LEVADA_SOAK, only CLIENT is tested. Kafka's tools then only set up its clusters.
 HAS_ALL_CLIENTS = bool(os.environ.get("LEVADA_SOAK"))
 CLIENT = "confluent-kafka"
 RELEASES = ["newest", "old"] if HAS_ALL_CLIENTS else ["newest"]

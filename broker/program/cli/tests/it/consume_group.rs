@@ -55,7 +55,7 @@ fn committed(server: &Server, group: &str) -> u64 {
 
 /// Starts a consumer, and reads only the first line, so that the consumer waits while it prints.
 fn stuck(command: &mut Command) -> (Child, String) {
-    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("the program starts");
+    let mut child = command.stdout(Stdio::piped()).spawn().expect("the program starts");
     let mut line = String::new();
     let out = child.stdout.as_mut().expect("it is piped");
     // Without a buffer the next reader starts at the second line.
@@ -74,7 +74,7 @@ fn with_commit_after_a_killed_consumer_loses_no_record() {
     let lines = fill(&server, "t");
     // With an instance id the next run gets the partition at once.
     let args = ["consume", "t", "--group", "g", "--instance-id", "one"];
-    let (child, first) = stuck(&mut server.command(&args));
+    let (child, first) = stuck(server.command(&args).stderr(Stdio::null()));
     assert_eq!(first.trim_end(), lines[0]);
     kill(child);
     let again = server.levada(&args).ok();
@@ -87,7 +87,7 @@ fn with_commit_before_a_killed_consumer_repeats_no_record() {
     let server = Server::new(&[]);
     let lines = fill(&server, "t");
     let args = ["consume", "t", "--group", "g", "--instance-id", "one", "--commit", "before"];
-    let (child, first) = stuck(&mut server.command(&args));
+    let (child, first) = stuck(server.command(&args).stderr(Stdio::null()));
     assert_eq!(first.trim_end(), lines[0]);
     kill(child);
     assert_eq!(
@@ -104,7 +104,9 @@ fn a_member_with_a_slow_reader_stays_in_the_group() {
     // A stall of the machine can outlast a short session. Without heartbeats, the member loses its partition in each of these.
     let server = Server::new(&[]);
     let lines = fill(&server, "t");
-    assert!([4_000, 16_000, 64_000].into_iter().any(|session_ms| keeps_its_partition(&server, &lines, session_ms)));
+    let is_kept =
+        [4_000, 16_000, 64_000].into_iter().any(|session_ms| keeps_its_partition(&server, &lines, session_ms));
+    assert!(is_kept, "the group has removed the member with each session time-out");
 }
 
 /// Whether a member of a new group still has `t` when its reader has read nothing for two sessions.
@@ -112,15 +114,20 @@ fn keeps_its_partition(server: &Server, lines: &[String], session_ms: u64) -> bo
     const WAIT_MS: u64 = 2_000;
     let group = format!("g-{session_ms}");
     let args = ["consume", "t", "--group", &group, "--session-timeout-ms", &session_ms.to_string()];
-    let (mut slow, first) = stuck(&mut server.command(&args));
+    let log = NamedTempFile::new().expect("a temporary file");
+    let (mut slow, first) = stuck(server.command(&args).stderr(log.reopen().expect("it exists")));
     let other = Member::join(server, &group, JoinGroup::new(vec!["t".into()]));
     let is_kept = (0..2 * session_ms / WAIT_MS).all(|_| other.fetch(WAIT_MS).records.is_empty());
     other.leave();
     let mut rest = String::new();
     slow.stdout.take().expect("it is piped").read_to_string(&mut rest).expect("it is text");
     assert!(slow.wait().expect("it ends").success());
-    // A member that the group has removed prints its records again.
-    is_kept && (first + &rest).lines().eq(lines) && committed(server, &group) == LARGE as u64
+    if !is_kept || fs::read_to_string(log).expect("it is text").contains("not committed") {
+        return false;
+    }
+    assert!((first + &rest).lines().eq(lines), "each once");
+    assert_eq!(committed(server, &group), LARGE as u64);
+    true
 }
 
 #[test]
@@ -128,7 +135,7 @@ fn others_get_the_partitions_of_a_killed_member_after_its_session_time_out() {
     let server = Server::new(&[]);
     let lines = fill(&server, "t");
     let args = ["consume", "t", "--group", "g", "--follow", "--max", "100", "--session-timeout-ms", "4000"];
-    let (child, _) = stuck(&mut server.command(&args));
+    let (child, _) = stuck(server.command(&args).stderr(Stdio::null()));
     kill(child);
     assert!(server.levada(&args).ok().lines().eq(&lines));
 }

@@ -51,7 +51,7 @@ pub(crate) fn program() -> Command {
     command
 }
 
-/// Lets a broker take its disk for hung, and reject writes, only after one sync has lasted for [`PATIENCE`].
+/// Lets a broker treat its disk as hung, and reject writes, only after one sync has lasted for [`PATIENCE`].
 pub(crate) fn tolerate_slow_syncs(serve: &mut Command) -> &mut Command {
     serve.env("LEVADA_REPLICA_LAG_MS", PATIENCE.as_millis().to_string())
 }

@@ -97,7 +97,7 @@ class Upgrade:
         assert described["feature_level"] == min(levels), described
         if len(levels) > 1:
             text = self.cluster.run(self.new, "cluster describe", node)
-            assert f"feature level {min(levels)}: an upgrade is not finished" in text, text
+            assert f"feature level {min(levels)}: the upgrade waits for node" in text, text
         return min(levels)
 
     def assert_is_rejected(self, token: str) -> None:

@@ -10,7 +10,7 @@ from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.table import Table
 from servers import ACCESS_KEY, REGION, SECRET_KEY, Json, Node, Store, value_of
 
-# Otherwise only pyiceberg is installed.
+# Without LEVADA_SOAK, only pyiceberg is installed.
 HAS_ALL_READERS = bool(os.environ.get("LEVADA_SOAK"))
 if HAS_ALL_READERS:
     import duckdb

@@ -17,10 +17,10 @@ use super::nodes::Nodes;
 use crate::program::{PATIENCE, Printed, ReservedPort, http_client, pause_between_checks, run, write_file};
 use crate::security::{JWKS, JWT};
 
-/// A request that fails only after this time has waited in vain, as for a disk that stalls.
+/// A request that fails only after this time has timed out, for example because a disk has stalled.
 const STALL: Duration = Duration::from_secs(1);
 
-/// Whether a stall of the machine explains the error of a request. No refusal counts that comes at once.
+/// Whether a stall of the machine explains the error of a request. An immediate error is not a stall.
 fn is_stall(first_attempt: Instant, error: &str) -> bool {
     let is_retryable = ErrorCode::ALL.iter().any(|code| code.retryable() && error.contains(code.as_str()));
     is_retryable && (STALL..PATIENCE).contains(&first_attempt.elapsed())

@@ -36,7 +36,7 @@ impl Nodes {
         Self { running: BTreeMap::new(), flags: BTreeMap::new(), is_patient: false, ports, root }
     }
 
-    /// The same, but the nodes take a slow node or disk for failed only after [`PATIENCE`]. They still notice a stop or a kill at once.
+    /// The same, but the nodes treat a slow node or disk as failed only after [`PATIENCE`]. They still notice a stop or a kill at once.
     pub(super) fn patient() -> Self {
         let mut nodes = Self::new();
         nodes.is_patient = true;

@@ -56,6 +56,7 @@ async fn a_node_without_a_quorum_says_so_and_can_found_a_new_cluster_with_its_re
     nodes.kill(2);
     let described = nodes.levada(3, "cluster describe --wait 0");
     assert!(described.code == Some(1) && described.out.contains("quorum"), "{described:?}");
+    assert!(described.out.contains("or higher: no controller confirms it"), "{described:?}");
     assert_eq!(described.out.matches("unknown").count(), 2, "{described:?}");
     patiently("node 3 names the voters", async || nodes.log(3).contains("needs 2 of the voters")).await;
     nodes.kill(3);
