@@ -267,8 +267,9 @@ mod tests {
     }
 
     #[test]
+    #[cfg(feature = "openapi")]
     fn the_schema_bounds_times_as_they_are_bounded() {
-        let schema = serde_json::to_value(JoinGroup::schema()).expect("plain");
+        let schema = serde_json::to_value(<JoinGroup as utoipa::PartialSchema>::schema()).expect("plain");
         for (name, range, default) in [
             ("session_timeout_ms", SESSION_TIMEOUT_MS, SESSION_TIMEOUT_MS_DEFAULT),
             ("rebalance_timeout_ms", REBALANCE_TIMEOUT_MS, REBALANCE_TIMEOUT_MS_DEFAULT),

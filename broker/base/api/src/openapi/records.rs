@@ -312,3 +312,22 @@ fn placed_schema(description: &str) -> ObjectBuilder {
         .property("offset", integer("Its offset; absent with `acks=none`", KnownFormat::Int64))
         .property("timestamp", time("Its time as stored, in milliseconds since 1970"))
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_record_to_store_is_one_closed_object_that_needs_nothing_but_its_topic() {
+        for (schema, properties, required) in
+            [(ProduceRecord::schema(), 12, json!(null)), (ExecuteRecord::schema(), 13, json!(["topic"]))]
+        {
+            let schema = serde_json::to_value(schema).expect("a schema is JSON");
+            assert_eq!(schema["properties"].as_object().map(serde_json::Map::len), Some(properties), "{schema}");
+            assert_eq!((&schema["additionalProperties"], &schema["required"]), (&json!(false), &required), "{schema}");
+            assert_eq!(schema["properties"]["timestamp"]["maximum"], json!(JSON_INTEGER_MAX), "{schema}");
+        }
+    }
+}
