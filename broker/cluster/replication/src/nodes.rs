@@ -93,6 +93,9 @@ pub const SCHEMAS_LEVEL: u32 = 13;
 /// From this level on, coordinators may have queues, and the metadata may have webhooks.
 pub const QUEUES_LEVEL: u32 = 14;
 
+/// From this level on, the metadata may have views, and documents may have the SQL that came with them.
+pub const VIEWS_LEVEL: u32 = 15;
+
 /// All nodes that have ever joined. Removed ones stay, so that no id is given twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]

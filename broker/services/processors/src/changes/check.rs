@@ -17,7 +17,9 @@ use levada_metadata::{
 use levada_model::{ModuleRef, Operation, Principal, Resource, TopicName, dead_letter, limits};
 use levada_replication::{
     PAYLOAD_LEVEL, RELATIONS_LEVEL, SCHEMAS_LEVEL, SINK_TIME_LEVEL, SQL_LEVEL, STATEFUL_LEVEL, STREAM_TIME_LEVEL,
+    VIEWS_LEVEL,
 };
+use levada_sql::plan::with_newest_sql;
 use levada_sql::with_newer_sql;
 use levada_streams::supports_merge;
 use levada_threads::run_blocking;
@@ -60,7 +62,11 @@ pub(crate) async fn check(
     let mut needs_relations = spec.relation_field().is_some();
     if wrong.is_empty() && spec.sql_field().is_some() {
         let spec = spec.clone();
-        let (compiled, has_newer_sql) = run_blocking(move || with_newer_sql(|| Pipeline::check(&spec))).await;
+        let ((compiled, has_newer_sql), has_newest_sql) =
+            run_blocking(move || with_newest_sql(|| with_newer_sql(|| Pipeline::check(&spec)))).await;
+        if has_newest_sql && let Some(node) = engine.image().nodes.first_below(VIEWS_LEVEL) {
+            return Err(ProcessorError::OlderNode(node));
+        }
         wrong.extend(compiled.err());
         needs_relations |= has_newer_sql;
     }
