@@ -37,6 +37,7 @@ const UNREAD_DECIMAL: Failure = Failure::Invalid(
     "expected a number; for a decimal of Debezium, read payload from messages with their schema, or set the connector's \
      decimal.handling.mode to string",
 );
+const TIME_AS_NUMBER: Failure = Failure::Invalid("expected a number; for a time, write CAST(… AS TIMESTAMP)");
 /// Longest base64 of a decimal with 38 digits.
 const DECIMAL_CHARS_MAX: usize = 24;
 
@@ -262,7 +263,11 @@ pub(crate) fn parse_day_number(text: &str) -> Option<i32> {
 /// The failure for a text that is not of this type.
 #[cold]
 fn misfit(text: &str, ty: &Type) -> Failure {
-    if ty.is_number() && looks_like_decimal(text) { UNREAD_DECIMAL } else { expected(ty) }
+    match ty.is_number() {
+        true if looks_like_decimal(text) => UNREAD_DECIMAL,
+        true if text.contains([':', '-']) && levada_model::parse_date(text).is_ok() => TIME_AS_NUMBER,
+        _ => expected(ty),
+    }
 }
 
 /// Whether a text or an object that is no number is probably a decimal of Kafka Connect. Words are base64 too, but their

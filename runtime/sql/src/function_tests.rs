@@ -120,7 +120,7 @@ fn a_wrong_call_says_what_to_write() {
     check(
         r"
         SUBSTRNG('a', 1) =>> error: no function SUBSTRNG: did you mean SUBSTRING?
-        to_char(0, 'HH') =>> error: no function to_char: write FORMAT_TIMESTAMP(time, pattern)
+        strftime(0, 'HH') =>> error: no function strftime: write FORMAT_TIMESTAMP(time, pattern)
         xyzzy(1) =>> error: no function xyzzy: SHOW FUNCTIONS lists all
         len('a', 'b') =>> error: wrong number of arguments for LEN: expected LEN(text) -> INT
         LEN(ABS(1)) =>> error: ABS(1) is INT, but STRING is expected: write CAST…
@@ -288,6 +288,29 @@ fn time_patterns_are_those_of_java() {
     );
 }
 
+/// The results of `TO_CHAR` were compared with PostgreSQL's.
+#[test]
+fn the_functions_of_flink_and_postgresql_have_their_patterns() {
+    let sunday = "TIMESTAMP '2027-01-03 00:05:09.012'";
+    let last_day = "TIMESTAMP '2024-12-31 13:00'";
+    check(&format!(
+        r#"TO_CHAR({sunday}, 'YYYY YYY YY Y Y,YYY IYYY IYY IY I CC Q J AD b.c.') =>> "2027 027 27 7 2,027 2026 026 26 6 21 1 2461409 AD a.d."
+        TO_CHAR({sunday}, 'MM MON Mon mon MONTH|Month|FMMonth|TMMonth|RM|rm') =>> "01 JAN Jan jan JANUARY  |January  |January|January|I   |i   "
+        TO_CHAR({sunday}, 'DD DDD D ID IDDD W WW IW DAY|Day|FMday|DY Dy dy') =>> "03 003 1 7 371 1 01 53 SUNDAY   |Sunday   |sunday|SUN Sun sun"
+        TO_CHAR({last_day}, 'DD DDD D ID IDDD W WW IW IYYY') =>> "31 366 3 2 002 5 53 01 2025"
+        TO_CHAR({sunday}, 'HH HH12 HH24 FMHH12 MI SS SSSS MS US FF1 FF2 FF5 FMMS') =>> "12 12 00 12 05 09 309 012 012000 0 01 01200 012"
+        TO_CHAR({last_day}, 'HH HH24 FMHH12 SSSS AM p.m. TZ tz OF TZH:TZM') =>> "01 13 1 46800 PM p.m. UTC utc +00 +00:00"
+        TO_CHAR({last_day}, 'DDth FMDDTH MMth "YYYY \"x\"" \" \ Mm yyyyé') =>> "31st 31ST 12th YYYY \"x\" \" \\ Mm 2024é"
+        TO_CHAR({sunday}, 'YYYY-MM-DDTHH24 Yyyy Dd') =>> "2027-01-03RDH24 7027 11"
+        TO_CHAR(TIME '13:05', 'HH24:MI') || TO_CHAR(DATE '2026-01-31', 'YYYY-MM-01') || TO_CHAR(j->ms, 'DD') =>> "13:052026-01-0131"
+        TO_CHAR(1234.5, '9G999D99') =>> error: TO_CHAR has no patterns for numbers…
+        DATE_FORMAT(j->to, 'yyyy-MM-dd HH:mm') || DATE_FORMAT(j->ms, ' HH% ') =>> "2024-02-02 12:30 10% "
+        DATE_FORMAT(0, '%Y-%m-%d') =>> error: DATE_FORMAT has Flink's patterns…
+        ARRAY[SPLIT_INDEX('a//b', '/', 1), SPLIT_INDEX('a', '/', 1), SPLIT_INDEX('a', '/', -1), SPLIT_INDEX('', '/', 0)] =>> ["",null,null,null]
+        PROCTIME() =>> 1700000000000"#
+    ));
+}
+
 #[test]
 fn time_zones_have_their_summer_time() {
     if jiff::tz::db().is_definitively_empty() {
@@ -435,7 +458,7 @@ fn a_difference_of_times_is_a_number_that_compares_with_intervals() {
         EXTRACT(EPOCH FROM j->to - j->from) =>> 181800.0
         ARRAY[EXTRACT(DAY FROM j->to - j->from), EXTRACT(HOUR FROM j->from - j->to)] =>> [2,-2]
         EXTRACT(WEEK FROM j->to - j->from) =>> error: j->to - j->from is STRUCT<months BIGINT, milliseconds BIGINT>, but an interval has no WEEK…
-        j->to - j->from =>> null: expected a number
+        j->to - j->from =>> null: expected a number; for a time, write CAST(… AS TIMESTAMP)
         "#,
     );
 }

@@ -72,6 +72,7 @@ const ALIASES: &[(&str, &str)] = &[
     ("JSON_VALUE", "EXTRACTJSONFIELD"),
     ("NVL", "IFNULL"),
     ("POW", "POWER"),
+    ("PROCTIME", "NOW"),
     ("REGEXP_MATCHES", "REGEXP_LIKE"),
     ("STRING_SPLIT", "SPLIT"),
     ("TODAY", "CURRENT_DATE"),
@@ -90,17 +91,26 @@ const ALIASES: &[(&str, &str)] = &[
     ("GROUP_CONCAT", "STRING_AGG"),
 ];
 /// Functions of other products, and what to write instead.
-const ALTERNATIVES: [(&[&str], &str); 9] = [
-    (&["ANY", "SOME"], "value IN (…), or ARRAY_CONTAINS(array, value)"),
+const ALTERNATIVES: [(&[&str], &str); 8] = [
+    (&["ANY", "SOME", "ALL"], "value = ANY (SELECT …), value IN (…), or ARRAY_CONTAINS(array, value)"),
     (&["MODE"], "GROUP BY value ORDER BY COUNT(*) DESC LIMIT 1"),
-    (&["PROCTIME"], "NOW(), or ROWTIME for the time of the record"),
     (
-        &["TUMBLE", "HOP", "TUMBLE_START", "TUMBLE_END"],
-        "WINDOW TUMBLING (SIZE 1 MINUTE) or HOPPING after the source, and WINDOWSTART",
+        &[
+            "TUMBLE",
+            "HOP",
+            "SESSION",
+            "TUMBLE_START",
+            "TUMBLE_END",
+            "HOP_START",
+            "HOP_END",
+            "SESSION_START",
+            "SESSION_END",
+        ],
+        "FROM TUMBLE(source, time, INTERVAL '1' MINUTE), and GROUP BY window_start, window_end",
     ),
     (&["TO_DATE"], "PARSE_DATE(text, pattern)"),
     (&["STRPTIME"], "PARSE_TIMESTAMP(text, pattern), with a pattern such as 'yyyy-MM-dd HH:mm'"),
-    (&["DATE_FORMAT", "STRFTIME", "TO_CHAR"], "FORMAT_TIMESTAMP(time, pattern)"),
+    (&["STRFTIME"], "FORMAT_TIMESTAMP(time, pattern)"),
     (&["PARSE_JSON"], "CAST(text AS MAP<STRING, JSON>), or text->field"),
     (&["UNNEST"], "EXPLODE(array) in the columns of SELECT"),
 ];
@@ -113,6 +123,8 @@ const FIRST_RELEASE: &str = "\
     NULLIF PARSE_DATE PARSE_TIMESTAMP POWER REDUCE REGEXP_EXTRACT REGEXP_EXTRACT_ALL REGEXP_REPLACE REPLACE ROUND \
     RPAD SIGN SLICE SPLIT SQRT STDDEV_SAMP SUBSTRING SUM TIMESTAMPADD TIMESTAMPSUB TOPK TOPKDISTINCT TO_BYTES \
     TO_JSON_STRING TRANSFORM TRIM TRUNC UCASE UNIX_TIMESTAMP UPPER";
+/// The names that nodes below feature level 15 do not know.
+const NEWEST: [&str; 4] = ["DATE_FORMAT", "PROCTIME", "SPLIT_INDEX", "TO_CHAR"];
 /// The functions that read the clock if they have no argument.
 const CLOCKS: [&str; 4] = ["NOW", "CURRENT_DATE", "UNIX_TIMESTAMP", "UNIX_DATE"];
 /// The end of a range of arguments that has no limit of its own.
@@ -257,6 +269,9 @@ pub(crate) fn bind_scalar(call: &mut Call<'_>) -> Result<Function, SqlError> {
     function.check_count(call.len()).map_err(|detail| call.error(None, detail))?;
     if !is_of_first_release(call.name()) {
         newer::note();
+    }
+    if NEWEST.iter().any(|name| name.eq_ignore_ascii_case(call.name())) {
+        newer::note_newest();
     }
     let detail = match function.code {
         Code::Scalar(bind) => return bind(call),

@@ -230,10 +230,19 @@ fn quotient_scale(dividend_scale: u8, (divisor_whole, divisor_scale): (u8, u8)) 
 }
 
 fn concatenate(mut left: Operand, mut right: Operand) -> Typed {
+    // The planner writes ARRAY_CONCAT if a type shows an array. Of JSON, only the records show that.
+    let may_be_lists = [&left, &right].iter().all(|operand| matches!(operand.ty(), Type::Json | Type::Array(_)));
+    let label = format!("{} || {}", left.bound.label(), right.bound.label());
     left.cast(&Type::String)?;
     right.cast(&Type::String)?;
-    let function = Function::new(Type::String, |arguments| {
+    let function = Function::new(Type::String, move |arguments| {
         let (left, right) = (arguments.text(0)?, arguments.text(1)?);
+        if may_be_lists && [&left, &right].iter().all(|text| text.starts_with(['[', '{']) && text.ends_with([']', '}']))
+        {
+            let reason =
+                "that are joined as texts: write ARRAY_CONCAT for arrays, or CAST(… AS STRING) for their texts";
+            arguments.faults().doubt(&format!("arrays or objects in {label}"), reason, &Value::String(left.clone()));
+        }
         if left.len() + right.len() > SQL_VALUE_BYTES_MAX {
             Err(Failure::TooLarge)
         } else {

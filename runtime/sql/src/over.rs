@@ -14,6 +14,7 @@ use bytes::Bytes;
 use levada_api::{ProcessorOver, ProcessorRank};
 use levada_extension::{Aggregator, CallBatch, Groups, ModuleCallError, OrderedCall, OrderedRows};
 use levada_model::Timestamp;
+use rust_decimal::Decimal;
 
 use self::calls::{Function, OverColumn};
 pub(crate) use self::calls::{Ranking, over_type};
@@ -28,7 +29,7 @@ use crate::limits::SQL_TOP_ROWS_MAX;
 use crate::rows::RowDecoder;
 use crate::syntax::{self, Expr, ExprKind, FrameUnit, List, OverCall, SelectItem, SortOrder};
 use crate::types::Type;
-use crate::value::Value;
+use crate::value::{Value, decimal_to_double};
 
 /// Calls with the same partition and order, which have been checked.
 pub struct OverPlan {
@@ -205,6 +206,23 @@ impl OverPlan {
             Err(failure) => faults.fail(bound.label(), failure, &value),
         }
         if order.has_nulls_first { f64::NEG_INFINITY } else { f64::INFINITY }
+    }
+
+    /// The difference of the [positions](Self::position) of two rows. None unless both are exact numbers.
+    fn exact_distance(&self, from: &[u8], to: &[u8]) -> Option<f64> {
+        let (bound, order) = self.order.first()?;
+        // The faults of a row were counted with its position.
+        let mut known = Faults::new(Timestamp(0));
+        let [from, to] = [from, to].map(|row| match bound.evaluate(&self.decode(row, &mut known), &mut known) {
+            Value::Timestamp(ms) => Some(Decimal::from(ms)),
+            value => match value.number().ok()? {
+                Value::Int(number) => Some(number.into()),
+                Value::Decimal(number) => Some(number),
+                _ => None,
+            },
+        });
+        let distance = frames::in_steps(decimal_to_double(to?.checked_sub(from?)?), bound.ty());
+        Some(if order.is_descending { -distance } else { distance })
     }
 
     /// The key of the row at a position in the top of a group. The first position is 1. The row has no part in it, because the JSON

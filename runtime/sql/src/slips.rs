@@ -4,10 +4,26 @@
 use levada_model::TimeDoubt;
 
 use crate::faults::excerpt;
-use crate::syntax::{Expr, ExprKind, Name, Operator, Statement};
+use crate::syntax::{Expr, ExprKind, Name, Operator, Statement, StatementKind};
+use crate::time_pattern::{PostgresPattern, TimePattern};
+use crate::types::Type;
 
 /// Most slips that are reported for one statement.
-const SLIPS_MAX: usize = 8;
+pub(crate) const SLIPS_MAX: usize = 8;
+/// The functions whose second argument is a pattern of Java.
+const WITH_TIME_PATTERN: [&str; 11] = [
+    "DATETOSTRING",
+    "DATE_FORMAT",
+    "FORMAT_DATE",
+    "FORMAT_TIME",
+    "FORMAT_TIMESTAMP",
+    "PARSE_DATE",
+    "PARSE_TIME",
+    "PARSE_TIMESTAMP",
+    "STRINGTODATE",
+    "STRINGTOTIMESTAMP",
+    "TIMESTAMPTOSTRING",
+];
 
 impl Statement {
     /// A warning with the remedy for each expression that is probably a slip.
@@ -21,7 +37,60 @@ impl Statement {
                 warnings.push(warning);
             }
         }
+        warnings.extend(self.slip_in_properties());
         warnings
+    }
+
+    pub(crate) fn slip_in_properties(&self) -> Option<String> {
+        let StatementKind::Create(create) = &self.kind else { return None };
+        let pattern = create.properties.iter().find(|property| property.name.is("TIMESTAMP_FORMAT"))?;
+        Some(format!("TIMESTAMP_FORMAT {}", TimePattern::new(&pattern.value).ok()?.slip()?))
+    }
+}
+
+/// The words that follow the text of a built-in call or of `LIKE`, for a slip in a constant. The planner asks, because it has the
+/// values of `?`.
+pub(crate) fn slip_in_constant(expr: &Expr) -> Option<&'static str> {
+    let (name, arguments) = match &expr.kind {
+        ExprKind::Call { name, arguments, .. } => (name, arguments),
+        ExprKind::Like { pattern, escape: None, .. } => {
+            let ExprKind::String(pattern) = &pattern.kind else { return None };
+            return [r"\_", r"\%", r"\\"].iter().any(|escaped| pattern.contains(escaped)).then_some(
+                r"reads \ as a plain character: add ESCAPE '\' to let it quote the next one, or ESCAPE '!' if it is plain",
+            );
+        }
+        _ => return None,
+    };
+    match (&arguments.get(1)?.kind, arguments.len()) {
+        (ExprKind::String(pattern), _) if WITH_TIME_PATTERN.iter().any(|it| name.is(it)) => {
+            TimePattern::new(pattern).ok()?.slip()
+        }
+        (ExprKind::String(pattern), _) if name.is("TO_CHAR") => PostgresPattern::new(pattern).ok()?.slip(),
+        (ExprKind::String(old), _) if name.is("REPLACE") && old.is_empty() => {
+            Some("finds the empty text between all characters: give a text to replace")
+        }
+        (ExprKind::Number(start), 3) if name.is("SUBSTRING") && start == "0" => {
+            Some("begins at the first character, and not before it as in PostgreSQL: write 1, or use SUBSTR")
+        }
+        (ExprKind::Number(digits), _) if ["ROUND", "TRUNC", "TRUNCATE"].iter().any(|it| name.is(it)) => {
+            (scale_of_cast(&arguments[0])? < digits.parse().ok()?).then_some(
+                "asks for more digits than its cast keeps, and NUMERIC alone keeps 3: leave the cast out, or write \
+                 more digits, as in DECIMAL(28, 10)",
+            )
+        }
+        _ => None,
+    }
+}
+
+/// The digits after the point that a cast to `DECIMAL` keeps, if the value is such a cast or a function of one.
+fn scale_of_cast(value: &Expr) -> Option<u8> {
+    match &value.kind {
+        ExprKind::Cast { to: Type::Decimal { scale, .. }, .. } => Some(*scale),
+        ExprKind::Negate(value) => scale_of_cast(value),
+        ExprKind::Call { name, arguments, .. } if ["ABS", "MAX", "MIN", "SUM"].iter().any(|it| name.is(it)) => {
+            scale_of_cast(arguments.first()?)
+        }
+        _ => None,
     }
 }
 
@@ -48,8 +117,8 @@ fn slip(expr: &Expr) -> Option<&'static str> {
         ExprKind::Case { operand: Some(_), branches, .. } if branches.iter().any(|branch| is_null(&branch.0)) => {
             Some("never chooses WHEN NULL, because nothing equals NULL: write CASE WHEN … IS NULL")
         }
-        ExprKind::Call { name, arguments, .. } => slip_with_pattern(name, arguments),
-        _ => None,
+        ExprKind::Call { name, arguments, .. } => slip_with_pattern(name, arguments).or_else(|| slip_in_constant(expr)),
+        _ => slip_in_constant(expr),
     }
 }
 

@@ -2,6 +2,9 @@
 //!
 //! Unlike Java, a parser rejects a day that its month does not have. Years are from 1 to 9999.
 
+mod postgres;
+mod slips;
+
 use std::fmt::Write;
 use std::ops::RangeInclusive;
 
@@ -9,6 +12,8 @@ use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::{Offset, TimeZone};
 use levada_model::{Timestamp, is_blank};
 
+pub(crate) use self::postgres::PostgresPattern;
+use self::slips::{FieldKind, PatternSlip};
 use crate::calendar::moment;
 use crate::limits::SQL_TIME_PATTERN_BYTES_MAX;
 use crate::value::Failure;
@@ -59,9 +64,7 @@ enum Item {
 impl TimePattern {
     /// The error says what is wrong, and the remedy.
     pub(crate) fn new(pattern: &str) -> Result<Self, String> {
-        if pattern.len() > SQL_TIME_PATTERN_BYTES_MAX {
-            return Err(format!("the time pattern is too long: expected at most {SQL_TIME_PATTERN_BYTES_MAX} bytes"));
-        }
+        check_length(pattern)?;
         let (mut items, mut is_quoted, mut depth) = (Vec::new(), false, 0_usize);
         let mut chars = pattern.chars().peekable();
         while let Some(char) = chars.next() {
@@ -99,6 +102,28 @@ impl TimePattern {
     /// Whether it has a field of the date.
     pub(crate) fn has_date(&self) -> bool {
         self.0.iter().any(|item| matches!(item, Item::Field(letter, _) if "yuMLdDE".contains(*letter)))
+    }
+
+    /// Whether it has a field as `strftime` and MySQL write it, such as `%d`.
+    pub(crate) fn has_percent_field(&self) -> bool {
+        self.0.windows(2).any(|pair| matches!(pair, [Item::Literal('%'), Item::Field(_, 1)]))
+    }
+
+    /// The words that follow the call in a warning, if the pattern is probably not what was meant.
+    pub(crate) fn slip(&self) -> Option<&'static str> {
+        if self.has_percent_field() {
+            return Some(
+                "has a pattern with %, which is only a character here: write one such as 'yyyy-MM-dd HH:mm:ss'",
+            );
+        }
+        let kinds: Vec<_> = self.0.iter().filter_map(|item| item.kind()).collect();
+        Some(match slips::find(&kinds)? {
+            PatternSlip::MinuteInDate => "has mm, the minute, in a date: write MM for the month",
+            PatternSlip::MonthInTime => "has MM, the month, in a time of day: write mm for the minute",
+            PatternSlip::HourWithoutHalf => "has hh, an hour up to 12, without AM or PM: write HH, or add a",
+            PatternSlip::DayOfYearWithMonth => "has DD, the day of the year, beside a month: write dd",
+            PatternSlip::FractionWithoutSecond => "has SS, a fraction of a second, after the minute: write ss",
+        })
     }
 
     pub(crate) fn format(&self, ms: i64, zone: &TimeZone) -> Result<String, Failure> {
@@ -180,7 +205,32 @@ fn written_zone(name: &str) -> Result<TimeZone, Failure> {
     }
 }
 
+fn check_length(pattern: &str) -> Result<(), String> {
+    if pattern.len() > SQL_TIME_PATTERN_BYTES_MAX {
+        return Err(format!("the time pattern is too long: expected at most {SQL_TIME_PATTERN_BYTES_MAX} bytes"));
+    }
+    Ok(())
+}
+
 impl Item {
+    fn kind(self) -> Option<FieldKind> {
+        let Self::Field(letter, count) = self else { return None };
+        Some(match letter {
+            'y' | 'u' => FieldKind::Year,
+            'M' | 'L' if count >= 3 => FieldKind::MonthName,
+            'M' | 'L' => FieldKind::Month,
+            'd' => FieldKind::Day,
+            'D' => FieldKind::DayOfYear,
+            'H' | 'k' => FieldKind::Hour,
+            'h' | 'K' => FieldKind::HourOfHalf,
+            'a' => FieldKind::HalfOfDay,
+            'm' => FieldKind::Minute,
+            's' => FieldKind::Second,
+            'S' => FieldKind::Fraction,
+            _ => FieldKind::Other,
+        })
+    }
+
     fn is_space(self) -> bool {
         matches!(self, Self::Literal(char) if is_blank(char))
     }

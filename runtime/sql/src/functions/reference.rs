@@ -70,6 +70,25 @@ A text may lack a part in brackets, as in `HH:mm[:ss]`. Missing fields are those
 | `X`, `XX`, `XXX`, `x`, `Z` | the offset: `+01`, `+0100`, `+01:00`. Only `X` writes `Z` for UTC |
 | `VV`, `z` | the zone: `Europe/Lisbon`, `WEST`. A zone without a short name is written as its offset, such as `-03` |
 
+A statement warns of a pattern that is probably a slip: `mm` in a date, `MM` in a time of day, `hh` without `a`, `DD` beside a month, `SS`
+after the minute, or a field with `%`.
+
+Only `TO_CHAR` has the patterns of PostgreSQL, and only those for times. Text stands in double quotes, as in `'YYYY-MM-DD\"T\"HH24'`.
+
+| letters of `TO_CHAR` | field |
+|---|---|
+| `YYYY`, `YY`, `IYYY`, `CC` | the year, that of the ISO week, and the century |
+| `MM`, `Mon`, `Month`, `RM`, `Q` | the month: `03`, `Mar`, `March`, `III`; the quarter |
+| `DD`, `DDD`, `J` | the day of the month, of the year, and the Julian day |
+| `D`, `ID`, `Dy`, `Day` | the day of the week: from Sunday as 1, from Monday as 1, `Tue`, `Tuesday` |
+| `W`, `WW`, `IW` | the week of the month, of the year, and of ISO 8601 |
+| `HH24`, `HH12`, `HH`, `AM` | the hour: 0 to 23, and twice 1 to 12; `AM` or `PM` |
+| `MI`, `SS`, `SSSS`, `MS`, `US`, `FF1` to `FF6` | the minute, the second, the second of the day, and fractions |
+| `TZ`, `OF` | `UTC` and `+00` |
+
+A name has the case of its letters: `MON` gives `MAR`. `Month` and `Day` are padded to 9 characters. `FM` before a field removes its padding,
+and `th` after a number gives `5th`.
+
 A `zone` is a name in the time zone database of the broker's system, or an offset such as `+02:00`. The default is UTC.
 
 In a text, `VV` and `z` read the same zones, and also `WEST`, `CEST`, `EEST`, `JST`, `EDT`, `CDT`, `MDT`, `PDT` and `PST`. Other short

@@ -8,7 +8,7 @@ use crate::calendar::{DAY_MS, Interval, civil};
 use crate::call::{Call, Function};
 use crate::error::SqlError;
 use crate::intervals::shifted;
-use crate::time_pattern::{TimePattern, time_zone};
+use crate::time_pattern::{PostgresPattern, TimePattern, time_zone};
 use crate::types::Type;
 use crate::value::Value;
 
@@ -95,6 +95,24 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         result: r#""1 Jan 1970 02:00""#,
         arguments: 2..=3,
         code: Code::Scalar(format_timestamp),
+    },
+    FunctionInfo {
+        name: "DATE_FORMAT",
+        signatures: &["DATE_FORMAT(time, pattern) -> STRING"],
+        summary: "As FORMAT_TIMESTAMP in UTC, under Flink's name. The time can also be a STRING.",
+        example: "DATE_FORMAT('2024-03-05 13:05', 'dd.MM.yyyy HH:mm')",
+        result: r#""05.03.2024 13:05""#,
+        arguments: 2..=2,
+        code: Code::Scalar(date_format),
+    },
+    FunctionInfo {
+        name: "TO_CHAR",
+        signatures: &["TO_CHAR(time, pattern) -> STRING"],
+        summary: "The time as text in UTC, with a pattern of PostgreSQL.",
+        example: "TO_CHAR(TIMESTAMP '2024-03-05 13:05', 'FMDDth Mon YYYY, HH24:MI')",
+        result: r#""5th Mar 2024, 13:05""#,
+        arguments: 2..=2,
+        code: Code::Scalar(to_char),
     },
     FunctionInfo {
         name: "PARSE_TIMESTAMP",
@@ -198,6 +216,34 @@ fn format_timestamp(call: &mut Call<'_>) -> Result<Function, SqlError> {
     Ok(Function::new(Type::String, move |args| {
         let (ms, pattern, zone) = (args.int(0)?, pattern.get(args)?, zone.get(args)?);
         Ok(Value::String(pattern.format(ms, &zone)?.into()))
+    }))
+}
+
+fn date_format(call: &mut Call<'_>) -> Result<Function, SqlError> {
+    if *call.ty(0) == Type::String {
+        call.operands[0].cast(&Type::Timestamp)?;
+    }
+    call.operands[0].expect_timestamp()?;
+    let pattern = Prepared::new(call, 1, INVALID_PATTERN, |text| match TimePattern::new(text) {
+        Ok(pattern) if !pattern.has_percent_field() => Ok(pattern),
+        Err(detail) if !text.contains('%') => Err(detail),
+        _ => Err("DATE_FORMAT has Flink's patterns, and not MySQL's: write one such as 'yyyy-MM-dd HH:mm'".to_owned()),
+    })?;
+    Ok(Function::new(Type::String, move |args| {
+        let ms = args.int(0)?;
+        Ok(Value::String(pattern.get(args)?.format(ms, &TimeZone::UTC)?.into()))
+    }))
+}
+
+fn to_char(call: &mut Call<'_>) -> Result<Function, SqlError> {
+    let pattern = Prepared::new(call, 1, INVALID_PATTERN, PostgresPattern::new)?;
+    if call.operands[0].is_interval() {
+        return Err(call.error(Some(0), "TO_CHAR has no patterns for intervals: take their parts with EXTRACT"));
+    }
+    call.operands[0].expect_time()?;
+    Ok(Function::new(Type::String, move |args| {
+        let ms = args.int(0)?;
+        Ok(Value::String(pattern.get(args)?.format(ms)?.into()))
     }))
 }
 

@@ -76,6 +76,15 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         code: Code::Scalar(split_part),
     },
     FunctionInfo {
+        name: "SPLIT_INDEX",
+        signatures: &["SPLIT_INDEX(STRING, delimiter, n) -> STRING"],
+        summary: "The part after n delimiters, as in Flink. NULL if there is none.",
+        example: "SPLIT_INDEX('a/b/c', '/', 2)",
+        result: r#""c""#,
+        arguments: 3..=3,
+        code: Code::Scalar(split_index),
+    },
+    FunctionInfo {
         name: "SPLIT_TO_MAP",
         signatures: &["SPLIT_TO_MAP(STRING, between_entries, after_key) -> MAP<STRING, STRING>"],
         summary: "The keys and values in a text. Of equal keys, the last one counts. NULL if the delimiters are equal, or one is empty.",
@@ -174,6 +183,23 @@ fn split_part(call: &mut Call<'_>) -> Result<Function, SqlError> {
         let index = if position < 0 { parts.clone().count() as i64 + position } else { position - 1 };
         let found = usize::try_from(index).ok().and_then(|index| parts.nth(index));
         Ok(Value::String(found.unwrap_or_default().to_owned().into()))
+    }))
+}
+
+fn split_index(call: &mut Call<'_>) -> Result<Function, SqlError> {
+    expect_types(call, 0, &[Type::String, Type::String, Type::BigInt])?;
+    Ok(Function::new(Type::String, |args| {
+        let text = args.text(0)?;
+        let delimiter = args.text(1)?;
+        let index = usize::try_from(args.int(2)?).map_err(|_| Failure::Null)?;
+        spend_search(args, text.len())?;
+        // As in Flink, an empty text has no parts, and an empty delimiter stands for white space.
+        let part = match (&*text, &*delimiter) {
+            ("", _) => None,
+            (_, "") => text.split(char::is_whitespace).nth(index),
+            (_, delimiter) => text.split(delimiter).nth(index),
+        };
+        part.map(|part| Value::String(part.to_owned().into())).ok_or(Failure::Null)
     }))
 }
 

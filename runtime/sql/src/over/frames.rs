@@ -1,6 +1,7 @@
 //! The values of the calls, row by row. The bounds of a frame only move forward, so each row enters an aggregate once, and leaves it once.
 
 use std::borrow::Cow;
+use std::cmp::Ordering;
 
 use levada_extension::{Entries, ModuleCallError};
 use levada_model::Offset;
@@ -12,6 +13,11 @@ use crate::faults::Faults;
 use crate::syntax::{Frame, FrameUnit};
 use crate::types::Type;
 use crate::value::Value;
+
+/// From this size on, the double of a position can have lost digits that decide a frame.
+const ROUNDED_POSITION_MIN: f64 = (1_u64 << 50) as f64;
+/// Two doubles that differ by less than this part of their size can be in the wrong order.
+const ROUNDING_MAX: f64 = 4.0 * f64::EPSILON;
 
 /// The sorted rows of a partition, as far as they are known.
 pub(crate) trait Partition {
@@ -52,7 +58,8 @@ pub(super) struct FrameCursor {
 
 /// The row whose values are computed.
 #[derive(Clone, Copy)]
-struct Current {
+struct Current<'a> {
+    plan: &'a OverPlan,
     index: u64,
     peers: u64,
     position: f64,
@@ -85,7 +92,7 @@ impl Cursors {
         levada_model::give_way();
         faults.begin(offset);
         let PlacedRow { row, peers, position } = partition.row(self.next)?;
-        let (current, mut out) = (Current { index: self.next, peers, position, offset }, open_row(&row));
+        let (current, mut out) = (Current { plan, index: self.next, peers, position, offset }, open_row(&row));
         if peers != self.peers.0 {
             self.peers = (peers, self.next);
         }
@@ -117,7 +124,7 @@ impl FrameCursor {
         &mut self,
         (call, column): (usize, &OverColumn),
         frame: Frame,
-        current: Current,
+        current: Current<'_>,
         partition: &mut dyn Partition,
         faults: &mut Faults,
     ) -> Result<(), ModuleCallError> {
@@ -150,7 +157,7 @@ impl FrameCursor {
     }
 }
 
-impl Current {
+impl Current<'_> {
     /// Where a row stands in relation to the bound of a frame that has this distance.
     fn compare(
         self,
@@ -158,14 +165,29 @@ impl Current {
         frame: Frame,
         distance: f64,
         partition: &dyn Partition,
-    ) -> Result<std::cmp::Ordering, ModuleCallError> {
+    ) -> Result<Ordering, ModuleCallError> {
         let (other, own) = match frame.unit {
             _ if distance.is_infinite() => (0.0, 0.0),
             FrameUnit::Rows => (index as f64, self.index as f64),
-            FrameUnit::Range | FrameUnit::Time if distance != 0.0 => (partition.row(index)?.position, self.position),
+            FrameUnit::Range | FrameUnit::Time if distance != 0.0 => self.positions(index, distance, partition)?,
             _ => (partition.row(index)?.peers as f64, self.peers as f64),
         };
-        Ok(other.partial_cmp(&(own + distance)).unwrap_or(std::cmp::Ordering::Equal))
+        Ok(other.partial_cmp(&(own + distance)).unwrap_or(Ordering::Equal))
+    }
+
+    /// The position of a row, and the own one. Where their rounding could decide, both count from the own row instead. So
+    /// nanoseconds since 1970 are exact, and the state keeps its doubles.
+    fn positions(self, index: u64, distance: f64, partition: &dyn Partition) -> Result<(f64, f64), ModuleCallError> {
+        let other = partition.row(index)?;
+        let size = other.position.abs().max(self.position.abs());
+        let is_rounded = size >= ROUNDED_POSITION_MIN || self.position.fract() != 0.0 || other.position.fract() != 0.0;
+        if is_rounded
+            && (other.position - self.position - distance).abs() <= size * ROUNDING_MAX
+            && let Some(exact) = self.plan.exact_distance(&partition.row(self.index)?.row, &other.row)
+        {
+            return Ok((exact, 0.0));
+        }
+        Ok((other.position, self.position))
     }
 }
 
@@ -180,7 +202,7 @@ pub(super) fn in_steps(number: f64, ty: &Type) -> f64 {
 fn value_of(
     plan: &OverPlan,
     function: &Function,
-    (current, first_peer): (Current, u64),
+    (current, first_peer): (Current<'_>, u64),
     cursor: &FrameCursor,
     partition: &dyn Partition,
     faults: &mut Faults,

@@ -13,11 +13,15 @@ use crate::types::Type;
 pub trait Catalog {
     /// The stream or table.
     fn declaration(&self, name: &str) -> Option<Declaration>;
+    /// The `CREATE VIEW` statement of the view.
+    fn view(&self, _name: &str) -> Option<String> {
+        None
+    }
     /// The topic.
     fn topic(&self, name: &str) -> Option<TopicFacts>;
-    /// The streams, tables and topics that the user may know of.
+    /// The streams, tables, views and topics that the user may know of.
     fn source_names(&self) -> Vec<String>;
-    /// The streams and tables among them whose names differ from this one at most by case.
+    /// The streams, tables and views among them whose names differ from this one at most by case.
     fn declared_like(&self, name: &str) -> Vec<String>;
     /// The function that a module computes.
     fn function(&self, name: &str) -> Option<FunctionDeclaration>;

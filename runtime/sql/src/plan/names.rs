@@ -321,6 +321,7 @@ impl<'a> Names<'a> {
         let span = subquery.query.span;
         if !self.subqueries.contains_key(&span.start) {
             let select = Select::new(subquery.query.clone(), self.planner, Some(&self.sources[..self.visible]))?;
+            select.check_own_aggregates()?;
             let heading = select.heading()?;
             let expected = if subquery.kind == SubqueryKind::In { subquery.operands.len() } else { 1 };
             if subquery.kind != SubqueryKind::Exists

@@ -73,10 +73,11 @@ pub(super) fn all(mut conditions: Vec<Expr>) -> Option<Expr> {
 }
 
 pub(super) fn equal(left: Expr, right: Expr) -> Expr {
-    Expr {
-        span: right.span,
-        kind: ExprKind::Binary { operator: Operator::Equal, left: left.into(), right: right.into() },
-    }
+    binary(Operator::Equal, left, right)
+}
+
+pub(super) fn binary(operator: Operator, left: Expr, right: Expr) -> Expr {
+    Expr { span: right.span, kind: ExprKind::Binary { operator, left: left.into(), right: right.into() } }
 }
 
 /// The value where the condition is true, and otherwise NULL.

@@ -105,6 +105,9 @@ impl Parser<'_> {
     }
 
     fn binary(&mut self, operator: Operator, left: Box<Expr>) -> Result<ExprKind, SqlError> {
+        if self.is_at_quantifier() {
+            return self.quantified(vec![*left], operator);
+        }
         let right = self.operators(operator.precedence().tighter())?.into();
         Ok(ExprKind::Binary { operator, left, right })
     }

@@ -12,11 +12,13 @@ use super::tree::{Expr, ExprKind, Operator};
 use crate::error::{Span, SqlError};
 use crate::limits::SQL_TEXT_BYTES_MAX;
 
+const SET_WORDS: [&str; 3] = ["UNION", "EXCEPT", "INTERSECT"];
+
 /// A query in an expression.
 #[derive(Clone, Debug)]
 pub struct Subquery {
     pub(crate) kind: SubqueryKind,
-    /// The values before `IN`. The planner adds the outer columns that the query uses.
+    /// The values before `IN` or `ANY`. The planner adds the outer columns that the query uses.
     pub(crate) operands: Vec<Expr>,
     pub(crate) query: Arc<Query>,
 }
@@ -28,6 +30,8 @@ pub(crate) enum SubqueryKind {
     Value,
     Exists,
     In,
+    /// Whether this comparison is true for one of its values. For `=`, the kind is [`In`](Self::In).
+    Any(Operator),
 }
 
 impl Parser<'_> {
@@ -47,7 +51,7 @@ impl Parser<'_> {
             open += i32::from(self.ahead(count).is("(")) - i32::from(self.ahead(count).is(")"));
             count += 1;
         }
-        ["UNION", "EXCEPT", "INTERSECT"].iter().any(|word| self.ahead(count).is(word))
+        SET_WORDS.iter().any(|word| self.ahead(count).is(word))
     }
 
     /// `(SELECT …)` or `EXISTS (SELECT …)`.
@@ -61,6 +65,36 @@ impl Parser<'_> {
         let start = operands[0].span;
         let kind = ExprKind::Query(Box::new(Subquery { kind: SubqueryKind::In, operands, query: self.inner_query()? }));
         self.negated_if(is_negated, kind, start)
+    }
+
+    /// Whether `ANY`, `SOME` or `ALL` comes next, with a query. The words are not reserved.
+    pub(super) fn is_at_quantifier(&self) -> bool {
+        let has_query = self.ahead(2).is("SELECT")
+            || (self.ahead(2).is("WITH") && self.is_name_ahead(3))
+            || (self.ahead(2).is("(") && SET_WORDS.iter().any(|word| self.ahead(self.closing_ahead(2) + 1).is(word)));
+        ["ANY (", "SOME (", "ALL ("].iter().any(|start| self.is_at(start)) && has_query
+    }
+
+    /// What follows a comparison, if that is a quantifier. All values pass a test if not any one passes the opposite test. That holds
+    /// for NULL too.
+    pub(super) fn quantified(&mut self, operands: Vec<Expr>, operator: Operator) -> Result<ExprKind, SqlError> {
+        let word = self.advance();
+        let is_all = word.is("ALL");
+        let Some(opposite) = opposite(operator) else {
+            let detail = format!("{} needs a comparison: write =, <>, <, <=, > or >= before it", word.text);
+            return Err(SqlError::syntax(word.span, detail));
+        };
+        let kind = match if is_all { opposite } else { operator } {
+            Operator::Equal => return self.in_query(operands, is_all),
+            _ if operands.len() > 1 => {
+                let detail = "a list in parentheses can have only = ANY and <> ALL: write the others with EXISTS";
+                return Err(SqlError::syntax(word.span, detail));
+            }
+            other => SubqueryKind::Any(other),
+        };
+        let start = operands[0].span;
+        let test = ExprKind::Query(Box::new(Subquery { kind, operands, query: self.inner_query()? }));
+        self.negated_if(is_all, test, start)
     }
 
     /// What follows the first comma of `(a, b)`. A comparison becomes one of each value. Alone, the list is a `STRUCT`.
@@ -78,6 +112,10 @@ impl Parser<'_> {
             let rows = self.list(Self::row_values)?;
             self.close(")").and(Ok(rows))?
         } else if self.take("=") || self.take("<>") || self.take("!=") {
+            if self.is_at_quantifier() {
+                let kind = self.quantified(values, if is_negated { Operator::NotEqual } else { Operator::Equal })?;
+                return self.node(kind, start);
+            }
             vec![self.row_values()?]
         } else {
             let names = (0..).map(|index| Name::exact(&format!("col_{index}")));
@@ -104,6 +142,19 @@ impl Parser<'_> {
     fn negated_if(&mut self, is_negated: bool, kind: ExprKind, start: Span) -> Result<ExprKind, SqlError> {
         Ok(if is_negated { ExprKind::Not(self.node(kind, start)?.into()) } else { kind })
     }
+}
+
+/// The comparison that is false where this one is true. None for the other operators.
+fn opposite(operator: Operator) -> Option<Operator> {
+    Some(match operator {
+        Operator::Equal => Operator::NotEqual,
+        Operator::NotEqual => Operator::Equal,
+        Operator::Less => Operator::GreaterOrEqual,
+        Operator::LessOrEqual => Operator::Greater,
+        Operator::Greater => Operator::LessOrEqual,
+        Operator::GreaterOrEqual => Operator::Less,
+        _ => return None,
+    })
 }
 
 /// For each row, the condition that it has these values.

@@ -187,7 +187,8 @@ impl NamedSource {
 pub fn topics_to_sample(statement: &Statement, catalog: &dyn Catalog) -> Vec<String> {
     let queries = statement.query().map(Query::all_queries).unwrap_or_default();
     let is_doubtful = |part: &&Expr| {
-        matches!(part.kind, ExprKind::Over(_) | ExprKind::Query(_)) || part.as_column().and_then(clock::value).is_some()
+        matches!(part.kind, ExprKind::Over(_) | ExprKind::Query(_))
+            || part.as_column().is_some_and(|name| name.is("ALL") || clock::value(name).is_some())
     };
     if queries.iter().all(|query| query.joins.is_empty()) && !statement.parts().iter().any(is_doubtful) {
         return Vec::new();

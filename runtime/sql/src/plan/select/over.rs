@@ -267,6 +267,13 @@ fn over_window(call: &mut Expr) -> Option<&mut OverWindow> {
 
 fn not_continuous(call: &OverCall, kind: Kind) -> String {
     let (name, is_rank) = (&call.name, Ranking::of(&call.name).is_some());
+    if !is_rank && call.window.order_by.is_empty() {
+        return format!(
+            "in a query that continues, {name} with OVER needs ORDER BY, because each record would change all rows: for a \
+             running total, add ORDER BY ROWTIME. For a share of the total, join the rows with a GROUP BY; without \
+             PARTITION BY, select 1 AS one in both, and JOIN ON one. Or run the query once"
+        );
+    }
     let remedy = match kind {
         _ if is_rank => "keep only the first rows, as in QUALIFY RANK() OVER (…) <= 10, or run the query once",
         Kind::Table => "use it over a stream or over windows with EMIT FINAL, or run the query once",

@@ -9,6 +9,7 @@ use super::Select;
 use super::build::first_error;
 use super::inner::Wanted;
 use super::over::{rank, row_number};
+use crate::coercion::comparison_type;
 use crate::error::{Span, SqlError};
 use crate::once::{JoinResult, OnceJoin, OnceSort};
 use crate::plan::catalog::Column;
@@ -50,6 +51,20 @@ impl Select<'_> {
         parts.find(|part| {
             matches!(part.kind, ExprKind::Query(_)) && !part.children().into_iter().any(trees::has_subquery)
         })
+    }
+
+    /// For a query in an expression. In SQL, an aggregate of only outer columns turns the outer query into an aggregation.
+    pub(in crate::plan) fn check_own_aggregates(&self) -> Result<(), SqlError> {
+        let calls = self.results().into_iter().flat_map(Expr::parts).filter(|part| self.names.is_aggregate_call(part));
+        for call in calls {
+            let columns = trees::columns(call);
+            if !columns.is_empty() && columns.iter().all(|name| outer_index(name).is_some()) {
+                let detail = "this aggregate has only columns of the outer query, so it belongs to that query: write it \
+                              there, or give it a column of its own query";
+                return Err(SqlError::invalid(call.span, detail));
+            }
+        }
+        Ok(())
     }
 
     /// Whether a result has a query outside its aggregates and its keys.
@@ -116,6 +131,11 @@ impl Select<'_> {
         self.names.define(&partners.rows.columns);
         let (result, added, value) = match subquery.kind {
             SubqueryKind::Value => self.value_of(&partners, span, prefix)?,
+            SubqueryKind::Any(operator) => {
+                partners.values[0] = self.compare_with_any(&tested[0], operator, &partners.values[0])?;
+                partners.is_aggregate = true;
+                self.value_of(&partners, span, prefix)?
+            }
             _ if !partners.values.iter().all(|value| uses_only(value, &columns[1])) => {
                 return Err(SqlError::invalid(
                     span,
@@ -133,6 +153,32 @@ impl Select<'_> {
             rows.then(Operation::OnceJoin(Box::new(OnceJoin { columns, keys, conditions, result })), added);
         joined.inputs.push(partners.rows);
         Ok((joined, value))
+    }
+
+    /// `tested operator ANY (SELECT value …)` with aggregates of the value. Only the smallest and the largest one can decide.
+    fn compare_with_any(&self, tested: &Expr, operator: Operator, value: &Expr) -> Result<Expr, SqlError> {
+        let span = tested.span;
+        let mut value = value.clone();
+        let own_type = self.names.type_of(&value)?;
+        // Times in text have another order than their texts.
+        if let Some(time) = comparison_type(&self.names.type_of(tested)?, &own_type).filter(Type::is_time) {
+            value = trees::convert(value, &own_type, &time);
+        }
+        let extremes: &[&str] = match operator {
+            Operator::Greater | Operator::GreaterOrEqual => &["MIN"],
+            Operator::Less | Operator::LessOrEqual => &["MAX"],
+            _ => &["MIN", "MAX"],
+        };
+        let tests = extremes
+            .iter()
+            .map(|it| trees::binary(operator, tested.clone(), Expr::call(it, vec![value.clone()], span)));
+        let rows = Expr::call("COUNT", Vec::new(), span);
+        let has_null = trees::binary(Operator::Less, Expr::call("COUNT", vec![value.clone()], span), rows.clone());
+        let unknown = Expr::call("NULLIF", vec![has_null, Expr { kind: ExprKind::Boolean(true), span }], span);
+        let any = Expr { kind: ExprKind::Or(tests.chain([unknown]).collect()), span };
+        let has_rows = trees::binary(Operator::Greater, rows, Expr { kind: ExprKind::Number("0".to_owned()), span });
+        let test = Expr { kind: ExprKind::And(vec![has_rows, any]), span };
+        self.names.check_result(&test, &Type::Boolean).and(Ok(test))
     }
 
     /// A query as a value is an aggregate over the partners: its own, or the first value.
@@ -256,13 +302,13 @@ impl Select<'_> {
     fn check_correlated(&self, kind: SubqueryKind) -> Result<(), SqlError> {
         self.check_clauses()?;
         let (query, is_value) = (&*self.query, kind == SubqueryKind::Value);
-        let has_limit =
-            self.limit.is_some_and(|limit| limit == 0 || kind == SubqueryKind::In || (is_value && limit > 1));
+        let is_list = matches!(kind, SubqueryKind::In | SubqueryKind::Any(_));
+        let has_limit = self.limit.is_some_and(|limit| limit == 0 || is_list || (is_value && limit > 1));
         let mut of_joins = self.joins.iter().flat_map(|join| &join.conditions).flat_map(trees::columns);
         let features = [
             (!query.group_by.values.is_empty() || query.window.is_some(), "GROUP BY or WINDOW"),
             (self.has_over() || !self.qualify.is_empty(), "OVER"),
-            (self.groups.is_some() && !is_value, "aggregate after IN or EXISTS"),
+            (self.groups.is_some() && !is_value, "aggregate after IN, ANY, ALL or EXISTS"),
             (query.is_distinct && is_value && self.limit.is_none(), "DISTINCT"),
             (has_limit || self.offset > 0, "LIMIT or OFFSET, except LIMIT 1 for a value or for EXISTS"),
             (of_joins.any(|name| outer_index(name).is_some()), "outer column in ON"),
@@ -289,9 +335,13 @@ impl Select<'_> {
         // Only as a whole condition, it need not tell FALSE from NULL.
         let only_filters = has_value(&self.conditions, expr);
         let detail = match subquery.kind {
-            SubqueryKind::Value => {
-                Some("a query as a value: join its table on a key, or keep the largest rows with RANK")
-            }
+            SubqueryKind::Value => Some(concat!(
+                "a query as a value: join its table on a key, or keep the largest rows with RANK. For a share of the ",
+                "total, select 1 AS one in the rows and in the total, GROUP BY one there, and JOIN ON one"
+            )),
+            SubqueryKind::Any(_) => Some(
+                "ANY and ALL, except = ANY and <> ALL: join the MIN or MAX on a key, or keep the largest rows with RANK",
+            ),
             SubqueryKind::Exists => {
                 Some("EXISTS: write value IN (SELECT …) or NOT IN, without columns of the outer query")
             }
