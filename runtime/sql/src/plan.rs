@@ -11,6 +11,7 @@ mod expectations;
 mod explain;
 mod grouping;
 mod joins;
+#[expect(unreachable_pub, reason = "`topics_to_sample` is exported only with the views written out")]
 mod names;
 mod outputs;
 mod planner;
@@ -23,22 +24,25 @@ mod schemas;
 mod select;
 mod shape;
 mod stages;
+mod temporal;
 mod trees;
 mod types;
 mod typing;
+mod views;
+mod windows;
 mod writes;
 
 pub use catalog::{
     Catalog, Column, Declaration, FunctionDeclaration, NamedSchema, NamedSchemas, SchemaFacts, TopicFacts,
 };
 pub use expectations::FieldPath;
-pub use names::topics_to_sample;
 pub use sample::Sample;
 pub use types::{
     CreatePlan, NewRecord, NewSchema, NewTopic, OpenFields, PersistentQuery, Plan, QueryPlan, QuerySource, Settings,
-    Stage, TopicRead, WrittenSchema, WrittenSchemas,
+    Stage, TopicRead, ViewPlan, WrittenSchema, WrittenSchemas,
 };
 
+use self::views::Expansion;
 use crate::error::SqlError;
 pub use crate::newer::{note_newest, with_newest_sql};
 pub use crate::syntax::{ControlAction, IfExists, ObjectKind, ShowKind};
@@ -46,6 +50,25 @@ use crate::syntax::{Statement, StatementKind};
 
 /// Plans one statement. It sees the effect of an earlier one only if the catalog has it.
 pub fn plan(statement: &Statement, catalog: &dyn Catalog, settings: &Settings<'_>) -> Result<Plan, SqlError> {
+    let mut expansion = Expansion::new(catalog);
+    let plan = expansion.statement(statement).and_then(|expanded| plan_expanded(&expanded, catalog, settings));
+    plan.map_err(|error| expansion.locate(error))
+}
+
+/// The topics without declared columns in which a statement could mean a field or something else by one name. The planner needs the
+/// fields of their last records in [`Settings::sampled_fields`].
+pub fn topics_to_sample(statement: &Statement, catalog: &dyn Catalog) -> Vec<String> {
+    let expanded = Expansion::new(catalog).statement(statement);
+    expanded.map(|expanded| names::topics_to_sample(&expanded, catalog)).unwrap_or_default()
+}
+
+fn plan_expanded(statement: &Statement, catalog: &dyn Catalog, settings: &Settings<'_>) -> Result<Plan, SqlError> {
+    if let StatementKind::InsertQuery { name, .. }
+    | StatementKind::InsertValues { name, .. }
+    | StatementKind::Delete { name, .. } = &statement.kind
+    {
+        views::reject_as_target(name, catalog)?;
+    }
     Ok(match &statement.kind {
         StatementKind::Select(query) => Plan::Query(queries::transient(query, catalog, settings)?.into()),
         StatementKind::Create(create) => Plan::Create(declarations::create(create, catalog, settings)?.into()),
@@ -54,6 +77,7 @@ pub fn plan(statement: &Statement, catalog: &dyn Catalog, settings: &Settings<'_
             span: create.name.span,
             if_exists: create.if_exists,
         },
+        StatementKind::CreateView(view) => views::create(view, catalog, settings)?,
         StatementKind::InsertQuery { name, properties, query } => {
             queries::insert(name, properties, query, catalog, settings)?
         }
@@ -69,6 +93,7 @@ pub fn plan(statement: &Statement, catalog: &dyn Catalog, settings: &Settings<'_
             let (declaration, is_declared) = catalog::source(name, catalog)?;
             Plan::Describe { declaration, is_declared }
         }
+        StatementKind::DescribeView(query) => Plan::DescribeView(queries::transient(query, catalog, settings)?.into()),
         StatementKind::Explain(inner) => Plan::Explain(explain(inner, catalog, settings)?),
         StatementKind::Control { action, name } => Plan::Control { action: *action, name: name.clone() },
         StatementKind::Set { start } => Plan::Set { start: start.clone() },
@@ -76,8 +101,9 @@ pub fn plan(statement: &Statement, catalog: &dyn Catalog, settings: &Settings<'_
 }
 
 fn explain(statement: &Statement, catalog: &dyn Catalog, settings: &Settings<'_>) -> Result<Vec<Stage>, SqlError> {
-    let stages = match plan(statement, catalog, settings)? {
+    let stages = match plan_expanded(statement, catalog, settings)? {
         Plan::Query(query) => Some(query.stages),
+        Plan::CreateView(view) => Some(view.query.stages),
         Plan::Create(create) => create.query.map(|query| query.stages),
         Plan::InsertQuery { query, .. } => Some(query.stages),
         _ => None,

@@ -6,6 +6,7 @@
 mod calls;
 mod columns;
 mod expressions;
+mod foreign;
 mod groups;
 mod lexer;
 mod name;
@@ -18,6 +19,7 @@ mod statements;
 mod subqueries;
 mod times;
 mod tree;
+mod windows;
 
 pub use calls::{AggregateClauses, OverCall};
 pub(crate) use calls::{Frame, FrameUnit, OverWindow, SortItem, SortOrder};
@@ -28,11 +30,12 @@ pub(crate) use printer::List;
 pub(crate) use queries::{Query, SetKind, SetOperation};
 pub(crate) use sources::{Join, JoinCondition, Source, SourceInput};
 pub use statements::{ControlAction, IfExists, ObjectKind, ShowKind, Statement};
-pub(crate) use statements::{Create, CreateFunction, Property, StatementKind};
+pub(crate) use statements::{Create, CreateFunction, CreateView, Property, StatementKind};
 pub use subqueries::Subquery;
 pub(crate) use subqueries::SubqueryKind;
 pub(crate) use tree::SelectItem;
 pub use tree::{ColumnDefinition, ColumnRole, Expr, ExprKind, Operator};
+pub(crate) use windows::SourceWindow;
 
 use self::lexer::{TokenKind, tokens};
 use self::parser::Parser;
@@ -42,7 +45,7 @@ use crate::types::Type;
 /// The place of a statement in a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StatementText {
-    /// Its text, without the comments around it and without `;`.
+    /// As [`Statement::span`].
     pub span: Span,
     /// How many `?` it has.
     pub parameters: usize,
@@ -51,6 +54,14 @@ pub struct StatementText {
 /// Parses statements with `;` between them. A text of only comments has none.
 pub fn parse_statements(text: &str) -> Result<Vec<Statement>, SqlError> {
     Parser::new(text)?.statements()
+}
+
+/// Parses the stored statement of a view. Its places begin at `start`.
+pub(crate) fn parse_view(text: &str, start: u32) -> Result<CreateView, SqlError> {
+    match Parser::starting_at(text, start)?.statements()?.pop().map(|statement| statement.kind) {
+        Some(StatementKind::CreateView(view)) => Ok(*view),
+        _ => Err(SqlError::syntax(Span { start, end: start }, "the stored text is no CREATE VIEW: replace the view")),
+    }
 }
 
 /// Parses one expression.
@@ -86,7 +97,7 @@ pub fn split_statements(text: &str) -> Vec<StatementText> {
     statements
         .filter_map(|tokens| {
             let parameters = tokens.iter().filter(|token| token.is("?")).count();
-            Some(StatementText { span: tokens.first()?.span.to(tokens.last()?.span), parameters })
+            Some(StatementText { span: tokens.first()?.span.to(tokens.last()?.with_hash()), parameters })
         })
         .collect()
 }

@@ -127,7 +127,7 @@ impl QueryService {
         Ok(SqlLines::complete(std::mem::take(&mut script.lines)))
     }
 
-    /// Plans with all that any node has declared before the call. The plan comes with the statement's slips.
+    /// Plans with all that any node has declared before the call. The plan comes with the warnings about the statement's text.
     async fn plan(&self, script: &Script, statement: &Arc<Statement>) -> Result<(Planned, Vec<String>), QueryCause> {
         self.engine.catch_up().await?;
         let fields = self.sampled_fields(&script.who, statement).await;
@@ -144,7 +144,8 @@ impl QueryService {
                 Some(start) => catalog::plan(&engine, &who, &statement, &Settings { start: Some(start), ..settings })?,
                 None => planned,
             };
-            Ok((planned, statement.slips()))
+            let warnings = [&statement.warnings, &statement.slips(), planned.plan.warnings()].concat();
+            Ok((planned, warnings))
         };
         self.processors.slices().run(plan).await
     }
@@ -154,9 +155,10 @@ impl QueryService {
     async fn sampled_fields(&self, who: &Principal, statement: &Arc<Statement>) -> Vec<(String, Vec<String>)> {
         let (engine, principal, statement) = (self.engine.clone(), who.clone(), statement.clone());
         let find = move || topics_to_sample(&statement, &Catalog::new(&engine, &principal, &engine.image()));
-        // The catalog may have to compile a schema.
-        let has_schemas = !self.engine.image().registry.schemas.is_empty();
-        let topics = if has_schemas { self.processors.slices().run(find).await } else { find() };
+        // That may have to compile a schema, or to parse views.
+        let image = self.engine.image();
+        let is_slow = !image.registry.schemas.is_empty() || catalog::has_views(&image);
+        let topics = if is_slow { self.processors.slices().run(find).await } else { find() };
         let mut fields = Vec::new();
         for topic in topics {
             let names = sample_if_readable(self, who, &topic).await.unwrap_or_default().names;

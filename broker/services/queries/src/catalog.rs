@@ -1,4 +1,4 @@
-//! The streams, tables, topics and functions as one principal sees them, for the planner and for lists.
+//! The streams, tables, views, topics and functions as one principal sees them, for the planner and for lists.
 //!
 //! What the principal may not describe is absent. A declaration is also visible through its topic or module, so that the permission
 //! to read a topic is enough to query the streams over it.
@@ -12,11 +12,25 @@ use levada_model::{
     DecodedSchemas, ModuleName, ModuleRef, Operation, Principal, ProcessorName, RecordPart, Resource, SchemaId,
     SchemaType, Subject, TopicConfig, TopicName,
 };
-use levada_sql::plan::{self, Declaration, FunctionDeclaration, NamedSchema, Plan, SchemaFacts, Settings, TopicFacts};
+use levada_sql::plan::{
+    self, Declaration, FunctionDeclaration, NamedSchema, ObjectKind, Plan, SchemaFacts, Settings, TopicFacts,
+};
 use levada_sql::syntax::{Statement, differs_only_by_case};
+use serde_json::{Value, json};
 
 use crate::error::QueryCause;
 use crate::shapes::type_of;
+
+/// The end of the JSON text of each view. So a statement tells views from streams and tables without parsing them.
+const VIEW_END: &str = r#","is_view":true}"#;
+
+/// A view, as the metadata store it among the streams and tables.
+pub(crate) struct View {
+    /// The sources and views that its query named when it was created, also through other views.
+    pub(crate) reads: Vec<String>,
+    /// Its `CREATE VIEW`.
+    pub(crate) statement: String,
+}
 
 /// A plan, and the metadata with which it was made.
 pub(crate) struct Planned {
@@ -61,6 +75,30 @@ pub(crate) fn stored_declaration(image: &Image, name: &TopicName) -> Option<Decl
     serde_json::from_str(image.declarations.get(name)?).ok()
 }
 
+/// What has this name, whoever may see it.
+pub(crate) fn stored_kind(image: &Image, name: &TopicName) -> Option<ObjectKind> {
+    if image.declarations.get(name)?.ends_with(VIEW_END) {
+        return Some(ObjectKind::View);
+    }
+    stored_declaration(image, name).map(|it| if it.is_table() { ObjectKind::Table } else { ObjectKind::Stream })
+}
+
+pub(crate) fn has_views(image: &Image) -> bool {
+    image.declarations.values().any(|text| text.ends_with(VIEW_END))
+}
+
+impl View {
+    pub(crate) fn to_json(&self) -> String {
+        format!(r#"{{"reads":{},"statement":{}{VIEW_END}"#, json!(self.reads), json!(self.statement))
+    }
+
+    fn from_json(text: &str) -> Option<Self> {
+        let view: Value = serde_json::from_str(text).ok()?;
+        let reads = view["reads"].as_array()?.iter().filter_map(Value::as_str).map(str::to_owned);
+        Some(Self { reads: reads.collect(), statement: view["statement"].as_str()?.to_owned() })
+    }
+}
+
 impl<'a> Catalog<'a> {
     pub(crate) fn new(engine: &'a EngineHandle, who: &'a Principal, image: &'a Image) -> Self {
         Self { engine, who, image, hidden: OnceCell::new() }
@@ -69,6 +107,18 @@ impl<'a> Catalog<'a> {
     /// The streams and tables, by name.
     pub(crate) fn declarations(&self) -> impl Iterator<Item = Declaration> {
         self.image.declarations.keys().filter_map(|name| self.visible_declaration(name))
+    }
+
+    /// The views, by name.
+    pub(crate) fn views(&self) -> impl Iterator<Item = (&TopicName, View)> {
+        self.image.declarations.keys().filter_map(|name| Some((name, self.visible_view(name)?)))
+    }
+
+    /// Whether it has a stream, a table or a view of this name.
+    pub(crate) fn is_declared(&self, name: &TopicName) -> bool {
+        // The second test saves reading the declaration.
+        self.image.declarations.contains_key(name)
+            && (self.sees(Resource::Topic(name)) || self.visible_declaration(name).is_some())
     }
 
     /// The functions that call modules, by name.
@@ -102,6 +152,11 @@ impl<'a> Catalog<'a> {
         (self.sees(Resource::Topic(name)) || self.sees(Resource::Topic(&topic))).then_some(declaration)
     }
 
+    fn visible_view(&self, name: &TopicName) -> Option<View> {
+        let text = self.image.declarations.get(name)?;
+        if text.ends_with(VIEW_END) && self.sees(Resource::Topic(name)) { View::from_json(text) } else { None }
+    }
+
     fn visible_function(&self, name: &ModuleName) -> Option<FunctionDeclaration> {
         let function: FunctionDeclaration = serde_json::from_str(self.image.functions.get(name)?).ok()?;
         let module = ModuleRef::new(&function.module).ok()?.name;
@@ -118,6 +173,10 @@ impl plan::Catalog for Catalog<'_> {
         self.visible_declaration(&TopicName::new(name).ok()?)
     }
 
+    fn view(&self, name: &str) -> Option<String> {
+        Some(self.visible_view(&TopicName::new(name).ok()?)?.statement)
+    }
+
     fn topic(&self, name: &str) -> Option<TopicFacts> {
         let name = TopicName::new(name).ok()?;
         if !self.sees(Resource::Topic(&name)) {
@@ -132,17 +191,14 @@ impl plan::Catalog for Catalog<'_> {
     }
 
     fn source_names(&self) -> Vec<String> {
-        // The first test saves reading the declaration.
-        let declared = self.image.declarations.keys();
-        let declared =
-            declared.filter(|name| self.sees(Resource::Topic(name)) || self.visible_declaration(name).is_some());
+        let declared = self.image.declarations.keys().filter(|name| self.is_declared(name));
         let undeclared = self.topics().filter(|name| !self.image.declarations.contains_key(name));
         declared.chain(undeclared).map(ToString::to_string).collect()
     }
 
     fn declared_like(&self, name: &str) -> Vec<String> {
         let similar = self.image.declarations.keys().filter(|other| differs_only_by_case(other.as_str(), name));
-        similar.filter(|other| self.visible_declaration(other).is_some()).map(ToString::to_string).collect()
+        similar.filter(|other| self.is_declared(other)).map(ToString::to_string).collect()
     }
 
     fn function(&self, name: &str) -> Option<FunctionDeclaration> {

@@ -10,6 +10,7 @@ mod lists;
 mod omissions;
 mod persistent;
 mod schemas;
+mod views;
 mod warnings;
 mod writes;
 
@@ -63,11 +64,14 @@ pub(crate) async fn run(
     let attempt = Attempt { service, who, image: planned.image, text, span };
     let mut warnings = attempt.warnings(&planned.plan).await;
     warnings.extend(attempt.result_warnings(&planned.plan).await);
+    warnings.extend(attempt.view_warning(&planned.plan));
     let answer = match planned.plan {
         Plan::Create(plan) => attempt.create(*plan).await,
         Plan::CreateFunction { declaration, span, if_exists } => {
             attempt.create_function(&declaration, span, if_exists).await
         }
+        Plan::CreateView(plan) => attempt.create_view(*plan).await,
+        Plan::Drop { kind: ObjectKind::View, name, span, exists, .. } => attempt.drop_view(&name, span, exists).await,
         Plan::Drop { kind: ObjectKind::Function, name, span, .. } => attempt.drop_function(&name, span).await,
         Plan::Drop { kind, name, span, exists, delete_topic } => {
             attempt.drop_declaration(kind, &name, span, exists, delete_topic).await
@@ -79,6 +83,7 @@ pub(crate) async fn run(
         Plan::Control { action, name } => attempt.control(action, &name).await.map(Some),
         Plan::Show(kind) => attempt.show(kind).await.map(Some),
         Plan::Describe { declaration, .. } => attempt.describe(&declaration).await.map(Some),
+        Plan::DescribeView(query) => Ok(Some(attempt.describe_view(&query).await)),
         Plan::Explain(stages) => Ok(Some(lists::explain(stages))),
         Plan::Query(_) | Plan::Set { .. } => unreachable!("the service runs these itself"),
     };
@@ -112,16 +117,26 @@ impl Attempt<'_> {
         }
         let detail = if counts.all + counts.new > SQL_DECLARATIONS_MAX {
             format!(
-                "there are at most {SQL_DECLARATIONS_MAX} streams and tables, and as many functions: DROP one first"
+                "there are at most {SQL_DECLARATIONS_MAX} streams and tables, with the views, and as many functions: DROP one first"
             )
         } else if let Err(used) = check_share(self.who, what, SQL_DECLARATIONS_MAX, counts) {
             format!("{used}: DROP one of its own first")
         } else if declaration.len() > SQL_DECLARATION_BYTES_MAX {
-            format!("a declaration has at most {SQL_DECLARATION_BYTES_MAX} bytes: use fewer columns, or shorter names")
+            format!("a declaration has at most {SQL_DECLARATION_BYTES_MAX} bytes: use fewer columns, or a shorter text")
         } else {
             return Ok(Arc::new(start + &declaration[1..]));
         };
         Err(SqlError::too_large(span, detail))
+    }
+
+    /// The same for a stream, a table or a view.
+    fn to_stored_source(
+        &self,
+        declaration: serde_json::Result<String>,
+        replaces: bool,
+        span: Span,
+    ) -> Result<Arc<String>, SqlError> {
+        self.to_stored(declaration, (self.image.declarations.values(), "streams and tables"), replaces, span)
     }
 
     /// Makes the change, and answers with `done`.

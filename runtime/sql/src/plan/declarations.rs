@@ -10,9 +10,9 @@ use super::catalog::{
 };
 use super::planner::{Mode, Planner, Tree, Wish};
 use super::properties::{self, OF_DECLARATIONS, OF_QUERIES, Properties, topic_name};
-use super::queries;
 use super::schemas::{self, Choice};
 use super::types::{CreatePlan, NewTopic, PersistentQuery, Settings, WrittenSchemas};
+use super::{queries, views};
 use crate::error::SqlError;
 use crate::formats::Layout;
 use crate::functions::is_of_first_release;
@@ -79,13 +79,20 @@ pub(super) fn dropped(
         }
         return Ok(found);
     }
+    match views::find(name, catalog)? {
+        Some((view, _)) if kind == ObjectKind::View => return Ok(Some(view)),
+        Some(_) => return Err(SqlError::invalid(name.span, format!("{name} is a VIEW: write DROP VIEW"))),
+        None => (),
+    }
     let found =
         if may_be_missing { catalog::find_source(name, catalog)? } else { Some(catalog::source(name, catalog)?) };
     match found {
-        Some((declared, true)) if declared.is_table() == (kind == ObjectKind::Table) => Ok(Some(declared.name)),
         Some((declared, true)) => {
-            let kind = if declared.is_table() { ObjectKind::Table } else { ObjectKind::Stream };
-            Err(SqlError::invalid(name.span, format!("{name} is a {kind}: write DROP {kind}")))
+            let own = if declared.is_table() { ObjectKind::Table } else { ObjectKind::Stream };
+            if own != kind {
+                return Err(SqlError::invalid(name.span, format!("{name} is a {own}: write DROP {own}")));
+            }
+            Ok(Some(declared.name))
         }
         Some(_) if !may_be_missing => {
             let detail = format!("{name} is a topic without a declaration: delete it with levada topic delete");

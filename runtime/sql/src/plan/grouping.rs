@@ -77,6 +77,12 @@ impl Grouping {
         Ok(Self { input, group_by: GroupBy::Json(JsonKey { json, of: None }), aggregate, columns })
     }
 
+    /// Lets the steps also compute a time, and returns the name of its column.
+    pub(super) fn add_time(&mut self, time: &Expr) -> Result<Option<String>, SqlError> {
+        let column = self.input.carry(&trees::cast(time.clone(), &Type::Timestamp))?;
+        Ok(column.as_column().map(|name| name.text.clone()))
+    }
+
     /// The aggregate over the rows that meet the conditions, without a window. `shape` is that of its results.
     pub(super) fn into_relation(
         self,
@@ -229,32 +235,29 @@ impl Lifter<'_> {
 
 /// The window of a document. `is_final` is `EMIT FINAL`, whose rows would otherwise wait for a day.
 pub(super) fn window(clause: &Window, is_final: bool) -> Result<ProcessorWindow, SqlError> {
-    let Window { span, kind, size_ms, advance_ms, .. } = *clause;
-    check_window(clause).map_err(|detail| SqlError::invalid(span, detail))?;
+    let Window { kind, size_ms, advance_ms, .. } = *clause;
+    check_window(clause)?;
+    let offset_ms = Some(clause.offset_ms).filter(|ms| *ms != 0);
     let grace_ms = clause.grace_ms.unwrap_or(if is_final { 0 } else { DEFAULT_OPEN_MS.saturating_sub(size_ms) });
     Ok(ProcessorWindow {
-        tumbling: (kind == WindowKind::Tumbling).then_some(TumblingWindow { size_ms, grace_ms, offset_ms: None }),
-        hopping: (kind == WindowKind::Hopping).then_some(HoppingWindow {
-            size_ms,
-            advance_ms,
-            grace_ms,
-            offset_ms: None,
-        }),
+        tumbling: (kind == WindowKind::Tumbling).then_some(TumblingWindow { size_ms, grace_ms, offset_ms }),
+        hopping: (kind == WindowKind::Hopping).then_some(HoppingWindow { size_ms, advance_ms, grace_ms, offset_ms }),
         sliding: (kind == WindowKind::Sliding).then_some(SlidingWindow { difference_ms: size_ms, grace_ms }),
         session: (kind == WindowKind::Session).then_some(SessionWindow { gap_ms: size_ms, grace_ms }),
     })
 }
 
-fn check_window(window: &Window) -> Result<(), String> {
-    if window.size_ms == 0 || window.advance_ms == 0 {
-        Err("a window needs a duration above 0: write at least 1 MILLISECOND".to_owned())
+pub(super) fn check_window(window: &Window) -> Result<(), SqlError> {
+    let detail = if window.size_ms == 0 || window.advance_ms == 0 {
+        "a window needs a duration above 0: write at least 1 MILLISECOND".to_owned()
     } else if window.advance_ms > window.size_ms {
-        Err("these windows would have gaps: ADVANCE BY at most their SIZE".to_owned())
+        "these windows would have gaps: ADVANCE BY at most their SIZE".to_owned()
     } else if window.size_ms.div_ceil(window.advance_ms) > WINDOWS_PER_RECORD_MAX as u64 {
-        Err(format!("a record would be in more than {WINDOWS_PER_RECORD_MAX} windows: ADVANCE BY more"))
+        format!("a record would be in more than {WINDOWS_PER_RECORD_MAX} windows: ADVANCE BY more")
     } else if window.retention_ms.is_some_and(|ms| ms < window.size_ms) {
-        Err("rows would be deleted before their window ends: make RETENTION at least as long as the window".to_owned())
+        "rows would be deleted before their window ends: make RETENTION at least as long as the window".to_owned()
     } else {
-        Ok(())
-    }
+        return Ok(());
+    };
+    Err(SqlError::invalid(window.span, detail))
 }

@@ -10,6 +10,7 @@ use super::relation::Relation;
 use super::select::Select;
 use super::shape::Kind;
 use super::stages::Stages;
+use super::temporal;
 use super::types::{OpenFields, QuerySource, Settings, Stage};
 use crate::error::{Span, SqlError};
 use crate::syntax::Query;
@@ -27,9 +28,10 @@ pub(super) enum Wish {
     Any,
     /// It can read nothing else.
     Stream,
-    /// It shows the rows as they come, and should not keep a stream in memory for that.
+    /// It shows the rows as they come, and should not keep a stream in memory for that. In a bounded query: it depends on the order
+    /// of the rows in time.
     Live,
-    /// It can read nothing else.
+    /// It can read nothing else. In a bounded query: a stream may look up its rows of any time.
     Table,
 }
 
@@ -40,8 +42,13 @@ pub(super) struct Planner<'a> {
     pub(super) mode: Mode,
     /// Whether the query ends with `EMIT FINAL`. That applies to all its windows that have no `EMIT` of their own.
     pub(super) emits_final: bool,
+    /// What the reader of the whole query needs.
+    pub(super) wish: Wish,
     /// Each stream, table and topic that is named, in the order of the text.
     pub(super) sources: RefCell<Vec<QuerySource>>,
+    /// The places of the joins that have `FOR SYSTEM_TIME AS OF`.
+    pub(super) temporal_joins: RefCell<Vec<Span>>,
+    warnings: RefCell<Vec<String>>,
 }
 
 /// The tree of a query, and its result.
@@ -64,11 +71,30 @@ pub(super) struct Tree {
     pub(super) format: RowFormat,
     /// After so many rows the query ends.
     pub(super) limit: Option<u64>,
+    pub(super) views: Vec<String>,
+    pub(super) warnings: Vec<String>,
 }
 
 impl<'a> Planner<'a> {
     pub(super) fn new(catalog: &'a dyn Catalog, settings: &'a Settings<'a>, mode: Mode) -> Self {
-        Self { catalog, settings, mode, emits_final: false, sources: RefCell::default() }
+        Self {
+            catalog,
+            settings,
+            mode,
+            emits_final: false,
+            wish: Wish::Any,
+            sources: RefCell::default(),
+            temporal_joins: RefCell::default(),
+            warnings: RefCell::default(),
+        }
+    }
+
+    /// Adds a warning to the plan, unless it has the same one.
+    pub(super) fn warn(&self, warning: String) {
+        let mut warnings = self.warnings.borrow_mut();
+        if !warnings.contains(&warning) {
+            warnings.push(warning);
+        }
     }
 
     /// `target` has the columns of the declared stream that gets the rows.
@@ -78,11 +104,13 @@ impl<'a> Planner<'a> {
 
     fn build(mut self, query: &Query, wish: Wish, target: Option<&[Column]>) -> Result<Tree, SqlError> {
         self.emits_final = query.emit.is_some_and(|emit| emit.0 == EmitWord::Final);
+        self.wish = wish;
         let mut select = Select::new(Arc::new(query.clone()), &self, None)?;
         select.add_partition_columns()?;
         target.map(|columns| select.fit_into(columns)).transpose()?;
         let (open_fields, limit) = (select.open_fields(), select.ending_limit());
         let (has_new_text_key, relation) = (select.makes_key(), select.build(wish)?);
+        temporal::check_joins(&relation, &self)?;
         let shape = &relation.shape;
         let is_table = shape.kind == Kind::Table || (shape.kind == Kind::Growing && wish != Wish::Stream);
         let key = shape.key_columns();
@@ -104,6 +132,8 @@ impl<'a> Planner<'a> {
             key_format: shape.key_format,
             has_new_key: !is_table && (has_new_text_key || !relation.keeps_keys()),
             sources: self.sources.take(),
+            views: query.views.clone(),
+            warnings: self.warnings.take(),
             mode: self.mode,
             span: query.span,
             relation,

@@ -24,7 +24,7 @@ pub(super) fn transient(query: &Query, catalog: &dyn Catalog, settings: &Setting
     apply(Properties::default(), settings.idle_ms.filter(|_| is_push), &mut stages)?;
     check(&stages, query.span)?;
     let allows_cursor = is_push && !tree.is_table && tree.reads_one_source();
-    let Tree { sources, columns, open_fields, is_table, limit, .. } = tree;
+    let Tree { sources, columns, open_fields, is_table, limit, views, warnings, .. } = tree;
     Ok(QueryPlan {
         stages,
         sources,
@@ -35,6 +35,8 @@ pub(super) fn transient(query: &Query, catalog: &dyn Catalog, settings: &Setting
         limit,
         allows_cursor,
         now: Timestamp(settings.now_ms),
+        views,
+        warnings,
     })
 }
 
@@ -113,7 +115,8 @@ pub(super) fn persistent(
     settings: &Settings<'_>,
     span: Span,
 ) -> Result<PersistentQuery, SqlError> {
-    let (mut stages, sources) = (tree.stages(name, [start(properties, settings); 2])?, tree.sources);
+    let mut stages = tree.stages(name, [start(properties, settings); 2])?;
+    let Tree { sources, views, warnings, .. } = tree;
     if let Some(source) = sources.iter().find(|source| source.topic == target.topic) {
         let detail = format!("the query would read its own rows from the topic {}: write another topic", target.topic);
         return Err(SqlError::invalid(source.span, detail));
@@ -137,7 +140,7 @@ pub(super) fn persistent(
         last.relations.insert_str(0, &schemas::describe(schemas));
     }
     apply(properties, settings.idle_ms, &mut stages)?;
-    check(&stages, span).and(Ok(PersistentQuery { stages, sources }))
+    check(&stages, span).and(Ok(PersistentQuery { stages, sources, views, warnings }))
 }
 
 /// Gives each property to the stages that can use it. It is an error if there are none.

@@ -18,9 +18,9 @@ use super::catalog::{Column, column_index};
 use super::joins::JoinClause;
 use super::names::{NamedSource, Names};
 use super::outputs::Outputs;
-use super::planner::{Mode, Planner};
+use super::planner::{Mode, Planner, Wish};
 use super::types::OpenFields;
-use super::{ratios, trees};
+use super::{ratios, temporal, trees};
 use crate::error::SqlError;
 use crate::syntax::{Expr, ExprKind, Name, Query, SelectItem, SortItem};
 use crate::types::Type;
@@ -36,7 +36,7 @@ pub(super) struct Select<'a> {
     /// Those that no relation applies yet.
     conditions: Vec<Expr>,
     outputs: Outputs,
-    /// None unless it aggregates.
+    /// None unless it aggregates. If its window names a time, that is the last value.
     groups: Option<Vec<Expr>>,
     /// The sets of `ROLLUP` and its like, as indexes of the groups.
     sets: Vec<Vec<usize>>,
@@ -50,6 +50,8 @@ pub(super) struct Select<'a> {
     maximums: Vec<(Expr, u64)>,
     /// Whether it is the outermost query.
     is_result: bool,
+    /// What its reader needs. The second pass knows that.
+    wish: Wish,
 }
 
 impl<'a> Select<'a> {
@@ -76,10 +78,18 @@ impl<'a> Select<'a> {
             offset: 0,
             maximums: Vec::new(),
             is_result: outer.is_none(),
+            wish: Wish::Any,
         };
+        if query.is_values && planner.mode != Mode::Bounded {
+            let detail =
+                "VALUES has no records to follow: INSERT its rows into a table and read that, or run the query once";
+            return Err(SqlError::invalid(query.span, detail));
+        }
+        temporal::reject_first(&query)?;
         query.sources().try_for_each(|source| select.add_source(source))?;
         for (clause, next) in query.joins.iter().zip(1..) {
             select.joins.push(JoinClause::new(clause, next, &mut select.names)?);
+            temporal::check_time(&query, clause, &mut select.names)?;
         }
         select.outputs = Outputs::of_items(&query.items, select.is_result, &mut select.names)?;
         select.resolve_clauses(&query).and(Ok(select))
@@ -170,7 +180,10 @@ impl<'a> Select<'a> {
     }
 
     fn resolve_clauses(&mut self, query: &Query) -> Result<(), SqlError> {
-        let (groups, places) = self.resolve_key(&query.group_by.values)?;
+        let is_all = self.groups_by_all();
+        let (mut groups, places) =
+            if is_all { (self.all_groups()?, Vec::new()) } else { self.resolve_key(&query.group_by.values)? };
+        groups.extend(query.window_time.as_ref().map(|time| self.names.resolve(time)).transpose()?);
         self.sets = query.group_by.sets.iter().map(|set| set.iter().map(|index| places[*index]).collect()).collect();
         let aliases = self.outputs.aliases();
         self.having = query.having.as_ref().map(|having| self.names.resolve_with(having, &aliases)).transpose()?;
@@ -186,7 +199,7 @@ impl<'a> Select<'a> {
         let mut results =
             self.outputs.values().into_iter().chain(&self.qualify).chain(self.order.iter().map(|it| &it.value));
         let has_calls = results.any(|value| self.names.find_aggregate(value).is_some());
-        if has_calls || self.having.is_some() || !groups.is_empty() || !self.sets.is_empty() {
+        if has_calls || is_all || self.having.is_some() || !groups.is_empty() || !self.sets.is_empty() {
             self.groups = Some(groups);
         } else {
             self.partition = self.resolve_key(&query.partition_by)?.0;
@@ -198,6 +211,29 @@ impl<'a> Select<'a> {
         self.limit = query.limit.as_ref().map(|limit| self.row_count("LIMIT", limit)).transpose()?;
         self.offset = query.offset.as_ref().map_or(Ok(0), |offset| self.row_count("OFFSET", offset))?;
         self.complete_joins()
+    }
+
+    /// Whether it has `GROUP BY ALL`. A column, a field or an alias of that name wins.
+    fn groups_by_all(&self) -> bool {
+        let sources = &self.names.sources;
+        let sampled = self.names.planner.settings.sampled_fields.iter().flat_map(|(_, fields)| fields);
+        let mut names = sampled.chain(self.outputs.named.iter().map(|output| &output.name));
+        self.query.group_by.has_only_all()
+            && !sources.iter().any(|source| source.has_column("ALL"))
+            && !names.any(|name| name.eq_ignore_ascii_case("ALL"))
+    }
+
+    /// The selected values that differ between rows, and have no aggregate.
+    fn all_groups(&self) -> Result<Vec<Expr>, SqlError> {
+        let mut key = Outputs::default();
+        for value in self.outputs.values() {
+            let is_of_rows = trees::columns(value).iter().any(|name| !self.names.is_window_bound(name));
+            let has_over = value.parts().iter().any(|part| matches!(part.kind, ExprKind::Over(_)));
+            if is_of_rows && !has_over && self.names.find_aggregate(value).is_none() {
+                key.carry(value)?;
+            }
+        }
+        Ok(key.named.into_iter().map(|part| part.value).collect())
     }
 
     /// The values of `GROUP BY` or `PARTITION BY`, each once, and the index of each item among them.

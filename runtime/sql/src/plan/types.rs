@@ -44,6 +44,8 @@ pub enum Plan {
         /// What to do if the name is declared.
         if_exists: IfExists,
     },
+    /// `CREATE VIEW`. What is stored is the text of the statement.
+    CreateView(Box<ViewPlan>),
     /// `INSERT INTO … SELECT`.
     InsertQuery {
         /// The stream.
@@ -90,6 +92,8 @@ pub enum Plan {
         /// Whether the catalog has it.
         is_declared: bool,
     },
+    /// `DESCRIBE` of a view, with the query that selects all its columns.
+    DescribeView(Box<QueryPlan>),
     /// `EXPLAIN`.
     Explain(Vec<Stage>),
     /// `PAUSE`, `RESUME` or `TERMINATE`.
@@ -104,6 +108,33 @@ pub enum Plan {
         /// `earliest` or `latest`.
         start: String,
     },
+}
+
+impl Plan {
+    /// What the planner has found doubtful in its query.
+    #[must_use]
+    pub fn warnings(&self) -> &[String] {
+        match self {
+            Self::Query(query) => &query.warnings,
+            Self::Create(create) => create.query.as_ref().map_or(&[], |query| &query.warnings),
+            Self::CreateView(view) => &view.query.warnings,
+            Self::InsertQuery { query, .. } => &query.warnings,
+            _ => &[],
+        }
+    }
+}
+
+/// A new view.
+#[derive(Clone, Debug)]
+pub struct ViewPlan {
+    /// Its name.
+    pub name: String,
+    /// The place of its name.
+    pub span: Span,
+    /// What to do if the name is declared.
+    pub if_exists: IfExists,
+    /// The bounded query that selects all its columns.
+    pub query: QueryPlan,
 }
 
 /// A new stream or table.
@@ -166,6 +197,10 @@ pub struct PersistentQuery {
     pub stages: Vec<Stage>,
     /// One for each name after `FROM` and `JOIN`.
     pub sources: Vec<QuerySource>,
+    /// The views that it reads, also through other views.
+    pub views: Vec<String>,
+    /// See [`Plan::warnings`].
+    pub warnings: Vec<String>,
 }
 
 /// One processor of a query.
@@ -218,6 +253,10 @@ pub struct QueryPlan {
     pub allows_cursor: bool,
     /// The value of `NOW()`, if it is bounded.
     pub now: Timestamp,
+    /// As in a [`PersistentQuery`].
+    pub views: Vec<String>,
+    /// See [`Plan::warnings`].
+    pub warnings: Vec<String>,
 }
 
 /// A `*` over undeclared fields.

@@ -139,7 +139,7 @@ impl Parser<'_> {
             arguments.extend(self.list(Self::argument)?);
             clauses.order_by = self.after("ORDER BY", Self::sort_items)?.unwrap_or_default();
         }
-        self.reject_ignore_nulls()?;
+        self.null_treatment()?;
         self.close(")")?;
         if clauses.order_by.is_empty() && self.take("WITHIN GROUP (") {
             self.expect("ORDER BY")?;
@@ -150,7 +150,7 @@ impl Parser<'_> {
             clauses.filter = Some(self.expression()?);
             self.expect(")")?;
         }
-        self.reject_ignore_nulls()?;
+        self.null_treatment()?;
         let clauses = (clauses.is_distinct || clauses.values().next().is_some()).then(|| Box::new(clauses));
         // Alone, the word is an alias.
         if !(self.is_at("OVER") && (self.ahead(1).is("(") || self.is_alias_ahead(1))) {
@@ -190,7 +190,11 @@ impl Parser<'_> {
         self.expect(")").and(Ok(window))
     }
 
-    fn reject_ignore_nulls(&self) -> Result<(), SqlError> {
+    /// `RESPECT NULLS` is what the functions with `OVER` do anyway.
+    fn null_treatment(&mut self) -> Result<(), SqlError> {
+        if self.is_at("RESPECT NULLS OVER") || self.is_at("RESPECT NULLS ) OVER") {
+            self.take("RESPECT NULLS");
+        }
         let remedy = "for the last value that is not NULL, write LATEST_BY_OFFSET(value) OVER (…)";
         self.reject(&[("IGNORE NULLS", ("IGNORE NULLS is", remedy))])
     }

@@ -12,7 +12,7 @@ use crate::limits::SQL_GROUPING_SETS_MAX;
 pub(crate) const UNITS: [(&str, u64); 5] =
     [("MILLISECONDS", 1), ("SECONDS", 1_000), ("MINUTES", 60_000), ("HOURS", 3_600_000), ("DAYS", 86_400_000)];
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Window {
     pub(crate) span: Span,
     pub(crate) kind: WindowKind,
@@ -20,6 +20,8 @@ pub(crate) struct Window {
     pub(crate) size_ms: u64,
     /// Of hopping windows; otherwise the size.
     pub(crate) advance_ms: u64,
+    /// The windows begin so much later than the multiples of `advance_ms`. It is from 0, and below that.
+    pub(crate) offset_ms: i64,
     pub(crate) retention_ms: Option<u64>,
     pub(crate) grace_ms: Option<u64>,
 }
@@ -41,6 +43,27 @@ pub(crate) struct Groups {
 }
 
 impl Groups {
+    /// Whether the word `ALL` is the only item. It can also be the name of a column.
+    pub(crate) fn has_only_all(&self) -> bool {
+        self.sets.is_empty()
+            && matches!(&self.values[..], [value] if value.as_column().is_some_and(|name| name.is("ALL")))
+    }
+
+    /// Removes the values with these indexes, unless a set lacks one of them. Returns whether it has done so.
+    pub(crate) fn remove(&mut self, indexes: &[usize]) -> bool {
+        if !self.sets.iter().all(|set| indexes.iter().all(|index| set.contains(index))) {
+            return false;
+        }
+        for index in indexes.iter().rev() {
+            self.values.remove(*index);
+            for set in &mut self.sets {
+                set.retain(|other| other != index);
+                set.iter_mut().filter(|other| **other > *index).for_each(|other| *other -= 1);
+            }
+        }
+        true
+    }
+
     /// Adds values, and returns their indexes.
     fn add(&mut self, values: Vec<Expr>) -> Vec<usize> {
         let first = self.values.len();
@@ -81,13 +104,26 @@ impl Parser<'_> {
         ])?;
         self.expect(if kind == WindowKind::Session { "(" } else { "( SIZE" })?;
         let size_ms = self.duration()?;
-        let mut window = Window { span: start, kind, size_ms, advance_ms: size_ms, retention_ms: None, grace_ms: None };
+        let mut window = Window {
+            span: start,
+            kind,
+            size_ms,
+            advance_ms: size_ms,
+            offset_ms: 0,
+            retention_ms: None,
+            grace_ms: None,
+        };
         if kind == WindowKind::Hopping {
             if !self.take(", ADVANCE BY") {
                 return Err(self.unexpected("a comma and ADVANCE BY"));
             }
             window.advance_ms = self.duration()?;
         }
+        self.window_options(window)
+    }
+
+    /// The rest of a window after its durations, with the `)`.
+    pub(super) fn window_options(&mut self, mut window: Window) -> Result<Window, SqlError> {
         while self.take(",") {
             let start = self.peek().span;
             let is_grace = self.choose(&[("RETENTION", false), ("GRACE PERIOD", true)])?;
@@ -96,7 +132,7 @@ impl Parser<'_> {
                 return Err(SqlError::syntax(self.since(start), "the window has this twice: remove one"));
             }
         }
-        self.close(")").and(Ok(Window { span: self.since(start), ..window }))
+        self.close(")").and(Ok(Window { span: self.since(window.span), ..window }))
     }
 
     /// Each item gives some sets. The sets of the clause are all their combinations.

@@ -1,5 +1,6 @@
 //! Divides a text into tokens. It never fails: what is no token becomes one that the parser reports when it gets there.
 
+use super::name::is_reserved;
 use crate::error::Span;
 
 /// Longer symbols come before their prefixes.
@@ -14,6 +15,8 @@ pub(super) struct Token<'a> {
     /// As it was written, with its quotes.
     pub(super) text: &'a str,
     pub(super) span: Span,
+    /// The rest of its line, if that is a comment with `#` which looks like an operator of PostgreSQL. Otherwise it is empty.
+    pub(super) hash: &'a str,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +38,11 @@ impl Token<'_> {
         matches!(self.kind, TokenKind::Word | TokenKind::Symbol(_)) && self.text.eq_ignore_ascii_case(text)
     }
 
+    /// Its place, with its [`hash`](Self::hash).
+    pub(super) fn with_hash(&self) -> Span {
+        Span { end: self.span.end + self.hash.len() as u32, ..self.span }
+    }
+
     /// The content of a string or a quoted name, in which a doubled quote stands for one.
     pub(super) fn unquoted(&self) -> String {
         let quote = &self.text[..1];
@@ -50,18 +58,51 @@ pub(super) fn tokens(text: &str) -> Vec<Token<'_>> {
         let (kind, length) = next(&text[start..], first);
         let end = start + length;
         if let Some(kind) = kind {
-            tokens.push(Token { kind, text: &text[start..end], span: Span { start: start as u32, end: end as u32 } });
+            let span = Span { start: start as u32, end: end as u32 };
+            tokens.push(Token { kind, text: &text[start..end], span, hash: "" });
+        } else if first == '#'
+            && let Some(last) = tokens.last_mut()
+            && text[last.span.end as usize..start].bytes().all(|byte| byte == b' ' || byte == b'\t')
+            && is_operator(last, &text[start + 1..end])
+        {
+            last.hash = &text[last.span.end as usize..end];
         }
         start = end;
     }
     let end = tokens.last().map_or(0, |last| last.span.end);
-    tokens.push(Token { kind: TokenKind::End, text: "", span: Span { start: end, end } });
+    tokens.push(Token { kind: TokenKind::End, text: "", span: Span { start: end, end }, hash: "" });
     tokens
 }
 
 /// Whether the text is one token of the kind `Word`.
 pub(super) fn is_word(text: &str) -> bool {
     text.starts_with(begins_word) && word_length(text) == text.len()
+}
+
+/// Whether a `#` between this token and this text looks like `#>`, `#>>`, `#-`, or the exclusive or of two numbers.
+fn is_operator(before: &Token<'_>, comment: &str) -> bool {
+    let is_path = comment.strip_prefix('-').is_some_and(|path| path.trim_start().starts_with('\''));
+    let is_of_json = comment.starts_with('>') || is_path;
+    let follows_number = match before.kind {
+        TokenKind::Word => !is_reserved(before.text),
+        TokenKind::Number | TokenKind::QuotedName | TokenKind::Symbol(")" | "]" | "?") => true,
+        TokenKind::String => return is_of_json,
+        _ => false,
+    };
+    let rest = comment.trim_start();
+    let Some(first) = rest.chars().next() else { return false };
+    let (kind, length) = next(rest, first);
+    let after = rest[length..].trim_start();
+    let is_operand = match kind {
+        Some(TokenKind::Symbol("(")) => true,
+        Some(TokenKind::Symbol("-")) => digits(after) > 0,
+        // In a sentence, another word follows.
+        Some(TokenKind::Number | TokenKind::Word | TokenKind::QuotedName | TokenKind::Symbol("?")) => {
+            !after.starts_with(begins_word) || is_reserved(&after[..word_length(after)])
+        }
+        _ => false,
+    };
+    follows_number && (is_of_json || is_operand)
 }
 
 /// The first token and its length. Space and comments have no kind.

@@ -1,16 +1,28 @@
 //! The parser's position among the tokens, its limits, and its errors. The grammar is in the files beside this one.
 
+use std::ops::Range;
+
 use levada_api::echo;
 
 use super::lexer::{Token, TokenKind, tokens};
 use super::name::{Name, closest, is_reserved};
 use super::queries::NamedQuery;
 use crate::error::{Span, SqlError};
+use crate::faults::excerpt;
 use crate::limits::{SQL_COLUMNS_MAX, SQL_DEPTH_MAX, SQL_TEXT_BYTES_MAX};
 
+/// Most warnings about the text of one statement.
+const WARNINGS_MAX: usize = 8;
+
 pub(super) struct Parser<'a> {
-    pub(super) text: &'a str,
+    text: &'a str,
+    /// The place of the text's first byte.
+    start: u32,
     tokens: Vec<Token<'a>>,
+    /// The indexes of the tokens of this statement.
+    statement: Range<usize>,
+    /// About this statement.
+    warnings: Vec<String>,
     /// The index of the next token. It never passes `End`.
     next: usize,
     /// The `?` so far.
@@ -45,7 +57,10 @@ impl<'a> Parser<'a> {
         }
         Ok(Self {
             text,
+            start: 0,
+            statement: 0..tokens.len(),
             tokens,
+            warnings: Vec::new(),
             next: 0,
             parameters: 0,
             patterns: 0,
@@ -55,6 +70,15 @@ impl<'a> Parser<'a> {
             queries: 0,
             named: Vec::new(),
         })
+    }
+
+    /// For a text whose places begin at `start`.
+    pub(super) fn starting_at(text: &'a str, start: u32) -> Result<Self, SqlError> {
+        let mut parser = Self { start, ..Self::new(text)? };
+        for Token { span, .. } in &mut parser.tokens {
+            *span = Span { start: span.start + start, end: span.end + start };
+        }
+        Ok(parser)
     }
 
     /// Parses a text that has nothing else.
@@ -69,6 +93,43 @@ impl<'a> Parser<'a> {
         let mut parser = Self::new(text)?;
         let list = if parser.is_at_end() { Vec::new() } else { parser.short_list(rule)? };
         if parser.is_at_end() { Ok(list) } else { Err(parser.unexpected("a comma or the end")) }
+    }
+
+    pub(super) fn begin_statement(&mut self) {
+        let length = self.tokens[self.next..].iter().take_while(|it| !it.is(";") && it.kind != TokenKind::End).count();
+        self.statement = self.next..self.next + length;
+        self.patterns = 0;
+    }
+
+    /// Returns its warnings.
+    pub(super) fn end_statement(&mut self) -> Vec<String> {
+        let comments: Vec<_> = self.tokens_of_statement().iter().map(|token| token.hash.trim()).collect();
+        for comment in comments.into_iter().filter(|comment| !comment.is_empty()) {
+            let remedy = match comment.starts_with("#>") || comment.starts_with("#-") {
+                true => "write value->'a'->>'b' for a part of JSON",
+                false => "there is no exclusive or of numbers",
+            };
+            self.warn(format!(
+                "{} is a comment, because # is no operator: {remedy}, and a comment that begins with -- gives no warning",
+                excerpt(&comment)
+            ));
+        }
+        std::mem::take(&mut self.warnings)
+    }
+
+    pub(super) fn tokens_of_statement(&self) -> &[Token<'a>] {
+        &self.tokens[self.statement.clone()]
+    }
+
+    pub(super) fn warn(&mut self, warning: String) {
+        if self.warnings.len() < WARNINGS_MAX && !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
+    }
+
+    /// The text from the next token on.
+    pub(super) fn rest(&self) -> &'a str {
+        &self.text[(self.peek().span.start - self.start) as usize..]
     }
 
     pub(super) fn peek(&self) -> Token<'a> {

@@ -9,6 +9,7 @@ use levada_api::EmitWord;
 
 use super::calls::{OverWindow, SortItem};
 use super::groups::{Groups, Window};
+use super::lexer::TokenKind;
 use super::name::Name;
 use super::parser::Parser;
 use super::sources::{Join, JoinCondition, Source, SourceInput};
@@ -27,6 +28,8 @@ pub(crate) struct Query {
     pub(crate) from: Option<Source>,
     pub(crate) joins: Vec<Join>,
     pub(crate) window: Option<Window>,
+    /// The time that the window groups, if the query names one.
+    pub(crate) window_time: Option<Expr>,
     pub(crate) condition: Option<Expr>,
     pub(crate) group_by: Groups,
     pub(crate) partition_by: Vec<Expr>,
@@ -38,6 +41,10 @@ pub(crate) struct Query {
     pub(crate) order_by: Vec<SortItem>,
     pub(crate) limit: Option<Expr>,
     pub(crate) offset: Option<Expr>,
+    /// Whether it is written as `VALUES`.
+    pub(crate) is_values: bool,
+    /// In the outermost query: the views that the planner has written out.
+    pub(crate) views: Vec<String>,
 }
 
 /// `UNION`, `EXCEPT` or `INTERSECT`. Only a union has more than two operands.
@@ -71,21 +78,22 @@ impl Query {
         self.from.iter().chain(self.joins.iter().map(|join| &join.source))
     }
 
+    pub(crate) fn sources_mut(&mut self) -> impl Iterator<Item = &mut Source> {
+        self.from.iter_mut().chain(self.joins.iter_mut().map(|join| &mut join.source))
+    }
+
     /// This query, and all queries in it.
     pub(crate) fn all_queries(&self) -> Vec<&Self> {
         std::iter::once(self).chain(self.inner_queries().into_iter().flat_map(Self::all_queries)).collect()
     }
 
     /// Those of its own columns and clauses, in the order of the text.
-    pub(super) fn expressions(&self) -> Vec<&Expr> {
+    pub(crate) fn expressions(&self) -> Vec<&Expr> {
         let items = self.items.iter().filter_map(|item| match item {
             SelectItem::Value { value, .. } | SelectItem::Fields { value, .. } => Some(value),
             SelectItem::All { .. } => None,
         });
-        let of_joins = self.joins.iter().filter_map(|join| match &join.condition {
-            JoinCondition::On(condition) => Some(condition),
-            JoinCondition::Using(_) | JoinCondition::None => None,
-        });
+        let of_joins = self.join_conditions();
         let rows = items.chain(of_joins).chain(&self.condition).chain(&self.group_by.values).chain(&self.partition_by);
         let of_windows = self.named_windows.iter().flat_map(|(_, window)| window.values());
         rows.chain(&self.having)
@@ -95,6 +103,58 @@ impl Query {
             .collect()
     }
 
+    /// The same, to change them.
+    pub(crate) fn expressions_mut(&mut self) -> Vec<&mut Expr> {
+        self.parts_mut().1
+    }
+
+    /// What follows each `ON`.
+    pub(crate) fn join_conditions(&self) -> impl Iterator<Item = &Expr> {
+        self.joins.iter().filter_map(|join| match &join.condition {
+            JoinCondition::On(condition) => Some(condition),
+            JoinCondition::Using(_) | JoinCondition::None => None,
+        })
+    }
+
+    /// The queries directly in it. A query of `WITH` becomes a copy of its own.
+    pub(crate) fn inner_queries_mut(&mut self) -> Vec<&mut Self> {
+        let (sources, mut waiting) = self.parts_mut();
+        let mut queries: Vec<_> = sources.into_iter().flat_map(Source::queries_mut).collect();
+        while let Some(expr) = waiting.pop() {
+            match expr.kind {
+                ExprKind::Query(ref mut subquery) => {
+                    waiting.extend(&mut subquery.operands);
+                    queries.push(Arc::make_mut(&mut subquery.query));
+                }
+                _ => waiting.extend(expr.children_mut()),
+            }
+        }
+        queries
+    }
+
+    fn parts_mut(&mut self) -> (Vec<&mut Source>, Vec<&mut Expr>) {
+        let mut sources = Vec::from_iter(&mut self.from);
+        let mut values = Vec::new();
+        for item in &mut self.items {
+            if let SelectItem::Value { value, .. } | SelectItem::Fields { value, .. } = item {
+                values.push(value);
+            }
+        }
+        for Join { source, condition, .. } in &mut self.joins {
+            sources.push(source);
+            if let JoinCondition::On(condition) = condition {
+                values.push(condition);
+            }
+        }
+        values.extend(self.condition.iter_mut().chain(&mut self.group_by.values).chain(&mut self.partition_by));
+        values.extend(self.having.iter_mut().chain(&mut self.qualify));
+        for (_, window) in &mut self.named_windows {
+            values.extend(window.partition_by.iter_mut().chain(window.order_by.iter_mut().map(|item| &mut item.value)));
+        }
+        values.extend(self.order_by.iter_mut().map(|item| &mut item.value));
+        (sources, values)
+    }
+
     fn inner_queries(&self) -> Vec<&Self> {
         let parts = self.expressions().into_iter().flat_map(Expr::parts);
         let in_expressions =
@@ -102,8 +162,12 @@ impl Query {
         self.sources().flat_map(Source::queries).chain(in_expressions).map(|query| &**query).collect()
     }
 
-    /// Checks the limits. All inner queries have passed this check, so it visits few.
     fn checked(self) -> Result<Self, SqlError> {
+        self.check_limits().and(Ok(self))
+    }
+
+    /// All inner queries have passed such a check, so it visits few.
+    pub(crate) fn check_limits(&self) -> Result<(), SqlError> {
         let mut inner = self.inner_queries().into_iter();
         let selects = inner
             .try_fold(1, |count, query| Some(count + query.all_queries().len()).filter(|it| *it <= SQL_SELECTS_MAX));
@@ -113,7 +177,7 @@ impl Query {
             );
             return Err(SqlError::too_large(self.span, detail));
         }
-        if self.depth() > SQL_QUERY_DEPTH_MAX { Err(too_deep(self.span)) } else { Ok(self) }
+        if self.depth() > SQL_QUERY_DEPTH_MAX { Err(too_deep(self.span)) } else { Ok(()) }
     }
 
     fn depth(&self) -> usize {
@@ -122,8 +186,13 @@ impl Query {
 
     /// `SELECT *` of another query, or of a set operation.
     fn around(input: SourceInput, span: Span) -> Self {
-        let from = Some(Source { input, span, alias: None, columns: Vec::new() });
-        Self { span, items: vec![SelectItem::All { source: None, span }], from, ..Self::default() }
+        Self::all_of(Source::new(input, span))
+    }
+
+    /// `SELECT *` of a source.
+    pub(super) fn all_of(source: Source) -> Self {
+        let span = source.span;
+        Self { span, items: vec![SelectItem::All { source: None, span }], from: Some(source), ..Self::default() }
     }
 
     fn has_ending(&self) -> bool {
@@ -245,6 +314,9 @@ impl Parser<'_> {
     }
 
     fn operand_of_set(&mut self) -> Result<Query, SqlError> {
+        if self.is_at("VALUES") {
+            return self.rows_of_values();
+        }
         if !self.is_at("(") {
             return self.select();
         }
@@ -258,6 +330,51 @@ impl Parser<'_> {
         })
     }
 
+    /// `VALUES (1, 'a'), (2, 'b')` becomes `SELECT EXPLODE(ARRAY[1, 2]), EXPLODE(ARRAY['a', 'b'])`. A union would need a stage for
+    /// each row.
+    fn rows_of_values(&mut self) -> Result<Query, SqlError> {
+        let start = self.advance().span;
+        let rows = self.list(|parser| {
+            parser.take("ROW");
+            parser.values()
+        })?;
+        let mut columns = vec![Vec::new(); rows[0].0.len()];
+        for (values, span) in rows {
+            if values.len() != columns.len() {
+                let detail =
+                    format!("the row has {} values: expected {}, as in the first one", values.len(), columns.len());
+                return Err(SqlError::syntax(span, detail));
+            }
+            columns.iter_mut().zip(values).for_each(|(column, value)| column.push(value));
+        }
+        let span = self.since(start);
+        let items = columns.into_iter().map(|values| {
+            let array = Expr { kind: ExprKind::Array(values), span };
+            SelectItem::Value { value: Expr::call("EXPLODE", vec![array], span), alias: None }
+        });
+        Query { span, items: items.collect(), is_values: true, ..Query::default() }.checked()
+    }
+
+    /// Takes the `ALL` that is the opposite of `DISTINCT`. Before an operator, or alone, the word is a column.
+    pub(super) fn take_all(&mut self) -> bool {
+        let next = self.ahead(1);
+        let begins_value = match next.kind {
+            TokenKind::Symbol("*") => self.ahead(2).is("FROM") || self.ahead(2).is(","),
+            TokenKind::Symbol(symbol) => matches!(symbol, "(" | "?"),
+            TokenKind::Word if next.is("NOT") => {
+                !["IN", "LIKE", "ILIKE", "BETWEEN"].iter().any(|it| self.ahead(2).is(it))
+            }
+            TokenKind::Word if ["ILIKE", "ISNULL", "NOTNULL"].iter().any(|word| next.is(word)) => false,
+            TokenKind::Word => {
+                let is_name = self.is_alias_ahead(1) || (self.is_name_ahead(1) && self.ahead(2).is("("));
+                (is_name && !self.is_at("ALL AT TIME ZONE"))
+                    || ["NULL", "TRUE", "FALSE", "CASE", "ARRAY"].iter().any(|word| next.is(word))
+            }
+            kind => matches!(kind, TokenKind::QuotedName | TokenKind::String | TokenKind::Number),
+        };
+        begins_value && self.take("ALL")
+    }
+
     /// A `SELECT` up to its `EMIT`.
     fn select(&mut self) -> Result<Query, SqlError> {
         let start = self.peek().span;
@@ -267,7 +384,7 @@ impl Parser<'_> {
             ("DISTINCT ON is", "write QUALIFY ROW_NUMBER() OVER (PARTITION BY … ORDER BY …) = 1"),
         )])?;
         let mut query = Query {
-            is_distinct: self.take("DISTINCT"),
+            is_distinct: !self.take_all() && self.take("DISTINCT"),
             items: self.short_list(Self::select_item)?,
             ..Query::default()
         };
@@ -328,6 +445,9 @@ impl Parser<'_> {
 
     fn emit(&mut self) -> Result<(EmitWord, Span), SqlError> {
         let span = self.peek().span;
+        if self.take("ON WINDOW CLOSE") {
+            return Ok((EmitWord::Final, self.since(span)));
+        }
         Ok((self.choose(&[("CHANGES", EmitWord::Changes), ("FINAL", EmitWord::Final)])?, span))
     }
 }

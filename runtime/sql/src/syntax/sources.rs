@@ -8,7 +8,8 @@ use super::lexer::TokenKind;
 use super::name::Name;
 use super::parser::Parser;
 use super::queries::{Query, SetOperation};
-use super::tree::Expr;
+use super::tree::{Expr, ExprKind};
+use super::windows::SourceWindow;
 use crate::error::{Span, SqlError};
 use crate::limits::SQL_JOINS_MAX;
 
@@ -29,14 +30,6 @@ const NO_ALIASES: [&str; 14] = [
     "EXCEPT",
     "OFFSET",
 ];
-const EXPLODE: &str = "select EXPLODE(array) in an inner query";
-/// What other products have in place of a source, each with its feature and what to do instead.
-const UNSUPPORTED_SOURCES: [(&str, (&str, &str)); 4] = [
-    ("UNNEST (", ("UNNEST is", EXPLODE)),
-    ("LATERAL (", ("LATERAL is", "write the inner query as a value, or join it with ON")),
-    ("TABLE (", ("table functions are", "write FROM source WINDOW TUMBLING (SIZE 1 MINUTE), or another WINDOW")),
-    ("( VALUES", ("VALUES in FROM is", "write SELECT 1 AS a UNION ALL SELECT 2")),
-];
 
 #[derive(Clone, Debug)]
 pub(crate) struct Source {
@@ -45,6 +38,10 @@ pub(crate) struct Source {
     pub(crate) alias: Option<Name>,
     /// New names for the first columns of an inner query.
     pub(crate) columns: Vec<Name>,
+    /// What follows `FOR SYSTEM_TIME AS OF`.
+    pub(crate) as_of: Option<Box<Expr>>,
+    /// The function around it. The planner first writes that out.
+    pub(crate) window: Option<Box<SourceWindow>>,
 }
 
 #[derive(Clone, Debug)]
@@ -77,11 +74,25 @@ pub(crate) enum JoinCondition {
 }
 
 impl Source {
-    pub(crate) fn stored(name: Name) -> Self {
-        Self { span: name.span, input: SourceInput::Stored(name), alias: None, columns: Vec::new() }
+    pub(crate) fn new(input: SourceInput, span: Span) -> Self {
+        Self { input, span, alias: None, columns: Vec::new(), as_of: None, window: None }
     }
 
-    pub(super) fn queries(&self) -> &[Arc<Query>] {
+    pub(crate) fn stored(name: Name) -> Self {
+        let span = name.span;
+        Self::new(SourceInput::Stored(name), span)
+    }
+
+    pub(crate) fn queries_mut(&mut self) -> impl Iterator<Item = &mut Query> {
+        let queries = match &mut self.input {
+            SourceInput::Stored(_) => &mut [],
+            SourceInput::Query(query) => std::slice::from_mut(query),
+            SourceInput::Set(set) => &mut set.operands[..],
+        };
+        queries.iter_mut().map(Arc::make_mut)
+    }
+
+    pub(crate) fn queries(&self) -> &[Arc<Query>] {
         match &self.input {
             SourceInput::Stored(_) => &[],
             SourceInput::Query(query) => std::slice::from_ref(query),
@@ -94,7 +105,7 @@ impl Parser<'_> {
     /// The name of a stream, a table or a topic. The names of topics often have characters that need quotes.
     pub(super) fn object_name(&mut self) -> Result<Name, SqlError> {
         let token = self.peek();
-        let rest = &self.text[token.span.start as usize..];
+        let rest = self.rest();
         let length = rest.find(|c: char| !c.is_ascii_alphanumeric() && !"._-".contains(c)).unwrap_or(rest.len());
         let topic = rest[..length].split("--").next().unwrap_or_default();
         if topic.len() > token.text.len() || (token.kind != TokenKind::Word && topic.len() > 1) {
@@ -125,36 +136,65 @@ impl Parser<'_> {
     }
 
     pub(super) fn source(&mut self) -> Result<Source, SqlError> {
-        self.reject(&UNSUPPORTED_SOURCES)?;
-        let start = self.peek().span;
-        let mut source = if self.is_at("(") {
-            if !self.is_at_query() {
-                return Err(SqlError::syntax(
-                    start,
-                    "only a query can stand in parentheses here: joins run from left to right",
-                ));
-            }
-            let input = SourceInput::Query(self.inner_query()?);
-            Source { input, span: self.since(start), alias: None, columns: Vec::new() }
-        } else {
-            let name = self.object_name()?;
-            match self.named.iter().rev().find(|named| name.find([&*named.name.text]) == Ok(Some(0))) {
-                Some(named) => Source {
-                    input: SourceInput::Query(named.query.clone()),
-                    span: name.span,
-                    alias: Some(name),
-                    columns: named.columns.clone(),
-                },
-                None => Source::stored(name),
-            }
-        };
+        let mut source = if self.is_at_source_window() { self.source_with_window()? } else { self.rows_of_source()? };
+        source.as_of = self.system_time()?;
+        self.check_alias()?;
         if let Some(alias) = self.alias()? {
             source.alias = Some(alias);
             if !source.queries().is_empty() && self.is_at("(") {
                 source.columns = self.names_in_parentheses()?;
             }
         }
+        if source.as_of.is_none() {
+            source.as_of = self.system_time()?;
+        }
         Ok(source)
+    }
+
+    fn system_time(&mut self) -> Result<Option<Box<Expr>>, SqlError> {
+        if !self.take("FOR SYSTEM_TIME") {
+            return Ok(None);
+        }
+        self.expect("AS OF")?;
+        let time = self.compared()?;
+        if time.parts().iter().any(|part| matches!(part.kind, ExprKind::Query(_))) {
+            return Err(SqlError::invalid(
+                time.span,
+                "FOR SYSTEM_TIME AS OF takes no query: name the time of the stream",
+            ));
+        }
+        Ok(Some(time))
+    }
+
+    /// A name, or a query in parentheses.
+    pub(super) fn rows_of_source(&mut self) -> Result<Source, SqlError> {
+        self.reject_foreign_source()?;
+        let start = self.peek().span;
+        if self.is_at("VALUES (") {
+            return Err(SqlError::syntax(
+                start,
+                "VALUES needs parentheses here: write (VALUES (1, 'a')) AS t (id, name)",
+            ));
+        }
+        if self.is_at("(") {
+            if !self.is_at_query() && !self.is_at("( VALUES") {
+                return Err(SqlError::syntax(
+                    start,
+                    "only a query can stand in parentheses here: joins run from left to right",
+                ));
+            }
+            let input = SourceInput::Query(self.inner_query()?);
+            return Ok(Source::new(input, self.since(start)));
+        }
+        let name = self.object_name()?;
+        Ok(match self.named.iter().rev().find(|named| name.find([&*named.name.text]) == Ok(Some(0))) {
+            Some(named) => Source {
+                alias: Some(name),
+                columns: named.columns.clone(),
+                ..Source::new(SourceInput::Query(named.query.clone()), start)
+            },
+            None => Source::stored(name),
+        })
     }
 
     pub(super) fn names_in_parentheses(&mut self) -> Result<Vec<Name>, SqlError> {
@@ -178,10 +218,11 @@ impl Parser<'_> {
                     "this join cannot follow a comma: write CROSS JOIN for the comma",
                 ));
             }
+            self.reject_foreign_join()?;
             has_comma |= self.is_at(",");
             joins.push(self.join()?);
         }
-        self.reject(&[("NATURAL", ("NATURAL JOIN is", "name the columns, as in JOIN b USING (id)"))]).and(Ok(joins))
+        self.reject_foreign_join().and(Ok(joins))
     }
 
     fn join(&mut self) -> Result<Join, SqlError> {

@@ -1,12 +1,14 @@
 //! The trees and the grammar of statements. Not here: `SELECT`.
 
 use std::fmt;
+use std::sync::Arc;
 
 use super::columns::checked;
 use super::lexer::TokenKind;
 use super::name::Name;
 use super::parser::{Parser, Rule};
 use super::queries::Query;
+use super::sources::{Source, SourceInput};
 use super::tree::{ColumnDefinition, Expr};
 use crate::error::{Span, SqlError};
 use crate::types::Type;
@@ -16,8 +18,16 @@ const TYPES: (&str, &str) = ("named types are", "write the STRUCT in each column
 const ALL: (&str, &str) = ("ALL is", "name each query, as SHOW QUERIES lists them");
 const EXTENDED: (&str, &str) =
     ("EXTENDED is", "leave it out. SHOW STREAMS and SHOW TABLES have the formats, and SHOW QUERIES the counts");
+const MATERIALIZED: (&str, &str) =
+    ("MATERIALIZED VIEW is", "write CREATE TABLE or CREATE STREAM with AS SELECT, which keeps the rows up to date");
+const TEMPORARY: (&str, &str) = ("TEMPORARY is", "leave it out, and DROP the name later. For one query, write WITH");
 /// How statements of other products begin, each with its feature and what to do instead.
-const UNSUPPORTED: [(&str, (&str, &str)); 15] = [
+const UNSUPPORTED: [(&str, (&str, &str)); 20] = [
+    ("CREATE MATERIALIZED", MATERIALIZED),
+    ("CREATE OR REPLACE MATERIALIZED", MATERIALIZED),
+    ("CREATE TEMPORARY", TEMPORARY),
+    ("CREATE OR REPLACE TEMPORARY", TEMPORARY),
+    ("CREATE TEMP", TEMPORARY),
     ("ALTER", ("ALTER is", "write CREATE OR REPLACE with all columns")),
     ("PRINT", ("PRINT is", "write SELECT ROWKEY, ROWVALUE FROM the topic")),
     ("UPDATE", ("UPDATE is", "INSERT INTO a table replaces the row of its key")),
@@ -38,10 +48,12 @@ const UNSUPPORTED: [(&str, (&str, &str)); 15] = [
 /// A parsed statement.
 #[derive(Clone, Debug)]
 pub struct Statement {
-    /// Its text, without the comments around it and without `;`.
+    /// Its text, without `;` and without the comments around it. A last comment that gives a warning belongs to it.
     pub span: Span,
     /// How many `?` it has.
     pub parameters: usize,
+    /// About words and comments that have another meaning in other dialects.
+    pub warnings: Vec<String>,
     pub(crate) kind: StatementKind,
 }
 
@@ -50,15 +62,39 @@ pub(crate) enum StatementKind {
     Select(Box<Query>),
     Create(Box<Create>),
     CreateFunction(CreateFunction),
-    InsertValues { name: Name, columns: Vec<Name>, rows: Vec<(Vec<Expr>, Span)> },
-    InsertQuery { name: Name, properties: Vec<Property>, query: Box<Query> },
-    Delete { name: Name, condition: Expr },
-    Drop { kind: ObjectKind, name: Name, may_be_missing: bool, delete_topic: bool },
+    CreateView(Box<CreateView>),
+    InsertValues {
+        name: Name,
+        columns: Vec<Name>,
+        rows: Vec<(Vec<Expr>, Span)>,
+    },
+    InsertQuery {
+        name: Name,
+        properties: Vec<Property>,
+        query: Box<Query>,
+    },
+    Delete {
+        name: Name,
+        condition: Expr,
+    },
+    Drop {
+        kind: ObjectKind,
+        name: Name,
+        may_be_missing: bool,
+        delete_topic: bool,
+    },
     Show(ShowKind),
     Describe(Name),
+    /// What the planner makes of `DESCRIBE`, if the name is a view: a query for all its columns.
+    DescribeView(Box<Query>),
     Explain(Box<Statement>),
-    Control { action: ControlAction, name: Name },
-    Set { start: String },
+    Control {
+        action: ControlAction,
+        name: Name,
+    },
+    Set {
+        start: String,
+    },
 }
 
 /// `CREATE STREAM` or `CREATE TABLE`.
@@ -82,6 +118,14 @@ pub(crate) struct CreateFunction {
     pub(crate) returns: Type,
     pub(crate) module: (String, Span),
     pub(crate) config: Option<(String, Span)>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct CreateView {
+    pub(crate) name: Name,
+    pub(crate) if_exists: IfExists,
+    /// `SELECT *` of the view's query, whose columns have the names of the view.
+    pub(crate) query: Query,
 }
 
 /// One item after `WITH`.
@@ -111,6 +155,7 @@ pub enum IfExists {
 pub enum ObjectKind {
     Stream,
     Table,
+    View,
     Function,
 }
 
@@ -120,6 +165,7 @@ pub enum ObjectKind {
 pub enum ShowKind {
     Streams,
     Tables,
+    Views,
     Topics,
     Queries,
     Functions,
@@ -157,11 +203,40 @@ impl Statement {
     /// The `SELECT` that it is or has.
     pub(crate) fn query(&self) -> Option<&Query> {
         match &self.kind {
-            StatementKind::Select(query) | StatementKind::InsertQuery { query, .. } => Some(query),
+            StatementKind::Select(query)
+            | StatementKind::InsertQuery { query, .. }
+            | StatementKind::DescribeView(query) => Some(query),
             StatementKind::Create(create) => create.query.as_ref(),
+            StatementKind::CreateView(view) => Some(&view.query),
             StatementKind::Explain(inner) => inner.query(),
             _ => None,
         }
+    }
+
+    pub(crate) fn query_mut(&mut self) -> Option<&mut Query> {
+        match &mut self.kind {
+            StatementKind::Select(query)
+            | StatementKind::InsertQuery { query, .. }
+            | StatementKind::DescribeView(query) => Some(query),
+            StatementKind::Create(create) => create.query.as_mut(),
+            StatementKind::CreateView(view) => Some(&mut view.query),
+            StatementKind::Explain(inner) => inner.query_mut(),
+            _ => None,
+        }
+    }
+
+    /// The `CREATE VIEW` that it is or has.
+    pub(crate) fn created_view(&self) -> Option<&CreateView> {
+        match &self.kind {
+            StatementKind::CreateView(view) => Some(view),
+            StatementKind::Explain(inner) => inner.created_view(),
+            _ => None,
+        }
+    }
+
+    /// This `DESCRIBE`, for a name that is a view.
+    pub(crate) fn describing_view(&self, name: &Name) -> Self {
+        Self { kind: StatementKind::DescribeView(Query::all_of(Source::stored(name.clone())).into()), ..self.clone() }
     }
 
     /// The [parts](Expr::parts) of all its expressions.
@@ -189,6 +264,7 @@ impl fmt::Display for ObjectKind {
         f.write_str(match self {
             Self::Stream => "STREAM",
             Self::Table => "TABLE",
+            Self::View => "VIEW",
             Self::Function => "FUNCTION",
         })
     }
@@ -202,8 +278,11 @@ impl<'a> Parser<'a> {
             if self.is_at_end() {
                 return Ok(statements);
             }
-            self.patterns = 0;
-            statements.push(self.statement()?);
+            self.begin_statement();
+            let statement = self.statement()?;
+            let span =
+                self.tokens_of_statement().last().map_or(statement.span, |last| statement.span.to(last.with_hash()));
+            statements.push(Statement { span, warnings: self.end_statement(), ..statement });
             self.reject(&[("EXTENDED", EXTENDED)])?;
             if !self.is_at_end() && !self.is_at(";") {
                 return Err(self.unexpected("; or another clause"));
@@ -235,7 +314,7 @@ impl<'a> Parser<'a> {
             return Err(self.none_of(&rules.map(|(word, _)| word)));
         };
         let kind = rule(self)?;
-        Ok(Statement { span: self.since(start), parameters: self.parameters - earlier, kind })
+        Ok(Statement { span: self.since(start), parameters: self.parameters - earlier, warnings: Vec::new(), kind })
     }
 
     /// Parses what follows the first word of a statement.
@@ -245,7 +324,12 @@ impl<'a> Parser<'a> {
     }
 
     fn object_kind(&mut self) -> Result<ObjectKind, SqlError> {
-        self.choose(&[("STREAM", ObjectKind::Stream), ("TABLE", ObjectKind::Table), ("FUNCTION", ObjectKind::Function)])
+        self.choose(&[
+            ("STREAM", ObjectKind::Stream),
+            ("TABLE", ObjectKind::Table),
+            ("VIEW", ObjectKind::View),
+            ("FUNCTION", ObjectKind::Function),
+        ])
     }
 
     fn create(&mut self) -> Result<StatementKind, SqlError> {
@@ -256,7 +340,7 @@ impl<'a> Parser<'a> {
         if is_aggregate && !self.is_at("FUNCTION") {
             return Err(self.unexpected("FUNCTION"));
         }
-        if is_read_only && self.is_at("FUNCTION") {
+        if is_read_only && (self.is_at("FUNCTION") || self.is_at("VIEW")) {
             return Err(self.unexpected("STREAM or TABLE"));
         }
         let kind = self.object_kind()?;
@@ -273,6 +357,9 @@ impl<'a> Parser<'a> {
         if kind == ObjectKind::Function {
             return self.function(name, is_aggregate, if_exists).map(StatementKind::CreateFunction);
         }
+        if kind == ObjectKind::View {
+            return self.view(name, if_exists).map(|view| StatementKind::CreateView(view.into()));
+        }
         Ok(StatementKind::Create(Box::new(Create {
             name,
             is_table: kind == ObjectKind::Table,
@@ -282,6 +369,18 @@ impl<'a> Parser<'a> {
             properties: self.properties()?,
             query: self.after("AS", Self::query)?,
         })))
+    }
+
+    fn view(&mut self, name: Name, if_exists: IfExists) -> Result<CreateView, SqlError> {
+        let columns = if self.is_at("(") { self.names_in_parentheses()? } else { Vec::new() };
+        self.expect("AS")?;
+        if let Some(mark) = self.tokens_of_statement().iter().find(|token| token.is("?")) {
+            return Err(SqlError::invalid(mark.span, "a view has no parameters: write the value in place of ?"));
+        }
+        let query = self.query()?;
+        let span = query.span;
+        let source = Source { columns, ..Source::new(SourceInput::Query(Arc::new(query)), span) };
+        Ok(CreateView { name, if_exists, query: Query::all_of(source) })
     }
 
     fn function(&mut self, name: Name, is_aggregate: bool, if_exists: IfExists) -> Result<CreateFunction, SqlError> {
@@ -344,7 +443,7 @@ impl<'a> Parser<'a> {
         Ok(StatementKind::InsertValues { name, columns, rows: self.list(Self::values)? })
     }
 
-    fn values(&mut self) -> Result<(Vec<Expr>, Span), SqlError> {
+    pub(super) fn values(&mut self) -> Result<(Vec<Expr>, Span), SqlError> {
         let start = self.peek().span;
         self.expect("(")?;
         Ok((self.in_parentheses(Self::expression)?, self.since(start)))
@@ -360,7 +459,8 @@ impl<'a> Parser<'a> {
     fn drop(&mut self) -> Result<StatementKind, SqlError> {
         let kind = self.after_word(Self::object_kind)?;
         let (may_be_missing, name) = (self.take("IF EXISTS"), self.object_name()?);
-        let delete_topic = kind != ObjectKind::Function && self.after("DELETE TOPIC", |_| Ok(()))?.is_some();
+        let has_topic = matches!(kind, ObjectKind::Stream | ObjectKind::Table);
+        let delete_topic = has_topic && self.after("DELETE TOPIC", |_| Ok(()))?.is_some();
         Ok(StatementKind::Drop { kind, name, may_be_missing, delete_topic })
     }
 
@@ -369,6 +469,7 @@ impl<'a> Parser<'a> {
         let kinds = [
             ("STREAMS", ShowKind::Streams),
             ("TABLES", ShowKind::Tables),
+            ("VIEWS", ShowKind::Views),
             ("TOPICS", ShowKind::Topics),
             ("QUERIES", ShowKind::Queries),
             ("FUNCTIONS", ShowKind::Functions),

@@ -133,5 +133,27 @@ DELETE FROM stock WHERE «shop = 's'» => write = or IN for shop, item
 DELETE FROM customers WHERE «id = 'a' AND name = 'b'» => the whole key and nothing else
 DROP STREAM «stock» => write DROP TABLE
 DROP STREAM «quakes» => a topic without a declaration
+SELECT id, «id» FROM orders => two columns are named id: rename one with AS
+SELECT * FROM (VALUES (1, 2), «(3)») => expected 2, as in the first one
+SELECT * FROM «VALUES» (1) => needs parentheses
+CREATE STREAM s AS SELECT id FROM orders JOIN («VALUES (1)») v (n) ON n = id => INSERT its rows into a table
+SELECT «total» + COUNT(*) FROM orders GROUP BY ALL => total differs within a group
+SELECT * FROM TUMBLE(payments, «ta», INTERVAL '1' DAY) => no column ta
+SELECT * FROM TUMBLE(payments, at, «5») => such as INTERVAL '5' MINUTE
+SELECT * FROM TUMBLE(payments, at, «INTERVAL '1' MONTH») => DATE_TRUNC
+SELECT * FROM «TUMBLE(payments, at, INTERVAL '0' DAY») => above 0
+SELECT * FROM «HOP(payments, at, INTERVAL '1' DAY») => after the time: slide, size [, offset]
+SELECT * FROM «HOP(payments, at, INTERVAL '2' DAY, INTERVAL '1' DAY») => swap them
+SELECT * FROM «HOP(payments, at, INTERVAL '1' SECOND, INTERVAL '1' DAY)» => more than 10000 windows
+SELECT * FROM HOP(payments, at, «SIZE» => INTERVAL '2' DAY, SLIDE => INTERVAL '1' DAY) => the argument SLIDE in this place
+SELECT * FROM «SESSION(payments, at, INTERVAL '1' DAY)» => SESSION only groups a stream
+SELECT * FROM «TUMBLE(payments, at, INTERVAL '1' DAY, GRACE PERIOD 1 DAY)» => add GROUP BY window_start, window_end
+SELECT paid FROM «SESSION(TABLE payments, DESCRIPTOR(at), INTERVAL '1' DAY)» GROUP BY paid, window_end => name the same columns
+SELECT «at» FROM TUMBLE(payments, at, INTERVAL '1' DAY) GROUP BY window_end => at differs within a group
+SELECT «TUMBLE_END(at, INTERVAL '2' DAY)» FROM payments GROUP BY TUMBLE(at, INTERVAL '1' DAY) => the arguments of TUMBLE in GROUP BY
+SELECT 1 FROM payments GROUP BY ROLLUP («TUMBLE(at, INTERVAL '1' DAY)») => outside ROLLUP
+SELECT * FROM customers FOR SYSTEM_TIME AS OF «NOW()» => needs a stream that is joined with a stored table
+SELECT * FROM customers c «JOIN cities FOR SYSTEM_TIME AS OF c.ROWTIME y» ON city = y.name => needs a stream
+SELECT * FROM orders o «JOIN customers c FOR SYSTEM_TIME AS OF o.ROWTIME» ON customer = c.name => on the table's key
 EXPLAIN «CREATE STREAM s» => no query to explain
 "#;

@@ -138,6 +138,13 @@ fn an_error_names_its_place_and_a_remedy() {
         ("SELECT DISTINCT ON (a) b FROM t", "DISTINCT", "QUALIFY ROW_NUMBER()"),
         ("SELECT * FROM t, UNNEST(a)", "UNNEST", "EXPLODE"),
         ("SELECT LAG(a) IGNORE NULLS OVER () FROM t", "IGNORE", "LATEST_BY_OFFSET"),
+        ("SELECT * FROM t, LATERAL (SELECT 1)", "LATERAL", "join it with ON"),
+        ("SELECT * FROM t, LATERAL TABLE(f(a))", "LATERAL", "EXPLODE"),
+        ("SELECT * FROM t LATERAL VIEW explode(a)", "LATERAL", "EXPLODE"),
+        ("SELECT * FROM t CROSS APPLY (SELECT 1)", "CROSS", "APPLY is not"),
+        ("SELECT * FROM t MATCH_RECOGNIZE (ORDER BY a)", "MATCH_RECOGNIZE", "LAG"),
+        ("SELECT * FROM TABLE(CUMULATE(TABLE t))", "TABLE", "CUMULATE is not"),
+        ("CREATE MATERIALIZED VIEW v AS SELECT 1", "CREATE", "write CREATE TABLE or CREATE STREAM"),
         ("SELECT * FROM t WHERE a = $1", "$1", "write ? for each value"),
         ("DESCRIBE t EXTENDED", "EXTENDED", "SHOW QUERIES"),
         ("TERMINATE ALL", "TERMINATE", "name each query"),
@@ -149,6 +156,53 @@ fn an_error_names_its_place_and_a_remedy() {
         let error = parse_statements(text).expect_err(text);
         assert_eq!(&text[error.span.start as usize..error.span.end as usize], place, "{text}: {error}");
         assert!(error.detail.contains(detail), "{text}: {error}");
+    }
+}
+
+#[test]
+fn no_word_before_join_becomes_an_alias_in_silence() {
+    for word in ["ANTI", "semi", "ASOF", "NATURAL", "POSITIONAL", "LATERAL", "ANY", "PASTE", "EXCEPTION"] {
+        for before in ["l", "l x", "(SELECT 1)", "l, m", "l JOIN m ON a = b", "l GLOBAL"] {
+            for join in [format!("{word} JOIN"), format!("LEFT {word} JOIN"), format!("{word} LEFT OUTER JOIN")] {
+                let text = format!("SELECT k FROM {before} {join} r USING (k)");
+                let error = parse_statements(&text).expect_err(&text);
+                assert!(error.detail.starts_with(&word.to_uppercase()), "{text}: {error}");
+            }
+        }
+    }
+    for (text, warnings) in [
+        ("SELECT k FROM l AS anti JOIN r USING (k)", 0),
+        ("SELECT k FROM l anti JOIN r ON anti.k = r.k", 0),
+        ("SELECT k FROM l lt LEFT JOIN r ON lt.k = r.k", 0),
+        ("SELECT k semi FROM l semi WHERE k > 1", 0),
+        ("SELECT k FROM l LAST JOIN r USING (k)", 1),
+        ("SELECT hash.k FROM hash; SELECT k FROM l HASH JOIN r USING (k)", 1),
+    ] {
+        assert_eq!(parse_statements(text).expect(text).pop().expect(text).warnings.len(), warnings, "{text}");
+    }
+}
+
+#[test]
+fn a_comment_that_looks_like_an_operator_gives_a_warning_and_stays_in_its_statement() {
+    for (text, warns) in [
+        ("SELECT 5 # 3", true),
+        ("SELECT a#b AS c FROM t", true),
+        ("SELECT (a) # -1\nFROM t", true),
+        ("SELECT j #>> '{a,b}'\nFROM t", true),
+        ("SELECT '{}'#>'{a}'", true),
+        ("SELECT j #- '{a}'", true),
+        ("SELECT a # the first column\nFROM t", false),
+        ("SELECT a, # b\nc FROM t", false),
+        ("SELECT a\n# 3\nFROM t", false),
+        ("SELECT a #-----\nFROM t -- 3", false),
+        ("SELECT 1; # 3", false),
+        ("SET 'auto.offset.reset' = 'latest' # new", false),
+    ] {
+        let span = split_statements(text)[0].span;
+        for text in [text, &text[span.start as usize..span.end as usize]] {
+            let statement = &parse_statements(text).expect(text)[0];
+            assert_eq!((statement.warnings.len(), statement.span), (usize::from(warns), span), "{text}");
+        }
     }
 }
 

@@ -7,13 +7,13 @@ use levada_metadata::{Command, QuerySpec};
 use levada_model::{Operation, Resource, TopicName};
 use levada_processors::{ProcessorError, StatementChange};
 use levada_replication::SCHEMAS_LEVEL;
-use levada_sql::plan::{Catalog, CreatePlan, Declaration, IfExists, NewTopic, ObjectKind};
+use levada_sql::plan::{CreatePlan, Declaration, IfExists, NewTopic, ObjectKind};
 use levada_sql::syntax::differs_only_by_case;
 use levada_sql::{Span, SqlError};
 use serde_json::Value;
 
 use super::{Answer, Attempt, Attempted, checked_name, done};
-use crate::catalog::stored_declaration;
+use crate::catalog::{stored_declaration, stored_kind};
 use crate::error::QueryCause;
 
 impl Attempt<'_> {
@@ -23,10 +23,10 @@ impl Attempt<'_> {
         let old = stored_declaration(&self.image, &name);
         let replaces = old.is_some() && matches!(if_exists, IfExists::Replace);
         self.service.engine.authorize_put(self.who, Resource::Topic(&name), replaces)?;
-        let statement = if declaration.is_table() { "CREATE TABLE" } else { "CREATE STREAM" };
-        let mut done = done(statement, &declaration.name);
+        let kind = if declaration.is_table() { ObjectKind::Table } else { ObjectKind::Stream };
+        let mut done = done(&format!("CREATE {kind}"), &declaration.name);
+        stored_kind(&self.image, &name).map_or(Ok(()), |old| check_existing(&name, [old, kind], if_exists, span))?;
         if let Some(old) = &old {
-            check_existing(old, &declaration, if_exists, span)?;
             if !replaces {
                 return Ok(Some(Answer::Done(done)));
             }
@@ -35,8 +35,7 @@ impl Attempt<'_> {
             self.check_case(&name, span)?;
             self.check_hidden_topics(&name, &topic, span)?;
         }
-        let all = (self.image.declarations.values(), "streams and tables");
-        let stored = Some(self.to_stored(serde_json::to_string(&declaration), all, old.is_some(), span)?);
+        let stored = Some(self.to_stored_source(serde_json::to_string(&declaration), old.is_some(), span)?);
         if let Some(node) = self.image.nodes.first_below(SCHEMAS_LEVEL).filter(|_| declaration.schemas.is_some()) {
             return Err(ProcessorError::OlderNode(node).into());
         }
@@ -106,18 +105,18 @@ impl Attempt<'_> {
     }
 
     /// Everywhere else, a name without quotes would mean the declaration that differs by case. So it must not make a second one.
-    fn check_case(&self, name: &TopicName, span: Span) -> Result<(), SqlError> {
+    pub(super) fn check_case(&self, name: &TopicName, span: Span) -> Result<(), SqlError> {
         let is_quoted = (span.end - span.start) as usize > name.as_str().len();
         let (catalog, names) = (self.catalog(), self.image.declarations.keys());
         let mut similar = names.filter(|other| !is_quoted && differs_only_by_case(other.as_str(), name.as_str()));
-        let Some(other) = similar.find(|other| catalog.declaration(other.as_str()).is_some()) else { return Ok(()) };
+        let Some(other) = similar.find(|other| catalog.is_declared(other)) else { return Ok(()) };
         let detail =
             format!("{other} exists: write its name in the same case, or write \"{name}\" in quotes for another one");
         Err(SqlError::name_conflict(span, detail))
     }
 
     /// A declaration wins over a topic whose name differs by case. The error does not name a topic of another principal.
-    fn check_hidden_topics(&self, name: &TopicName, own: &TopicName, span: Span) -> Result<(), SqlError> {
+    pub(super) fn check_hidden_topics(&self, name: &TopicName, own: &TopicName, span: Span) -> Result<(), SqlError> {
         let others = self.image.topics.keys().filter(|other| *other != name && *other != own);
         let mut hidden = others.filter(|other| differs_only_by_case(other.as_str(), name.as_str()));
         if hidden.any(|it| self.service.engine.check_access(self.who, Operation::Create, Resource::Topic(it)).is_err())
@@ -183,14 +182,18 @@ pub(super) fn user_topic(name: &str, span: Span) -> Result<TopicName, SqlError> 
 }
 
 /// Whether a statement may keep or replace what has its name.
-fn check_existing(old: &Declaration, new: &Declaration, if_exists: IfExists, span: Span) -> Result<(), SqlError> {
+pub(super) fn check_existing(
+    name: &TopicName,
+    [old, new]: [ObjectKind; 2],
+    if_exists: IfExists,
+    span: Span,
+) -> Result<(), SqlError> {
     let remedy = match if_exists {
-        _ if old.is_table() != new.is_table() => "use another name, or DROP it first",
+        _ if old != new => "use another name, or DROP it first",
         IfExists::Fail => "use another name, OR REPLACE, or IF NOT EXISTS",
         IfExists::Replace | IfExists::Keep => return Ok(()),
     };
-    let kind = if old.is_table() { "table" } else { "stream" };
-    Err(SqlError::name_conflict(span, format!("the {kind} {} exists: {remedy}", old.name)))
+    Err(SqlError::name_conflict(span, format!("the {} {name} exists: {remedy}", old.to_string().to_lowercase())))
 }
 
 /// Whether it is the query after `AS` in the declaration, and no `INSERT`.

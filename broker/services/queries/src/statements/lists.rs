@@ -4,7 +4,7 @@ use levada_api::SqlColumn;
 use levada_model::TopicName;
 use levada_model::limits::PROCESSORS_MAX;
 use levada_processors::{ProcessorInfo, ProcessorState};
-use levada_sql::plan::{Declaration, ShowKind, Stage};
+use levada_sql::plan::{Declaration, QueryPlan, ShowKind, Stage};
 use levada_sql::{FunctionKind, functions};
 use serde_json::{Value, json};
 
@@ -12,10 +12,11 @@ use super::persistent::name_dead_letter_topics;
 use super::{Answer, Attempt, checked_name};
 use crate::catalog::Catalog;
 use crate::error::QueryCause;
-use crate::sample::sample;
+use crate::sample::{sample, sample_if_readable};
 
 const STRING: &str = "STRING";
 const STRINGS: &str = "ARRAY<STRING>";
+const DESCRIPTION: [(&str, &str); 3] = [("name", STRING), ("type", STRING), ("key", "BOOLEAN")];
 
 /// A result while its rows are added.
 struct List {
@@ -29,6 +30,7 @@ impl Attempt<'_> {
         let list: fn(&Catalog<'_>) -> List = match kind {
             ShowKind::Streams => |catalog| list_declarations(catalog, false),
             ShowKind::Tables => |catalog| list_declarations(catalog, true),
+            ShowKind::Views => list_views,
             ShowKind::Topics => list_topics,
             ShowKind::Functions => list_functions,
             ShowKind::Queries => {
@@ -43,7 +45,7 @@ impl Attempt<'_> {
 
     /// Without declared columns, it shows the fields of the last records, which needs the permission to read them.
     pub(super) async fn describe(&self, declaration: &Declaration) -> Result<Answer, QueryCause> {
-        let mut list = List::new(&[("name", STRING), ("type", STRING), ("key", "BOOLEAN")]);
+        let mut list = List::new(&DESCRIPTION);
         let columns = declaration.columns()?;
         if declaration.is_table() && !columns.iter().any(|column| column.is_key) {
             list.add(&[json!("ROWKEY"), json!(STRING), json!(true)]);
@@ -59,6 +61,22 @@ impl Attempt<'_> {
             }
         }
         Ok(list.into())
+    }
+
+    /// For a `*` over undeclared fields, it shows those of the last records, if the principal may read these.
+    pub(super) async fn describe_view(&self, query: &QueryPlan) -> Answer {
+        let columns = query.columns.iter().map(|it| [json!(it.name), json!(it.sql_type.to_string()), json!(it.is_key)]);
+        let mut rows: Vec<_> = columns.collect();
+        for open in query.open_fields.iter().rev() {
+            let Some(source) = open.source else { continue };
+            let sample = sample_if_readable(self.service, self.who, &query.sources[source].topic).await;
+            let names = sample.unwrap_or_default().names.into_iter().map(|name| format!("{}{name}", open.prefix));
+            let fields = names.filter(|name| query.columns.iter().all(|column| column.name != *name));
+            rows.splice(open.at..open.at, fields.map(|name| [json!(name), json!("JSON"), json!(false)]));
+        }
+        let mut list = List::new(&DESCRIPTION);
+        rows.iter().for_each(|row| list.add(row));
+        list.into()
     }
 }
 
@@ -84,6 +102,14 @@ fn list_declarations(catalog: &Catalog<'_>, tables: bool) -> List {
         let [key, value] = [json!(declaration.row.format.key), json!(declaration.row.format.value)]
             .map(|word| json!(word.as_str().map(str::to_uppercase)));
         list.add(&[json!(declaration.name), json!(declaration.topic), key, value]);
+    }
+    list
+}
+
+fn list_views(catalog: &Catalog<'_>) -> List {
+    let mut list = List::new(&[("name", STRING), ("statement", STRING)]);
+    for (name, view) in catalog.views() {
+        list.add(&[json!(name), json!(view.statement)]);
     }
     list
 }

@@ -28,7 +28,7 @@ impl Attempt<'_> {
         }
     }
 
-    async fn source_warnings(&self, PersistentQuery { stages, sources }: &PersistentQuery) -> Vec<String> {
+    async fn source_warnings(&self, PersistentQuery { stages, sources, .. }: &PersistentQuery) -> Vec<String> {
         let specs = stages.iter().filter_map(|stage| to_spec(&stage.document, String::new()).ok());
         let mut warnings: Vec<_> = specs.filter_map(|spec| self.service.processors.updates_warning(&spec)).collect();
         for (index, source) in sources.iter().enumerate() {

@@ -85,7 +85,7 @@ impl Attempt<'_> {
     pub(super) fn query_change(
         &self,
         writes: &TopicName,
-        PersistentQuery { mut stages, sources }: PersistentQuery,
+        PersistentQuery { mut stages, sources, views, .. }: PersistentQuery,
         span: Span,
     ) -> Result<StatementChange, QueryCause> {
         let (writes, statement) = (writes.clone(), self.text.to_owned());
@@ -98,6 +98,9 @@ impl Attempt<'_> {
             if source.is_declared {
                 add_once(&mut query.reads, user_topic(&source.name, source.span)?);
             }
+        }
+        for view in &views {
+            add_once(&mut query.reads, user_topic(view, span)?);
         }
         self.check_stage_names(&query, span)?;
         name_dead_letter_topics(&mut stages);

@@ -4,6 +4,9 @@ mod declarations;
 pub(crate) mod permissions;
 pub(crate) mod persistent;
 mod samples;
+mod spellings;
+mod views;
+mod windows;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -5,22 +5,22 @@ use levada_api::EmitWord;
 use super::Select;
 use super::inner::union;
 use crate::error::SqlError;
-use crate::plan::clock;
 use crate::plan::grouping::{self, Clauses, Grouping};
 use crate::plan::outputs::Outputs;
 use crate::plan::planner::{Mode, Wish};
 use crate::plan::relation::{Operation, Relation};
 use crate::plan::shape::{Kind, Shape, has_value, window_bounds};
 use crate::plan::trees::{self, rewrite};
-use crate::syntax::{Expr, ExprKind};
+use crate::plan::{clock, windows};
+use crate::syntax::{Expr, ExprKind, Window, WindowKind};
 use crate::types::Type;
 
 impl Select<'_> {
     /// Of the groups, before the select list.
     pub(super) fn shape_of_groups(&self) -> Result<Shape, SqlError> {
         let kind = if self.emit().is_some() { Kind::Growing } else { Kind::Table };
-        let shape = Shape::keyed_by(self.groups.as_deref().unwrap_or_default(), kind, &self.names)?;
-        Ok(Shape { window: self.query.window.map(|window| window_bounds(window.span)), ..shape })
+        let shape = Shape::keyed_by(self.keys_and_time().0, kind, &self.names)?;
+        Ok(Shape { window: self.query.window.map(|window| self.bounds(&window)), ..shape })
     }
 
     /// The aggregate that applies the conditions, and computes these outputs for its groups.
@@ -30,12 +30,20 @@ impl Select<'_> {
         outputs: Outputs,
         having: Option<Expr>,
     ) -> Result<Relation, SqlError> {
-        let (groups, is_bounded) = (self.groups.clone().unwrap_or_default(), self.mode() == Mode::Bounded);
+        let (groups, time) = self.keys_and_time();
+        let is_bounded = self.mode() == Mode::Bounded;
         let (shape, has_groups) = (self.shape_of_groups()?.project(&outputs), !groups.is_empty());
         let subtracts = rows.shape.kind == Kind::Table && !is_bounded;
-        let grouping =
-            Grouping::new(Clauses { groups, outputs, having, keeps_null: is_bounded, subtracts }, &self.names)?;
+        let clauses = Clauses { groups: groups.to_vec(), outputs, having, keeps_null: is_bounded, subtracts };
+        let mut grouping = Grouping::new(clauses, &self.names)?;
+        let time =
+            time.filter(|time| !has_value(&rows.shape.times, time)).map_or(Ok(None), |it| grouping.add_time(it))?;
         let mut rows = grouping.into_relation(rows, self.conditions.clone(), shape, &self.names)?;
+        // A window goes by the time of its rows.
+        if time.is_some() {
+            let timed = union(std::mem::take(&mut rows.inputs), Wish::Stream, self.mode());
+            rows.inputs.push(Relation { operation: Operation::Union { time }, ..timed });
+        }
         if let Operation::Aggregate(aggregate) = &mut rows.operation {
             aggregate.emit = self.emit();
             aggregate.window =
@@ -48,14 +56,18 @@ impl Select<'_> {
     /// An aggregate with a column for each key and each call that the later relations use. `HAVING` becomes their condition.
     pub(super) fn aggregate_parts(&mut self, rows: Relation, wish: Wish) -> Result<Relation, SqlError> {
         self.outputs.check_no_spread()?;
-        let (conditions, groups) = (std::mem::take(&mut self.conditions), self.groups.take().unwrap_or_default());
+        let conditions = std::mem::take(&mut self.conditions);
+        let mut groups = self.groups.take().unwrap_or_default();
+        let time = self.query.window_time.as_ref().and_then(|_| groups.pop());
+        let bounds: Vec<_> =
+            self.query.window.iter().filter(|_| time.is_some()).flat_map(windows::bound_values).collect();
         if let Some(over) = self.having.iter().flat_map(Expr::parts).find(|part| matches!(part.kind, ExprKind::Over(_)))
         {
             return Err(SqlError::invalid(over.span, "HAVING comes before OVER: move the condition to QUALIFY"));
         }
         let is_part = |part: &&Expr| match &part.kind {
             ExprKind::Call { name, .. } if self.names.is_aggregate(name) || self.names.is_grouping(name) => true,
-            _ => has_value(&groups, part) || clock::without_fields(part).is_some(),
+            _ => has_value(&groups, part) || has_value(&bounds, part) || clock::without_fields(part).is_some(),
         };
         let texts: Vec<_> =
             self.results().into_iter().flat_map(Expr::parts).filter(is_part).map(Expr::to_string).collect();
@@ -73,7 +85,7 @@ impl Select<'_> {
             let [present, absent] =
                 [present, absent].map(|list| list.into_iter().map(|it| it.1.clone()).collect::<Vec<_>>());
             let outputs = self.parts_of_set(&parts, &present, &absent)?;
-            self.groups = Some(present);
+            self.groups = Some(present.into_iter().chain(time.clone()).collect());
             sets.push(self.aggregate(rows.clone(), outputs, None)?);
         }
         let rows =
@@ -84,8 +96,34 @@ impl Select<'_> {
         self.conditions.iter().try_for_each(|it| self.names.check_result(it, &Type::Boolean)).and(Ok(rows))
     }
 
+    /// The values of the groups, and the time that the window names.
+    fn keys_and_time(&self) -> (&[Expr], Option<&Expr>) {
+        let groups = self.groups.as_deref().unwrap_or_default();
+        match groups.split_last() {
+            Some((time, keys)) if self.query.window_time.is_some() => (keys, Some(time)),
+            _ => (groups, None),
+        }
+    }
+
+    /// The values that are the start of its window, and those that are the end. `window_end` of a session is a gap later.
+    fn bounds(&self, window: &Window) -> [Vec<Expr>; 2] {
+        let [mut starts, mut ends] = window_bounds(window.span);
+        if self.query.window_time.is_some() {
+            let [start, end] = windows::bound_values(window);
+            starts.insert(0, start);
+            if window.kind != WindowKind::Session {
+                ends.insert(0, end);
+            }
+        }
+        [starts, ends]
+    }
+
+    /// As in Flink, the windows of a function give only their final rows to a reader that needs a stream.
     fn emit(&self) -> Option<EmitWord> {
-        let is_final = self.query.emit.map_or(self.names.planner.emits_final, |emit| emit.0 == EmitWord::Final);
+        let planner = self.names.planner;
+        let needs_stream = planner.mode != Mode::Bounded && [self.wish, planner.wish].contains(&Wish::Stream);
+        let is_final = self.query.emit.map_or(planner.emits_final, |emit| emit.0 == EmitWord::Final)
+            || (needs_stream && self.query.window_time.is_some());
         Some(EmitWord::Final).filter(|_| is_final && self.query.window.is_some())
     }
 

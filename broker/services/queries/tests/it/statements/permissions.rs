@@ -12,7 +12,7 @@ use super::*;
 use crate::support::{rows_of, sql_request};
 
 /// Statements in the order in which they run, each with all permissions that it needs.
-const STATEMENTS: [(&str, &str); 19] = [
+const STATEMENTS: [(&str, &str); 25] = [
     ("CREATE STREAM s (a INT) WITH (KAFKA_TOPIC='t')", "create topic s, create topic t"),
     ("CREATE OR REPLACE STREAM s (b INT) WITH (KAFKA_TOPIC='t')", "alter topic s, describe topic t"),
     ("INSERT INTO s VALUES (1)", "write topic t"),
@@ -39,6 +39,15 @@ const STATEMENTS: [(&str, &str); 19] = [
     ("CREATE STREAM a (n INT) WITH (VALUE_FORMAT='AVRO')", "create topic a, write topic a"),
     ("CREATE STREAM b WITH (KAFKA_TOPIC='a', VALUE_FORMAT='AVRO')", "create topic b, describe topic a"),
     ("INSERT INTO b VALUES (1)", "write topic a"),
+    ("CREATE VIEW v AS SELECT * FROM orders", "create topic v, describe topic orders"),
+    ("CREATE OR REPLACE VIEW v AS SELECT total FROM orders", "alter topic v, describe topic orders"),
+    ("DESCRIBE v", "describe topic v, describe topic orders"),
+    ("DROP VIEW v", "delete topic v"),
+    ("CREATE VIEW w AS SELECT total AS n FROM orders", "create topic w, describe topic orders"),
+    (
+        "INSERT INTO b SELECT n FROM w",
+        "create processor b.insert-1, describe topic w, read topic orders, write topic a, write topic orders.dead-letter",
+    ),
 ];
 
 /// A principal with permissions such as `read topic t`.

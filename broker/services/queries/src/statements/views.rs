@@ -1,0 +1,90 @@
+//! `CREATE VIEW` and `DROP VIEW`. Not here: how a query reads a view (`levada_sql`).
+//!
+//! A view is stored among the streams and tables, so it shares their names, their permissions and their limits. It grants nothing:
+//! each reader needs its own permissions for the sources.
+
+use levada_metadata::{Command, QuerySpec};
+use levada_model::{Operation, Resource, TopicName};
+use levada_processors::{ProcessorError, StatementChange};
+use levada_replication::VIEWS_LEVEL;
+use levada_sql::plan::{IfExists, ObjectKind, Plan, ViewPlan};
+use levada_sql::{Span, SqlError};
+
+use super::declarations::{check_existing, user_topic};
+use super::{Answer, Attempt, Attempted, checked_name, done};
+use crate::catalog::{View, stored_kind};
+
+impl Attempt<'_> {
+    pub(super) async fn create_view(&self, ViewPlan { name, span, if_exists, query }: ViewPlan) -> Attempted {
+        let done = done("CREATE VIEW", &name);
+        let name = user_topic(&name, span)?;
+        let old = stored_kind(&self.image, &name);
+        let replaces = old.is_some() && if_exists == IfExists::Replace;
+        self.service.engine.authorize_put(self.who, Resource::Topic(&name), replaces)?;
+        if let Some(old) = old {
+            check_existing(&name, [old, ObjectKind::View], if_exists, span)?;
+            if !replaces {
+                return Ok(Some(Answer::Done(done)));
+            }
+        } else if self.image.topics.contains_key(&name) {
+            let detail = format!("the topic {name} exists, and the view would hide it: use another name");
+            return Err(SqlError::name_conflict(span, detail).into());
+        } else {
+            self.check_case(&name, span)?;
+            self.check_hidden_topics(&name, &name, span)?;
+        }
+        let mut reads: Vec<_> = query.sources.into_iter().map(|source| source.name).chain(query.views).collect();
+        reads.sort_unstable();
+        reads.dedup();
+        let view = View { reads, statement: self.text.to_owned() };
+        let declaration = Some(self.to_stored_source(Ok(view.to_json()), replaces, span)?);
+        if let Some(node) = self.image.nodes.first_below(VIEWS_LEVEL) {
+            return Err(ProcessorError::OlderNode(node).into());
+        }
+        let declaration = Some(Command::Declare { name, declaration });
+        self.apply(StatementChange { declaration, ..StatementChange::default() }, done).await
+    }
+
+    pub(super) async fn drop_view(&self, name: &str, span: Span, exists: bool) -> Attempted {
+        let done = done("DROP VIEW", name);
+        let name = checked_name(TopicName::new(name), span)?;
+        self.authorize(Operation::Delete, Resource::Topic(&name))?;
+        if !exists {
+            return Ok(Some(Answer::Done(done)));
+        }
+        if let Some(reader) = self.readers_of_view(&name).next() {
+            return Err(self.in_the_way(reader, &format!("reads {name}"), span).into());
+        }
+        let declaration = Some(Command::Declare { name, declaration: None });
+        self.apply(StatementChange { declaration, ..StatementChange::default() }, done).await
+    }
+
+    /// What a statement leaves behind: queries that keep the earlier text of a view, and views that lose a source.
+    pub(super) fn view_warning(&self, plan: &Plan) -> Option<String> {
+        match plan {
+            Plan::CreateView(view) if view.if_exists == IfExists::Replace => {
+                let name = TopicName::new(&view.name).ok()?;
+                let query = self.describe_query(self.readers_of_view(&name).next()?);
+                Some(format!(
+                    "{query} keeps the earlier text of {name}, as each persistent query that reads the view does: replace the query to \
+                     use the new text"
+                ))
+            }
+            Plan::Drop { kind, name, exists: true, .. } if *kind != ObjectKind::Function => {
+                let catalog = self.catalog();
+                let (view, _) = catalog.views().find(|(_, view)| view.reads.contains(name))?;
+                Some(format!(
+                    "the view {view} reads {name}, and fails or reads the topic {name} until that name is declared again: replace or \
+                     DROP the view"
+                ))
+            }
+            _ => None,
+        }
+    }
+
+    /// The persistent queries that read a view, except those that have stopped because their owners may not read its topics.
+    fn readers_of_view<'a>(&'a self, name: &'a TopicName) -> impl Iterator<Item = &'a QuerySpec> {
+        let readers = self.queries().filter(|query| query.reads.contains(name));
+        readers.filter(|query| query.topics.iter().all(|topic| self.may_still(query, Operation::Read, topic)))
+    }
+}

@@ -1,0 +1,69 @@
+//! `FOR SYSTEM_TIME AS OF`. A stream that is joined with a stored table gets the row of its record's time anyway. So these words
+//! change no plan, and are only checked against it.
+
+use super::catalog::{self, Catalog};
+use super::names::Names;
+use super::planner::Planner;
+use super::relation::{Operation, Relation};
+use crate::error::SqlError;
+use crate::syntax::{Expr, ExprKind, Join, Name, Query, SelectItem, Source, SourceInput};
+
+const RULE: &str = "FOR SYSTEM_TIME AS OF needs a stream that is joined with a stored table, on the table's key: write FROM stream s JOIN \
+                    table FOR SYSTEM_TIME AS OF s.time t ON …, or remove these words for the current rows";
+
+pub(super) fn reject_first(query: &Query) -> Result<(), SqlError> {
+    match query.from.as_ref().and_then(|from| from.as_of.as_ref()) {
+        Some(time) => Err(SqlError::invalid(time.span, RULE)),
+        None => Ok(()),
+    }
+}
+
+/// Checks the time of a join that has these words, and notes the join for [`check_joins`].
+pub(super) fn check_time(query: &Query, clause: &Join, names: &mut Names<'_>) -> Result<(), SqlError> {
+    let Some(time) = &clause.source.as_of else { return Ok(()) };
+    let (planner, time) = (names.planner, names.resolve(time)?);
+    planner.temporal_joins.borrow_mut().push(clause.span);
+    let origin = time.as_column().and_then(|column| names.origin(column));
+    let of_first = origin.filter(|origin| origin.source.is_none_or(|index| index == 0)).zip(query.from.as_ref());
+    if !of_first.is_some_and(|(origin, from)| is_time(&origin.name, from, planner.catalog)) {
+        planner.warn(format!(
+            "each record gets the table's row of its own time, and not that of FOR SYSTEM_TIME AS OF {}: name the stream's time there, \
+             which is ROWTIME, or the column of its property TIMESTAMP",
+            names.shown(&time)
+        ));
+    }
+    Ok(())
+}
+
+/// In the tree of a whole query, each join with these words must look up the rows of a table.
+pub(super) fn check_joins(result: &Relation, planner: &Planner<'_>) -> Result<(), SqlError> {
+    for span in planner.temporal_joins.take() {
+        let mut relations = result.inputs_first().into_iter();
+        let join = relations.find(|it| matches!(&it.operation, Operation::Join(join) if join.span == span));
+        if !join.is_some_and(|join| !join.inputs[0].shape.is_table() && join.inputs[1].shape.is_table()) {
+            return Err(SqlError::invalid(span, RULE));
+        }
+    }
+    Ok(())
+}
+
+/// Whether a column of a source has the time of its rows. The relations do not tell that, because they drop unused columns.
+fn is_time(column: &Name, source: &Source, catalog: &dyn Catalog) -> bool {
+    let query = match &source.input {
+        _ if column.is("ROWTIME") => return true,
+        SourceInput::Stored(name) => {
+            let declared = catalog::source(name, catalog).ok().and_then(|found| found.0.row.timestamp);
+            return column.find(declared.as_deref()) == Ok(Some(0));
+        }
+        SourceInput::Query(query) if source.columns.is_empty() => query,
+        SourceInput::Query(_) | SourceInput::Set(_) => return false,
+    };
+    let mut inner_names = query.items.iter().filter_map(|item| match item {
+        SelectItem::All { .. } => Some(column),
+        SelectItem::Value { value: Expr { kind: ExprKind::Column { name, .. }, .. }, alias } => {
+            Some(name).filter(|_| column.text.eq_ignore_ascii_case(&alias.as_ref().unwrap_or(name).text))
+        }
+        SelectItem::Value { .. } | SelectItem::Fields { .. } => None,
+    });
+    inner_names.next_back().zip(query.from.as_ref()).is_some_and(|(name, from)| is_time(name, from, catalog))
+}
