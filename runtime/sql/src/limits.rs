@@ -8,10 +8,10 @@ pub const SQL_DEPTH_MAX: usize = 64;
 /// Deepest nesting of the value of a parameter.
 pub const SQL_PARAMETER_DEPTH_MAX: usize = 16;
 /// Most joins of one `SELECT`.
-pub const SQL_JOINS_MAX: usize = 8;
+pub const SQL_JOINS_MAX: usize = 16;
 /// Deepest nesting of queries, also through the names of `WITH`.
 pub const SQL_QUERY_DEPTH_MAX: usize = 16;
-/// Most `SELECT`s of one statement. A query of `WITH` counts for each use of its name.
+/// Most `SELECT`s of one statement. A query of `WITH` or a view counts for each use of its name.
 pub const SQL_SELECTS_MAX: usize = 64;
 /// Most stages of one query.
 pub const SQL_STAGES_MAX: usize = 96;
@@ -23,9 +23,9 @@ pub const SQL_TOP_ROWS_MAX: u64 = 10_000;
 pub const SQL_PATTERNS_MAX: usize = 64;
 /// Longest grace period of a join of a stream and a table: the stream is read that much later.
 pub const SQL_JOIN_DELAY_MS_MAX: u64 = 60_000;
-/// Most streams and tables, and most functions.
+/// Most streams, tables and views, and most functions.
 pub const SQL_DECLARATIONS_MAX: usize = 1_000;
-/// Largest declaration of a stream, a table or a function, as JSON text.
+/// Largest declaration of a stream, a table, a view or a function, as JSON text.
 pub const SQL_DECLARATION_BYTES_MAX: usize = 128 << 10;
 /// Most keys that the condition of a `DELETE` names. A query that names more scans its table.
 pub const SQL_KEYS_MAX: usize = 10_000;

@@ -9,21 +9,24 @@ mod sort;
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use levada_extension::ModuleCallError;
 use levada_model::{Offset, Timestamp};
 
-pub(crate) use self::join::{JoinResult, JoinTime, OnceJoin};
+pub(crate) use self::join::{JoinKey, JoinResult, JoinTime, OnceJoin, PairRules};
 pub(crate) use self::sort::{OnceSort, SortKey};
 use crate::error::{Span, SqlError};
 use crate::faults::Faults;
 use crate::over::{OverPlan, Top};
+use crate::rows::RowJoin;
 use crate::syntax::Expr;
 use crate::types::Type;
 
 /// A step ends with so many results, or with so many of their bytes.
 const STEP_ROWS_MAX: usize = 4_096;
 const STEP_BYTES_MAX: usize = 1 << 20;
+/// The joined rows of a step share buffers of this size.
+const BUFFER_BYTES: usize = 16 << 10;
 
 /// What such a stage does.
 #[derive(Clone, Debug)]
@@ -64,13 +67,13 @@ pub enum OnceStep {
     Ended,
 }
 
-/// An operation that runs. It reads its inputs one after the other.
+/// An operation that runs.
 pub struct OnceRun {
     operator: Box<dyn Operator>,
-    inputs: usize,
-    /// The index of the input that it reads.
-    input: usize,
-    rows: VecDeque<OnceRow>,
+    /// For each input, the rows that the operator has not taken.
+    rows: [VecDeque<OnceRow>; 2],
+    /// An input that it does not have has ended.
+    has_ended: [bool; 2],
     is_done: bool,
     faults: Faults,
     /// Each cause of failed expressions, with its count and its first example.
@@ -79,16 +82,16 @@ pub struct OnceRun {
 
 /// The state of an operation.
 trait Operator: Send {
-    /// Takes the first rows of an input: at least one, unless it has given a result.
+    /// The input whose next row it needs. None if it can [`proceed`](Self::proceed).
+    fn next_input(&self, has_ended: [bool; 2]) -> Option<usize> {
+        has_ended.iter().position(|has_ended| !has_ended)
+    }
+
+    /// Takes the first rows of that input: at least one, unless it has given a result.
     fn add(&mut self, input: usize, rows: &mut VecDeque<OnceRow>, step: &mut Step<'_>) -> Result<(), SqlError>;
 
-    /// Gives the next results after the end of all inputs. Returns whether it has given the last one.
-    fn finish(&mut self, step: &mut Step<'_>) -> Result<bool, SqlError>;
-
-    /// Whether no further row of an input would change the result.
-    fn has_enough(&self) -> bool {
-        false
-    }
+    /// Does the next work that needs no further row. Returns whether it has given its last result.
+    fn proceed(&mut self, step: &mut Step<'_>) -> Result<bool, SqlError>;
 
     fn memory_bytes(&self) -> usize;
 
@@ -107,6 +110,10 @@ struct Step<'a> {
     faults: &'a mut Faults,
     /// Counts the rows that were begun. Faults count each number once.
     begun: u64,
+    has_ended: [bool; 2],
+    buffer: BytesMut,
+    /// The JSON of the last joined row.
+    joined: Vec<u8>,
 }
 
 struct OneRow;
@@ -123,10 +130,11 @@ impl OnceOperation {
             Operation::Over { input, calls, top } => {
                 (Box::new(partitions::Partitions::new(OverPlan::new(input, calls, *top)?)), 1)
             }
-            Operation::Join(plan) => (Box::new(join::Join::new(plan)?), 2),
+            Operation::Join(plan) => (join::start(plan)?, 2),
         };
         let faults = Faults::new(now);
-        Ok(OnceRun { operator, inputs, input: 0, rows: VecDeque::new(), is_done: false, faults, failed: Vec::new() })
+        let has_ended = [inputs < 1, inputs < 2];
+        Ok(OnceRun { operator, rows: Default::default(), has_ended, is_done: false, faults, failed: Vec::new() })
     }
 }
 
@@ -137,14 +145,14 @@ impl OnceRun {
         if self.is_done {
             return Some(OnceStep::Ended);
         }
-        (self.rows.is_empty() && self.input < self.inputs).then_some(OnceStep::Needs(self.input))
+        self.operator.next_input(self.has_ended).filter(|input| self.rows[*input].is_empty()).map(OnceStep::Needs)
     }
 
     /// Gives the input that is [needed](OnceStep::Needs) its next rows. None ends it.
-    pub fn push(&mut self, rows: Option<Vec<OnceRow>>) {
+    pub fn push(&mut self, input: usize, rows: Option<Vec<OnceRow>>) {
         match rows {
-            Some(rows) => self.rows.extend(rows),
-            None => self.input += 1,
+            Some(rows) => self.rows[input].extend(rows),
+            None => self.has_ended[input] = true,
         }
     }
 
@@ -156,17 +164,24 @@ impl OnceRun {
         if let Some(step) = self.idle_step() {
             return Ok(step);
         }
-        let mut step = Step { rows: Vec::new(), bytes: 0, faults: &mut self.faults, begun: 0 };
-        if self.input < self.inputs {
-            while !self.rows.is_empty() && step.has_room() {
-                self.operator.add(self.input, &mut self.rows, &mut step)?;
-                step.check_size()?;
-            }
-            if self.operator.has_enough() {
-                self.input = self.inputs;
-            }
-        } else {
-            self.is_done = self.operator.finish(&mut step)?;
+        let mut step = Step {
+            rows: Vec::new(),
+            bytes: 0,
+            faults: &mut self.faults,
+            begun: 0,
+            has_ended: self.has_ended,
+            buffer: BytesMut::new(),
+            joined: Vec::new(),
+        };
+        if self.operator.next_input(self.has_ended).is_none() {
+            self.is_done = self.operator.proceed(&mut step)?;
+        }
+        while let Some(input) = self.operator.next_input(self.has_ended)
+            && !self.rows[input].is_empty()
+            && step.has_room()
+        {
+            self.operator.add(input, &mut self.rows[input], &mut step)?;
+            step.check_size()?;
         }
         let rows = step.rows;
         for fault in self.faults.take() {
@@ -233,6 +248,24 @@ impl Step<'_> {
         self.rows.push(row);
     }
 
+    /// Gives a row with the members of two JSON objects.
+    fn give_joined(&mut self, time: Timestamp, key: Option<&[u8]>, one: &[u8], other: &[u8]) {
+        let mut joined = std::mem::take(&mut self.joined);
+        joined.clear();
+        RowJoin::write(Some(one), Some(other), &mut joined);
+        let row = OnceRow { time, key: key.map(|key| self.copy(key)), value: self.copy(&joined) };
+        self.give(row);
+        self.joined = joined;
+    }
+
+    fn copy(&mut self, bytes: &[u8]) -> Bytes {
+        if self.buffer.capacity() < bytes.len() {
+            self.buffer = BytesMut::with_capacity(bytes.len().max(BUFFER_BYTES));
+        }
+        self.buffer.extend_from_slice(bytes);
+        self.buffer.split().freeze()
+    }
+
     fn check_size(&self) -> Result<(), SqlError> {
         self.faults.too_large().map_or(Ok(()), |detail| Err(SqlError::too_large(Span::default(), detail)))
     }
@@ -243,7 +276,7 @@ impl Operator for OneRow {
         unreachable!("it has no input")
     }
 
-    fn finish(&mut self, step: &mut Step<'_>) -> Result<bool, SqlError> {
+    fn proceed(&mut self, step: &mut Step<'_>) -> Result<bool, SqlError> {
         step.give(OnceRow { time: step.faults.now(), key: None, value: Bytes::from_static(b"{}") });
         Ok(true)
     }

@@ -225,6 +225,13 @@ impl MemoryRun {
         }
     }
 
+    /// Lets a join of tables give each change in its first round too, in place of its current rows. It is for [`RunMode::Push`].
+    pub fn give_history(&mut self) {
+        if let Some(operator) = &self.operator {
+            operator.state.lock().give_history();
+        }
+    }
+
     /// `has_more` says which inputs may have records in this round.
     pub fn begin_round(&mut self, has_more: &dyn Fn(usize) -> bool) {
         self.inputs.iter_mut().enumerate().for_each(|(index, input)| input.has_more = has_more(index));

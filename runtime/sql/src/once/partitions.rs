@@ -68,7 +68,7 @@ impl Operator for Partitions {
         Ok(())
     }
 
-    fn finish(&mut self, step: &mut Step<'_>) -> Result<bool, SqlError> {
+    fn proceed(&mut self, step: &mut Step<'_>) -> Result<bool, SqlError> {
         while step.has_room() {
             let Some((partition, cursors, given)) = self.current.as_mut().filter(|it| it.2 < it.0.rows.len()) else {
                 let Some(mut next) = self.waiting.pop_front() else { return Ok(true) };

@@ -116,6 +116,11 @@ impl Sort {
 }
 
 impl Operator for Sort {
+    /// After its `LIMIT`, no further row would change the result.
+    fn next_input(&self, has_ended: [bool; 2]) -> Option<usize> {
+        (!has_ended[0] && self.done < self.end).then_some(0)
+    }
+
     fn add(&mut self, _: usize, rows: &mut VecDeque<OnceRow>, step: &mut Step<'_>) -> Result<(), SqlError> {
         levada_model::give_way();
         match rows.pop_front() {
@@ -126,7 +131,7 @@ impl Operator for Sort {
         Ok(())
     }
 
-    fn finish(&mut self, step: &mut Step<'_>) -> Result<bool, SqlError> {
+    fn proceed(&mut self, step: &mut Step<'_>) -> Result<bool, SqlError> {
         if self.done == 0 {
             self.cut();
             self.rows.reverse();
@@ -138,10 +143,6 @@ impl Operator for Sort {
             self.pass(next.row, step);
         }
         Ok(self.rows.is_empty())
-    }
-
-    fn has_enough(&self) -> bool {
-        self.done >= self.end
     }
 
     fn memory_bytes(&self) -> usize {

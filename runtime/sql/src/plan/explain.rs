@@ -2,10 +2,10 @@
 
 use levada_api::JoinKindWord;
 
-use super::relation::{Aggregate, Join, Operation, Relation};
+use super::relation::{Aggregate, ENDLESS_MS, Join, Operation, Relation};
 use super::shape::Kind;
 use super::trees::condition_text;
-use crate::once::{JoinResult, OnceJoin, OnceSort};
+use crate::once::{JoinResult, OnceJoin, OnceSort, PairRules};
 use crate::syntax::{Expr, List, Name, SortItem};
 
 /// Most characters of the text of one relation.
@@ -21,6 +21,7 @@ pub(super) fn lines(relation: &Relation, inputs: Vec<String>) -> Vec<String> {
     if !matches!(relation.operation, Operation::Filter(_) | Operation::Project(_) | Operation::Call(_)) {
         line += &format!(" [{}]", describe_shape(relation));
     }
+    line.extend(describe_rule(relation).map(|rule| format!(": {rule}")));
     above(line, inputs)
 }
 
@@ -53,11 +54,34 @@ fn describe_shape(Relation { shape, .. }: &Relation) -> String {
     let key: Vec<_> = parts.chain(shape.window.as_ref().map(|_| "window".to_owned())).collect();
     let kind = match shape.kind {
         Kind::Stream => "stream",
+        Kind::Rows => "rows",
         Kind::Growing => "table of final rows",
         Kind::Table => "table",
     };
     let key = key.join(", ").replace(char::is_control, " ");
     if key.is_empty() { kind.to_owned() } else { format!("{kind}, key {key}") }
+}
+
+/// Which rows a join sees.
+fn describe_rule(relation: &Relation) -> Option<String> {
+    let within_ms = match &relation.operation {
+        Operation::Join(join) if join.reads_table == [false, true] => {
+            return Some("each record gets the row of its own time".to_owned());
+        }
+        Operation::Join(join) => join.within_ms,
+        Operation::OnceJoin(join) if let JoinResult::Pairs(PairRules { within_ms, .. }) = join.result => within_ms,
+        Operation::OnceJoin(_) => None,
+        _ => return None,
+    };
+    Some(match within_ms.map(<[u64; 2]>::from) {
+        Some(limits) => {
+            let [before, after] =
+                limits.map(|ms| if ms == ENDLESS_MS { "any time".to_owned() } else { format!("{ms} ms") });
+            format!("the right record is from {before} before the left one to {after} after it")
+        }
+        None if relation.inputs.iter().all(|input| input.shape.kind.is_stream()) => "records of any time".to_owned(),
+        None => "the current rows".to_owned(),
+    })
 }
 
 fn describe_aggregate(Aggregate { calls, .. }: &Aggregate) -> String {
@@ -75,7 +99,7 @@ fn describe_join(join: &Join) -> String {
 
 fn describe_once_join(join: &OnceJoin) -> String {
     let (result, values) = match &join.result {
-        JoinResult::Pairs { kind, .. } => (kind_text(*kind).to_owned(), &[][..]),
+        JoinResult::Pairs(rules) => (kind_text(rules.kind).to_owned(), &[][..]),
         JoinResult::Mark { column, values } => (format!("for {}", Name::exact(column)), &values[..]),
         JoinResult::Aggregates { calls, .. } => {
             (format!("for {}", List(&calls.iter().map(|it| &it.1).collect::<Vec<_>>())), &[][..])

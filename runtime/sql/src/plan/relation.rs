@@ -24,6 +24,8 @@ use crate::types::Type;
 /// A larger or higher tree counts as too many stages. Recursion over a smaller one is safe.
 const RELATIONS_MAX: usize = 32 * SQL_STAGES_MAX;
 const HEIGHT_MAX: usize = 3 * SQL_STAGES_MAX;
+/// The time span of a join of streams in a direction in which nothing limits it: 10,000 years.
+pub(super) const ENDLESS_MS: u64 = 3_650_000 * 24 * 60 * 60 * 1_000;
 
 /// Some rows, and how they are computed.
 #[derive(Clone)]
@@ -48,7 +50,7 @@ pub(super) enum Operation {
     Aggregate(Box<Aggregate>),
     /// A join that follows its inputs as they change.
     Join(Box<Join>),
-    /// A join that needs all rows of its right input first.
+    /// A join that needs all rows of one input first.
     OnceJoin(Box<OnceJoin>),
     /// The rows of all inputs, which have the same columns. Even with one input, it can turn a stream into a table, and give each
     /// row the time of this column.
@@ -127,7 +129,7 @@ impl Relation {
             outputs.values().iter().any(|value| trees::find_call(value, &|name| name.is("EXPLODE")).is_some());
         let (columns, mut shape) = (outputs.columns(names)?, self.shape.project(&outputs));
         if explodes && shape.is_table() {
-            shape = Shape { times: shape.times, ..Shape::of_kind(Kind::Stream) };
+            shape = Shape { times: shape.times, ..Shape::of_kind(Kind::Rows) };
         }
         let (early, mut late): (Vec<_>, _) =
             conditions.into_iter().partition(|it| names.find_module_call(it).is_none());
@@ -153,7 +155,8 @@ impl Relation {
     pub(super) fn join_table(self, table: Self, join: Join, wish: Wish) -> Self {
         let is_final =
             self.shape.kind != Kind::Table && table.shape.kind == Kind::Growing && join.kind == JoinKindWord::Inner;
-        let (shape, keeps_left_time) = (self.shape.joined_with_table(is_final, wish), self.shape.kind == Kind::Stream);
+        let shape = self.shape.joined_with_table(is_final, wish);
+        let keeps_left_time = !self.shape.is_table();
         let left = if keeps_left_time { Self::union(vec![self], Kind::Table) } else { self };
         Self { shape, ..left.join(table, Join { reads_table: [true, true], keeps_left_time, ..join }) }
     }

@@ -23,9 +23,13 @@ pub(super) struct Shape {
     pub(super) times: Vec<Expr>,
 }
 
+/// It decides which rows of a table a join sees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
+    /// The records of stored streams. They may be filtered, computed, united, or joined with streams and the rows of their times.
     Stream,
+    /// Any other rows without a key. None of them changes: they are final, or a bounded query has each of them once.
+    Rows,
     /// A table whose rows never change, such as closed windows. It can be read as a stream too.
     Growing,
     Table,
@@ -39,6 +43,28 @@ pub(super) struct KeyPart {
     pub(super) sql_type: Type,
     /// Only the partition of a rank can be NULL.
     pub(super) is_nullable: bool,
+}
+
+impl Kind {
+    pub(super) fn is_stream(self) -> bool {
+        self == Self::Stream
+    }
+
+    /// The kind of the same rows when they have lost their key.
+    pub(super) fn without_key(self) -> Self {
+        self.with(self)
+    }
+
+    /// The kind of rows without a key that are made of the rows of two relations.
+    pub(super) fn with(self, other: Self) -> Self {
+        if other.is_stream() && self.is_stream() { self } else { Self::Rows }
+    }
+
+    /// Whether these rows get from a stored table the row of their own time, and not the current row. With `needs_stream`, no result
+    /// may ever change, so final rows cannot follow the table.
+    pub(super) fn sees_own_time(self, needs_stream: bool) -> bool {
+        self.is_stream() || (self == Self::Rows && needs_stream)
+    }
 }
 
 impl Shape {
@@ -73,7 +99,7 @@ impl Shape {
     }
 
     pub(super) fn is_table(&self) -> bool {
-        self.kind != Kind::Stream
+        matches!(self.kind, Kind::Growing | Kind::Table)
     }
 
     /// The same rows after a select list.
@@ -97,10 +123,12 @@ impl Shape {
     /// After a join on the key of a table that follows the changes of both. With `is_final`, no result ever changes.
     pub(super) fn joined_with_table(&self, is_final: bool, wish: Wish) -> Self {
         let kind = if is_final { Kind::Growing } else { Kind::Table };
-        match self.kind {
-            Kind::Stream if is_final && wish != Wish::Table => self.clone(),
-            Kind::Stream => Self { times: self.times.clone(), ..Self::of_kind(kind) },
-            Kind::Growing | Kind::Table => Self { kind, times: Vec::new(), ..self.clone() },
+        if self.is_table() {
+            Self { kind, times: Vec::new(), ..self.clone() }
+        } else if is_final && wish != Wish::Table {
+            self.clone()
+        } else {
+            Self { times: self.times.clone(), ..Self::of_kind(kind) }
         }
     }
 

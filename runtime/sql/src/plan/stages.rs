@@ -65,7 +65,7 @@ impl<'a> Stages<'a> {
         match key.filter(|_| self.mode != Mode::Bounded) {
             Some(key) => draft = self.end_table(draft, result, key, is_open)?,
             None if result.shape.kind == Kind::Growing && self.mode != Mode::Bounded => {
-                _ = draft.steps_after(Kind::Stream)
+                _ = draft.steps_after(Kind::Rows)
             }
             None => (),
         }
@@ -210,7 +210,7 @@ impl<'a> Stages<'a> {
         joined.document.join =
             Some(ProcessorJoin { kind, left, right, before_ms, after_ms, grace_ms, history_ms: None, keeps_left_time });
         if join.reads_table == [true, true] && relation.shape.kind != Kind::Table {
-            joined.steps_after(Kind::Stream);
+            joined.steps_after(Kind::Rows);
         }
         Ok(joined)
     }
@@ -242,13 +242,13 @@ impl<'a> Stages<'a> {
         Ok(union)
     }
 
-    /// A stage that only a bounded query has. It gets the results of whole stages, and reads the last one first.
+    /// A stage that only a bounded query has. It gets the results of whole stages.
     fn once(&mut self, inputs: Vec<Draft>, operation: once::Operation) -> Result<Draft, SqlError> {
         let mut draft = Draft { once: Some(OnceOperation(operation)), ..Draft::default() };
-        for earlier in inputs.into_iter().rev() {
+        for earlier in inputs {
             let reader = self.end(earlier, None)?;
             draft.document.sources.extend(reader.document.sources);
-            draft.lines.splice(0..0, reader.lines);
+            draft.lines.extend(reader.lines);
         }
         Ok(draft)
     }
@@ -297,7 +297,7 @@ impl<'a> Stages<'a> {
 
     /// What the results of a state are for the steps after it. A bounded query gets each row of a table once.
     fn kind_of(&self, relation: &Relation) -> Kind {
-        if self.mode == Mode::Bounded { Kind::Stream } else { relation.shape.kind }
+        if self.mode == Mode::Bounded { Kind::Rows } else { relation.shape.kind }
     }
 }
 
@@ -371,7 +371,7 @@ fn keyed_row(Relation { columns, shape, .. }: &Relation, mark: &str) -> Processo
         while columns.iter().any(|column| column.name == name) {
             name.push('_');
         }
-        all.push(Column { name, sql_type: part.sql_type.clone(), is_key: true });
+        all.push(Column { is_key: true, ..Column::new(&name, part.sql_type.clone()) });
     }
     let mut row = stage_row(&all, true);
     (row.format.key, row.windowed) = (shape.key_format, shape.window.is_some());

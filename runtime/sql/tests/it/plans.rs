@@ -298,7 +298,7 @@ fn a_join_has_its_stream_or_foreign_key_on_the_left_and_only_the_columns_that_ar
             "/0/join/right/on": null, "/0/join/right/steps/0/select/columns": "count AS s_count"}),
     );
     assert_documents(
-        "SELECT a.id FROM orders a FULL JOIN orders b ON a.customer = b.customer",
+        "SELECT LATEST_BY_OFFSET(a.id) FROM orders a FULL JOIN orders b ON a.customer = b.customer",
         &json!({"/0/sources": [{"topic": "orders", "start": "earliest"}], "/0/join/kind": "full", "/0/join/before_ms": null}),
     );
     assert_documents(

@@ -128,6 +128,10 @@ impl State {
         self.queued_bytes.push(0);
     }
 
+    pub(super) fn give_history(&mut self) {
+        self.rounds.has_history = true;
+    }
+
     pub(super) fn begin_round(&mut self) {
         (self.rounds.began, self.rounds.is_over) = (Instant::now(), false);
     }

@@ -4,6 +4,8 @@
 //! Each task commits its counts with its position. So one call to the coordinator of a processor's group has them all, from any
 //! node, whether the tasks run or not. Not here: how they are stored (`positions`), and their causes (`findings`).
 
+mod join_rules;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +15,7 @@ use levada_metadata::{Image, ProcessorSpec};
 use levada_model::{GroupName, Operation, Principal, ProcessorName, Resource, TopicName};
 use tokio::time::{Instant, timeout};
 
+use self::join_rules::join_doubt;
 use super::writers::with_earlier;
 use crate::definition::Definition;
 use crate::document::permissions::check_sources;
@@ -67,6 +70,9 @@ impl Processors {
         let (mut omissions, mut hidden) = (Vec::new(), BTreeMap::<Fate, u64>::new());
         for (definition, findings) in all.iter().zip(&answers) {
             let written = result.through(image, &definition.image.spec, &all);
+            if let Some(doubt) = join_doubt(image, &definition.image.spec) {
+                omissions.push(self.describe_doubt(who, result, written, definition, doubt));
+            }
             for omitted in findings.iter().flat_map(|findings| findings.omitted()) {
                 match check_sources(&definition.image.spec, &|how, it| self.engine.check_access(who, how, it)) {
                     Ok(()) => omissions.push(self.describe_omitted(who, result, written, definition, &omitted)),
@@ -100,21 +106,41 @@ impl Processors {
         Omitted { fate, cause, text, .. }: &Omitted,
     ) -> Omission {
         let spec = &definition.image.spec;
+        Omission {
+            text: format!("{}: {}", self.describe_effect(who, result, written, fate.effect()), in_words_of(spec, text)),
+            key: format!("{} {} {cause}", result.name, definition.name),
+            is_known: true,
+            own_cause: (written.topic == result.topic).then(|| in_words_of(spec, cause)),
+        }
+    }
+
+    /// For a cause that is in the query, and not in its records.
+    fn describe_doubt(
+        &self,
+        who: &Principal,
+        result: WrittenResult<'_>,
+        written: WrittenResult<'_>,
+        definition: &Definition,
+        doubt: &str,
+    ) -> Omission {
+        let text = format!("{}: {doubt}", self.describe_effect(who, result, written, "may be wrong"));
+        Omission { text, key: format!("{} {} {doubt}", result.name, definition.name), is_known: true, own_cause: None }
+    }
+
+    fn describe_effect(
+        &self,
+        who: &Principal,
+        result: WrittenResult<'_>,
+        written: WrittenResult<'_>,
+        effect: &str,
+    ) -> String {
         let name = result.name;
-        let is_own = written.topic == result.topic;
-        let effect = fate.effect();
-        let start = if is_own {
+        if written.topic == result.topic {
             format!("{name} {effect}")
         } else if self.engine.check_access(who, Operation::Describe, Resource::Topic(written.topic)).is_ok() {
             format!("{name} is made from {}, which {effect}", written.name)
         } else {
             format!("{name} is made from a result that {effect}")
-        };
-        Omission {
-            text: format!("{start}: {}", in_words_of(spec, text)),
-            key: format!("{name} {} {cause}", definition.name),
-            is_known: true,
-            own_cause: is_own.then(|| in_words_of(spec, cause)),
         }
     }
 

@@ -1,5 +1,6 @@
 //! The stages of a query, connected in memory. The last stage pulls: a stage works only when a later one needs its records.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,6 +52,10 @@ struct Stage {
     merges: bool,
     /// For each input of the run.
     origins: Vec<Origin>,
+    /// Whether it gives each change of a table, because a stream looks up the rows of earlier times.
+    gives_history: bool,
+    /// What an earlier stage has given for the copies of a table in this round.
+    copies: VecDeque<CallBatch>,
 }
 
 enum Run {
@@ -62,6 +67,10 @@ enum Run {
 #[derive(Clone, Copy)]
 enum Origin {
     Stage(usize),
+    /// The same for the copies of a table, which a join reads before all else.
+    CopiesOfStage(usize),
+    /// These records once more, for the merge by time.
+    Copies,
     Feed(usize),
 }
 
@@ -86,33 +95,54 @@ impl Stages {
         }
         let now = plan.now;
         let updates_warning = specs.iter().find_map(|spec| service.processors.updates_warning(spec));
+        let histories = history_topics(plan);
         for (stage, (planned, spec)) in plan.stages.iter().zip(specs).enumerate() {
+            let gives_history = histories.contains(&&planned.document.sink.topic);
             if let Some(operation) = &planned.once {
                 let earlier =
                     spec.sources.iter().filter_map(|source| stages.iter().position(|it| it.sink == source.topic));
                 let origins = earlier.map(Origin::Stage).collect();
                 let run = Run::Once(OnceStage::new(operation, now, service.processors.slices()).await?);
-                stages.push(Stage { run, sink: spec.sink, merges: false, origins });
+                stages.push(Stage {
+                    run,
+                    sink: spec.sink,
+                    merges: false,
+                    origins,
+                    gives_history,
+                    copies: VecDeque::new(),
+                });
                 continue;
             }
-            let mode =
-                if plan.is_push { RunMode::Push } else { RunMode::Bounded { now, has_one_row: planned.has_one_row } };
+            let mode = if plan.is_push || gives_history {
+                RunMode::Push
+            } else {
+                RunMode::Bounded { now, has_one_row: planned.has_one_row }
+            };
             for module in spec.modules() {
                 engine.find_module(module).await?;
             }
             let (mut run, mut origins) =
                 (MemoryRun::new(engine, service.processors.slices(), &user, &spec, mode).await?, Vec::new());
+            if gives_history {
+                run.give_history();
+            }
             for source in &spec.sources {
                 if let Some(earlier) = stages.iter().position(|earlier| earlier.sink == source.topic) {
-                    run.add_input(&source.topic, InputRole::All, i64::MAX);
+                    for role in run.roles(&source.topic) {
+                        run.add_input(&source.topic, role, i64::MAX);
+                        origins.push(match role {
+                            InputRole::All | InputRole::Left => Origin::Stage(earlier),
+                            InputRole::Copy => Origin::CopiesOfStage(earlier),
+                            InputRole::Right => Origin::Copies,
+                        });
+                    }
                     stages[earlier].run.document().iter().for_each(|earlier| run.follow_stage(earlier));
-                    origins.push(Origin::Stage(earlier));
                     continue;
                 }
                 let topic = engine.readable_topic(&permissions.who, &source.topic).await?;
                 let [reads_stored_keys, _] = reads_stored(&spec, &source.topic);
                 for role in run.roles(&source.topic) {
-                    let begin = begin(plan, planned, source, role);
+                    let begin = if gives_history { Begin::History } else { begin(plan, planned, source, role) };
                     sources.push(Source {
                         stage,
                         role,
@@ -128,6 +158,8 @@ impl Stages {
                 merges: spec.aggregation.is_some(),
                 sink: spec.sink,
                 origins,
+                gives_history,
+                copies: VecDeque::new(),
             });
         }
         let joins = plan.stages.iter().filter_map(|stage| stage.document.join.as_ref());
@@ -172,7 +204,7 @@ impl Stages {
             let Run::Document(run) = run else { continue };
             run.note_writers(self.sources.waited.clone(), self.held_bytes);
             run.begin_round(&|input| match origins[input] {
-                Origin::Stage(_) => true,
+                Origin::Stage(_) | Origin::CopiesOfStage(_) | Origin::Copies => true,
                 Origin::Feed(feed) => self.sources.feeds[feed].has_more(),
             });
         }
@@ -198,7 +230,14 @@ impl Stages {
                 RunStep::Gave(records) => break Some(records),
                 RunStep::Ended => break None,
                 RunStep::Needs { input, records } => match self.stages[stage].origins[input] {
-                    Origin::Stage(earlier) => (stage, waiting) = (earlier, Some((stage, input))),
+                    Origin::Stage(earlier) | Origin::CopiesOfStage(earlier) => {
+                        (stage, waiting) = (earlier, Some((stage, input)))
+                    }
+                    Origin::Copies => {
+                        if let Stage { run: Run::Document(run), copies, .. } = &mut self.stages[stage] {
+                            run.push(input, copies.pop_front());
+                        }
+                    }
                     Origin::Feed(feed) => {
                         let batch = self.sources.read(feed, self.read_size(stage, records)).await?;
                         if let Run::Document(run) = &mut self.stages[stage].run {
@@ -213,9 +252,17 @@ impl Stages {
             later.follow_stage(earlier);
         }
         let (sink, moment) = (self.stages[stage].sink.clone(), self.service.engine.moment(None));
-        match &mut self.stages[later].run {
-            Run::Document(run) => run.push(input, records.map(|records| batch_of(sink, records, self.is_push, moment))),
-            Run::Once(run) => run.push(records),
+        let has_tombstones = self.is_push || self.stages[stage].gives_history;
+        let Stage { run, origins, copies, .. } = &mut self.stages[later];
+        match run {
+            Run::Document(run) => {
+                let batch = records.map(|records| batch_of(sink, records, has_tombstones, moment));
+                if let Origin::CopiesOfStage(_) = origins[input] {
+                    copies.extend(batch.clone().filter(|batch| !batch.sections.is_empty()));
+                }
+                run.push(input, batch);
+            }
+            Run::Once(run) => run.push(input, records),
         }
         Ok(Some(Vec::new()))
     }
@@ -249,7 +296,9 @@ impl Stages {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.sources.memory_bytes() + self.stages.iter().map(|stage| stage.run.memory_bytes()).sum::<usize>()
+        let copies = self.stages.iter().flat_map(|stage| &stage.copies).flat_map(|batch| &batch.sections);
+        let runs = self.stages.iter().map(|stage| stage.run.memory_bytes());
+        self.sources.memory_bytes() + runs.chain(copies.map(|section| section.records.len())).sum::<usize>()
     }
 
     /// What to do if the query needs too much memory.
@@ -334,6 +383,21 @@ fn kind_of(plan: &QueryPlan) -> QueryKind {
     }
 }
 
+/// The topics of the tables that streams look up, and all from which earlier stages make these tables.
+fn history_topics(plan: &QueryPlan) -> Vec<&String> {
+    let mut topics = Vec::new();
+    for plan::Stage { document, .. } in plan.stages.iter().rev() {
+        if topics.contains(&&document.sink.topic) {
+            topics.extend(document.sources.iter().map(|source| &source.topic));
+        } else if let Some(join) = &document.join
+            && (join.left.row.kind, join.right.row.kind) == (RowKindWord::Stream, RowKindWord::Table)
+        {
+            topics.extend(join.right.topics());
+        }
+    }
+    topics
+}
+
 /// What an input of a stage gives first.
 fn begin(plan: &QueryPlan, stage: &plan::Stage, source: &SourceSpec, role: InputRole) -> Begin {
     let read = stage.reads.iter().find(|read| read.topic == source.topic.as_str());
@@ -349,9 +413,9 @@ fn begin(plan: &QueryPlan, stage: &plan::Stage, source: &SourceSpec, role: Input
     }
 }
 
-/// The results of a stage, for the next one. A bounded query has each row of a table once, so it needs no tombstones.
-fn batch_of(sink: TopicName, mut records: Vec<SinkRecord>, is_push: bool, moment: Moment) -> CallBatch {
-    records.retain(|(.., record)| is_push || record.value.is_some());
+/// The results of a stage, for the next one. A stage that gives each row of a table once needs no tombstones.
+fn batch_of(sink: TopicName, mut records: Vec<SinkRecord>, has_tombstones: bool, moment: Moment) -> CallBatch {
+    records.retain(|(.., record)| has_tombstones || record.value.is_some());
     let section = (!records.is_empty()).then(|| CallSection::at_offsets(sink, PartitionIndex(0), &records));
     CallBatch { moment, sections: section.into_iter().collect() }
 }

@@ -100,11 +100,11 @@ fn queries_share_the_memory_of_the_node_with_indexes_which_are_dropped_first() {
 
 #[test]
 fn each_limit_of_a_text_or_a_value_ends_the_query() {
-    let joins: String = (1..=9).map(|at| format!(" JOIN s a{at} ON a0.n = a{at}.n")).collect();
+    let joins: String = (1..=17).map(|at| format!(" JOIN s a{at} ON a0.n = a{at}.n")).collect();
     let cases = [
         (format!("SELECT '{}' FROM s", "x".repeat(SQL_TEXT_BYTES_MAX)), "262144"),
         (format!("SELECT {}n{} FROM s", "ABS(".repeat(65), ")".repeat(65)), "64"),
-        (format!("SELECT a0.n FROM s a0{joins}"), "8"),
+        (format!("SELECT a0.n FROM s a0{joins}"), "16"),
         (format!("SELECT {} FROM s", vec!["n + 1"; 1_001].join(", ")), "1000"),
         ("SELECT COLLECT_LIST(n) FROM s".to_owned(), "1000"),
         ("SELECT HISTOGRAM(ROWKEY) FROM s EMIT CHANGES".to_owned(), "1000"),

@@ -1,5 +1,7 @@
 //! Bounded queries with inner queries, `OVER` and joins on any condition. `.ci/sql` compares many more with DuckDB.
 
+mod joins;
+
 use levada_sql::limits::{SQL_QUERY_DEPTH_MAX, SQL_STAGES_MAX};
 use levada_sql::{FunctionKind, functions};
 use serde_json::{Value, json};

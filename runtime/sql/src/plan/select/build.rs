@@ -15,13 +15,29 @@ use crate::plan::shape::{Kind, Shape, has_value};
 use crate::plan::trees::{self, rewrite};
 use crate::syntax::{Expr, ExprKind, Name, SelectItem, SortOrder};
 
+/// Without `ORDER BY`, these aggregates take the rows in the order of their records.
+const AGGREGATES_IN_ORDER: [&str; 10] = [
+    "EARLIEST_BY_OFFSET",
+    "LATEST_BY_OFFSET",
+    "FIRST",
+    "LAST",
+    "COLLECT_LIST",
+    "COLLECT_SET",
+    "ARRAY_AGG",
+    "STRING_AGG",
+    "LISTAGG",
+    "GROUP_CONCAT",
+];
+
 /// Is offered each part of an expression before its columns are carried. It returns whether it has dealt with all of that part.
 pub(super) type Carrier<'a> = dyn FnMut(&mut Expr, &mut Outputs) -> Result<bool, SqlError> + 'a;
 
 impl Select<'_> {
     pub(in crate::plan) fn build(mut self, wish: Wish) -> Result<Relation, SqlError> {
+        self.wish = wish;
         self.check_clauses()?;
         let wish_of_sources = match () {
+            () if self.mode() == Mode::Bounded && self.depends_on_order() => Wish::Live,
             () if self.query.window.is_some() => Wish::Stream,
             () if self.groups.is_some() || self.query.is_distinct || self.keeps_top() => Wish::Any,
             () if self.has_over() => self.wish_of_over(wish),
@@ -52,7 +68,7 @@ impl Select<'_> {
             rows = self.add_top(rows)?;
         }
         if !self.partition.is_empty() {
-            rows.shape = Shape::keyed_by(&self.partition, Kind::Stream, &self.names)?;
+            rows.shape = Shape::keyed_by(&self.partition, rows.shape.kind.without_key(), &self.names)?;
         }
         let (keys, selected) = self.add_sort_columns()?;
         self.check_key(&rows.shape, shows_key)?;
@@ -115,6 +131,17 @@ impl Select<'_> {
     /// Whether `ORDER BY` and `LIMIT` ask a query that continues for its first rows.
     pub(super) fn keeps_top(&self) -> bool {
         self.mode() != Mode::Bounded && !self.order.is_empty() && self.limit.is_some()
+    }
+
+    /// Whether it has an aggregate whose result depends on the order in which the rows come.
+    fn depends_on_order(&self) -> bool {
+        self.results().into_iter().flat_map(Expr::parts).any(|part| match &part.kind {
+            ExprKind::Call { name, clauses, .. } if self.names.is_aggregate(name) => {
+                (self.names.module(name).is_some() || AGGREGATES_IN_ORDER.iter().any(|it| name.is(it)))
+                    && clauses.as_ref().is_none_or(|clauses| clauses.order_by.is_empty())
+            }
+            _ => false,
+        })
     }
 
     /// Before `*` becomes the fields of `ROWVALUE`.
@@ -255,6 +282,8 @@ impl Select<'_> {
         let sort = OnceSort { keys: keys.collect(), hidden, offset: self.offset, limit: self.limit };
         let mut sorted = rows.then(Operation::Sort(sort), []);
         sorted.columns.truncate(selected);
+        // Which rows it has can depend on all others, so they are neither records nor final.
+        sorted.shape.kind = if sorted.shape.is_table() { Kind::Table } else { Kind::Rows };
         sorted.shape.key.iter_mut().for_each(|part| part.values.retain(|value| !has_value(&hidden_values, value)));
         sorted
     }

@@ -178,11 +178,13 @@ impl Select<'_> {
 
 /// The rows of all operands. They are a table if one of them can change, or if all have keys and the reader needs a table.
 pub(super) fn union(operands: Vec<Relation>, wish: Wish, mode: Mode) -> Relation {
-    let mut kinds = operands.iter().map(|operand| operand.shape.kind);
+    let kinds = operands.iter().map(|operand| operand.shape.kind);
     let is_table = kinds.clone().any(|kind| kind == Kind::Table)
-        || (wish == Wish::Table && kinds.any(|kind| kind == Kind::Growing));
+        || (wish == Wish::Table && kinds.clone().any(|kind| kind == Kind::Growing));
     // A bounded query has each row once.
-    Relation::union(operands, if is_table && mode != Mode::Bounded { Kind::Table } else { Kind::Stream })
+    let kind =
+        if is_table && mode != Mode::Bounded { Kind::Table } else { kinds.fold(operands[0].shape.kind, Kind::with) };
+    Relation::union(operands, kind)
 }
 
 /// Only the wanted columns of an operand, with the types of the heading.

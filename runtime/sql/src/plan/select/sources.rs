@@ -6,6 +6,7 @@ use super::Select;
 use super::inner::{Inner, Wanted};
 use crate::error::SqlError;
 use crate::plan::catalog::Column;
+use crate::plan::joins::{Reader, SourceSet};
 use crate::plan::planner::{Mode, Wish};
 use crate::plan::relation::{Operation, Relation, Scan};
 use crate::plan::shape::{Kind, Shape};
@@ -33,7 +34,8 @@ impl Select<'_> {
                 self.joins[next..].iter().all(|it| matches!(it.clause.kind, JoinKindWord::Inner | JoinKindWord::Left));
             if matches!(self.joins[next - 1].clause.condition, JoinCondition::None) && is_dropped_later {
                 let is_own = |it: &mut Expr| {
-                    joins::is_from(it, 0..next + 1, &self.names) && !joins::is_from(it, 0..next, &self.names)
+                    SourceSet::before(next + 1).can_compute(it, &self.names)
+                        && !SourceSet::before(next).can_compute(it, &self.names)
                 };
                 self.joins[next - 1].conditions.extend(self.conditions.extract_if(.., is_own));
             }
@@ -58,6 +60,8 @@ impl Select<'_> {
             let is_timed = self.joins.iter().skip(index.saturating_sub(1)).any(|join| join.clause.within_ms.is_some());
             let wish = match () {
                 () if is_timed => Wish::Stream,
+                () if index == 0 && matches!(wish, Wish::Stream | Wish::Live) => wish,
+                () if is_join && self.mode() == Mode::Bounded => self.wish_of_side(index, wish),
                 () if is_join && (index > 0 || wish == Wish::Table) => Wish::Any,
                 () => wish,
             };
@@ -68,7 +72,7 @@ impl Select<'_> {
         }
         if !is_join {
             let Some(mut rows) = sources.pop() else {
-                let shape = Shape::of_kind(Kind::Stream);
+                let shape = Shape::of_kind(Kind::Rows);
                 return Ok(Relation { operation: Operation::OneRow, inputs: Vec::new(), columns: Vec::new(), shape });
             };
             rows.shape = rows.shape.resolve(0, &mut self.names);
@@ -76,8 +80,12 @@ impl Select<'_> {
             self.bound_scan(&rows);
             return Ok(rows);
         }
-        let used: Vec<_> = self.values().into_iter().cloned().collect();
-        joins::join(sources, std::mem::take(&mut self.joins), (&used, &mut self.conditions), wish, &mut self.names)
+        let mut conditions = std::mem::take(&mut self.conditions);
+        let values = self.values().into_iter().cloned().collect();
+        let reader = Reader { values, wish, has_groups: self.groups.is_some() };
+        let rows = joins::join(sources, &std::mem::take(&mut self.joins), &mut conditions, reader, &mut self.names);
+        self.conditions = conditions;
+        rows
     }
 
     /// Drops the conditions that the limit of a rank has met already.
@@ -86,6 +94,13 @@ impl Select<'_> {
             let Some((value, maximum, true)) = maximum_of(condition) else { return true };
             value.as_column().and_then(|name| rows.largest_rank(&name.text)).is_none_or(|largest| largest > maximum)
         });
+    }
+
+    /// In a bounded query, a source of a join must keep the history of its tables if another source may be a stream.
+    fn wish_of_side(&self, index: usize, wish: Wish) -> Wish {
+        let mut others = self.names.sources.iter().enumerate().filter(|(other, _)| *other != index);
+        let has_only_tables = others.all(|(_, it)| it.stored.as_ref().is_some_and(|it| it.declaration.is_table()));
+        if has_only_tables && wish != Wish::Table { Wish::Any } else { Wish::Table }
     }
 
     /// As in ksqlDB, two stored tables with windows join the rows of the same window, unless the query says otherwise.

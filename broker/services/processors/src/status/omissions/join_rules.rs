@@ -1,0 +1,60 @@
+//! The stages of a persistent query whose join can give other rows than the same text that is run once. The stored documents show
+//! that, whichever release has planned them.
+
+use levada_api::{JoinKindWord, ProcessorJoin, RowKindWord};
+use levada_metadata::{AggregateSpec, Image, ProcessorSpec};
+
+use crate::document::from_text;
+
+/// The cause and the remedy.
+pub(super) fn join_doubt(image: &Image, spec: &ProcessorSpec) -> Option<&'static str> {
+    if spec.sql.query.is_none() || !spec.sources.iter().any(|source| source.topic.is_internal()) {
+        return None;
+    }
+    let join = join_of(spec)?;
+    if (join.left.row.kind, join.right.row.kind) != (RowKindWord::Stream, RowKindWord::Table) {
+        return None;
+    }
+    if join.left.topics().any(|topic| has_computed_rows(image, spec, topic)) {
+        return Some(
+            "it joins the rows of an aggregate, a rank or DISTINCT as a stream, so each gets the row that the table had at its time, \
+             and not the current row: create the result again with CREATE TABLE",
+        );
+    }
+    has_outer_join(image, spec, &join.right.topic).then_some(
+        "a stream looks up an outer join of tables, so an early record gets NULL for a row that was loaded later: name the stream \
+         first, join the tables one by one, and create the result again",
+    )
+}
+
+/// Whether any rows that a stage reads from a topic are no records of a stream.
+fn has_computed_rows(image: &Image, reader: &ProcessorSpec, topic: &str) -> bool {
+    let Some(stage) = earlier_stage(image, reader, topic) else { return false };
+    match (stage.aggregation.as_ref().map(|it| &it.aggregate), join_of(stage)) {
+        (Some(AggregateSpec::Sql { .. } | AggregateSpec::Rank(_)), _) => true,
+        (_, Some(join)) if join.right.row.kind == RowKindWord::Table => {
+            join.left.topics().any(|topic| has_computed_rows(image, stage, topic))
+        }
+        _ => stage.sources.iter().any(|source| has_computed_rows(image, stage, source.topic.as_str())),
+    }
+}
+
+fn has_outer_join(image: &Image, reader: &ProcessorSpec, topic: &str) -> bool {
+    earlier_stage(image, reader, topic).is_some_and(|stage| {
+        join_of(stage).is_some_and(|join| join.kind != JoinKindWord::Inner)
+            || stage.sources.iter().any(|source| has_outer_join(image, stage, source.topic.as_str()))
+    })
+}
+
+/// The stage of the same query that writes a source.
+fn earlier_stage<'a>(image: &'a Image, reader: &ProcessorSpec, topic: &str) -> Option<&'a ProcessorSpec> {
+    let stages = reader.sql.query.as_ref()?.stages.iter().filter_map(|name| image.processors.get(name));
+    stages.map(|stage| &*stage.spec).find(|stage| stage.sink.as_str() == topic)
+}
+
+fn join_of(spec: &ProcessorSpec) -> Option<ProcessorJoin> {
+    match &spec.aggregation.as_ref()?.aggregate {
+        AggregateSpec::Join { text, .. } => from_text(text),
+        _ => None,
+    }
+}

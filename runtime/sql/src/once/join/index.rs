@@ -1,0 +1,125 @@
+//! Finds the kept rows that have a key, and among them those whose values can be within a range.
+//!
+//! For ranges, each row has a *span*: two numbers, of which the first must be at most a number of the other row, and the second at least
+//! another one. So it finds both the points in an interval and the intervals around a point. It may also find rows that fail the
+//! condition, which is tested afterwards.
+
+use std::collections::HashMap;
+
+use crate::expression::Bound;
+use crate::faults::Faults;
+use crate::formats::write_text_key;
+use crate::value::Value;
+
+/// A start and an end. Two rows can be partners only if each one starts before the other one ends.
+pub(super) type RowSpan = [f64; 2];
+
+/// The values of both sides that must be equal.
+#[derive(Default)]
+pub(super) struct Key {
+    pub(super) parts: Vec<[Bound; 2]>,
+    /// For each part, whether NULL equals NULL.
+    pub(super) matches_null: Vec<bool>,
+}
+
+/// The rows of each key are a *bucket*.
+#[derive(Default)]
+pub(super) struct Index {
+    buckets: HashMap<Box<[u8]>, u32>,
+    key_bytes: usize,
+    /// Before [`sort`](Self::sort): each row with its bucket.
+    unsorted: Vec<(u32, u32)>,
+    /// The rows by their buckets, and then by their spans.
+    rows: Vec<u32>,
+    /// Where the rows of each bucket end.
+    ends: Vec<u32>,
+    /// For each of `rows`, if there are spans: its start, and the largest end in its bucket up to that row.
+    reaches: Vec<RowSpan>,
+}
+
+impl Key {
+    /// Replaces `text` by the key of a row. Returns false if it has none, because a NULL equals nothing.
+    pub(super) fn write(&self, side: usize, row: &[Value<'_>], text: &mut Vec<u8>, faults: &mut Faults) -> bool {
+        text.clear();
+        if let ([part], [false]) = (&self.parts[..], &self.matches_null[..]) {
+            let value = [part[side].evaluate(row, faults)];
+            write_text_key(&value, text);
+            return !value[0].is_null();
+        }
+        let values: Vec<_> = self.parts.iter().map(|part| part[side].evaluate(row, faults)).collect();
+        write_text_key(&values, text);
+        values.iter().zip(&self.matches_null).all(|(value, matches_null)| *matches_null || !value.is_null())
+    }
+}
+
+impl Index {
+    pub(super) fn find_bucket(&self, key: &[u8]) -> Option<usize> {
+        self.buckets.get(key).map(|bucket| *bucket as usize)
+    }
+
+    /// Buckets are numbered from 0, in the order in which their keys come.
+    pub(super) fn open_bucket(&mut self, key: &[u8]) -> usize {
+        self.find_bucket(key).unwrap_or_else(|| {
+            self.key_bytes += key.len().next_multiple_of(16);
+            self.buckets.insert(key.into(), self.buckets.len() as u32);
+            self.buckets.len() - 1
+        })
+    }
+
+    pub(super) fn add(&mut self, key: &[u8], row: usize) {
+        let bucket = self.open_bucket(key);
+        self.unsorted.push((bucket as u32, row as u32));
+    }
+
+    /// After the last row. `spans` has that of each row, or is empty.
+    pub(super) fn sort(&mut self, spans: &[RowSpan]) {
+        let unsorted = std::mem::take(&mut self.unsorted);
+        let mut places = vec![0; self.buckets.len() + 1];
+        unsorted.iter().for_each(|(bucket, _)| places[*bucket as usize + 1] += 1);
+        (1..places.len()).for_each(|bucket| places[bucket] += places[bucket - 1]);
+        self.rows = vec![0; unsorted.len()];
+        for (bucket, row) in unsorted {
+            levada_model::give_way();
+            self.rows[places[bucket as usize] as usize] = row;
+            places[bucket as usize] += 1;
+        }
+        self.ends = places;
+        if spans.is_empty() {
+            return;
+        }
+        for bucket in 0..self.buckets.len() {
+            let range = self.range_of(bucket);
+            self.rows[range.clone()].sort_by(|one, other| {
+                levada_model::give_way();
+                let [one, other] = [one, other].map(|row| spans[*row as usize]);
+                one[0].total_cmp(&other[0]).then(one[1].total_cmp(&other[1]))
+            });
+            let mut largest_end = f64::NEG_INFINITY;
+            for [start, end] in self.rows[range].iter().map(|row| spans[*row as usize]) {
+                largest_end = largest_end.max(end);
+                self.reaches.push([start, largest_end]);
+            }
+        }
+    }
+
+    /// The rows with this key whose spans can overlap this one.
+    pub(super) fn find(&self, key: &[u8], [start, end]: RowSpan) -> &[u32] {
+        let Some(range) = self.find_bucket(key).map(|bucket| self.range_of(bucket)) else { return &[] };
+        let rows = &self.rows[range.clone()];
+        let Some(reaches) = self.reaches.get(range) else { return rows };
+        let last = reaches.partition_point(|reach| reach[0] <= end);
+        &rows[reaches[..last].partition_point(|reach| reach[1] < start)..last]
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        let lists = size_of_val(&self.unsorted[..]) + size_of_val(&self.rows[..]) + size_of_val(&self.ends[..]);
+        self.buckets.capacity() * size_of::<(Box<[u8]>, u32)>()
+            + self.key_bytes
+            + lists
+            + size_of_val(&self.reaches[..])
+    }
+
+    fn range_of(&self, bucket: usize) -> std::ops::Range<usize> {
+        bucket.checked_sub(1).map_or(0, |before| self.ends[before] as usize)..self.ends[bucket] as usize
+    }
+}
