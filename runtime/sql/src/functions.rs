@@ -217,6 +217,11 @@ pub(crate) fn is_built_in(name: &str) -> bool {
     find(name).is_some()
 }
 
+/// The name that the table has for a built-in function, which may have been called by an alias.
+pub(crate) fn listed_name(name: &Name) -> Option<&'static str> {
+    find(&name.text).map(|function| function.name)
+}
+
 /// Whether every release with SQL has a built-in function of this name, in any case.
 pub(crate) fn is_of_first_release(name: &str) -> bool {
     FIRST_RELEASE.split(' ').any(|known| known.eq_ignore_ascii_case(name))

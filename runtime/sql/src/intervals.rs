@@ -1,7 +1,8 @@
 //! Intervals in expressions, and the operators on times. Not here: the arithmetic itself (`calendar`).
 //!
 //! An interval is a `STRUCT` of months and milliseconds, so formats and stored states need no type for it. Where a number is
-//! needed, it counts as its milliseconds. The difference of two times is such a number.
+//! needed, it counts as its milliseconds. The difference of two times is such a number, or one of days. The planner
+//! follows its unit (`plan::meanings`).
 
 use std::sync::LazyLock;
 
@@ -92,14 +93,14 @@ impl Operand {
 
 impl TimeOperation {
     /// None for the operators on numbers and texts. With `wants_interval`, JSON and integers count as times in a difference.
-    pub(crate) fn of(operator: Operator, left: &Operand, right: &Operand, wants_interval: bool) -> Option<Self> {
+    pub(crate) fn of(operator: Operator, left: &Type, right: &Type, wants_interval: bool) -> Option<Self> {
         use Operator::{Add, Divide, Multiply, Subtract};
         use Type::{BigInt, Date, Int, Json, Null};
-        Some(match (operator, left.is_interval(), right.is_interval()) {
+        Some(match (operator, *left == *INTERVAL, *right == *INTERVAL) {
             (Add | Subtract, true, true) => Self::Sum,
             (Add | Subtract, false, true) | (Add, true, false) => Self::Shift,
             (Multiply | Divide, true, false) | (Multiply, false, true) => Self::Scale,
-            _ => match (operator, left.ty(), right.ty()) {
+            _ => match (operator, left, right) {
                 (Add | Subtract, Date, Int | BigInt | Null) | (Add, Date, Json) => Self::ShiftDays,
                 (Add, Int | BigInt | Json | Null, Date) => Self::ShiftDays,
                 // Other databases read the 1 in `NOW() - 1` as a day.
@@ -198,10 +199,15 @@ fn scale(number: &mut Operand, is_divisor: bool) -> Result<Function, SqlError> {
     }))
 }
 
+/// Whether the difference of two times with these types is a number of days.
+pub(crate) fn counts_days(types: &[Type; 2]) -> bool {
+    types.contains(&Type::Date) && !types.contains(&Type::Timestamp) && !types.contains(&Type::BigInt)
+}
+
 /// As a number, that of two dates counts days, and each other one milliseconds.
 fn difference(left: &mut Operand, right: &mut Operand, is_interval: bool) -> Result<Function, SqlError> {
     let types = [left.ty().clone(), right.ty().clone()];
-    let has_days = types.contains(&Type::Date) && !types.contains(&Type::Timestamp) && !types.contains(&Type::BigInt);
+    let has_days = counts_days(&types);
     for operand in [left, right] {
         if types.contains(&Type::Time) {
             operand.expect(&Type::Time)?;

@@ -168,7 +168,7 @@ fn negate(mut value: Operand) -> Typed {
 }
 
 fn binary(operator: Operator, mut left: Operand, mut right: Operand, wants_interval: bool) -> Typed {
-    if let Some(operation) = TimeOperation::of(operator, &left, &right, wants_interval) {
+    if let Some(operation) = TimeOperation::of(operator, left.ty(), right.ty(), wants_interval) {
         return operation.bind(operator, left, right);
     }
     let is_text = [&left, &right].iter().all(|operand| !operand.ty().is_number())

@@ -11,14 +11,16 @@ mod expectations;
 mod explain;
 mod grouping;
 mod joins;
-#[expect(unreachable_pub, reason = "`topics_to_sample` is exported only with the views written out")]
+mod meanings;
 mod names;
+mod notes;
 mod outputs;
 mod planner;
 mod properties;
 mod queries;
 mod ratios;
 mod relation;
+mod review;
 mod sample;
 mod schemas;
 mod select;
@@ -33,9 +35,11 @@ mod windows;
 mod writes;
 
 pub use catalog::{
-    Catalog, Column, Declaration, FunctionDeclaration, NamedSchema, NamedSchemas, SchemaFacts, TopicFacts,
+    Catalog, Column, Declaration, FunctionDeclaration, NamedSchema, NamedSchemas, SchemaFacts, Selected, TopicFacts,
 };
 pub use expectations::FieldPath;
+pub use meanings::ColumnMeanings;
+pub use review::{Review, review};
 pub use sample::Sample;
 pub use types::{
     CreatePlan, NewRecord, NewSchema, NewTopic, OpenFields, PersistentQuery, Plan, QueryPlan, QuerySource, Settings,

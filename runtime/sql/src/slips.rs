@@ -117,8 +117,8 @@ fn slip(expr: &Expr) -> Option<&'static str> {
         ExprKind::Case { operand: Some(_), branches, .. } if branches.iter().any(|branch| is_null(&branch.0)) => {
             Some("never chooses WHEN NULL, because nothing equals NULL: write CASE WHEN … IS NULL")
         }
-        ExprKind::Call { name, arguments, .. } => slip_with_pattern(name, arguments).or_else(|| slip_in_constant(expr)),
-        _ => slip_in_constant(expr),
+        ExprKind::Call { name, arguments, .. } => slip_with_pattern(name, arguments),
+        _ => None,
     }
 }
 

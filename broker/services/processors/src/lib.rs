@@ -12,6 +12,7 @@ mod definition;
 mod document;
 mod error;
 mod stats;
+mod stored_queries;
 mod task_error;
 mod types;
 
@@ -63,4 +64,5 @@ pub use status::omissions::Freshness;
 pub use status::writers::{PendingRows, WriterLag};
 pub use steps::slices::Slices;
 pub use steps::stored_records::{ReadSize, StoredRecords};
+pub use stored_queries::stored_meanings;
 pub use types::{FailedRecord, Omission, ProcessorInfo, ProcessorReset, ProcessorState, ResetOutcome};

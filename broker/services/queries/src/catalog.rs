@@ -177,6 +177,10 @@ impl plan::Catalog for Catalog<'_> {
         Some(self.visible_view(&TopicName::new(name).ok()?)?.statement)
     }
 
+    fn earlier_meanings(&self, name: &str) -> plan::ColumnMeanings {
+        levada_processors::stored_meanings(self.image, name)
+    }
+
     fn topic(&self, name: &str) -> Option<TopicFacts> {
         let name = TopicName::new(name).ok()?;
         if !self.sees(Resource::Topic(&name)) {

@@ -4,6 +4,7 @@ use levada_api::{ProcessorRow, RowKindWord};
 use levada_model::{RecordPart, SchemaType};
 use serde::{Deserialize, Serialize};
 
+use super::meanings::{ColumnMeanings, Meaning};
 use super::schemas;
 use crate::error::{Span, SqlError};
 use crate::syntax::{ColumnDefinition, ColumnRole, List, Name, parse_columns};
@@ -13,6 +14,10 @@ use crate::types::Type;
 pub trait Catalog {
     /// The stream or table.
     fn declaration(&self, name: &str) -> Option<Declaration>;
+    /// What the columns of a declaration mean that has no [`Declaration::selected`]. [`review`](super::review) finds that out.
+    fn earlier_meanings(&self, _name: &str) -> ColumnMeanings {
+        ColumnMeanings::default()
+    }
     /// The `CREATE VIEW` statement of the view.
     fn view(&self, _name: &str) -> Option<String> {
         None
@@ -90,6 +95,20 @@ pub struct Declaration {
     /// Each declaration in a format with schemas has it. The metadata know by this member that older nodes cannot read the text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schemas: Option<NamedSchemas>,
+    /// A query has made it, and all nodes had feature level 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub selected: Option<Selected>,
+}
+
+/// What a query has selected, as far as the columns of its declaration do not show that.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Selected {
+    /// The key columns in the order of the select list. In `row`, they have the order of the key.
+    pub(super) keys: Vec<String>,
+    pub(super) meanings: ColumnMeanings,
+    /// Whether the query has replaced one from before level 15. It then keeps the order of that query's columns, and its state.
+    pub(super) continues_older: bool,
 }
 
 /// A function that a module computes. The metadata store its JSON.
@@ -118,6 +137,8 @@ pub struct Column {
     pub sql_type: Type,
     /// Whether it is a part of the key.
     pub is_key: bool,
+    /// Only the heading of a query has it.
+    pub(super) meaning: Option<Meaning>,
 }
 
 impl Declaration {
@@ -127,7 +148,12 @@ impl Declaration {
         self.row.kind == RowKindWord::Table
     }
 
-    /// Its columns. There are none if every name is a field.
+    /// Its columns in the order in which users see them, as in `SELECT *` and `DESCRIBE`.
+    pub fn selected_columns(&self) -> Result<Vec<Column>, SqlError> {
+        Ok(self.in_selected_order(self.columns()?))
+    }
+
+    /// Its columns, with the key columns in the order of the key. There are none if every name is a field.
     pub fn columns(&self) -> Result<Vec<Column>, SqlError> {
         Ok(self.definitions()?.into_iter().map(Column::of).collect())
     }
@@ -141,6 +167,13 @@ impl Declaration {
             .collect())
     }
 
+    pub(super) fn in_selected_order(&self, columns: Vec<Column>) -> Vec<Column> {
+        match &self.selected {
+            Some(selected) => in_key_order(&columns, &selected.keys),
+            None => columns,
+        }
+    }
+
     fn definitions(&self) -> Result<Vec<ColumnDefinition>, SqlError> {
         parse_columns(self.row.columns.as_deref().unwrap_or_default()).map_err(|error| error.at(Span::default()))
     }
@@ -148,12 +181,31 @@ impl Declaration {
 
 impl Column {
     pub(super) fn new(name: &str, sql_type: Type) -> Self {
-        Self { name: name.to_owned(), sql_type, is_key: false }
+        Self { name: name.to_owned(), sql_type, is_key: false, meaning: None }
     }
 
     pub(super) fn of(definition: ColumnDefinition) -> Self {
-        Self { name: definition.name.text, sql_type: definition.sql_type, is_key: definition.role.is_key() }
+        Self {
+            name: definition.name.text,
+            sql_type: definition.sql_type,
+            is_key: definition.role.is_key(),
+            meaning: None,
+        }
     }
+}
+
+impl Selected {
+    /// For the result of a query with these columns, in the order of its select list.
+    pub(super) fn new(columns: &[Column], meanings: ColumnMeanings, continues_older: bool) -> Self {
+        let keys = columns.iter().filter(|column| column.is_key && !continues_older);
+        Self { keys: keys.map(|column| column.name.clone()).collect(), meanings, continues_older }
+    }
+}
+
+/// Whether the query of this name is running, and is or continues one from before level 15.
+pub(super) fn has_older_query(name: &str, catalog: &dyn Catalog) -> bool {
+    catalog.declaration(name).is_some_and(|old| old.selected.is_none_or(|selected| selected.continues_older))
+        && catalog.has_processor(name)
 }
 
 /// The text that declares these columns.
@@ -170,7 +222,7 @@ pub(super) fn columns_text(columns: &[Column], is_table: bool) -> String {
     List(&definitions.collect::<Vec<_>>()).to_string()
 }
 
-/// The columns for a declaration, whose key columns must be in the order of the key. The others keep their places.
+/// The columns with the key columns in this order, as the row of a document needs them. The others keep their places.
 pub(super) fn in_key_order(columns: &[Column], key: &[String]) -> Vec<Column> {
     let mut keys = key.iter().filter_map(|name| columns.iter().find(|column| column.name == *name));
     let ordered = columns.iter().map(|column| match key.contains(&column.name).then(|| keys.next()).flatten() {
@@ -239,7 +291,14 @@ fn find_named<T>(
 fn undeclared(topic: &str, catalog: &dyn Catalog) -> Option<Declaration> {
     let kind = row_kind(catalog.topic(topic)?.is_compacted);
     let row = schemas::row_of_topic(topic, kind, catalog).unwrap_or(ProcessorRow { kind, ..ProcessorRow::default() });
-    Some(Declaration { name: topic.to_owned(), topic: topic.to_owned(), row, is_read_only: false, schemas: None })
+    Some(Declaration {
+        name: topic.to_owned(),
+        topic: topic.to_owned(),
+        row,
+        is_read_only: false,
+        schemas: None,
+        selected: None,
+    })
 }
 
 /// A stream often has the name of its topic.

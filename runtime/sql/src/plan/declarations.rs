@@ -6,7 +6,8 @@ use levada_model::limits::PARTITIONS_MAX;
 use levada_model::{ModuleName, ModuleRef};
 
 use super::catalog::{
-    self, Catalog, Column, Declaration, FunctionDeclaration, column_index, columns_text, in_key_order, row_kind,
+    self, Catalog, Column, Declaration, FunctionDeclaration, Selected, column_index, columns_text, in_key_order,
+    row_kind,
 };
 use super::planner::{Mode, Planner, Tree, Wish};
 use super::properties::{self, OF_DECLARATIONS, OF_QUERIES, Properties, topic_name};
@@ -29,7 +30,8 @@ pub(super) fn create(create: &Create, catalog: &dyn Catalog, settings: &Settings
     let name = topic_name(&create.name.text, create.name.span)?;
     let topic = properties.topic("KAFKA_TOPIC")?.unwrap_or_else(|| name.clone());
     let row = ProcessorRow { kind: row_kind(create.is_table), ..ProcessorRow::default() };
-    let mut declaration = Declaration { name, topic, row, is_read_only: create.is_read_only, schemas: None };
+    let mut declaration =
+        Declaration { name, topic, row, is_read_only: create.is_read_only, schemas: None, selected: None };
     let (query, schemas) = match &create.query {
         Some(query) => {
             let (query, schemas) = with_query(create, query, properties, &mut declaration, catalog, settings)?;
@@ -149,7 +151,10 @@ fn with_query(
         return Err(SqlError::invalid(create.name.span, "a query cannot write a SOURCE: remove that word"));
     }
     let wish = if create.is_table { Wish::Table } else { Wish::Stream };
-    let tree = Planner::new(catalog, settings, Mode::Persistent).tree(query, wish, None)?;
+    let continues_older = catalog::has_older_query(&declaration.name, catalog);
+    let tree =
+        Planner::new(catalog, settings, Mode::Persistent).continuing_older(continues_older).tree(query, wish, None)?;
+    declaration.selected = Some(Selected::new(&tree.columns, tree.meanings.clone(), continues_older));
     if tree.is_table != create.is_table {
         let detail = match create.is_table {
             true => "the result is a stream: write CREATE STREAM, or aggregate with GROUP BY",

@@ -9,9 +9,9 @@ use std::collections::HashMap;
 
 use levada_api::echo;
 
-pub use self::sources::topics_to_sample;
-pub(super) use self::sources::{NamedSource, spread_column, without_prefix};
+pub(super) use self::sources::{NamedSource, spread_column, topics_to_sample, without_prefix};
 use super::catalog::{self, Column};
+use super::meanings::{self, Meaning};
 use super::planner::Planner;
 use super::select::Select;
 use super::trees::{self, rewrite};
@@ -45,6 +45,7 @@ pub(super) struct Names<'a> {
     /// The sources of the query in whose expression this one stands, and the columns of these that it uses.
     outer: Vec<NamedSource>,
     pub(super) outer_columns: Vec<Expr>,
+    outer_meanings: Vec<Option<Meaning>>,
     /// The queries in its expressions, by the start of their text.
     subqueries: HashMap<u32, Inner<'a>>,
     /// The resolved columns, by their text.
@@ -72,6 +73,7 @@ struct Inner<'a> {
     select: Option<Select<'a>>,
     outer_columns: Vec<Expr>,
     sql_type: Type,
+    meaning: Option<Meaning>,
 }
 
 impl<'a> Names<'a> {
@@ -87,6 +89,7 @@ impl<'a> Names<'a> {
             is_in_over: false,
             outer: Vec::new(),
             outer_columns: Vec::new(),
+            outer_meanings: Vec::new(),
             subqueries: HashMap::new(),
             origins: HashMap::new(),
             modules: Vec::new(),
@@ -183,6 +186,7 @@ impl<'a> Names<'a> {
             );
             return Err(SqlError::too_large(expr.span, detail));
         }
+        meanings::settle(&mut resolved, self);
         ratios::widen(&mut resolved, self)?;
         Ok(resolved)
     }
@@ -215,6 +219,26 @@ impl<'a> Names<'a> {
     /// Where a resolved column comes from.
     pub(super) fn origin(&self, column: &Name) -> Option<&Origin> {
         self.origins.get(&column.to_string())
+    }
+
+    /// What a resolved column means.
+    pub(super) fn meaning_of(&self, column: &Name) -> Option<Meaning> {
+        if let Some(index) = outer_index(column) {
+            return self.outer_meanings.get(index)?.clone();
+        }
+        let origin = self.origin(column)?;
+        if origin.sql_type == Type::BigInt
+            && ["ROWTIME", "WINDOWSTART", "WINDOWEND"].iter().any(|it| origin.name.is(it))
+        {
+            return Some(Meaning::Moment);
+        }
+        self.sources[origin.source?].meaning_of(&origin.name, self.planner)
+    }
+
+    /// A column of the query's result, as the query around it sees it.
+    pub(super) fn result_column(&self, name: &str, value: &Expr) -> Result<Column, SqlError> {
+        self.planner.notes.add_column(name, value, self);
+        Ok(Column { meaning: meanings::of(value, self), ..Column::new(name, self.result_type(value)?) })
     }
 
     pub(super) fn is_row_key(&self, value: &Expr) -> bool {
@@ -263,6 +287,10 @@ impl<'a> Names<'a> {
 
     pub(super) fn subquery_type(&self, subquery: &Subquery) -> Option<Type> {
         self.subqueries.get(&subquery.query.span.start).map(|inner| inner.sql_type.clone())
+    }
+
+    pub(super) fn subquery_meaning(&self, subquery: &Subquery) -> Option<Meaning> {
+        self.subqueries.get(&subquery.query.span.start)?.meaning.clone()
     }
 
     /// None if it was taken before.
@@ -320,7 +348,9 @@ impl<'a> Names<'a> {
     fn add_subquery(&mut self, subquery: &mut Subquery) -> Result<(), SqlError> {
         let span = subquery.query.span;
         if !self.subqueries.contains_key(&span.start) {
-            let select = Select::new(subquery.query.clone(), self.planner, Some(&self.sources[..self.visible]))?;
+            let outer = &self.sources[..self.visible];
+            let select =
+                self.planner.notes.within(outer, || Select::new(subquery.query.clone(), self.planner, Some(outer)))?;
             select.check_own_aggregates()?;
             let heading = select.heading()?;
             let expected = if subquery.kind == SubqueryKind::In { subquery.operands.len() } else { 1 };
@@ -333,10 +363,10 @@ impl<'a> Names<'a> {
                     format!("the query has a wrong number of columns for this place: select {columns}"),
                 ));
             }
-            let sql_type =
-                if subquery.kind == SubqueryKind::Value { heading.columns[0].sql_type.clone() } else { Type::Boolean };
+            let value = heading.columns.into_iter().next().filter(|_| subquery.kind == SubqueryKind::Value);
+            let (sql_type, meaning) = value.map_or((Type::Boolean, None), |value| (value.sql_type, value.meaning));
             let outer_columns = select.outer_columns().to_vec();
-            self.subqueries.insert(span.start, Inner { select: Some(select), outer_columns, sql_type });
+            self.subqueries.insert(span.start, Inner { select: Some(select), outer_columns, sql_type, meaning });
         }
         subquery.operands.extend_from_slice(&self.subqueries[&span.start].outer_columns);
         Ok(())
@@ -352,16 +382,19 @@ impl<'a> Names<'a> {
                 if source.is_some() || outer.is_open() { Some(outer.column(name)?) } else { outer.find(name)? };
             // A declared column wins over a field.
             if found.is_none() || outer.find(name)?.is_some() {
-                found = column.map(|(_, sql_type)| sql_type);
+                found = column.map(|(exact, sql_type)| (sql_type, outer.meaning_of(&exact, self.planner)));
             }
         }
-        let Some(sql_type) = found else { return Ok(None) };
+        let Some((sql_type, meaning)) = found else {
+            return self.planner.notes.check_not_far(source, name).and(Ok(None));
+        };
         let written = Expr { kind: ExprKind::Column { source: source.cloned(), name: name.clone() }, span: name.span };
         let known = self.outer_columns.iter().position(|known| known.to_string() == written.to_string());
         let index = known.unwrap_or(self.outer_columns.len());
         let resolved = format!("{OUTER}{index}: {written}");
         if known.is_none() {
             self.outer_columns.push(written);
+            self.outer_meanings.push(meaning);
         }
         Ok(Some(self.own_column(&resolved, sql_type, name.span)))
     }

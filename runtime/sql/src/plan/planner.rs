@@ -6,8 +6,9 @@ use std::sync::Arc;
 use levada_api::{EmitWord, KeyFormatWord, RowFormat};
 
 use super::catalog::{Catalog, Column};
+use super::meanings::ColumnMeanings;
+use super::notes::Notes;
 use super::relation::Relation;
-use super::select::Select;
 use super::shape::Kind;
 use super::stages::Stages;
 use super::temporal;
@@ -48,6 +49,7 @@ pub(super) struct Planner<'a> {
     pub(super) sources: RefCell<Vec<QuerySource>>,
     /// The places of the joins that have `FOR SYSTEM_TIME AS OF`.
     pub(super) temporal_joins: RefCell<Vec<Span>>,
+    pub(super) notes: Notes,
     warnings: RefCell<Vec<String>>,
 }
 
@@ -59,6 +61,7 @@ pub(super) struct Tree {
     pub(super) sources: Vec<QuerySource>,
     pub(super) columns: Vec<Column>,
     pub(super) open_fields: Vec<OpenFields>,
+    pub(super) meanings: ColumnMeanings,
     pub(super) is_table: bool,
     /// The names of the key columns, in the key's order. There are none unless all are selected.
     pub(super) key: Vec<String>,
@@ -85,6 +88,7 @@ impl<'a> Planner<'a> {
             wish: Wish::Any,
             sources: RefCell::default(),
             temporal_joins: RefCell::default(),
+            notes: Notes::default(),
             warnings: RefCell::default(),
         }
     }
@@ -105,14 +109,16 @@ impl<'a> Planner<'a> {
     fn build(mut self, query: &Query, wish: Wish, target: Option<&[Column]>) -> Result<Tree, SqlError> {
         self.emits_final = query.emit.is_some_and(|emit| emit.0 == EmitWord::Final);
         self.wish = wish;
-        let mut select = Select::new(Arc::new(query.clone()), &self, None)?;
+        let mut select = self.resolve(&Arc::new(query.clone()))?;
         select.add_partition_columns()?;
         target.map(|columns| select.fit_into(columns)).transpose()?;
+        let meanings = self.meanings_of(&select);
         let (open_fields, limit) = (select.open_fields(), select.ending_limit());
         let (has_new_text_key, relation) = (select.makes_key(), select.build(wish)?);
         temporal::check_joins(&relation, &self)?;
         let shape = &relation.shape;
         let is_table = shape.kind == Kind::Table || (shape.kind == Kind::Growing && wish != Wish::Stream);
+        self.warn_of_result(&relation, is_table);
         let key = shape.key_columns();
         let mut format = relation.first_scan().map(|scan| scan.row.format).unwrap_or_default();
         if self.sources.borrow().first().is_some_and(|first| !first.is_declared) {
@@ -138,6 +144,7 @@ impl<'a> Planner<'a> {
             span: query.span,
             relation,
             open_fields,
+            meanings,
             is_table,
             format,
             limit,

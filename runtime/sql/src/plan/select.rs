@@ -20,7 +20,7 @@ use super::names::{NamedSource, Names};
 use super::outputs::Outputs;
 use super::planner::{Mode, Planner, Wish};
 use super::types::OpenFields;
-use super::{ratios, temporal, trees};
+use super::{meanings, ratios, temporal, trees};
 use crate::error::SqlError;
 use crate::syntax::{Expr, ExprKind, Name, Query, SelectItem, SortItem};
 use crate::types::Type;
@@ -97,7 +97,7 @@ impl<'a> Select<'a> {
 
     /// The names and types of its columns, for the query around it.
     pub(super) fn heading(&self) -> Result<Heading, SqlError> {
-        let columns = self.outputs.named.iter().map(|it| Ok(Column::new(&it.name, self.names.result_type(&it.value)?)));
+        let columns = self.outputs.named.iter().map(|it| self.names.result_column(&it.name, &it.value));
         Ok(Heading { columns: columns.collect::<Result<_, SqlError>>()?, spreads: self.open_fields() })
     }
 
@@ -200,6 +200,10 @@ impl<'a> Select<'a> {
             self.outputs.values().into_iter().chain(&self.qualify).chain(self.order.iter().map(|it| &it.value));
         let has_calls = results.any(|value| self.names.find_aggregate(value).is_some());
         if has_calls || is_all || self.having.is_some() || !groups.is_empty() || !self.sets.is_empty() {
+            let values =
+                self.outputs.named.iter_mut().map(|it| &mut it.value).chain(&mut self.having).chain(&mut self.qualify);
+            meanings::settle_results(values.chain(self.order.iter_mut().map(|it| &mut it.value)), &groups, &self.names);
+            self.outputs.note_changes();
             self.groups = Some(groups);
         } else {
             self.partition = self.resolve_key(&query.partition_by)?.0;

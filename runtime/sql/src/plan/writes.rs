@@ -2,11 +2,11 @@
 
 use levada_api::SinkSchema;
 use levada_model::Timestamp;
-use serde_json::value::RawValue;
 
 use super::bounds::{NoColumns, choices_of, record_keys};
 use super::catalog::{self, Catalog, Column, Declaration, column_index};
 use super::clock;
+use super::meanings;
 use super::names::Names;
 use super::planner::{Mode, Planner};
 use super::schemas::{self, Choice};
@@ -48,7 +48,7 @@ struct Inserter {
 
 /// Computes the values of one statement. They share its limits of work and of size.
 struct Evaluator<'a> {
-    params: &'a [Box<RawValue>],
+    names: Names<'a>,
     faults: Faults,
     bytes: usize,
 }
@@ -61,7 +61,8 @@ pub(super) fn insert(
     settings: &Settings<'_>,
 ) -> Result<Plan, SqlError> {
     let inserter = Inserter::new(name, names, catalog)?;
-    let (mut records, mut evaluator) = (Vec::new(), Evaluator::new(settings));
+    let planner = Planner::new(catalog, settings, Mode::Bounded);
+    let (mut records, mut evaluator) = (Vec::new(), Evaluator::new(&planner));
     for (row, span) in rows {
         if row.len() != inserter.places.len() {
             let detail =
@@ -99,7 +100,7 @@ pub(super) fn delete(
     names.add_stored(name, &Source::stored(name.clone()))?;
     let shape = Shape::of_declaration(&target, name.span)?.resolve(0, &mut names);
     let conditions = names.condition(condition)?;
-    let (mut choices, mut evaluator) = (Vec::new(), Evaluator::new(settings));
+    let (mut choices, mut evaluator) = (Vec::new(), Evaluator::new(&planner));
     for part in &shape.key {
         let values = conditions.iter().find_map(|condition| choices_of(condition, &part.values[0]));
         let Some(values) = values.filter(|_| conditions.len() == shape.key.len()) else {
@@ -137,7 +138,7 @@ impl Inserter {
     fn new(name: &Name, names: &[Name], catalog: &dyn Catalog) -> Result<Self, SqlError> {
         let target = catalog::target(name, catalog)?;
         let (layout, schemas) = layout_of(&target, catalog, name.span)?;
-        let (columns, written) = (target.columns()?, target.written_columns()?);
+        let (columns, written) = (target.columns()?, target.in_selected_order(target.written_columns()?));
         let all: Vec<_> = written.iter().map(|column| Name::exact(&column.name)).collect();
         if names.is_empty() && all.is_empty() {
             let detail =
@@ -239,8 +240,8 @@ impl Place {
 }
 
 impl<'a> Evaluator<'a> {
-    fn new(settings: &Settings<'a>) -> Self {
-        Self { params: settings.params, faults: Faults::new(Timestamp(settings.now_ms)), bytes: 0 }
+    fn new(planner: &'a Planner<'a>) -> Self {
+        Self { names: Names::new(planner), faults: Faults::new(Timestamp(planner.settings.now_ms)), bytes: 0 }
     }
 
     /// The value of an expression without columns. What would be NULL and counted in a query is an error here.
@@ -248,12 +249,13 @@ impl<'a> Evaluator<'a> {
         let mut expr = expr.clone();
         rewrite(&mut expr, &mut |expr, _| {
             *expr = match expr.kind {
-                ExprKind::Parameter(index) => trees::parameter(index, self.params, expr.span)?,
+                ExprKind::Parameter(index) => trees::parameter(index, self.names.planner.settings.params, expr.span)?,
                 _ if let Some(clock) = expr.as_column().and_then(clock::value) => clock,
                 _ => return Ok(false),
             };
             Ok(true)
         })?;
+        meanings::settle(&mut expr, &self.names);
         let value = bind_as(&expr, sql_type, &mut NoColumns)?.evaluate(&[], &mut self.faults).into_owned();
         if let Some(detail) = self.faults.too_large() {
             return Err(SqlError::too_large(expr.span, format!("{detail}; here, all rows count as one record")));

@@ -94,7 +94,8 @@ impl Parser<'_> {
     pub(super) fn at_time_zone(&mut self, time: Expr) -> Result<ExprKind, SqlError> {
         let zone = self.zone()?;
         let span = time.span;
-        let utc = Expr { kind: ExprKind::String("UTC".to_owned()), span: zone.span };
+        // Only here an argument has the place of the function's name. `Expr::turn_to_moment` knows the call by that.
+        let utc = Expr { kind: ExprKind::String("UTC".to_owned()), span };
         let arguments = if is_local(&time) { vec![time, zone, utc] } else { vec![time, utc, zone] };
         Ok(Expr::call("CONVERT_TZ", arguments, span).kind)
     }
@@ -163,7 +164,25 @@ impl Parser<'_> {
     }
 }
 
-/// Whether it is a time on the clocks of some zone: a literal without an offset, or what has been converted to a zone.
+impl Expr {
+    /// If it is `AT TIME ZONE` of what its text shows as a moment: lets it convert a local time instead, and returns true.
+    pub(crate) fn turn_to_moment(&mut self) -> bool {
+        let ExprKind::Call { name, arguments, .. } = &mut self.kind else { return false };
+        let is_turned = name.is("CONVERT_TZ") && arguments.len() == 3 && arguments[1].span == name.span;
+        if is_turned {
+            arguments.swap(1, 2);
+        }
+        is_turned
+    }
+
+    /// Whether its text shows that it is a local time.
+    pub(crate) fn is_local_time(&self) -> bool {
+        is_local(self)
+    }
+}
+
+/// Whether it is a time on the clocks of some zone: a literal without an offset, or what has been converted to a zone. The planner
+/// finds more such times, in the columns of other queries.
 fn is_local(time: &Expr) -> bool {
     match &time.kind {
         ExprKind::String(text) => {

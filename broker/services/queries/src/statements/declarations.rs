@@ -6,7 +6,7 @@ use levada_engine::{CreateTopic, TopicError};
 use levada_metadata::{Command, QuerySpec};
 use levada_model::{Operation, Resource, TopicName};
 use levada_processors::{ProcessorError, StatementChange};
-use levada_replication::SCHEMAS_LEVEL;
+use levada_replication::{SCHEMAS_LEVEL, VIEWS_LEVEL};
 use levada_sql::plan::{CreatePlan, Declaration, IfExists, NewTopic, ObjectKind};
 use levada_sql::syntax::differs_only_by_case;
 use levada_sql::{Span, SqlError};
@@ -18,7 +18,7 @@ use crate::error::QueryCause;
 
 impl Attempt<'_> {
     pub(super) async fn create(&self, plan: CreatePlan) -> Attempted {
-        let CreatePlan { declaration, span, if_exists, topic: new_topic, mut query, mut schemas } = plan;
+        let CreatePlan { mut declaration, span, if_exists, topic: new_topic, mut query, mut schemas } = plan;
         let (name, topic) = (user_topic(&declaration.name, span)?, user_topic(&declaration.topic, span)?);
         let old = stored_declaration(&self.image, &name);
         let replaces = old.is_some() && matches!(if_exists, IfExists::Replace);
@@ -34,6 +34,10 @@ impl Attempt<'_> {
         } else {
             self.check_case(&name, span)?;
             self.check_hidden_topics(&name, &topic, span)?;
+        }
+        // An older node would give the columns in another order than the others.
+        if self.image.nodes.first_below(VIEWS_LEVEL).is_some() {
+            declaration.selected = None;
         }
         let stored = Some(self.to_stored_source(serde_json::to_string(&declaration), old.is_some(), span)?);
         if let Some(node) = self.image.nodes.first_below(SCHEMAS_LEVEL).filter(|_| declaration.schemas.is_some()) {

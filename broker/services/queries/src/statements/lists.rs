@@ -46,7 +46,7 @@ impl Attempt<'_> {
     /// Without declared columns, it shows the fields of the last records, which needs the permission to read them.
     pub(super) async fn describe(&self, declaration: &Declaration) -> Result<Answer, QueryCause> {
         let mut list = List::new(&DESCRIPTION);
-        let columns = declaration.columns()?;
+        let columns = declaration.selected_columns()?;
         if declaration.is_table() && !columns.iter().any(|column| column.is_key) {
             list.add(&[json!("ROWKEY"), json!(STRING), json!(true)]);
         }

@@ -1,6 +1,9 @@
 //! Values whose meaning does not show in their JSON: times in other units or in text, ratios, and the messages of Debezium. Each
 //! gives the right result, or a warning with the remedy.
 
+mod dialects;
+mod quantifiers;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -35,6 +38,15 @@ async fn check(node: &Node, table: &str) {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// Each line is `statement ⇒ a part of its error`.
+async fn check_errors(node: &Node, table: &str) {
+    for line in table.lines().map(str::trim) {
+        let (sql, part) = line.split_once(" ⇒ ").expect(line);
+        let error = format!("{:?}", node.error(sql).await).replace("\\'", "'");
+        assert!(error.contains(part), "{line}, but it is {error}");
+    }
 }
 
 /// A change of a row as Debezium writes it with its default settings.

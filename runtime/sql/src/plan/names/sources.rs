@@ -10,6 +10,7 @@ use crate::error::{Span, SqlError};
 use crate::limits::SQL_COLUMNS_MAX;
 use crate::plan::catalog::{self, Catalog, Column, Declaration};
 use crate::plan::clock;
+use crate::plan::meanings::Meaning;
 use crate::plan::planner::Planner;
 use crate::plan::select::Heading;
 use crate::plan::types::{OpenFields, QuerySource};
@@ -55,7 +56,7 @@ impl Names<'_> {
             compared_key: None,
         });
         let (alias, heading) =
-            (declaration.name.clone(), Heading { columns: declaration.columns()?, spreads: Vec::new() });
+            (declaration.name.clone(), Heading { columns: declaration.selected_columns()?, spreads: Vec::new() });
         let stored = Stored { declaration, index: all.len() - 1 };
         drop(all);
         self.add(source, alias, heading, Some(stored))
@@ -113,6 +114,17 @@ impl NamedSource {
         let topic = &planner.sources.borrow()[index].topic;
         let (_, fields) = planner.settings.sampled_fields.iter().find(|it| it.0 == *topic && !it.1.is_empty())?;
         Some(fields.iter().any(|field| field.eq_ignore_ascii_case(&name.text)))
+    }
+
+    /// What one of its columns or fields means.
+    pub(super) fn meaning_of(&self, name: &Name, planner: &Planner<'_>) -> Option<Meaning> {
+        if let Some(stored) = &self.stored {
+            return planner.stored_meanings(stored.index).of(name);
+        }
+        if let Some(column) = self.columns.iter().find(|column| column.name == name.text) {
+            return column.meaning.clone();
+        }
+        self.spreads.iter().find_map(|it| planner.stored_meanings(it.source?).of(&without_prefix(name, &it.prefix)?))
     }
 
     /// Whether every name is a field.
@@ -184,7 +196,7 @@ impl NamedSource {
 
 /// The topics without declared columns in which a statement could mean a field or something else by one name. The planner needs the
 /// fields of their last records in [`Settings::sampled_fields`](crate::plan::Settings::sampled_fields).
-pub fn topics_to_sample(statement: &Statement, catalog: &dyn Catalog) -> Vec<String> {
+pub(in crate::plan) fn topics_to_sample(statement: &Statement, catalog: &dyn Catalog) -> Vec<String> {
     let queries = statement.query().map(Query::all_queries).unwrap_or_default();
     let is_doubtful = |part: &&Expr| {
         matches!(part.kind, ExprKind::Over(_) | ExprKind::Query(_))

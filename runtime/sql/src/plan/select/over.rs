@@ -174,12 +174,13 @@ impl Select<'_> {
             plan.check_continuous()?;
             let window = over_window(&mut calls[0].1).expect("it has OVER").clone();
             let first = &window.order_by[0].value;
+            let kind = rows.shape.kind.without_key();
             if time == TimeOrder::Other {
                 let time = first.as_column().map(|name| name.text.clone());
-                rows = Relation { operation: Operation::Union { time }, ..Relation::union(vec![rows], Kind::Stream) };
+                rows = Relation { operation: Operation::Union { time }, ..Relation::union(vec![rows], kind) };
             }
             let times = vec![first.clone()];
-            let shape = Shape { times, ..Shape::keyed_by(&window.partition_by, Kind::Stream, &self.names)? };
+            let shape = Shape { times, ..Shape::keyed_by(&window.partition_by, kind, &self.names)? };
             return Ok(Relation { shape, ..rows.then(Operation::Over { calls, grace_ms }, columns) });
         }
         Ok(rows.then(Operation::Over { calls, grace_ms }, columns))
@@ -196,7 +197,7 @@ impl Select<'_> {
     /// Of two records of a stored stream that are equal in a descending order, the later one is first. So the newest row of a key
     /// is its last record, also within one millisecond.
     fn tie(&mut self, call: &OverCall, rows: &Relation) -> Result<Option<SortItem>, SqlError> {
-        let has_offsets = matches!(rows.operation, Operation::Scan(_)) && rows.shape.kind == Kind::Stream;
+        let has_offsets = matches!(rows.operation, Operation::Scan(_)) && rows.shape.kind.is_stream();
         match call.window.order_by.last().filter(|_| has_offsets && Ranking::of(&call.name) == Some(Ranking::RowNumber))
         {
             Some(last) => Ok(Some(SortItem {

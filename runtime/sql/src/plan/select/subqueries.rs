@@ -17,7 +17,7 @@ use crate::plan::names::{Names, outer_index};
 use crate::plan::outputs::Outputs;
 use crate::plan::planner::{Mode, Wish};
 use crate::plan::relation::{Join, Operation, Relation};
-use crate::plan::shape::{Kind, has_value};
+use crate::plan::shape::has_value;
 use crate::plan::trees::{self, rewrite};
 use crate::syntax::{
     AggregateClauses, Expr, ExprKind, Operator, SortItem, SortOrder, Subquery, SubqueryKind, parse_expression,
@@ -363,7 +363,9 @@ impl Select<'_> {
             && members.shape.window.is_none()
             && members.shape.is_table()
             && members.shape.key_columns() == Some(columns);
-        let looks_up = is_keyed && rows.shape.kind == Kind::Stream && matches!(wish, Wish::Stream | Wish::Live);
+        let looks_up = is_keyed
+            && rows.shape.kind.sees_own_time(wish == Wish::Stream)
+            && matches!(wish, Wish::Stream | Wish::Live);
         let nulls = (!only_filters && !looks_up).then(|| members.clone());
         if !is_keyed {
             members = Self::distinct(members, span, self.names.planner)?;

@@ -129,6 +129,7 @@ const ORDERS: &[Order] = &[
             "document",
             "task_error",
             "definition",
+            "stored_queries",
             "steps",
             "aggregation",
             "state",

@@ -1,0 +1,92 @@
+//! What the statement of a stored query shows, if an earlier release has planned it: what its columns mean, and why its result can
+//! be wrong. Not here: the rules (`levada_sql::plan::review`), and who may read the answer (`status::omissions`).
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+
+use levada_metadata::{Image, QuerySpec};
+use levada_model::{ModuleName, ProcessorName, RecordPart, TopicName};
+use levada_sql::plan::{
+    Catalog, ColumnMeanings, Declaration, FunctionDeclaration, NamedSchema, Review, SchemaFacts, TopicFacts, review,
+};
+use levada_sql::syntax::differs_only_by_case;
+
+/// The longest chain of stored queries through which a meaning is followed. Each of them adds a planner to the stack.
+const CHAIN_MAX: usize = 8;
+
+/// All that is declared, whoever may see it. A topic without a declaration counts as a stream of JSON.
+struct WholeCatalog<'a> {
+    image: &'a Image,
+    meanings: RefCell<BTreeMap<String, ColumnMeanings>>,
+    depth: Cell<usize>,
+}
+
+/// What the columns of a stream or table mean, by the statement of its query.
+#[must_use]
+pub fn stored_meanings(image: &Image, name: &str) -> ColumnMeanings {
+    WholeCatalog::new(image).earlier_meanings(name)
+}
+
+impl<'a> WholeCatalog<'a> {
+    fn new(image: &'a Image) -> Self {
+        Self { image, meanings: RefCell::default(), depth: Cell::new(0) }
+    }
+
+    fn review(&self, query: &QuerySpec) -> Review {
+        let Some(result) = self.declaration(query.writes.as_str()) else { return Review::default() };
+        let stages = query.stages.iter().filter_map(|stage| self.image.processors.get(stage));
+        let documents: Vec<_> = stages.map(|stage| stage.spec.document.as_str()).collect();
+        review(&query.statement, &result, &documents, self)
+    }
+}
+
+impl Catalog for WholeCatalog<'_> {
+    fn declaration(&self, name: &str) -> Option<Declaration> {
+        serde_json::from_str(self.image.declarations.get(&TopicName::new(name).ok()?)?).ok()
+    }
+
+    fn earlier_meanings(&self, name: &str) -> ColumnMeanings {
+        if let Some(known) = self.meanings.borrow().get(name) {
+            return known.clone();
+        }
+        let query = ProcessorName::new(name).ok().and_then(|name| self.image.query_of(&name));
+        let Some(query) = query.filter(|query| query.writes.as_str() == name && self.depth.get() < CHAIN_MAX) else {
+            return ColumnMeanings::default();
+        };
+        self.depth.update(|depth| depth + 1);
+        let meanings = self.review(query).meanings;
+        self.depth.update(|depth| depth - 1);
+        self.meanings.borrow_mut().insert(name.to_owned(), meanings.clone());
+        meanings
+    }
+
+    fn topic(&self, name: &str) -> Option<TopicFacts> {
+        let topic = self.image.topics.get(&TopicName::new(name).ok()?)?;
+        Some(TopicFacts { partitions: topic.active_count(), is_compacted: false })
+    }
+
+    fn source_names(&self) -> Vec<String> {
+        self.image.declarations.keys().chain(self.image.topics.keys()).map(ToString::to_string).collect()
+    }
+
+    fn declared_like(&self, name: &str) -> Vec<String> {
+        let similar = self.image.declarations.keys().filter(|other| differs_only_by_case(other.as_str(), name));
+        similar.map(ToString::to_string).collect()
+    }
+
+    fn function(&self, name: &str) -> Option<FunctionDeclaration> {
+        serde_json::from_str(self.image.functions.get(&ModuleName::new(name).ok()?)?).ok()
+    }
+
+    fn function_names(&self) -> Vec<String> {
+        self.image.functions.keys().map(ToString::to_string).collect()
+    }
+
+    fn has_processor(&self, name: &str) -> bool {
+        ProcessorName::new(name).is_ok_and(|name| self.image.processors.contains_key(&name))
+    }
+
+    fn schema(&self, _: &str, _: RecordPart, _: &NamedSchema) -> Result<Option<SchemaFacts>, String> {
+        Ok(None)
+    }
+}
