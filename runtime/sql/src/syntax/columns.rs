@@ -52,7 +52,13 @@ const DEFAULT_DECIMAL: Type = Type::Decimal { precision: 18, scale: 3 };
 
 impl Parser<'_> {
     pub(super) fn column(&mut self) -> Result<ColumnDefinition, SqlError> {
-        let (name, sql_type) = (self.name()?, self.sql_type()?);
+        self.reject(&[
+            ("WATERMARK FOR", ("WATERMARK is", "write WITH (TIMESTAMP='column'), and give each window a GRACE PERIOD")),
+            ("PRIMARY KEY", ("PRIMARY KEY as an item of its own is", "write it after the type of each key column")),
+        ])?;
+        let name = self.name()?;
+        self.reject(&[("AS", ("computed columns are", "select the value in CREATE VIEW"))])?;
+        let sql_type = self.sql_type()?;
         let role = if self.take("KEY") {
             ColumnRole::Key
         } else if self.take("PRIMARY") {

@@ -46,15 +46,11 @@ const JOIN_SIDES: [&str; 6] = ["INNER", "LEFT", "RIGHT", "FULL", "OUTER", "CROSS
 const JOIN_WORDS_MAX: usize = 4;
 
 /// What stands in the place of a source.
-const SOURCES: [(&str, Remedy); 9] = [
+const SOURCES: [(&str, Remedy); 5] = [
     ("UNNEST (", ("UNNEST is", EXPLODE)),
     ("LATERAL (", LATERAL),
-    ("LATERAL TABLE (", LATERAL),
-    ("LATERAL UNNEST (", LATERAL),
-    ("LATERAL FLATTEN (", LATERAL),
     ("CUMULATE (", CUMULATE),
     ("TABLE ( CUMULATE", CUMULATE),
-    ("TABLE (", ("other table functions than TUMBLE, HOP and SESSION are", EXPLODE)),
     ("GENERATE_SERIES (", ("GENERATE_SERIES in FROM is", "write (SELECT EXPLODE(GENERATE_SERIES(1, 10)) AS n)")),
 ];
 /// What follows a source.
@@ -72,7 +68,15 @@ const AFTER_SOURCES: [(&str, Remedy); 9] = [
 
 impl Parser<'_> {
     pub(super) fn reject_foreign_source(&self) -> Result<(), SqlError> {
-        self.reject(&SOURCES)
+        self.reject(&SOURCES)?;
+        let (feature, remedy) = match () {
+            () if self.is_at("LATERAL") && self.is_name_ahead(1) && self.ahead(2).is("(") => LATERAL,
+            () if self.is_at_name() && self.ahead(1).is("(") => {
+                ("other table functions than TUMBLE, HOP and SESSION are", EXPLODE)
+            }
+            () => return Ok(()),
+        };
+        Err(SqlError::unsupported(self.peek().span, feature, remedy))
     }
 
     /// For the place of a source's alias without `AS`. A word that the statement uses before a point is such an alias.

@@ -168,7 +168,6 @@ impl Parser<'_> {
 
     /// A name, or a query in parentheses.
     pub(super) fn rows_of_source(&mut self) -> Result<Source, SqlError> {
-        self.reject_foreign_source()?;
         let start = self.peek().span;
         if self.is_at("VALUES (") {
             return Err(SqlError::syntax(
@@ -176,6 +175,7 @@ impl Parser<'_> {
                 "VALUES needs parentheses here: write (VALUES (1, 'a')) AS t (id, name)",
             ));
         }
+        self.reject_foreign_source()?;
         if self.is_at("(") {
             if !self.is_at_query() && !self.is_at("( VALUES") {
                 return Err(SqlError::syntax(

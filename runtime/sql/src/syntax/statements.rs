@@ -22,7 +22,12 @@ const MATERIALIZED: (&str, &str) =
     ("MATERIALIZED VIEW is", "write CREATE TABLE or CREATE STREAM with AS SELECT, which keeps the rows up to date");
 const TEMPORARY: (&str, &str) = ("TEMPORARY is", "leave it out, and DROP the name later. For one query, write WITH");
 /// How statements of other products begin, each with its feature and what to do instead.
-const UNSUPPORTED: [(&str, (&str, &str)); 20] = [
+const UNSUPPORTED: [(&str, (&str, &str)); 22] = [
+    ("VALUES", ("VALUES as a statement is", "write SELECT * FROM (VALUES …)")),
+    (
+        "SHOW CREATE",
+        ("SHOW CREATE is", "SHOW VIEWS and SHOW QUERIES have the statements, and DESCRIBE has the columns"),
+    ),
     ("CREATE MATERIALIZED", MATERIALIZED),
     ("CREATE OR REPLACE MATERIALIZED", MATERIALIZED),
     ("CREATE TEMPORARY", TEMPORARY),

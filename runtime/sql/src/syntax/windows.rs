@@ -85,13 +85,21 @@ impl Parser<'_> {
         if !self.ahead(1).is(",") {
             self.take("TABLE");
         }
+        let is_enclosed = self.is_name_ahead(1) && self.ahead(2).is(")") && self.take("(");
         let source = self.rows_of_source()?;
+        if is_enclosed {
+            self.expect(")")?;
+        }
         let has_partition = kind == WindowKind::Session && self.take("PARTITION BY");
         let partition_by = if has_partition { self.session_key()? } else { Vec::new() };
         self.expect(",")?;
         self.argument_name("TIMECOL")?;
         let has_window_time = self.take("DESCRIPTOR (");
         let time = self.name()?;
+        if !self.is_at(",") && !self.is_at(")") {
+            let detail = "the time of a window is a column, without its source: compute another time in an inner query";
+            return Err(SqlError::syntax(self.since(time.span), detail));
+        }
         if has_window_time {
             self.expect(")")?;
         }

@@ -68,7 +68,7 @@ fn each_spelling_gives_each_row_its_windows_by_the_named_time() {
             ("TABLE(TUMBLE(TABLE s, DESCRIPTOR(at), INTERVAL '10' SECOND))", "at", [10_000, 10_000, 0]),
             ("TUMBLE(s, other, INTERVAL '10 seconds') w", "other", [10_000, 10_000, 0]),
             (
-                "TUMBLE(TABLE v, DESCRIPTOR(at), INTERVAL '10' SECOND, INTERVAL '-3' SECOND)",
+                "TUMBLE(TABLE(v), DESCRIPTOR(at), INTERVAL '10' SECOND, INTERVAL '-3' SECOND)",
                 "at",
                 [10_000, 10_000, -3_000],
             ),
@@ -180,6 +180,23 @@ fn a_stream_gets_only_the_final_row_of_each_window_and_waits_for_the_grace() {
             let rows = sorted(&node, &format!("SELECT window_start, window_end, k, n FROM {result}")).await;
             assert_eq!(rows, sorted_values(sums(&closed)), "{result}");
         }
+    });
+}
+
+#[test]
+fn a_window_over_windows_gets_their_final_rows() {
+    on_one_node(async |node| {
+        load(&node).await;
+        node.sql(
+            "CREATE VIEW short AS SELECT window_time AS last, k, SUM(n) AS n \
+             FROM TABLE(TUMBLE(TABLE s, DESCRIPTOR(at), INTERVAL '2' SECOND)) GROUP BY window_start, window_end, window_time, k",
+        )
+        .await;
+        let query = "SELECT window_start, window_end, k, SUM(n) AS n FROM TUMBLE(short, last, INTERVAL '10' SECOND) \
+                     WHERE k <> 'c' GROUP BY ALL";
+        let mut rows = windowed("at", [10_000, 10_000, 0]);
+        rows.retain(|row| row.2 != "c");
+        check(&node, "TABLE", query, "window_start, window_end, k, n", sums(&rows)).await;
     });
 }
 
