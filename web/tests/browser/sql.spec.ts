@@ -69,6 +69,18 @@ test('a query is completed, corrected and followed, and its values stay exact te
   await expect(page.getByRole('row', { selected: true })).toBeInViewport();
 });
 
+test('a view is listed with its columns, and has no topic', async ({ page, broker }) => {
+  await runSql(
+    broker,
+    'CREATE STREAM sales (amount INT); CREATE VIEW doubled AS SELECT 2 * amount AS twice FROM sales',
+  );
+  await page.goto('/ui/sql');
+  const views = page.getByRole('list', { name: 'Views' });
+  await views.getByRole('button', { name: 'doubled' }).click();
+  await expect(page.getByRole('list', { name: 'Columns of doubled' })).toContainText('twice');
+  await expect(views.getByRole('link')).toHaveText(['Query']);
+});
+
 test('the list of completions closes when the query runs', async ({ page, broker }) => {
   await broker.feed('earthquakes', { count: 1 });
   await page.goto('/ui/sql');

@@ -1,4 +1,4 @@
-<!-- @component Examples, and the streams, tables, topics and persistent queries that the user may see. -->
+<!-- @component Examples, and the streams, tables, views, topics and persistent queries that the user may see. -->
 <script lang="ts">
   import Loaded from '../../components/Loaded.svelte';
   import Status from '../../components/Status.svelte';
@@ -11,7 +11,7 @@
 
   let { catalog: resource }: { catalog: Resource<Catalog> } = $props();
 
-  const HEADINGS = { stream: 'Streams', table: 'Tables', topic: 'Topics' };
+  const HEADINGS = { stream: 'Streams', table: 'Tables', view: 'Views', topic: 'Topics' };
   const STATES = { RUNNING: 'running', PAUSED: 'idle', FAILED: 'failed' } as const;
   const SHOWN_MAX = 12;
 

@@ -1,4 +1,4 @@
-<!-- @component The columns of a stream or table, or the fields of a topic's last records. -->
+<!-- @component The columns of a stream, a table or a view, or the fields of a topic's last records. -->
 <script lang="ts">
   import Problem from '../../components/Problem.svelte';
   import { href } from '../../links';
@@ -22,7 +22,7 @@
   </ul>
   <p class="actions">
     <a class="link" href={href('sql', undefined, { sql: selectAll(source.name) })}>Query</a>
-    <a class="link" href={href('topics', source.topic)}>Open the topic</a>
+    {#if source.topic}<a class="link" href={href('topics', source.topic)}>Open the topic</a>{/if}
   </p>
 </div>
 

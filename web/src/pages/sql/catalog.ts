@@ -6,8 +6,9 @@ import { quoteName } from './text';
 
 export interface Source {
   name: string;
-  topic: string;
-  kind: 'stream' | 'table' | 'topic';
+  /** A view has none. */
+  topic?: string;
+  kind: 'stream' | 'table' | 'view' | 'topic';
 }
 
 export interface SourceColumn {
@@ -17,7 +18,7 @@ export interface SourceColumn {
 }
 
 export interface Catalog {
-  /** A topic is left out if a stream or table has its name. */
+  /** A topic is left out if a stream, a table or a view has its name. */
   sources: Source[];
   queries: { name: string; state: 'RUNNING' | 'PAUSED' | 'FAILED' }[];
   functions: { name: string; signatures: string[]; description: string }[];
@@ -26,19 +27,21 @@ export interface Catalog {
 }
 
 export async function loadCatalog(): Promise<Catalog> {
-  const [streams, tables, topics, queries, functions] = await Promise.all([
+  const [streams, tables, views, topics, queries, functions] = await Promise.all([
     list<Source>('SHOW STREAMS'),
     list<Source>('SHOW TABLES'),
+    list<{ name: string }>('SHOW VIEWS'),
     list<{ name: string }>('SHOW TOPICS'),
     list<Catalog['queries'][number]>('SHOW QUERIES'),
     list<Catalog['functions'][number]>('SHOW FUNCTIONS'),
   ]);
-  const declared = new Set([...streams, ...tables].map(({ name }) => name));
+  const declared = new Set([...streams, ...tables, ...views].map(({ name }) => name));
   const described = new Map<string, Promise<SourceColumn[]>>();
   return {
     sources: [
       ...streams.map((stream): Source => ({ ...stream, kind: 'stream' })),
       ...tables.map((table): Source => ({ ...table, kind: 'table' })),
+      ...views.map(({ name }): Source => ({ name, kind: 'view' })),
       ...topics
         .filter(({ name }) => !declared.has(name))
         .map(({ name }): Source => ({ name, topic: name, kind: 'topic' })),
@@ -46,7 +49,7 @@ export async function loadCatalog(): Promise<Catalog> {
     queries,
     functions,
     async columnsOf({ name, topic }) {
-      if (!session.may('read', 'topic', topic)) return [];
+      if (topic !== undefined && !session.may('read', 'topic', topic)) return [];
       const columns = described.get(name) ?? list<SourceColumn>(`DESCRIBE ${quoteName(name)}`);
       described.set(name, columns);
       return columns;
