@@ -27,7 +27,7 @@ pub(crate) fn note() {
 }
 
 /// Notes SQL that nodes below level 15 reject, or compute in another way.
-pub fn note_newest() {
+pub(crate) fn note_newest() {
     HAS_NEWEST.set(true);
 }
 
