@@ -1,4 +1,5 @@
 """Compares random queries and those of analyst.sql with DuckDB, and persistent and push queries with the same texts run once.
+Joins with tables that change are compared with DuckDB in all three kinds of query.
 
 A seed decides the records and the queries of one round. `.ci/sql LEVADA --seed 7 --query b12` repeats one query of a round.
 """
@@ -10,11 +11,13 @@ import sys
 import tempfile
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from http.client import HTTPException
+from itertools import cycle
 from pathlib import Path
 from random import Random
 
+import changes
 import data
 import duckdb
 from bounded import Bounded
@@ -26,9 +29,12 @@ from rows import difference
 
 from broker import Broker, Json, Refused, Result, Row
 
-BOUNDED_QUERIES = 500
-PERSISTENT_QUERIES = 60
+BOUNDED_QUERIES = 440
+PERSISTENT_QUERIES = 52
 PUSH_QUERIES = 12
+# Over tables that change. All run once, and the first ones also as persistent or as push queries, in turns.
+CHANGING_QUERIES = 4 * len(changes.RELATIONS)
+CHANGING_CONTINUOUS_QUERIES = len(changes.RELATIONS)
 
 
 @dataclass
@@ -97,6 +103,40 @@ class Round:
                     self.judge("push", name, query, once.rows, follow(lines, once))
             except Refused as error:
                 self.fail("continuous", name, query, [str(error)])
+
+    def run_changing(self, broker: Broker) -> None:
+        dice = Dice(f"changing {self.seed}")
+        cases = {f"c{number}": changes.random_case(dice) for number in range(CHANGING_QUERIES)}
+        self.count(dice)
+        queries = self.selected({name: case.query for name, case in cases.items()})
+        continuous = zip(list(cases)[:CHANGING_CONTINUOUS_QUERIES], cycle(["persistent", "push"]))
+        modes = {name: mode for name, mode in continuous if name in queries and mode in cases[name].modes}
+        timeline = changes.Timeline(dice.random)
+        timeline.declare_sources(broker)
+        created = set()
+        responses = {}
+        for half in (0, 1):
+            timeline.write_half(broker, half)
+            for name in (name for name in modes if cases[name].sees_own_time == bool(half)):
+                if modes[name] == "push":
+                    responses[name] = self.push(broker, name, queries[name])
+                elif self.create(broker, name, queries[name]):
+                    created.add(name)
+
+        database = timeline.load_duckdb()
+        for name, query in queries.items():
+            once = self.run_once("changing tables, run once", name, query, broker, database)
+            if once is None or name not in modes:
+                continue
+            expected = replace(once, rows=database.execute(for_duckdb(query.text)).fetchall())
+            try:
+                if name in created:
+                    # With `*`, the order of the stored columns counts too.
+                    self.judge("changing tables, persistent", name, query, expected.rows, broker.sql(f"SELECT * FROM {name}"))
+                elif lines := responses.get(name):
+                    self.judge("changing tables, push", name, query, expected.rows, follow(lines, expected))
+            except Refused as error:
+                self.fail("changing tables", name, query, [str(error)])
 
     def run_once(self, check: str, name: str, query: Relation, broker: Broker, database: duckdb.DuckDBPyConnection) -> Result | None:
         try:
@@ -221,11 +261,12 @@ def main() -> None:
     tally = Tally()
     for seed in range(int(os.environ.get("LEVADA_SOAK", "1"))) if options.seed is None else [options.seed]:
         round = Round(options, seed, tally)
-        for run in (round.run_bounded, round.run_continuous):
+        for runs in ([round.run_bounded, round.run_changing], [round.run_continuous]):
             with tempfile.TemporaryDirectory() as folder, Sandbox(Path(folder)) as sandbox:
                 broker = Broker(sandbox, os.path.abspath(options.levada))
                 data.declare_sources(broker)
-                run(broker)
+                for run in runs:
+                    run(broker)
     sys.exit(not report(tally, is_whole=options.seed is None and not options.query))
 
 
