@@ -147,6 +147,8 @@ fn a_join_keeps_only_its_smaller_side_and_a_query_in_an_expression_only_what_dif
             ("SELECT COUNT(id + b.g) AS v FROM big b JOIN names n ON b.g = n.g", 8_000),
             ("SELECT COUNT(id + b.g) AS v FROM names n LEFT JOIN big b ON b.g = n.g", 8_000),
             ("SELECT COUNT(id + b.g) AS v FROM big b JOIN names n WITHIN 36500 DAYS ON b.g = n.g", 8_000),
+            ("SELECT COUNT(*) AS v FROM names n FULL JOIN big b ON b.id = n.g * 1000", 8_002),
+            ("SELECT COUNT(*) AS v FROM names WHERE (g - 20 IN (SELECT NULLIF(id, 7999) FROM big)) IS NULL", 10),
             ("SELECT COUNT(*) AS v FROM big WHERE g IN (SELECT g FROM big)", 8_000),
             ("SELECT COUNT(*) AS v FROM names WHERE g * 800 + 1 IN (SELECT id FROM big)", 10),
             (
