@@ -27,6 +27,11 @@ pub fn stored_meanings(image: &Image, name: &str) -> ColumnMeanings {
     WholeCatalog::new(image).earlier_meanings(name)
 }
 
+/// Each is a cause with its remedy, and quotes the statement.
+pub(crate) fn stored_faults(image: &Image, query: &QuerySpec) -> Vec<String> {
+    WholeCatalog::new(image).review(query).faults
+}
+
 impl<'a> WholeCatalog<'a> {
     fn new(image: &'a Image) -> Self {
         Self { image, meanings: RefCell::default(), depth: Cell::new(0) }

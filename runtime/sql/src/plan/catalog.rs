@@ -192,6 +192,11 @@ impl Column {
             meaning: None,
         }
     }
+
+    /// Lets it also stand for a column of another operand of a set operation.
+    pub(super) fn add_meaning_of(&mut self, other: &Self) {
+        self.meaning = Meaning::of_choices([&*self, other].map(|it| (it.meaning.clone(), it.sql_type == Type::Null)));
+    }
 }
 
 impl Selected {

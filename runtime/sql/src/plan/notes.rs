@@ -1,6 +1,8 @@
 //! What the `SELECT`s of one query find out for the whole query while their names are resolved, and the warnings that follow from it.
 //! Not here: the meanings themselves (`meanings`), and the warnings about costs (`costs`).
 
+mod costs;
+
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
@@ -95,11 +97,14 @@ impl<'a> Planner<'a> {
     }
 
     /// Warns of what the notes and the finished tree show.
-    pub(super) fn warn_of_result(&self, _: &Relation, is_table: bool) {
+    pub(super) fn warn_of_result(&self, result: &Relation, is_table: bool) {
         self.notes.slips.take().into_iter().for_each(|slip| self.warn(slip));
         let keeps_rows = self.mode == Mode::Persistent || (self.mode == Mode::Push && is_table);
         if keeps_rows && let Some(warning) = self.notes.clock_warning() {
             self.warn(warning);
+        }
+        if self.mode == Mode::Persistent {
+            costs::warnings(result).into_iter().for_each(|warning| self.warn(warning));
         }
     }
 }

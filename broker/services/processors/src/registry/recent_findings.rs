@@ -1,18 +1,32 @@
-//! The findings of each processor as its coordinator last reported them. Not here: who asks, and when (`status::omissions`).
+//! The findings of each processor as its coordinator last reported them, and the faults that the statement of a query shows.
+//! Not here: who asks, and when (`status::omissions`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use levada_metadata::Image;
 use levada_model::ProcessorName;
+use levada_threads::run_blocking;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::definition::Definition;
 use crate::steps::findings::Findings;
+use crate::stored_queries::stored_faults;
 
 /// The last answer about each processor.
 #[derive(Default)]
-pub(crate) struct RecentFindings(pub(crate) Mutex<BTreeMap<ProcessorName, Answer>>);
+pub(crate) struct RecentFindings(
+    pub(crate) Mutex<BTreeMap<ProcessorName, Answer>>,
+    Mutex<BTreeMap<ProcessorName, Reviewed>>,
+);
+
+/// The faults of a query, for this version of its last stage and of its declaration.
+struct Reviewed {
+    definition: Definition,
+    declaration: Option<Arc<String>>,
+    faults: Arc<[String]>,
+}
 
 pub(crate) struct Answer {
     pub(crate) at: Instant,
@@ -25,5 +39,29 @@ impl RecentFindings {
     /// Call this after a commit with new findings.
     pub(crate) fn forget(&self, name: &ProcessorName) {
         self.0.lock().remove(name);
+    }
+
+    /// Why the result of a query of an earlier release can be wrong. It is empty unless the processor is the query's last stage.
+    pub(crate) async fn earlier_faults(&self, image: &Image, definition: &Definition) -> Arc<[String]> {
+        let Some(query) = definition.image.spec.sql.query.as_ref().filter(|query| *query.name() == definition.name)
+        else {
+            return Arc::default();
+        };
+        let declaration = image.declarations.get(&query.writes).cloned();
+        if let Some(known) = self.1.lock().get(&definition.name)
+            && known.definition.is_same_except_positions(definition)
+            && known.declaration == declaration
+        {
+            return known.faults.clone();
+        }
+        let (own_image, query) = (image.clone(), query.clone());
+        let faults: Arc<[String]> = run_blocking(move || stored_faults(&own_image, &query)).await.into();
+        let mut all = self.1.lock();
+        all.retain(|name, _| image.processors.contains_key(name));
+        all.insert(
+            definition.name.clone(),
+            Reviewed { definition: definition.clone(), declaration, faults: faults.clone() },
+        );
+        faults
     }
 }

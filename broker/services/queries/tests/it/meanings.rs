@@ -2,7 +2,9 @@
 //! gives the right result, or a warning with the remedy.
 
 mod dialects;
+mod moves;
 mod quantifiers;
+mod results;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

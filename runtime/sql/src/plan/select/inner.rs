@@ -73,6 +73,7 @@ impl<'a> Inner<'a> {
                 return Err(SqlError::invalid(query.span, detail));
             }
             for (own, other) in own.columns.iter_mut().zip(heading.columns) {
+                own.add_meaning_of(&other);
                 own.sql_type = own.sql_type.common(&other.sql_type).ok_or_else(|| {
                     let name = Name::exact(&own.name);
                     SqlError::invalid(

@@ -253,7 +253,7 @@ fn a_new_text_after_a_reset_warns_of_the_rows_that_the_topic_keeps() {
         node.sql(&format!("{ONE_PARTITION}; {}", top(2))).await;
         write_rows(&node, &[("a", 1, 1), ("b", 2, 2)]).await;
         results(&node, "top").await;
-        assert_eq!(warnings_of(&node.sql(&top(2)).await), [] as [&str; 0]);
+        assert!(!warnings_of(&node.sql(&top(2)).await).concat().contains("already has records"));
         node.sql("PAUSE top").await;
         reset(&node, "top").await;
         let lines = node.sql(&top(1)).await;

@@ -1,0 +1,200 @@
+//! What a stored result keeps of its query, what `CREATE` warns of, and what a query of an earlier release says about itself.
+
+use std::sync::Arc;
+
+use levada_harness::{me, name, simulate};
+use levada_metadata::Command;
+use levada_model::ProcessorName;
+use levada_processors::{ProcessorError, StatementChange};
+use levada_queries::QueryCause;
+use levada_replication::{FEATURE_LEVEL, VIEWS_LEVEL};
+use serde_json::{Value, json};
+
+use super::check;
+use crate::support::{Cluster, Node, on_one_node, warnings_of};
+
+const SALES: &str = "CREATE STREAM sales (shop INT, item INT, n INT); INSERT INTO sales VALUES (1, 20, 3)";
+const BY_ITEM: &str = "TABLE b AS SELECT shop, item, SUM(n) AS n FROM sales GROUP BY item, shop";
+
+async fn column_names(node: &Node, source: &str) -> String {
+    let described = node.rows(&format!("DESCRIBE {source}")).await;
+    let names: Vec<_> = described.iter().filter_map(|column| column["name"].as_str()).collect();
+    let lines = node.sql(&format!("SELECT * FROM {source}")).await;
+    let selected = lines[0]["columns"].as_array().expect("columns").iter().filter_map(|column| column["name"].as_str());
+    assert_eq!(selected.take(names.len()).collect::<Vec<_>>(), names);
+    names.join(" ")
+}
+
+/// Lets a query look as if an earlier release had made its documents and its declaration from this statement.
+async fn make_older(node: &Node, query: &str, statement: &str) {
+    let image = node.processors.engine().image();
+    let stages = image.stages(&ProcessorName::new(query).expect("a name")).into_iter().map(|stage| {
+        let mut spec = Arc::unwrap_or_clone(image.processors[&stage].spec.clone());
+        statement.clone_into(&mut spec.sql.query.as_mut().expect("a query").statement);
+        (stage, Arc::new(spec))
+    });
+    let mut declared: Value = serde_json::from_str(&image.declarations[&name(query)]).expect("JSON");
+    declared.as_object_mut().expect("an object").remove("selected").expect("a query has made it");
+    let declaration = Some(Command::Declare { name: name(query), declaration: Some(declared.to_string().into()) });
+    let change = StatementChange { stages: stages.collect(), declaration, ..StatementChange::default() };
+    assert!(node.processors.apply_statement(&me(), image.clone(), change).await.expect("it is valid"));
+}
+
+#[test]
+fn key_columns_keep_their_selected_places_and_the_key_keeps_its_order() {
+    on_one_node(async |node| {
+        node.sql(&format!("{SALES}; CREATE {BY_ITEM}")).await;
+        node.sql(
+            "CREATE TABLE a AS SELECT shop, item, SUM(n) AS n FROM sales GROUP BY shop, item;
+            CREATE TABLE copy AS SELECT * FROM b WHERE n > 0;
+            CREATE TABLE turned AS SELECT item, n, shop FROM a;
+            CREATE TABLE top AS SELECT ROW_NUMBER() OVER (PARTITION BY shop ORDER BY n) AS place, shop, n FROM sales QUALIFY place <= 2;
+            CREATE TABLE hourly AS SELECT shop, item, COUNT(*) AS n FROM sales WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY item, shop;
+            CREATE STREAM keyed WITH (FORMAT='DELIMITED') AS SELECT shop, n, item FROM sales PARTITION BY item, shop",
+        )
+        .await;
+        let orders = [
+            ("b", "shop item n"),
+            ("copy", "shop item n"),
+            ("turned", "item n shop"),
+            ("top", "place shop n"),
+            ("hourly", "shop item n"),
+            ("keyed", "shop n item"),
+        ];
+        for (source, order) in orders {
+            assert_eq!(column_names(&node, source).await, order, "{source}");
+        }
+        check(
+            &node,
+            r#"SELECT shop AS v FROM (SELECT * FROM a UNION SELECT * FROM b UNION SELECT * FROM copy) ⇒ [1]
+            SELECT ROWKEY AS v FROM b WHERE shop = 1 AND item = 20 ⇒ ["[20,1]"]
+            SELECT a.n + b.n AS v FROM a JOIN b ON a.shop = b.shop AND a.item = b.item ⇒ [6]
+            INSERT INTO keyed VALUES (2, 4, 30); SELECT ARRAY[shop, n, item] AS v FROM keyed ORDER BY shop ⇒ [[1,3,20],[2,4,30]]
+            INSERT INTO b VALUES (2, 30, 4) ⇒ [] ! overwrites this
+            SELECT n AS v FROM b WHERE shop = 2 AND item = 30 ⇒ [4]"#,
+        )
+        .await;
+    });
+}
+
+#[test]
+fn an_older_table_keeps_the_order_of_its_columns_and_says_so_until_its_text_has_that_order() {
+    on_one_node(async |node| {
+        node.sql(&format!("{SALES}; CREATE {BY_ITEM}")).await;
+        make_older(&node, "b", &format!("CREATE {BY_ITEM}")).await;
+        for _ in 0..3 {
+            assert_eq!(column_names(&node, "b").await, "item shop n");
+            check(
+                &node,
+                "SELECT n AS v FROM b ⇒ [3] ! have the order item, shop, and not the selected order shop, item",
+            )
+            .await;
+            node.sql(&format!("CREATE OR REPLACE {BY_ITEM}")).await;
+        }
+        node.sql("CREATE OR REPLACE TABLE b AS SELECT item, shop, SUM(n) AS n FROM sales GROUP BY item, shop").await;
+        check(&node, "SELECT n AS v FROM b ⇒ [3]").await;
+        node.sql(&format!("DROP TABLE b DELETE TOPIC; CREATE {BY_ITEM}")).await;
+        assert_eq!(column_names(&node, "b").await, "shop item n");
+    });
+}
+
+#[test]
+fn an_older_query_with_a_wrong_result_says_so_to_each_reader() {
+    on_one_node(async |node| {
+        node.sql("CREATE STREAM s (d DATE, at TIMESTAMP, a ARRAY<INT>, t STRING)").await;
+        node.sql("INSERT INTO s VALUES ('2026-01-04', '2026-07-01T03:00:00Z', ARRAY[1], '15/03/2026')").await;
+        let ages = "(SELECT d - DATE '2026-01-01' AS age FROM s)";
+        let local = "(SELECT at AT TIME ZONE 'Asia/Tokyo' AS l FROM s)";
+        // The first text of each gives what the earlier release has computed for the second one.
+        let queries = [
+            ("SELECT LEN(t) AS v FROM s", format!("SELECT age > INTERVAL '2' DAY AS v FROM {ages}"), "age counts days"),
+            ("SELECT at AS v FROM s", format!("SELECT l AT TIME ZONE 'Asia/Tokyo' AS v FROM {local}"), "local time l"),
+            ("SELECT CAST(a AS STRING) AS v FROM s", "SELECT a || a AS v FROM s".to_owned(), "the texts of arrays"),
+            ("SELECT at AS v FROM s", "SELECT PARSE_TIMESTAMP(t, 'dd/mm/yyyy') AS v FROM s".to_owned(), "write MM"),
+        ];
+        for (computed, text, cause) in queries {
+            node.sql(&format!("CREATE STREAM q AS {computed}; CREATE STREAM later AS SELECT v FROM q")).await;
+            make_older(&node, "q", &format!("CREATE STREAM q AS {text}")).await;
+            for sql in ["DESCRIBE q", "SELECT * FROM q", "SELECT * FROM later"] {
+                let lines = node.sql(sql).await;
+                assert!(matches!(warnings_of(&lines)[..], [only] if only.contains(cause)), "{text}: {lines:?}");
+            }
+            assert!(json!(node.rows("SHOW QUERIES").await).to_string().contains(cause), "{text}");
+            node.sql("DROP STREAM later DELETE TOPIC; DROP STREAM q DELETE TOPIC").await;
+        }
+
+        let right = format!("CREATE STREAM ages AS SELECT * FROM {ages}");
+        node.sql(&format!("{right}; CREATE STREAM copy AS SELECT age FROM ages")).await;
+        make_older(&node, "ages", &right).await;
+        make_older(&node, "copy", "CREATE STREAM copy AS SELECT age FROM ages").await;
+        check(&node, "SELECT age > INTERVAL '2' DAY AS v FROM copy ⇒ [true]").await;
+    });
+}
+
+#[test]
+fn an_older_query_with_a_right_result_keeps_its_state_when_it_is_replaced() {
+    on_one_node(async |node| {
+        super::topic(&node, "x", &[json!({"a": 1_767_225_600_000_i64, "b": 1_767_225_605_000_i64})]).await;
+        node.sql("CREATE TABLE t AS SELECT MAX(b - a) / 1000 AS v FROM x").await;
+        let text = "TABLE t AS SELECT EXTRACT(EPOCH FROM MAX(b - a)) AS v FROM x";
+        make_older(&node, "t", &format!("CREATE {text}")).await;
+        for _ in 0..2 {
+            check(&node, &format!("CREATE OR REPLACE {text}; SELECT v FROM t ⇒ [5.0]")).await;
+        }
+    });
+}
+
+#[test]
+fn create_warns_of_rows_that_never_leave_and_of_records_that_write_many() {
+    on_one_node(async |node| {
+        node.sql("CREATE STREAM t (page STRING, i INT); CREATE STREAM u (page STRING, i INT)").await;
+        let average = "(SELECT page, AVG(i) AS mean FROM t GROUP BY page) m ON m.page = a.page";
+        let ranked =
+            "(SELECT i, ROW_NUMBER() OVER (PARTITION BY page ORDER BY i DESC) AS place FROM t) WHERE place <= 3";
+        check(
+            &node,
+            &format!(
+                "CREATE TABLE a AS SELECT page, COUNT(*) AS n FROM t WHERE ROWTIME > NOW() - INTERVAL '6' SECOND GROUP BY page ⇒ [] ! rows never leave the result as time passes: use a window
+                CREATE TABLE b AS SELECT COUNT(*) FILTER (WHERE DATE(ROWTIME) = CURRENT_DATE) AS n FROM t ⇒ [] ! never leave
+                CREATE TABLE c AS SELECT page FROM t GROUP BY page HAVING MAX(ROWTIME) < UNIX_TIMESTAMP() - 60000 ⇒ [] ! never leave
+                CREATE STREAM d AS SELECT page FROM (SELECT page, NOW() - ROWTIME AS age FROM t) WHERE age < 6000 ⇒ [] ! never leave
+                CREATE TABLE e AS SELECT page, NOW() AS seen FROM t GROUP BY page ⇒ []
+                SELECT COUNT(*) AS v FROM t WHERE ROWTIME > NOW() - INTERVAL '6' SECOND ⇒ [0]
+                CREATE TABLE f AS SELECT i FROM t ORDER BY i DESC LIMIT 500 ⇒ [] ! writes up to 500 records
+                CREATE TABLE g AS SELECT i FROM {ranked} ⇒ [] ! selects no rank
+                CREATE TABLE h AS SELECT i, place + 1 AS next FROM {ranked} ⇒ []
+                CREATE TABLE i AS SELECT i FROM t ORDER BY i DESC LIMIT 1 ⇒ []
+                CREATE TABLE j AS SELECT i, mean FROM t a JOIN {average} ⇒ [] ! joins t with an aggregate of t
+                CREATE TABLE k AS SELECT i, mean FROM u a JOIN {average} ⇒ []
+                CREATE TABLE l AS SELECT n, mean FROM (SELECT page, COUNT(*) AS n FROM t GROUP BY page) a JOIN {average} ⇒ []"
+            ),
+        )
+        .await;
+    });
+}
+
+#[test]
+fn beside_an_older_node_no_query_stores_what_that_node_would_read_otherwise() {
+    simulate(1, async {
+        let cluster = Cluster::start_with(3, |node, options| {
+            options.cluster.feature_level = if node == 1 { VIEWS_LEVEL - 1 } else { FEATURE_LEVEL };
+        });
+        let cluster = cluster.await;
+        let node = cluster.node(2);
+        node.sql(&format!("{SALES}; CREATE {BY_ITEM}")).await;
+        assert_eq!(column_names(&node, "b").await, "item shop n");
+        for value in
+            ["DATE_FORMAT(ROWTIME, 'yyyy')", "TO_CHAR(ROWTIME, 'YYYY')", "SPLIT_INDEX('a', ',', n)", "PROCTIME()"]
+        {
+            let error = node.error(&format!("CREATE STREAM q AS SELECT {value} AS v FROM sales")).await;
+            assert!(matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_))), "{value}: {error:?}");
+            node.sql(&format!("SELECT {value} AS v FROM sales")).await;
+        }
+        check(
+            &node,
+            "CREATE STREAM ages AS SELECT FROM_DAYS(n) - DATE '1970-01-01' AS age FROM sales ⇒ []
+            CREATE STREAM old AS SELECT age > INTERVAL '2' DAY AS v FROM ages; SELECT v FROM old ⇒ [true]",
+        )
+        .await;
+    });
+}
