@@ -53,7 +53,7 @@ fn describe_shape(Relation { shape, .. }: &Relation) -> String {
     let parts = shape.key.iter().map(|part| part.values.first().map_or("hidden".to_owned(), Expr::to_string));
     let key: Vec<_> = parts.chain(shape.window.as_ref().map(|_| "window".to_owned())).collect();
     let kind = match shape.kind {
-        Kind::Stream => "stream",
+        Kind::Stream(_) => "stream",
         Kind::Rows => "rows",
         Kind::Growing => "table of final rows",
         Kind::Table => "table",

@@ -27,13 +27,17 @@ pub(super) struct Shape {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// The records of stored streams. They may be filtered, computed, united, or joined with streams and the rows of their times.
-    Stream,
+    Stream(Declared),
     /// Any other rows without a key. None of them changes: they are final, or a bounded query has each of them once.
     Rows,
     /// A table whose rows never change, such as closed windows. It can be read as a stream too.
     Growing,
     Table,
 }
+
+/// Only the declaration of a stream makes this value. So no other rows can become a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Declared(());
 
 /// One column of a key.
 #[derive(Clone)]
@@ -47,7 +51,7 @@ pub(super) struct KeyPart {
 
 impl Kind {
     pub(super) fn is_stream(self) -> bool {
-        self == Self::Stream
+        matches!(self, Self::Stream(_))
     }
 
     /// The kind of the same rows when they have lost their key.
@@ -82,7 +86,7 @@ impl Shape {
     /// Of a stream or table, with the names that the declaration has. A table without key columns has the key `ROWKEY`.
     pub(super) fn of_declaration(declaration: &Declaration, span: Span) -> Result<Self, SqlError> {
         let (row, columns) = (&declaration.row, declaration.columns()?);
-        let mut shape = Self::of_kind(if declaration.is_table() { Kind::Table } else { Kind::Stream });
+        let mut shape = Self::of_kind(if declaration.is_table() { Kind::Table } else { Kind::Stream(Declared(())) });
         let keys = columns.iter().filter(|column| column.is_key);
         shape.key = keys.map(|it| KeyPart::new(vec![Expr::column(&it.name, span)], it.sql_type.clone())).collect();
         if shape.key.is_empty() && declaration.is_table() {
