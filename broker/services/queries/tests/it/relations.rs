@@ -58,6 +58,11 @@ fn each_construct_gives_the_rows_of_the_usual_sql() {
                 "SELECT SUM(id) OVER (ORDER BY id ROWS BETWEEN 1 PRECEDING AND 1 FOLLOWING) AS v FROM s",
                 json!([3, 6, 9, 7]),
             ),
+            (
+                "SELECT DISTINCT WINDOWEND - WINDOWSTART + 0 * COUNT(*) AS v FROM s WINDOW TUMBLING (SIZE 1 SECOND)
+                 WHERE g IN (SELECT g FROM t)",
+                json!([1_000]),
+            ),
             ("SELECT SUM(COUNT(*)) OVER (ORDER BY x) AS v FROM s GROUP BY x ORDER BY x", json!([1, 3, 4])),
         ] {
             assert_eq!(values(&node, sql).await, expected, "{sql}");

@@ -82,11 +82,16 @@ impl Select<'_> {
         self.conditions = waiting;
         self.name_whole_value()?;
         let mut carried = Outputs::default();
+        let columns = self.values().into_iter().flat_map(trees::columns);
+        // The window, and the join with the outer query, come later and have these columns.
+        let later: Vec<_> = columns
+            .filter(|name| self.names.is_window_bound(name) || outer_index(name).is_some())
+            .map(|name| name.text.clone())
+            .collect();
         for value in self.values_mut() {
             rewrite(value, &mut |expr, is_in_lambda| {
-                // The join with the outer query comes later, and has its columns.
-                let is_outer = expr.as_column().and_then(outer_index).is_some();
-                Ok(is_outer || (!is_in_lambda && carrier(expr, &mut carried)?) || carried.carry_column(expr)?)
+                let is_later = expr.as_column().is_some_and(|name| later.contains(&name.text));
+                Ok(is_later || (!is_in_lambda && carrier(expr, &mut carried)?) || carried.carry_column(expr)?)
             })?;
         }
         self.outputs.note_changes();
