@@ -64,5 +64,5 @@ pub use status::omissions::Freshness;
 pub use status::writers::{PendingRows, WriterLag};
 pub use steps::slices::Slices;
 pub use steps::stored_records::{ReadSize, StoredRecords};
-pub use stored_queries::stored_meanings;
+pub use stored_queries::{has_wrong_rows, stored_meanings};
 pub use types::{FailedRecord, Omission, ProcessorInfo, ProcessorReset, ProcessorState, ResetOutcome};

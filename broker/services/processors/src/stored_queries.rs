@@ -27,6 +27,12 @@ pub fn stored_meanings(image: &Image, name: &str) -> ColumnMeanings {
     WholeCatalog::new(image).earlier_meanings(name)
 }
 
+/// Whether an earlier release has planned the query of a stream or table wrongly.
+#[must_use]
+pub fn has_wrong_rows(image: &Image, name: &str) -> bool {
+    own_query(image, name).is_some_and(|query| WholeCatalog::new(image).review(query).has_wrong_rows)
+}
+
 /// Each is a cause with its remedy, and quotes the statement.
 pub(crate) fn stored_faults(image: &Image, query: &QuerySpec) -> Vec<String> {
     WholeCatalog::new(image).review(query).faults
@@ -54,8 +60,7 @@ impl Catalog for WholeCatalog<'_> {
         if let Some(known) = self.meanings.borrow().get(name) {
             return known.clone();
         }
-        let query = ProcessorName::new(name).ok().and_then(|name| self.image.query_of(&name));
-        let Some(query) = query.filter(|query| query.writes.as_str() == name && self.depth.get() < CHAIN_MAX) else {
+        let Some(query) = own_query(self.image, name).filter(|_| self.depth.get() < CHAIN_MAX) else {
             return ColumnMeanings::default();
         };
         self.depth.update(|depth| depth + 1);
@@ -94,4 +99,9 @@ impl Catalog for WholeCatalog<'_> {
     fn schema(&self, _: &str, _: RecordPart, _: &NamedSchema) -> Result<Option<SchemaFacts>, String> {
         Ok(None)
     }
+}
+
+/// The query after `AS` in the declaration of this name.
+fn own_query<'a>(image: &'a Image, name: &str) -> Option<&'a QuerySpec> {
+    image.query_of(&ProcessorName::new(name).ok()?).filter(|query| query.writes.as_str() == name)
 }

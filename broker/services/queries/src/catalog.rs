@@ -181,6 +181,10 @@ impl plan::Catalog for Catalog<'_> {
         levada_processors::stored_meanings(self.image, name)
     }
 
+    fn has_wrong_rows(&self, name: &str) -> bool {
+        levada_processors::has_wrong_rows(self.image, name)
+    }
+
     fn topic(&self, name: &str) -> Option<TopicFacts> {
         let name = TopicName::new(name).ok()?;
         if !self.sees(Resource::Topic(&name)) {

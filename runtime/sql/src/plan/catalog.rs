@@ -18,6 +18,10 @@ pub trait Catalog {
     fn earlier_meanings(&self, _name: &str) -> ColumnMeanings {
         ColumnMeanings::default()
     }
+    /// Whether [`review`](super::review) finds that the query of a declaration has computed wrong values.
+    fn has_wrong_rows(&self, _name: &str) -> bool {
+        false
+    }
     /// The `CREATE VIEW` statement of the view.
     fn view(&self, _name: &str) -> Option<String> {
         None
@@ -107,8 +111,13 @@ pub struct Selected {
     /// The key columns in the order of the select list. In `row`, they have the order of the key.
     pub(super) keys: Vec<String>,
     pub(super) meanings: ColumnMeanings,
-    /// Whether the query has replaced one from before level 15. It then keeps the order of that query's columns, and its state.
-    pub(super) continues_older: bool,
+    pub(super) older: Option<OlderQuery>,
+}
+
+/// A query from before level 15 that another one has replaced. That one keeps the order of its columns, its state and its rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct OlderQuery {
+    pub(super) has_wrong_rows: bool,
 }
 
 /// A function that a module computes. The metadata store its JSON.
@@ -201,16 +210,19 @@ impl Column {
 
 impl Selected {
     /// For the result of a query with these columns, in the order of its select list.
-    pub(super) fn new(columns: &[Column], meanings: ColumnMeanings, continues_older: bool) -> Self {
-        let keys = columns.iter().filter(|column| column.is_key && !continues_older);
-        Self { keys: keys.map(|column| column.name.clone()).collect(), meanings, continues_older }
+    pub(super) fn new(columns: &[Column], meanings: ColumnMeanings, older: Option<OlderQuery>) -> Self {
+        let keys = columns.iter().filter(|column| column.is_key && older.is_none());
+        Self { keys: keys.map(|column| column.name.clone()).collect(), meanings, older }
     }
 }
 
-/// Whether the query of this name is running, and is or continues one from before level 15.
-pub(super) fn has_older_query(name: &str, catalog: &dyn Catalog) -> bool {
-    catalog.declaration(name).is_some_and(|old| old.selected.is_none_or(|selected| selected.continues_older))
-        && catalog.has_processor(name)
+/// None unless the query of this name exists, and is or continues one from before level 15.
+pub(super) fn older_query(name: &str, catalog: &dyn Catalog) -> Option<OlderQuery> {
+    let old = catalog.declaration(name).filter(|_| catalog.has_processor(name))?;
+    match old.selected {
+        Some(selected) => selected.older,
+        None => Some(OlderQuery { has_wrong_rows: catalog.has_wrong_rows(name) }),
+    }
 }
 
 /// The text that declares these columns.

@@ -151,10 +151,9 @@ fn with_query(
         return Err(SqlError::invalid(create.name.span, "a query cannot write a SOURCE: remove that word"));
     }
     let wish = if create.is_table { Wish::Table } else { Wish::Stream };
-    let continues_older = catalog::has_older_query(&declaration.name, catalog);
-    let tree =
-        Planner::new(catalog, settings, Mode::Persistent).continuing_older(continues_older).tree(query, wish, None)?;
-    declaration.selected = Some(Selected::new(&tree.columns, tree.meanings.clone(), continues_older));
+    let older = catalog::older_query(&declaration.name, catalog);
+    let tree = Planner::new(catalog, settings, Mode::Persistent).continuing_older(older).tree(query, wish, None)?;
+    declaration.selected = Some(Selected::new(&tree.columns, tree.meanings.clone(), older));
     if tree.is_table != create.is_table {
         let detail = match create.is_table {
             true => "the result is a stream: write CREATE STREAM, or aggregate with GROUP BY",

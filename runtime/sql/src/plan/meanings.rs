@@ -21,7 +21,7 @@ use crate::calendar::{DAY_MS, Interval};
 use crate::functions::listed_name;
 use crate::intervals::{is_comparison, wants_intervals};
 use crate::slips::slip_in_constant;
-use crate::syntax::{Expr, ExprKind, Name, Operator};
+use crate::syntax::{Expr, ExprKind, FrameUnit, Name, Operator, SubqueryKind};
 use crate::types::Type;
 
 /// Most subtractions that one [`Meaning::Difference`] remembers.
@@ -51,6 +51,8 @@ pub(super) enum Meaning {
     /// A difference of `JSON` values or of `BIGINT`s, which are times only if the query uses the result as an interval. It has the
     /// texts of the subtractions of `JSON`, because these need a cast for times in text.
     Difference(#[serde(skip)] Vec<Arc<str>>),
+    /// A column of an inner query that is a `DECIMAL` only because of a literal with a point. It matters only for `ratios`.
+    Fraction,
 }
 
 /// The meanings of the columns of a stored result, by their names.
@@ -161,7 +163,7 @@ impl Walk<'_> {
         }
         match &expr.kind {
             ExprKind::Column { name, .. } if self.is_variable(name) => return None,
-            ExprKind::Column { name, .. } => return self.names.meaning_of(name),
+            ExprKind::Column { name, .. } => return self.names.meaning_of(name).filter(|it| *it != Meaning::Fraction),
             // The value of a `?` is shorter than any literal, and always counts as a moment.
             ExprKind::String(text) if expr.span.end > expr.span.start + 1 && expr.is_local_time() => {
                 return levada_model::parse_date(text).ok().map(|_| Meaning::LocalTime);
@@ -211,8 +213,24 @@ impl Walk<'_> {
             ExprKind::Call { name, arguments, .. } => {
                 self.call((self.built_in(name)?, arguments.len()), expr, meanings)
             }
-            ExprKind::Over(call) => self.call((self.built_in(&call.name)?, call.arguments.len()), expr, meanings),
-            ExprKind::Query(subquery) => self.names.subquery_meaning(subquery),
+            ExprKind::Over(call) => {
+                let function = (self.built_in(&call.name)?, call.arguments.len());
+                if call.window.frame.is_some_and(|frame| frame.unit == FrameUnit::Time) {
+                    // A frame with a duration has one value in `ORDER BY`, which is the last child.
+                    self.count_milliseconds(&mut operands(expr, meanings.clone()).pop()?);
+                }
+                self.call(function, expr, meanings)
+            }
+            ExprKind::Query(subquery) => {
+                let columns = self.names.subquery_columns(subquery);
+                if subquery.kind == SubqueryKind::Value {
+                    return columns.first()?.meaning.clone().filter(|it| *it != Meaning::Fraction);
+                }
+                for (mut tested, column) in operands(expr, meanings).into_iter().zip(columns) {
+                    self.convert_to_unit_of(&mut tested, column);
+                }
+                None
+            }
             _ => None,
         }
     }

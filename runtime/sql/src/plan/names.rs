@@ -73,7 +73,8 @@ struct Inner<'a> {
     select: Option<Select<'a>>,
     outer_columns: Vec<Expr>,
     sql_type: Type,
-    meaning: Option<Meaning>,
+    /// Empty for `EXISTS`.
+    columns: Vec<Column>,
 }
 
 impl<'a> Names<'a> {
@@ -238,7 +239,13 @@ impl<'a> Names<'a> {
     /// A column of the query's result, as the query around it sees it.
     pub(super) fn result_column(&self, name: &str, value: &Expr) -> Result<Column, SqlError> {
         self.planner.notes.add_column(name, value, self);
-        Ok(Column { meaning: meanings::of(value, self), ..Column::new(name, self.result_type(value)?) })
+        let sql_type = self.result_type(value)?;
+        let is_fraction = matches!(sql_type, Type::Decimal { .. })
+            && !self.planner.notes.continues_older
+            && !trees::has_subquery(value)
+            && !ratios::has_chosen_decimal(value, self);
+        let meaning = meanings::of(value, self).or(is_fraction.then_some(Meaning::Fraction));
+        Ok(Column { meaning, ..Column::new(name, sql_type) })
     }
 
     pub(super) fn is_row_key(&self, value: &Expr) -> bool {
@@ -289,8 +296,8 @@ impl<'a> Names<'a> {
         self.subqueries.get(&subquery.query.span.start).map(|inner| inner.sql_type.clone())
     }
 
-    pub(super) fn subquery_meaning(&self, subquery: &Subquery) -> Option<Meaning> {
-        self.subqueries.get(&subquery.query.span.start)?.meaning.clone()
+    pub(super) fn subquery_columns(&self, subquery: &Subquery) -> &[Column] {
+        self.subqueries.get(&subquery.query.span.start).map_or(&[], |inner| &inner.columns)
     }
 
     /// None if it was taken before.
@@ -363,10 +370,11 @@ impl<'a> Names<'a> {
                     format!("the query has a wrong number of columns for this place: select {columns}"),
                 ));
             }
-            let value = heading.columns.into_iter().next().filter(|_| subquery.kind == SubqueryKind::Value);
-            let (sql_type, meaning) = value.map_or((Type::Boolean, None), |value| (value.sql_type, value.meaning));
+            let columns = if subquery.kind == SubqueryKind::Exists { Vec::new() } else { heading.columns };
+            let sql_type =
+                if subquery.kind == SubqueryKind::Value { columns[0].sql_type.clone() } else { Type::Boolean };
             let outer_columns = select.outer_columns().to_vec();
-            self.subqueries.insert(span.start, Inner { select: Some(select), outer_columns, sql_type, meaning });
+            self.subqueries.insert(span.start, Inner { select: Some(select), outer_columns, sql_type, columns });
         }
         subquery.operands.extend_from_slice(&self.subqueries[&span.start].outer_columns);
         Ok(())

@@ -8,7 +8,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::meanings::ColumnMeanings;
+use super::catalog::OlderQuery;
+use super::meanings::{ColumnMeanings, Meaning};
 use super::names::{NamedSource, Names};
 use super::planner::{Mode, Planner};
 use super::relation::Relation;
@@ -50,8 +51,8 @@ pub(super) struct Correction {
 
 impl<'a> Planner<'a> {
     /// For the query of a declaration.
-    pub(super) fn continuing_older(mut self, continues_older: bool) -> Self {
-        self.notes.continues_older = continues_older;
+    pub(super) fn continuing_older(mut self, older: Option<OlderQuery>) -> Self {
+        self.notes.continues_older = older.is_some();
         self
     }
 
@@ -93,6 +94,8 @@ impl<'a> Planner<'a> {
             all.0.extend(stored.0.iter().map(|(name, meaning)| (format!("{prefix}{name}"), meaning.clone())));
         }
         all.0.extend(columns.iter().filter_map(|column| Some((column.name.clone(), column.meaning.clone()?))));
+        // A declaration has chosen its types.
+        all.0.retain(|_, meaning| *meaning != Meaning::Fraction);
         all
     }
 

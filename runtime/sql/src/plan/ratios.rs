@@ -3,6 +3,7 @@
 //! As a `DECIMAL`, such a quotient reserves most of its digits for the largest `BIGINT`, and keeps as few as 6 after the point. So
 //! the planner divides it as a `DOUBLE`. A query that has chosen `DECIMAL` for a column or in a cast keeps that type.
 
+use super::meanings::Meaning;
 use super::names::Names;
 use super::trees::{self, rewrite};
 use super::typing::{Place, Typing};
@@ -47,9 +48,10 @@ pub(super) fn has_division(expr: &Expr) -> bool {
     expr.parts().iter().any(|part| matches!(part.kind, ExprKind::Binary { operator: Operator::Divide, .. }))
 }
 
-fn has_chosen_decimal(expr: &Expr, names: &Names<'_>) -> bool {
+pub(super) fn has_chosen_decimal(expr: &Expr, names: &Names<'_>) -> bool {
     let mut types = expr.parts().into_iter().filter_map(|part| match &part.kind {
         ExprKind::Cast { to, .. } => Some(to),
+        ExprKind::Column { name, .. } if names.meaning_of(name) == Some(Meaning::Fraction) => None,
         ExprKind::Column { name, .. } => names.origin(name).map(|origin| &origin.sql_type),
         ExprKind::Call { name, .. } => names.module(name).map(|module| &module.returns),
         _ => None,

@@ -19,6 +19,8 @@ pub struct Review {
     pub meanings: ColumnMeanings,
     /// Why its result can be wrong, each with the remedy after a colon. They quote the statement.
     pub faults: Vec<String>,
+    /// Whether one of them is a fault of the planner that has changed values.
+    pub has_wrong_rows: bool,
 }
 
 /// `result` is what the query writes, and `documents` has the text of each stage. The catalog must have all sources.
@@ -30,13 +32,14 @@ pub fn review(statement: &str, result: &Declaration, documents: &[&str], catalog
     let Ok(statement) = Expansion::new(catalog).statement(&statement) else { return Review::default() };
     let is_insert = matches!(statement.kind, StatementKind::InsertQuery { .. });
     let selected = result.selected.as_ref().filter(|_| !is_insert);
-    let Some(query) = statement.query().filter(|_| selected.is_none_or(|selected| selected.continues_older)) else {
+    let Some(query) = statement.query().filter(|_| selected.is_none_or(|selected| selected.older.is_some())) else {
         return Review::default();
     };
     // The values of `?` are only in the documents.
     let params = vec![RawValue::NULL.to_owned(); statement.parameters];
     let settings = Settings { params: &params, ..Settings::default() };
-    let planner = Planner::new(catalog, &settings, Mode::Persistent).continuing_older(true);
+    let mut planner = Planner::new(catalog, &settings, Mode::Persistent);
+    planner.notes.continues_older = true;
     // If a source has changed since, the notes still have what came before the error.
     let select = planner.resolve(&Arc::new(query.clone())).ok();
 
@@ -51,16 +54,20 @@ pub fn review(statement: &str, result: &Declaration, documents: &[&str], catalog
             faults.push(format!("an earlier release has planned its query, in which {}: {remedy}", correction.fault));
         }
     }
+    if selected.and_then(|selected| selected.older).is_some_and(|older| older.has_wrong_rows) {
+        faults.push(format!("it still has the rows of a query that an earlier release has planned wrongly: {remedy}"));
+    }
+    let has_wrong_rows = !faults.is_empty();
     // A later release has given these warnings to the author of the statement.
     if selected.is_none() && !is_insert {
         faults.extend(planner.notes.slips.take().into_iter().chain(statement.slip_in_properties()));
         faults.extend(planner.notes.clock_warning().filter(|_| result.is_table()));
     }
-    let Some(select) = select else { return Review { faults, ..Review::default() } };
+    let Some(select) = select else { return Review { faults, has_wrong_rows, ..Review::default() } };
     if !is_insert && let Ok(heading) = select.heading() {
         faults.extend(moved_keys(&heading.columns, result));
     }
-    Review { meanings: planner.meanings_of(&select), faults }
+    Review { meanings: planner.meanings_of(&select), faults, has_wrong_rows }
 }
 
 fn moved_keys(selected: &[Column], result: &Declaration) -> Option<String> {

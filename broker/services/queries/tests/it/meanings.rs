@@ -174,6 +174,8 @@ fn a_ratio_keeps_its_digits_unless_the_query_has_chosen_a_decimal() {
             SELECT 1.0 * COUNT(*) / 8000000 AS v FROM x ⇒ [1.25e-7]
             SELECT SUM(CASE WHEN n = 1 THEN 1.0 ELSE 0 END) / (8000000 * COUNT(*)) AS v FROM x ⇒ [1.25e-7]
             SELECT COUNT(*) AS v FROM x HAVING 1.0 * v / 4000000000 > 0 ⇒ [1]
+            WITH q AS (SELECT 1.0 * COUNT(*) AS n FROM x) SELECT n / 8000000 AS v FROM (SELECT * FROM q) ⇒ [1.25e-7]
+            WITH q AS (SELECT CAST(COUNT(*) AS DECIMAL(20,1)) AS n FROM x) SELECT n / 3 AS v FROM q ⇒ [0.333333333]
             CREATE TABLE r AS SELECT 1.0 * COUNT(*) / 8000000 AS v FROM x; SELECT v FROM r ⇒ [1.25e-7]
             CREATE STREAM d (v DECIMAL(4,2)); INSERT INTO d SELECT 1.0 * (ROWOFFSET + 1) / 3 AS v FROM x; SELECT v FROM d ⇒ [0.33]
             SELECT SUM(v) / 3 AS v FROM d ⇒ [0.11]

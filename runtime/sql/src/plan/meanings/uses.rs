@@ -4,6 +4,7 @@
 use super::{Meaning, Operand, Walk, operands};
 use crate::calendar::DAY_MS;
 use crate::intervals::INTERVAL;
+use crate::plan::catalog::Column;
 use crate::plan::trees;
 use crate::syntax::{Expr, ExprKind, Operator};
 use crate::types::Type;
@@ -86,10 +87,29 @@ impl Walk<'_> {
 
     /// Where days meet milliseconds, lets all count milliseconds.
     pub(super) fn align(&self, operands: &mut [Operand<'_>]) {
-        if !operands.iter().any(|operand| operand.meaning == Some(Meaning::Milliseconds)) {
-            return;
+        if operands.iter().any(|operand| operand.meaning == Some(Meaning::Milliseconds)) {
+            operands.iter_mut().for_each(|operand| self.count_milliseconds(operand));
         }
-        for days in operands.iter_mut().filter(|operand| operand.meaning == Some(Meaning::Days)) {
+    }
+
+    /// For a value before `IN`, `ANY` or `ALL`, which is compared with this column of the query.
+    pub(super) fn convert_to_unit_of(&self, tested: &mut Operand<'_>, column: &Column) {
+        if column.meaning == Some(Meaning::Milliseconds) || column.sql_type == *INTERVAL {
+            return self.count_milliseconds(tested);
+        }
+        if column.meaning == Some(Meaning::Days)
+            && (tested.meaning == Some(Meaning::Milliseconds) || self.type_of(tested.expr).as_ref() == Some(&*INTERVAL))
+        {
+            let span = tested.expr.span;
+            let day = Expr { kind: ExprKind::Number((DAY_MS / 1_000).to_string()), span };
+            self.note(format!("{} is compared with days", self.names.shown(tested.expr)), &format!(") / {day}"));
+            *tested.expr = trees::binary(Operator::Divide, Expr::call("EPOCH", vec![tested.expr.clone()], span), day);
+        }
+    }
+
+    /// Turns days into milliseconds. Other values stay.
+    pub(super) fn count_milliseconds(&self, days: &mut Operand<'_>) {
+        if days.meaning == Some(Meaning::Days) {
             self.multiply(days, ExprKind::Number(DAY_MS.to_string()), Some("counts days, but is used as milliseconds"));
             days.meaning = Some(Meaning::Milliseconds);
         }

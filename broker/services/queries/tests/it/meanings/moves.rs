@@ -150,6 +150,11 @@ fn a_difference_of_times_keeps_its_unit() {
             SELECT d - e > done - at AS v FROM v ORDER BY id ⇒ [false,true,null]
             SELECT (SELECT MAX(d - e) FROM v) > INTERVAL '2' DAY AS v ⇒ [true]
             SELECT id AS v FROM (SELECT id, d - e AS age FROM v) o WHERE EXISTS (SELECT 1 FROM v WHERE o.age > INTERVAL '2' DAY) ⇒ [1]
+            SELECT INTERVAL '2' DAY < ANY (SELECT d - e FROM v) AS v ⇒ [true]
+            SELECT id AS v FROM v WHERE d - e > ALL (SELECT INTERVAL '2' DAY) ⇒ [1]
+            SELECT id AS v FROM v WHERE d - e IN (SELECT at - TIMESTAMP '2026-06-28 03:00' FROM v) ⇒ [1]
+            SELECT id AS v FROM v WHERE at - TIMESTAMP '2026-06-28 03:00' IN (SELECT d - e FROM v) ⇒ [1]
+            SELECT COUNT(*) OVER (ORDER BY d - e RANGE INTERVAL '1' DAY PRECEDING) AS v FROM v ⇒ [1,1,1]
             SELECT DATEDIFF(d, e) > INTERVAL '2' DAY AS v FROM v WHERE id = 1 ⇒ [true]
             SELECT d - e AS v FROM v WHERE d - e > 2 AND d + (d - e) = DATE '2026-01-07' AND e + (done - at) / 86400000 = d ⇒ [3]
             SELECT (d - e) * 2 > INTERVAL '2' DAY AS v FROM v WHERE id = 1 ⇒ [false] ! whose unit is not known

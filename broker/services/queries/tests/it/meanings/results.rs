@@ -123,6 +123,13 @@ fn an_older_query_with_a_wrong_result_says_so_to_each_reader() {
             node.sql("DROP STREAM later DELETE TOPIC; DROP STREAM q DELETE TOPIC").await;
         }
 
+        node.sql("CREATE STREAM q AS SELECT CAST(a AS STRING) AS v FROM s WHERE t = ''").await;
+        make_older(&node, "q", "CREATE STREAM q AS SELECT a || a AS v FROM s WHERE t = ''").await;
+        for _ in 0..2 {
+            node.sql("CREATE OR REPLACE STREAM q AS SELECT a || a AS v FROM s WHERE t = ''").await;
+            check(&node, "SELECT v FROM q ⇒ [] ! it still has the rows of a query that an earlier release").await;
+        }
+
         let right = format!("CREATE STREAM ages AS SELECT * FROM {ages}");
         node.sql(&format!("{right}; CREATE STREAM copy AS SELECT age FROM ages")).await;
         make_older(&node, "ages", &right).await;
