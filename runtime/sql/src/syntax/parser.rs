@@ -8,7 +8,6 @@ use super::lexer::{Token, TokenKind, tokens};
 use super::name::{Name, closest, is_reserved};
 use super::queries::NamedQuery;
 use crate::error::{Span, SqlError};
-use crate::faults::excerpt;
 use crate::limits::{SQL_COLUMNS_MAX, SQL_DEPTH_MAX, SQL_TEXT_BYTES_MAX};
 
 /// Most warnings about the text of one statement.
@@ -111,7 +110,7 @@ impl<'a> Parser<'a> {
             };
             self.warn(format!(
                 "{} is a comment, because # is no operator: {remedy}, and a comment that begins with -- gives no warning",
-                excerpt(&comment)
+                echo(&comment.replace(char::is_control, " "))
             ));
         }
         std::mem::take(&mut self.warnings)
