@@ -6,13 +6,14 @@ use levada_model::limits::PARTITIONS_MAX;
 use levada_model::{ModuleName, ModuleRef};
 
 use super::catalog::{
-    self, Catalog, Column, Declaration, FunctionDeclaration, column_index, columns_text, in_key_order, row_kind,
+    self, Catalog, Column, Declaration, FunctionDeclaration, Selected, column_index, columns_text, in_key_order,
+    row_kind,
 };
 use super::planner::{Mode, Planner, Tree, Wish};
 use super::properties::{self, OF_DECLARATIONS, OF_QUERIES, Properties, topic_name};
-use super::queries;
 use super::schemas::{self, Choice};
 use super::types::{CreatePlan, NewTopic, PersistentQuery, Settings, WrittenSchemas};
+use super::{queries, views};
 use crate::error::SqlError;
 use crate::formats::Layout;
 use crate::functions::is_of_first_release;
@@ -29,7 +30,8 @@ pub(super) fn create(create: &Create, catalog: &dyn Catalog, settings: &Settings
     let name = topic_name(&create.name.text, create.name.span)?;
     let topic = properties.topic("KAFKA_TOPIC")?.unwrap_or_else(|| name.clone());
     let row = ProcessorRow { kind: row_kind(create.is_table), ..ProcessorRow::default() };
-    let mut declaration = Declaration { name, topic, row, is_read_only: create.is_read_only, schemas: None };
+    let mut declaration =
+        Declaration { name, topic, row, is_read_only: create.is_read_only, schemas: None, selected: None };
     let (query, schemas) = match &create.query {
         Some(query) => {
             let (query, schemas) = with_query(create, query, properties, &mut declaration, catalog, settings)?;
@@ -79,13 +81,20 @@ pub(super) fn dropped(
         }
         return Ok(found);
     }
+    match views::find(name, catalog)? {
+        Some((view, _)) if kind == ObjectKind::View => return Ok(Some(view)),
+        Some(_) => return Err(SqlError::invalid(name.span, format!("{name} is a VIEW: write DROP VIEW"))),
+        None => (),
+    }
     let found =
         if may_be_missing { catalog::find_source(name, catalog)? } else { Some(catalog::source(name, catalog)?) };
     match found {
-        Some((declared, true)) if declared.is_table() == (kind == ObjectKind::Table) => Ok(Some(declared.name)),
         Some((declared, true)) => {
-            let kind = if declared.is_table() { ObjectKind::Table } else { ObjectKind::Stream };
-            Err(SqlError::invalid(name.span, format!("{name} is a {kind}: write DROP {kind}")))
+            let own = if declared.is_table() { ObjectKind::Table } else { ObjectKind::Stream };
+            if own != kind {
+                return Err(SqlError::invalid(name.span, format!("{name} is a {own}: write DROP {own}")));
+            }
+            Ok(Some(declared.name))
         }
         Some(_) if !may_be_missing => {
             let detail = format!("{name} is a topic without a declaration: delete it with levada topic delete");
@@ -142,7 +151,9 @@ fn with_query(
         return Err(SqlError::invalid(create.name.span, "a query cannot write a SOURCE: remove that word"));
     }
     let wish = if create.is_table { Wish::Table } else { Wish::Stream };
-    let tree = Planner::new(catalog, settings, Mode::Persistent).tree(query, wish, None)?;
+    let older = catalog::older_query(&declaration.name, catalog);
+    let tree = Planner::new(catalog, settings, Mode::Persistent).continuing_older(older).tree(query, wish, None)?;
+    declaration.selected = Some(Selected::new(&tree.columns, tree.meanings.clone(), older));
     if tree.is_table != create.is_table {
         let detail = match create.is_table {
             true => "the result is a stream: write CREATE STREAM, or aggregate with GROUP BY",

@@ -105,6 +105,9 @@ impl Parser<'_> {
     }
 
     fn binary(&mut self, operator: Operator, left: Box<Expr>) -> Result<ExprKind, SqlError> {
+        if self.is_at_quantifier() {
+            return self.quantified(vec![*left], operator);
+        }
         let right = self.operators(operator.precedence().tighter())?.into();
         Ok(ExprKind::Binary { operator, left, right })
     }
@@ -386,7 +389,7 @@ impl Parser<'_> {
         let mut clauses = AggregateClauses::default();
         if name.is("COUNT") && self.is_at("* )") {
             self.advance();
-        } else if self.take("DISTINCT") {
+        } else if !self.take_all() && self.take("DISTINCT") {
             match name.is("COUNT") {
                 true => "COUNT_DISTINCT".clone_into(&mut name.text),
                 false => clauses.is_distinct = true,

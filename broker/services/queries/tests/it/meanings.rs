@@ -1,6 +1,11 @@
 //! Values whose meaning does not show in their JSON: times in other units or in text, ratios, and the messages of Debezium. Each
 //! gives the right result, or a warning with the remedy.
 
+mod dialects;
+mod moves;
+mod quantifiers;
+mod results;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -35,6 +40,15 @@ async fn check(node: &Node, table: &str) {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// Each line is `statement ⇒ a part of its error`.
+async fn check_errors(node: &Node, table: &str) {
+    for line in table.lines().map(str::trim) {
+        let (sql, part) = line.split_once(" ⇒ ").expect(line);
+        let error = format!("{:?}", node.error(sql).await).replace("\\'", "'");
+        assert!(error.contains(part), "{line}, but it is {error}");
+    }
 }
 
 /// A change of a row as Debezium writes it with its default settings.
@@ -160,6 +174,8 @@ fn a_ratio_keeps_its_digits_unless_the_query_has_chosen_a_decimal() {
             SELECT 1.0 * COUNT(*) / 8000000 AS v FROM x ⇒ [1.25e-7]
             SELECT SUM(CASE WHEN n = 1 THEN 1.0 ELSE 0 END) / (8000000 * COUNT(*)) AS v FROM x ⇒ [1.25e-7]
             SELECT COUNT(*) AS v FROM x HAVING 1.0 * v / 4000000000 > 0 ⇒ [1]
+            WITH q AS (SELECT 1.0 * COUNT(*) AS n FROM x) SELECT n / 8000000 AS v FROM (SELECT * FROM q) ⇒ [1.25e-7]
+            WITH q AS (SELECT CAST(COUNT(*) AS DECIMAL(20,1)) AS n FROM x) SELECT n / 3 AS v FROM q ⇒ [0.333333333]
             CREATE TABLE r AS SELECT 1.0 * COUNT(*) / 8000000 AS v FROM x; SELECT v FROM r ⇒ [1.25e-7]
             CREATE STREAM d (v DECIMAL(4,2)); INSERT INTO d SELECT 1.0 * (ROWOFFSET + 1) / 3 AS v FROM x; SELECT v FROM d ⇒ [0.33]
             SELECT SUM(v) / 3 AS v FROM d ⇒ [0.11]

@@ -1,5 +1,7 @@
 //! Bounded queries with inner queries, `OVER` and joins on any condition. `.ci/sql` compares many more with DuckDB.
 
+mod joins;
+
 use levada_sql::limits::{SQL_QUERY_DEPTH_MAX, SQL_STAGES_MAX};
 use levada_sql::{FunctionKind, functions};
 use serde_json::{Value, json};
@@ -55,6 +57,11 @@ fn each_construct_gives_the_rows_of_the_usual_sql() {
             (
                 "SELECT SUM(id) OVER (ORDER BY id ROWS BETWEEN 1 PRECEDING AND 1 FOLLOWING) AS v FROM s",
                 json!([3, 6, 9, 7]),
+            ),
+            (
+                "SELECT DISTINCT WINDOWEND - WINDOWSTART + 0 * COUNT(*) AS v FROM s WINDOW TUMBLING (SIZE 1 SECOND)
+                 WHERE g IN (SELECT g FROM t)",
+                json!([1_000]),
             ),
             ("SELECT SUM(COUNT(*)) OVER (ORDER BY x) AS v FROM s GROUP BY x ORDER BY x", json!([1, 3, 4])),
         ] {

@@ -15,13 +15,29 @@ use crate::plan::shape::{Kind, Shape, has_value};
 use crate::plan::trees::{self, rewrite};
 use crate::syntax::{Expr, ExprKind, Name, SelectItem, SortOrder};
 
+/// Without `ORDER BY`, these aggregates take the rows in the order of their records.
+const AGGREGATES_IN_ORDER: [&str; 10] = [
+    "EARLIEST_BY_OFFSET",
+    "LATEST_BY_OFFSET",
+    "FIRST",
+    "LAST",
+    "COLLECT_LIST",
+    "COLLECT_SET",
+    "ARRAY_AGG",
+    "STRING_AGG",
+    "LISTAGG",
+    "GROUP_CONCAT",
+];
+
 /// Is offered each part of an expression before its columns are carried. It returns whether it has dealt with all of that part.
 pub(super) type Carrier<'a> = dyn FnMut(&mut Expr, &mut Outputs) -> Result<bool, SqlError> + 'a;
 
 impl Select<'_> {
     pub(in crate::plan) fn build(mut self, wish: Wish) -> Result<Relation, SqlError> {
+        self.wish = wish;
         self.check_clauses()?;
         let wish_of_sources = match () {
+            () if self.mode() == Mode::Bounded && self.depends_on_order() => Wish::Live,
             () if self.query.window.is_some() => Wish::Stream,
             () if self.groups.is_some() || self.query.is_distinct || self.keeps_top() => Wish::Any,
             () if self.has_over() => self.wish_of_over(wish),
@@ -52,7 +68,7 @@ impl Select<'_> {
             rows = self.add_top(rows)?;
         }
         if !self.partition.is_empty() {
-            rows.shape = Shape::keyed_by(&self.partition, Kind::Stream, &self.names)?;
+            rows.shape = Shape::keyed_by(&self.partition, rows.shape.kind.without_key(), &self.names)?;
         }
         let (keys, selected) = self.add_sort_columns()?;
         self.check_key(&rows.shape, shows_key)?;
@@ -66,11 +82,16 @@ impl Select<'_> {
         self.conditions = waiting;
         self.name_whole_value()?;
         let mut carried = Outputs::default();
+        let columns = self.values().into_iter().flat_map(trees::columns);
+        // The window, and the join with the outer query, come later and have these columns.
+        let later: Vec<_> = columns
+            .filter(|name| self.names.is_window_bound(name) || outer_index(name).is_some())
+            .map(|name| name.text.clone())
+            .collect();
         for value in self.values_mut() {
             rewrite(value, &mut |expr, is_in_lambda| {
-                // The join with the outer query comes later, and has its columns.
-                let is_outer = expr.as_column().and_then(outer_index).is_some();
-                Ok(is_outer || (!is_in_lambda && carrier(expr, &mut carried)?) || carried.carry_column(expr)?)
+                let is_later = expr.as_column().is_some_and(|name| later.contains(&name.text));
+                Ok(is_later || (!is_in_lambda && carrier(expr, &mut carried)?) || carried.carry_column(expr)?)
             })?;
         }
         self.outputs.note_changes();
@@ -115,6 +136,17 @@ impl Select<'_> {
     /// Whether `ORDER BY` and `LIMIT` ask a query that continues for its first rows.
     pub(super) fn keeps_top(&self) -> bool {
         self.mode() != Mode::Bounded && !self.order.is_empty() && self.limit.is_some()
+    }
+
+    /// Whether it has an aggregate whose result depends on the order in which the rows come.
+    fn depends_on_order(&self) -> bool {
+        self.results().into_iter().flat_map(Expr::parts).any(|part| match &part.kind {
+            ExprKind::Call { name, clauses, .. } if self.names.is_aggregate(name) => {
+                (self.names.module(name).is_some() || AGGREGATES_IN_ORDER.iter().any(|it| name.is(it)))
+                    && clauses.as_ref().is_none_or(|clauses| clauses.order_by.is_empty())
+            }
+            _ => false,
+        })
     }
 
     /// Before `*` becomes the fields of `ROWVALUE`.
@@ -255,6 +287,8 @@ impl Select<'_> {
         let sort = OnceSort { keys: keys.collect(), hidden, offset: self.offset, limit: self.limit };
         let mut sorted = rows.then(Operation::Sort(sort), []);
         sorted.columns.truncate(selected);
+        // Which rows it has can depend on all others, so they are neither records nor final.
+        sorted.shape.kind = if sorted.shape.is_table() { Kind::Table } else { Kind::Rows };
         sorted.shape.key.iter_mut().for_each(|part| part.values.retain(|value| !has_value(&hidden_values, value)));
         sorted
     }
