@@ -29,8 +29,8 @@ from rows import difference
 
 from broker import Broker, Json, Refused, Result, Row
 
-BOUNDED_QUERIES = 440
-PERSISTENT_QUERIES = 52
+BOUNDED_QUERIES = 500
+PERSISTENT_QUERIES = 60
 PUSH_QUERIES = 12
 # Over tables that change. All run once, and the first ones also as persistent or as push queries, in turns.
 CHANGING_QUERIES = 4 * len(changes.RELATIONS)
