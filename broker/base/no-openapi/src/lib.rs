@@ -9,13 +9,13 @@ use syn::parse::ParseStream;
 use syn::{Ident, ItemFn, LitStr, Token, parse_macro_input};
 
 /// Derives nothing.
-#[proc_macro_derive(ToSchema, attributes(schema))]
+#[proc_macro_derive(ToSchema, attributes(schema, serde))]
 pub fn to_schema(_item: TokenStream) -> TokenStream {
     TokenStream::new()
 }
 
 /// Derives nothing.
-#[proc_macro_derive(IntoParams, attributes(into_params, param))]
+#[proc_macro_derive(IntoParams, attributes(into_params, param, serde))]
 pub fn into_params(_item: TokenStream) -> TokenStream {
     TokenStream::new()
 }
