@@ -73,16 +73,17 @@ impl Processors {
             if let Some(doubt) = join_doubt(image, &definition.image.spec) {
                 omissions.push(self.describe_doubt(who, result, written, definition, doubt));
             }
+            let may_read =
+                check_sources(&definition.image.spec, &|how, it| self.engine.check_access(who, how, it)).is_ok();
             for fault in self.recent_findings.earlier_faults(image, definition).await.iter() {
-                let may_read = check_sources(&definition.image.spec, &|how, it| self.engine.check_access(who, how, it));
-                let doubt =
-                    if may_read.is_ok() { fault } else { "the details need the permission to read its sources" };
+                let doubt = if may_read { fault } else { "the details need the permission to read its sources" };
                 omissions.push(self.describe_doubt(who, result, written, definition, doubt));
             }
             for omitted in findings.iter().flat_map(|findings| findings.omitted()) {
-                match check_sources(&definition.image.spec, &|how, it| self.engine.check_access(who, how, it)) {
-                    Ok(()) => omissions.push(self.describe_omitted(who, result, written, definition, &omitted)),
-                    Err(_) => *hidden.entry(omitted.fate).or_default() += omitted.count,
+                if may_read {
+                    omissions.push(self.describe_omitted(who, result, written, definition, &omitted));
+                } else {
+                    *hidden.entry(omitted.fate).or_default() += omitted.count;
                 }
             }
         }

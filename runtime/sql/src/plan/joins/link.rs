@@ -277,7 +277,11 @@ impl Link {
             Some(Side { shape, .. }) if self.looks_up() => {
                 Shape { key, times: shape.times.clone(), ..Shape::of_kind(shape.kind) }
             }
-            Some(referrer) => referrer.shape.joined_with_table(is_final, wish),
+            Some(referrer) => {
+                let shape = referrer.shape.joined_with_table(is_final, wish);
+                // Even final rows are no stream after this join. Otherwise the wish would decide what a later join sees.
+                if shape.is_table() { shape } else { Shape { kind: Kind::Rows, ..shape } }
+            }
             None => Shape { key, ..Shape::of_kind(if is_final { Kind::Growing } else { Kind::Table }) },
         })
     }
@@ -428,9 +432,15 @@ impl Link {
 
 /// Its relations.
 impl Link {
-    /// Warns if its state grows without an end.
+    /// Warns if it cannot see the current rows although it has no stream, and if its state grows without an end.
     pub(super) fn warn(&self, names: &Names<'_>) {
         let alias = Name::exact(&names.sources[self.next].alias);
+        if self.looks_up() && !self.sides.iter().any(Side::is_stream) {
+            names.planner.warn(format!(
+                "in the join with {alias}, each row gets the table's row of its own time, but the same query run once gets the current \
+                 row: for the current rows, use CREATE TABLE, without a window and without GRACE PERIOD"
+            ));
+        }
         let kept = match self.clause.within_ms {
             Some((ENDLESS_MS, ENDLESS_MS)) => "both sides".to_owned(),
             Some((ENDLESS_MS, _)) => alias.to_string(),

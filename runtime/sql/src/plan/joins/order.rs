@@ -51,6 +51,10 @@ impl Chain {
         place.checked_sub(1).map_or(self.first, |index| self.links[index].next)
     }
 
+    fn looks_up(&self) -> bool {
+        self.links.iter().any(Link::looks_up)
+    }
+
     /// Lets a bounded query keep only the operators whose results depend on the order of the records.
     fn drop_operators(&mut self, wish: Wish) {
         let mut is_looked_up = wish == Wish::Table;
@@ -108,16 +112,20 @@ impl Sources<'_> {
             }
         }
         let all: Vec<_> = all.into_iter().chain(conditions.iter().cloned()).flat_map(without_common_parts).collect();
-        // A stream that the text names after its tables looks up each of them, as if it were the first source.
-        let stream = self.sides.iter().position(|side| !side.is_stored_table());
-        if let Some(stream) =
-            stream.filter(|index| *index > 0 && self.sides[*index].is_stream() && !self.is_optional(*index))
-            && let Some((chain, rest)) = self.connected(stream, all.clone())
-            && chain.links.iter().any(|link| link.looks_up() && link.next < stream)
-        {
-            return Some((chain, rest));
+        // Stored tables at the start of the text do not decide which rows the joins see. The first other source does, as if the text
+        // began with it: a stream looks up its tables, and any other rows get the current ones.
+        let leader = self.sides.iter().position(|side| !side.is_stored_table());
+        let Some(leader) = leader.filter(|index| *index > 0 && !self.is_optional(*index)) else {
+            return self.connected(0, all);
+        };
+        if self.sides[leader].is_stream() {
+            let led = self.connected(leader, all.clone());
+            return led.filter(|(chain, _)| chain.looks_up()).or_else(|| self.connected(0, all));
         }
-        self.connected(0, all)
+        match self.connected(0, all.clone()) {
+            Some(found) if found.0.looks_up() => self.connected(leader, all).or(Some(found)),
+            found => found,
+        }
     }
 
     /// `conditions` are those of `WHERE` and of all inner joins.

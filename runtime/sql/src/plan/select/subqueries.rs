@@ -17,7 +17,7 @@ use crate::plan::names::{Names, outer_index};
 use crate::plan::outputs::Outputs;
 use crate::plan::planner::{Mode, Wish};
 use crate::plan::relation::{Join, Operation, Relation};
-use crate::plan::shape::has_value;
+use crate::plan::shape::{Kind, has_value};
 use crate::plan::trees::{self, rewrite};
 use crate::syntax::{
     AggregateClauses, Expr, ExprKind, Operator, SortItem, SortOrder, Subquery, SubqueryKind, parse_expression,
@@ -90,7 +90,7 @@ impl Select<'_> {
             let prefix = self.names.new_name("query");
             let value;
             (rows, value) = match self.mode() {
-                Mode::Bounded => self.join_once(rows, inner, subquery, &prefix)?,
+                Mode::Bounded => self.join_once(rows, inner, (&expr, subquery), &prefix)?,
                 _ => self.join_members(rows, inner, (&expr, subquery), &prefix, wish)?,
             };
             self.names.define(&rows.columns);
@@ -112,14 +112,23 @@ impl Select<'_> {
     /// The outer rows with more columns, and the value of the query in these.
     fn join_once(
         &mut self,
-        rows: Relation,
+        mut rows: Relation,
         inner: Select<'_>,
-        subquery: &Subquery,
+        (expr, subquery): (&Expr, &Subquery),
         prefix: &str,
     ) -> Result<(Relation, Expr), SqlError> {
         let (span, tested) = (subquery.query.span, subquery.operands.len() - inner.outer_columns().len());
         let (tested, outer) = subquery.operands.split_at(tested);
         let mut partners = inner.into_partners(subquery.kind, outer, prefix)?;
+        // A query that continues has a table here if a later member can change a result. So a later join sees the current rows.
+        if subquery.kind == SubqueryKind::In
+            && outer.is_empty()
+            && rows.shape.kind.is_stream()
+            && !is_stored_key(&partners.rows)
+            && (!has_value(&self.conditions, expr) || can_lose_rows(&partners.rows))
+        {
+            rows.shape.kind = Kind::Rows;
+        }
         let columns = [rows.types(), partners.rows.types()];
         let (mut keys, mut conditions) = (Vec::new(), Vec::new());
         for condition in std::mem::take(&mut partners.conditions) {
@@ -358,11 +367,7 @@ impl Select<'_> {
         }
         let mut members = inner.into_members(subquery.kind, prefix)?;
         members.include_history();
-        let columns: Vec<_> = members.columns.iter().map(|column| column.name.clone()).collect();
-        let is_keyed = members.is_stored()
-            && members.shape.window.is_none()
-            && members.shape.is_table()
-            && members.shape.key_columns() == Some(columns);
+        let is_keyed = is_stored_key(&members);
         let looks_up = is_keyed
             && rows.shape.kind.sees_own_time(wish == Wish::Stream)
             && matches!(wish, Wish::Stream | Wish::Live);
@@ -416,6 +421,20 @@ impl Select<'_> {
         outputs.push(name.to_owned(), value)?;
         rows.select(Vec::new(), outputs, &names)
     }
+}
+
+/// Whether the columns are the key of a stored table, so that a stream can look them up.
+fn is_stored_key(members: &Relation) -> bool {
+    let columns = members.columns.iter().map(|column| column.name.clone()).collect();
+    members.is_stored()
+        && members.shape.window.is_none()
+        && members.shape.is_table()
+        && members.shape.key_columns() == Some(columns)
+}
+
+/// Whether these rows of a bounded query would change in a query that continues.
+fn can_lose_rows(rows: &Relation) -> bool {
+    rows.shape.kind == Kind::Table || (rows.shape.kind == Kind::Rows && rows.inputs.iter().any(can_lose_rows))
 }
 
 /// The outer and the inner value of an equality between both.

@@ -111,6 +111,63 @@ fn a_stream_gets_the_same_rows_in_each_order_of_its_tables_also_if_they_are_load
 }
 
 #[test]
+fn a_stream_after_distinct_or_in_sees_the_same_rows_once_and_as_a_table() {
+    on_one_node(async |node| {
+        node.sql(CHANGES).await;
+        let (current, of_their_time) = (json!(["new"]), json!(["gone", "old"]));
+        let mut cases = vec![
+            (
+                "pay p JOIN (SELECT DISTINCT acc FROM pay) d ON d.acc = p.acc JOIN tier t ON t.id = p.acc".to_owned(),
+                &current,
+            ),
+            (
+                "tier t, (SELECT DISTINCT acc FROM pay) d, pay p WHERE d.acc = p.acc AND t.id = p.acc".to_owned(),
+                &current,
+            ),
+            (
+                "tier t, pay p, (SELECT DISTINCT acc FROM pay) d WHERE d.acc = p.acc AND t.id = p.acc".to_owned(),
+                &of_their_time,
+            ),
+        ];
+        for (test, expected) in [
+            ("IN (SELECT acc FROM pay GROUP BY acc)", &current),
+            ("IN (SELECT acc FROM card UNION ALL SELECT bal FROM acc)", &current),
+            ("NOT IN (SELECT v FROM pay)", &current),
+            ("IN (SELECT acc FROM pay)", &of_their_time),
+        ] {
+            cases.push((format!("(SELECT acc FROM pay WHERE acc {test}) p JOIN tier t ON t.id = p.acc"), expected));
+        }
+        for (sources, expected) in cases {
+            let sql = format!("SELECT t.name AS v FROM {sources}");
+            assert_eq!(&sorted(node.rows(&sql).await), expected, "{sql}");
+            node.sql(&format!("CREATE TABLE stored AS {sql} GROUP BY t.name")).await;
+            assert_eq!(&sorted(node.rows("SELECT v FROM stored").await), expected, "stored: {sql}");
+            node.sql("DROP TABLE stored DELETE TOPIC").await;
+        }
+        let sql = "CREATE STREAM s AS SELECT t.name FROM pay p JOIN (SELECT DISTINCT acc FROM pay) d ON d.acc = p.acc
+                   JOIN tier t ON t.id = p.acc";
+        let warnings = warnings_of(&node.sql(sql).await).join("\n");
+        assert!(warnings.contains("the same query run once gets the current row"), "{warnings}");
+    });
+}
+
+#[test]
+fn a_stream_looks_up_its_table_wherever_a_join_on_another_column_stands() {
+    on_one_node(async |node| {
+        node.sql(CHANGES).await;
+        for sources in [
+            "card c JOIN pay p ON c.acc = p.acc JOIN tier t ON t.id = p.acc",
+            "pay p JOIN card c ON c.acc = p.acc JOIN tier t ON t.id = p.acc",
+            "card c JOIN tier t ON t.id = c.acc JOIN pay p ON t.id = p.acc",
+            "tier t JOIN pay p ON t.id = p.acc JOIN card c ON c.acc = p.acc",
+        ] {
+            let sql = format!("SELECT t.name AS v FROM {sources}");
+            assert_eq!(sorted(node.rows(&sql).await), json!(["gone", "old"]), "{sql}");
+        }
+    });
+}
+
+#[test]
 fn a_stored_join_that_can_differ_from_its_text_run_once_says_so_with_the_remedy() {
     on_one_node(async |node| {
         node.sql(CHANGES).await;
