@@ -24,6 +24,7 @@ mod windows;
 pub use calls::{AggregateClauses, OverCall};
 pub(crate) use calls::{Frame, FrameUnit, OverWindow, SortItem, SortOrder};
 pub(crate) use columns::check_unique;
+pub(crate) use foreign::rejected_join;
 pub(crate) use groups::{UNITS, Window, WindowKind};
 pub use name::{Name, closest, differs_only_by_case};
 pub(crate) use printer::List;

@@ -220,6 +220,7 @@ fn format_timestamp(call: &mut Call<'_>) -> Result<Function, SqlError> {
 }
 
 fn date_format(call: &mut Call<'_>) -> Result<Function, SqlError> {
+    reject_interval(call)?;
     if *call.ty(0) == Type::String {
         call.operands[0].cast(&Type::Timestamp)?;
     }
@@ -235,11 +236,20 @@ fn date_format(call: &mut Call<'_>) -> Result<Function, SqlError> {
     }))
 }
 
+/// The planner passes a difference of times as an interval too.
+fn reject_interval(call: &Call<'_>) -> Result<(), SqlError> {
+    if call.operands[0].is_interval() {
+        let function = call.name().to_ascii_uppercase();
+        let detail =
+            format!("{function} has no patterns for intervals and differences of times: take their parts with EXTRACT");
+        return Err(call.error(Some(0), detail));
+    }
+    Ok(())
+}
+
 fn to_char(call: &mut Call<'_>) -> Result<Function, SqlError> {
     let pattern = Prepared::new(call, 1, INVALID_PATTERN, PostgresPattern::new)?;
-    if call.operands[0].is_interval() {
-        return Err(call.error(Some(0), "TO_CHAR has no patterns for intervals: take their parts with EXTRACT"));
-    }
+    reject_interval(call)?;
     call.operands[0].expect_time()?;
     Ok(Function::new(Type::String, move |args| {
         let ms = args.int(0)?;

@@ -38,6 +38,8 @@ const KEEP_MEANING: &str = "\
 pub(super) enum Meaning {
     /// A time on the clocks of some zone.
     LocalTime,
+    /// A local time in some rows, and a moment in others.
+    MixedTime,
     /// A number of milliseconds since 1970, such as `ROWTIME`.
     Moment,
     /// A length of time in days.
@@ -122,8 +124,13 @@ impl Meaning {
             (one, other) if one == other => one,
             (Some(Self::Milliseconds | Self::Scaled), Some(Self::Milliseconds | Self::Scaled)) => Some(Self::Scaled),
             (Some(one), Some(other)) if one.is_length() && other.is_length() => Some(Self::OtherUnit),
+            (one, other) if one.iter().chain(&other).any(Self::can_be_local) => Some(Self::MixedTime),
             (one, other) => one.into_iter().chain(other).find(Self::is_length),
         }
+    }
+
+    fn can_be_local(&self) -> bool {
+        matches!(self, Self::LocalTime | Self::MixedTime)
     }
 
     fn is_length(&self) -> bool {
@@ -149,7 +156,7 @@ impl Operand<'_> {
 
     /// Its meaning after an operation that gives a time.
     fn local_time(&self) -> Option<Meaning> {
-        self.meaning.clone().filter(|meaning| *meaning == Meaning::LocalTime)
+        self.meaning.clone().filter(Meaning::can_be_local)
     }
 }
 
@@ -199,7 +206,7 @@ impl Walk<'_> {
             ExprKind::Binary { .. } => self.calculate(expr, meanings, wants_interval),
             ExprKind::Cast { to, .. } => {
                 let is_number = to.contains(|part| part.is_number() || *part == Type::Json);
-                meanings[0].clone().filter(|meaning| is_number || *meaning == Meaning::LocalTime)
+                meanings[0].clone().filter(|meaning| is_number || meaning.can_be_local())
             }
             ExprKind::Negate(_) | ExprKind::Index { .. } => meanings[0].clone(),
             ExprKind::Array(_) => self.choose(operands(expr, meanings)),
@@ -245,6 +252,9 @@ impl Walk<'_> {
         if function == "CONVERT_TZ" && count == 3 {
             return self.convert_zone(expr, meanings[0].as_ref());
         }
+        if function == "FROM_UNIXTIME" {
+            return self.window_time(expr).filter(Meaning::can_be_local);
+        }
         let takes_differences = wants_intervals(expr, false);
         let mut operands = operands(expr, meanings);
         match (function, count) {
@@ -259,6 +269,11 @@ impl Walk<'_> {
             ("DATE" | "LAST_DAY", 1) | ("DATE_ADD" | "DATE_SUB", 2) => operands[0].local_time(),
             ("DATE_TRUNC" | "TIME_BUCKET", 2) => operands[1].local_time(),
             ("TIMESTAMPADD" | "TIMESTAMPSUB" | "DATEADD" | "DATESUB", 3) => operands[2].local_time(),
+            ("TO_CHAR" | "DATE_FORMAT", 2) if operands[0].is_length() => {
+                // So the binder rejects it.
+                self.multiply_by_unit(&mut operands[0], "1 MILLISECONDS", None);
+                None
+            }
             ("UNIX_TIMESTAMP", _) => Some(Meaning::Moment),
             ("DATEDIFF", 2) => Some(Meaning::Days),
             ("DATEDIFF" | "TIMESTAMPDIFF", 3) => Some(match text_of(operands[0].expr).and_then(Interval::of_unit) {
@@ -278,13 +293,28 @@ impl Walk<'_> {
         }
     }
 
+    /// If the call of `FROM_UNIXTIME` gives a bound of a window: what the time means that the window is formed by.
+    fn window_time(&self, call: &Expr) -> Option<Meaning> {
+        call.parts().into_iter().find_map(|part| match &part.kind {
+            ExprKind::Column { name, .. } if self.names.is_window_bound(name) => self.names.window_time.clone(),
+            // Only the calls that `windows` writes share a place.
+            ExprKind::Call { name, arguments, .. } if name.is("UNIX_TIMESTAMP") && part.span == call.span => {
+                of(arguments.first()?, self.names)
+            }
+            _ => None,
+        })
+    }
+
     /// The meaning of a value that is one of these.
     fn choose(&self, mut choices: Vec<Operand<'_>>) -> Option<Meaning> {
         self.align(&mut choices);
-        Meaning::of_choices(choices.into_iter().map(|choice| {
+        // Beside a moment, a literal without an offset is a moment too.
+        let can_mix = choices.iter().any(|choice| choice.local_time().is_some() && !trees::is_constant(choice.expr));
+        let meaning = Meaning::of_choices(choices.into_iter().map(|choice| {
             let is_neutral = choice.is_number_literal() || matches!(choice.expr.kind, ExprKind::Null);
             (choice.meaning, is_neutral)
-        }))
+        }));
+        meaning.filter(|meaning| can_mix || *meaning != Meaning::MixedTime)
     }
 
     /// Notes what needs no meanings: a slip in a constant, and a condition on the clock.

@@ -35,6 +35,8 @@ pub(super) struct Names<'a> {
     pub(super) visible: usize,
     /// Whether the query has `WINDOW`.
     pub(super) has_window: bool,
+    /// What the time means that its window names.
+    pub(super) window_time: Option<Meaning>,
     /// The windows that `OVER` can name.
     windows: Vec<(Name, OverWindow)>,
     /// The columns of `USING`, each with its value.
@@ -84,6 +86,7 @@ impl<'a> Names<'a> {
             sources: Vec::new(),
             visible: 0,
             has_window: false,
+            window_time: None,
             windows: Vec::new(),
             merged: Vec::new(),
             selected: Vec::new(),

@@ -7,10 +7,11 @@ use serde_json::value::RawValue;
 
 use super::catalog::{Catalog, Column, Declaration};
 use super::meanings::ColumnMeanings;
-use super::planner::{Mode, Planner};
+use super::planner::{Mode, Planner, Wish};
 use super::types::Settings;
 use super::views::Expansion;
-use crate::syntax::{StatementKind, parse_statements};
+use crate::error::SqlError;
+use crate::syntax::{Query, parse_statements, rejected_join};
 
 /// What the statement of a stored query shows.
 #[derive(Default)]
@@ -26,11 +27,17 @@ pub struct Review {
 /// `result` is what the query writes, and `documents` has the text of each stage. The catalog must have all sources.
 #[must_use]
 pub fn review(statement: &str, result: &Declaration, documents: &[&str], catalog: &dyn Catalog) -> Review {
-    let Ok([statement]) = <[_; 1]>::try_from(parse_statements(statement).unwrap_or_default()) else {
-        return Review::default();
+    let is_insert = statement.get(.."INSERT".len()).is_some_and(|word| word.eq_ignore_ascii_case("INSERT"));
+    let remedy = match is_insert {
+        true => "TERMINATE the query and run its INSERT again; the rows that it has written stay".to_owned(),
+        false => format!("DROP {} with DELETE TOPIC, and create it again", result.name),
     };
-    let Ok(statement) = Expansion::new(catalog).statement(&statement) else { return Review::default() };
-    let is_insert = matches!(statement.kind, StatementKind::InsertQuery { .. });
+    let statements = match parse_statements(statement) {
+        Ok(statements) => statements,
+        Err(error) => return of_rejected(&error, &remedy),
+    };
+    let [statement] = &statements[..] else { return Review::default() };
+    let Ok(statement) = Expansion::new(catalog).statement(statement) else { return Review::default() };
     let selected = result.selected.as_ref().filter(|_| !is_insert);
     let Some(query) = statement.query().filter(|_| selected.is_none_or(|selected| selected.older.is_some())) else {
         return Review::default();
@@ -43,17 +50,18 @@ pub fn review(statement: &str, result: &Declaration, documents: &[&str], catalog
     // If a source has changed since, the notes still have what came before the error.
     let select = planner.resolve(&Arc::new(query.clone())).ok();
 
-    let name = &result.name;
-    let remedy = match is_insert {
-        true => "TERMINATE the query and run its INSERT again; the rows that it has written stay".to_owned(),
-        false => format!("DROP {name} with DELETE TOPIC, and create it again"),
-    };
-    let mut faults = Vec::new();
-    for correction in planner.notes.corrections.take() {
-        if !documents.iter().any(|document| document.contains(&correction.written)) {
-            faults.push(format!("an earlier release has planned its query, in which {}: {remedy}", correction.fault));
-        }
+    let mut missing = planner.notes.corrections.take();
+    missing.retain(|correction| !documents.iter().any(|document| document.contains(&correction.written)));
+    // No document has a column of an inner query that nothing reads.
+    if !missing.is_empty()
+        && let Some(planned) = planned_documents(query, result, catalog, &settings)
+    {
+        missing.retain(|correction| planned.contains(&correction.written));
     }
+    let mut faults: Vec<_> = missing
+        .iter()
+        .map(|correction| format!("an earlier release has planned its query, in which {}: {remedy}", correction.fault))
+        .collect();
     if selected.and_then(|selected| selected.older).is_some_and(|older| older.has_wrong_rows) {
         faults.push(format!("it still has the rows of a query that an earlier release has planned wrongly: {remedy}"));
     }
@@ -68,6 +76,30 @@ pub fn review(statement: &str, result: &Declaration, documents: &[&str], catalog
         faults.extend(moved_keys(&heading.columns, result));
     }
     Review { meanings: planner.meanings_of(&select), faults, has_wrong_rows }
+}
+
+/// For a statement that only an earlier release can parse.
+fn of_rejected(error: &SqlError, remedy: &str) -> Review {
+    let Some((word, instead)) = rejected_join(error) else { return Review::default() };
+    let fault = format!(
+        "an earlier release has planned its query, in which {word} before JOIN is only the alias of a source: {remedy}. \
+         For {word} JOIN, {instead}"
+    );
+    Review { faults: vec![fault], has_wrong_rows: true, ..Review::default() }
+}
+
+/// The text of all documents that this release makes of the query. None if it cannot plan the query.
+fn planned_documents(
+    query: &Query,
+    result: &Declaration,
+    catalog: &dyn Catalog,
+    settings: &Settings<'_>,
+) -> Option<String> {
+    let mut planner = Planner::new(catalog, settings, Mode::Persistent);
+    planner.notes.continues_older = true;
+    let tree = planner.tree(query, if result.is_table() { Wish::Table } else { Wish::Stream }, None).ok()?;
+    let stages = tree.stages(&result.name, ["earliest"; 2]).ok()?;
+    stages.iter().map(|stage| serde_json::to_string(&stage.document).ok()).collect()
 }
 
 fn moved_keys(selected: &[Column], result: &Declaration) -> Option<String> {

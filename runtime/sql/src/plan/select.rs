@@ -91,6 +91,10 @@ impl<'a> Select<'a> {
             select.joins.push(JoinClause::new(clause, next, &mut select.names)?);
             temporal::check_time(&query, clause, &mut select.names)?;
         }
+        if let Some(time) = &query.window_time {
+            let time = select.names.resolve(time)?;
+            select.names.window_time = meanings::of(&time, &select.names);
+        }
         select.outputs = Outputs::of_items(&query.items, select.is_result, &mut select.names)?;
         select.resolve_clauses(&query).and(Ok(select))
     }

@@ -9,7 +9,7 @@ use levada_api::JoinKindWord;
 
 use super::catalog::{self, Catalog, Declaration};
 use super::grouping::check_window;
-use super::trees::{self, rewrite};
+use super::trees::{self, binary, rewrite};
 use crate::error::{Span, SqlError};
 use crate::functions::is_aggregate;
 use crate::syntax::{
@@ -209,9 +209,9 @@ fn add_columns(source: &mut Source, catalog: &dyn Catalog) -> Result<(), SqlErro
     let time = trees::cast(time_of(source, &function, catalog), &Type::Timestamp);
     let ms = Expr::call("UNIX_TIMESTAMP", vec![time.clone()], span);
     // `%` is negative before 1970.
-    let rest = binary(plus(ms.clone(), -offset_ms), Operator::Remainder, number(advance, span));
-    let rest = binary(plus(rest, advance), Operator::Remainder, number(advance, span));
-    let mut start = binary(ms.clone(), Operator::Subtract, rest);
+    let rest = binary(Operator::Remainder, plus(ms.clone(), -offset_ms), number(advance, span));
+    let rest = binary(Operator::Remainder, plus(rest, advance), number(advance, span));
+    let mut start = binary(Operator::Subtract, ms.clone(), rest);
     if size > advance {
         let starts = Expr::call("GENERATE_SERIES", vec![start, plus(ms, 1 - size), number(-advance, span)], span);
         start = Expr::call("EXPLODE", vec![starts], span);
@@ -313,15 +313,11 @@ fn plus(value: Expr, amount: i64) -> Expr {
     let span = value.span;
     match amount {
         0 => value,
-        1.. => binary(value, Operator::Add, number(amount, span)),
-        _ => binary(value, Operator::Subtract, number(-amount, span)),
+        1.. => binary(Operator::Add, value, number(amount, span)),
+        _ => binary(Operator::Subtract, value, number(-amount, span)),
     }
 }
 
 fn number(value: i64, span: Span) -> Expr {
     Expr { kind: ExprKind::Number(value.to_string()), span }
-}
-
-fn binary(left: Expr, operator: Operator, right: Expr) -> Expr {
-    Expr { span: left.span, kind: ExprKind::Binary { operator, left: left.into(), right: right.into() } }
 }

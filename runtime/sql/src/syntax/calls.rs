@@ -8,6 +8,7 @@ use super::parser::Parser;
 use super::printer::List;
 use super::tree::{Expr, ExprKind};
 use crate::error::SqlError;
+use crate::newer;
 
 /// Which rows an aggregate gets, and in which order.
 #[derive(Clone, Debug, Default)]
@@ -194,6 +195,7 @@ impl Parser<'_> {
     fn null_treatment(&mut self) -> Result<(), SqlError> {
         if self.is_at("RESPECT NULLS OVER") || self.is_at("RESPECT NULLS ) OVER") {
             self.take("RESPECT NULLS");
+            newer::note_newest();
         }
         let remedy = "for the last value that is not NULL, write LATEST_BY_OFFSET(value) OVER (…)";
         self.reject(&[("IGNORE NULLS", ("IGNORE NULLS is", remedy))])

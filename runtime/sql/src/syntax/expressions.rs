@@ -389,7 +389,9 @@ impl Parser<'_> {
         let mut clauses = AggregateClauses::default();
         if name.is("COUNT") && self.is_at("* )") {
             self.advance();
-        } else if !self.take_all() && self.take("DISTINCT") {
+        } else if self.take_all() {
+            newer::note_newest();
+        } else if self.take("DISTINCT") {
             match name.is("COUNT") {
                 true => "COUNT_DISTINCT".clone_into(&mut name.text),
                 false => clauses.is_distinct = true,

@@ -66,6 +66,12 @@ const AFTER_SOURCES: [(&str, Remedy); 9] = [
     ("MINUS SELECT", ("MINUS is", "write EXCEPT")),
 ];
 
+/// If the error rejects a word before `JOIN`: that word, and what to write instead.
+pub(crate) fn rejected_join(error: &SqlError) -> Option<(&'static str, &'static str)> {
+    let (word, (_, remedy)) = JOIN_KINDS.into_iter().find(|(_, (feature, _))| error.detail.starts_with(feature))?;
+    Some((word, remedy))
+}
+
 impl Parser<'_> {
     pub(super) fn reject_foreign_source(&self) -> Result<(), SqlError> {
         self.reject(&SOURCES)?;

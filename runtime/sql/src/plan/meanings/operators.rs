@@ -93,6 +93,11 @@ impl Walk<'_> {
         let [first, second] = pair;
         let (length, other) = if is_length_first { (first, second) } else { (second, first) };
         let is_subtracted = operator == Operator::Subtract && !is_length_first;
+        match (&other.meaning, &length.meaning) {
+            (Some(Meaning::Moment), Some(Meaning::OtherUnit)) => self.warn_of_unit(length.expr, "milliseconds"),
+            (Some(Meaning::Moment), _) => self.count_milliseconds(length),
+            _ => (),
+        }
         let counts_ms = matches!(length.meaning, Some(Meaning::Milliseconds | Meaning::Scaled));
         // To subtract milliseconds as a number gives the right number, with another type.
         let need = if is_subtracted && counts_ms { Need::Type } else { Need::Result };

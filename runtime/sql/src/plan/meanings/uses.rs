@@ -55,6 +55,13 @@ impl Walk<'_> {
             let time = self.names.shown(call.children()[0]);
             self.note(format!("AT TIME ZONE takes the local time {time} for a moment"), ", 'UTC')");
         }
+        if time == Some(&Meaning::MixedTime) && call.clone().turn_to_moment() {
+            self.names.planner.notes.add_slip(format!(
+                "{} mixes local times and moments, and AT TIME ZONE takes all for moments: apply AT TIME ZONE to the local \
+                 times before they are mixed",
+                self.names.shown(call.children()[0])
+            ));
+        }
         call.is_local_time().then_some(Meaning::LocalTime)
     }
 
@@ -134,6 +141,11 @@ impl Walk<'_> {
             (_, Need::Type) if self.names.planner.notes.continues_older => return,
             (_, Need::Type) => ("1 MILLISECONDS", None),
         };
+        self.multiply_by_unit(length, unit, fault);
+    }
+
+    /// `unit` is the text of an interval.
+    pub(super) fn multiply_by_unit(&self, length: &mut Operand<'_>, unit: &str, fault: Option<&str>) {
         let span = length.expr.span;
         let unit = Expr::call("INTERVAL", vec![Expr { kind: ExprKind::String(unit.to_owned()), span }], span);
         self.multiply(length, unit.kind, fault);

@@ -3,7 +3,7 @@
 use levada_history::Dice;
 use serde_json::{Value, json};
 
-use super::{check, topic};
+use super::{check, check_errors, topic};
 use crate::support::{Node, on_one_node, soak};
 
 const ROWS: &str = "CREATE STREAM v (id INT, d DATE, e DATE, at TIMESTAMP, done TIMESTAMP, z STRING);
@@ -155,6 +155,9 @@ fn a_difference_of_times_keeps_its_unit() {
             SELECT id AS v FROM v WHERE d - e IN (SELECT at - TIMESTAMP '2026-06-28 03:00' FROM v) ⇒ [1]
             SELECT id AS v FROM v WHERE at - TIMESTAMP '2026-06-28 03:00' IN (SELECT d - e FROM v) ⇒ [1]
             SELECT COUNT(*) OVER (ORDER BY d - e RANGE INTERVAL '1' DAY PRECEDING) AS v FROM v ⇒ [1,1,1]
+            SELECT ROWTIME + (d - e) - ROWTIME AS v FROM v WHERE id = 1 ⇒ [259200000]
+            SELECT UNIX_TIMESTAMP(at) - (d - e) = UNIX_TIMESTAMP(at - INTERVAL '3' DAY) AS v FROM v WHERE id = 1 ⇒ [true]
+            SELECT ROWTIME + (d - e) * 2 = ROWTIME + 6 AS v FROM v WHERE id = 1 ⇒ [true] ! whose unit is not known
             SELECT DATEDIFF(d, e) > INTERVAL '2' DAY AS v FROM v WHERE id = 1 ⇒ [true]
             SELECT d - e AS v FROM v WHERE d - e > 2 AND d + (d - e) = DATE '2026-01-07' AND e + (done - at) / 86400000 = d ⇒ [3]
             SELECT (d - e) * 2 > INTERVAL '2' DAY AS v FROM v WHERE id = 1 ⇒ [false] ! whose unit is not known
@@ -205,6 +208,57 @@ fn a_local_time_stays_local() {
                 SELECT CAST(CONVERT_TZ(l, 'UTC', z) AS STRING) AS v FROM days WHERE id = 1 ⇒ ["2026-06-29T20:00:00.000"]
                 SELECT HOUR(COALESCE(at, TIMESTAMP '2026-01-01') AT TIME ZONE z) AS v FROM v WHERE id = 1 ⇒ [23]"#
             ),
+        )
+        .await;
+    });
+}
+
+#[test]
+fn a_difference_of_times_is_not_printed_as_a_time() {
+    on_one_node(async |node| {
+        node.sql(ROWS).await;
+        check_errors(
+            &node,
+            "SELECT TO_CHAR(TIMESTAMP '2026-01-04 01:00' - TIMESTAMP '2026-01-01', 'DD HH24:MI') ⇒ with EXTRACT
+            SELECT TO_CHAR(age, 'DD') FROM (SELECT d - e AS age FROM v) ⇒ with EXTRACT
+            SELECT DATE_FORMAT(MAX(done - at), 'dd') FROM v ⇒ DATE_FORMAT has no patterns for intervals",
+        )
+        .await;
+        check(&node, r#"SELECT TO_CHAR(at + (done - at), 'DD') AS v FROM v WHERE id = 1 ⇒ ["04"]"#).await;
+    });
+}
+
+#[test]
+fn the_bounds_of_a_window_over_a_local_time_are_local() {
+    on_one_node(async |node| {
+        node.sql(ROWS).await;
+        let rows = "(SELECT at, at AT TIME ZONE 'Europe/Berlin' AS l FROM v WHERE id = 1)";
+        let start = "CAST(window_start AT TIME ZONE 'Europe/Berlin' AS STRING) AS v";
+        let day = "INTERVAL '1' DAY";
+        check(
+            &node,
+            &format!(
+                r#"SELECT {start} FROM TUMBLE({rows}, l, {day}) ⇒ ["2026-06-30T22:00:00.000"]
+                SELECT {start} FROM TUMBLE({rows}, l, {day}) GROUP BY window_start ⇒ ["2026-06-30T22:00:00.000"]
+                SELECT {start} FROM (SELECT window_start FROM TUMBLE({rows}, l, {day}) GROUP BY window_start) ⇒ ["2026-06-30T22:00:00.000"]
+                SELECT {start} FROM HOP({rows}, l, {day}, INTERVAL '2' DAY) ORDER BY v ⇒ ["2026-06-29T22:00:00.000","2026-06-30T22:00:00.000"]
+                SELECT {start} FROM TUMBLE({rows}, at, {day}) ⇒ ["2026-07-01T02:00:00.000"]
+                SELECT {start} FROM TUMBLE({rows}, at, {day}) GROUP BY window_start ⇒ ["2026-07-01T02:00:00.000"]"#
+            ),
+        )
+        .await;
+    });
+}
+
+#[test]
+fn at_time_zone_warns_of_a_mix_of_local_times_and_moments() {
+    on_one_node(async |node| {
+        node.sql(ROWS).await;
+        check(
+            &node,
+            "SELECT HOUR(COALESCE(at, done AT TIME ZONE z) AT TIME ZONE z) AS v FROM v WHERE id = 1 ⇒ [23] ! mixes local times
+            SELECT HOUR(t AT TIME ZONE z) AS v FROM (SELECT at AS t, z FROM v WHERE id = 1 UNION ALL SELECT at AT TIME ZONE z, z FROM v WHERE id = 9) ⇒ [23] ! mixes local times
+            SELECT HOUR(CONVERT_TZ(COALESCE(at, done AT TIME ZONE z), 'UTC', z)) AS v FROM v WHERE id = 1 ⇒ [23]",
         )
         .await;
     });

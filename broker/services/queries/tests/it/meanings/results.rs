@@ -111,6 +111,12 @@ fn an_older_query_with_a_wrong_result_says_so_to_each_reader() {
             ("SELECT at AS v FROM s", format!("SELECT l AT TIME ZONE 'Asia/Tokyo' AS v FROM {local}"), "local time l"),
             ("SELECT CAST(a AS STRING) AS v FROM s", "SELECT a || a AS v FROM s".to_owned(), "the texts of arrays"),
             ("SELECT at AS v FROM s", "SELECT PARSE_TIMESTAMP(t, 'dd/mm/yyyy') AS v FROM s".to_owned(), "write MM"),
+            ("SELECT at AS v FROM s", "SELECT ROWTIME + (d - DATE '2026-01-01') AS v FROM s".to_owned(), "counts days"),
+            (
+                "SELECT t AS v FROM s",
+                "SELECT t AS v FROM s ANTI JOIN r USING (t)".to_owned(),
+                "create it again. For ANTI JOIN, write LEFT JOIN",
+            ),
         ];
         for (computed, text, cause) in queries {
             node.sql(&format!("CREATE STREAM q AS {computed}; CREATE STREAM later AS SELECT v FROM q")).await;
@@ -135,6 +141,23 @@ fn an_older_query_with_a_wrong_result_says_so_to_each_reader() {
         make_older(&node, "ages", &right).await;
         make_older(&node, "copy", "CREATE STREAM copy AS SELECT age FROM ages").await;
         check(&node, "SELECT age > INTERVAL '2' DAY AS v FROM copy ⇒ [true]").await;
+    });
+}
+
+#[test]
+fn a_column_that_nothing_reads_makes_no_query_wrong() {
+    on_one_node(async |node| {
+        check(
+            &node,
+            "CREATE STREAM s (id INT, a ARRAY<INT>); CREATE STREAM t (id INT); INSERT INTO s VALUES (1, ARRAY[1]) ⇒ []
+            INSERT INTO t SELECT id FROM (SELECT id, a || a AS c FROM s) ⇒ []
+            SELECT id AS v FROM t ⇒ [1]",
+        )
+        .await;
+        let older = "CREATE TABLE n AS SELECT COUNT(*) AS v FROM (SELECT id, a || a AS c FROM s)";
+        node.sql(older).await;
+        make_older(&node, "n", older).await;
+        check(&node, "SELECT v FROM n ⇒ [1]").await;
     });
 }
 
@@ -196,6 +219,18 @@ fn beside_an_older_node_no_query_stores_what_that_node_would_read_otherwise() {
             let error = node.error(&format!("CREATE STREAM q AS SELECT {value} AS v FROM sales")).await;
             assert!(matches!(error.cause, QueryCause::Processor(ProcessorError::OlderNode(_))), "{value}: {error:?}");
             node.sql(&format!("SELECT {value} AS v FROM sales")).await;
+        }
+        node.sql("CREATE TABLE sums AS SELECT SUM(ALL n) AS n FROM sales").await;
+        for (field, part) in [
+            ("aggregate", json!({"sql": {"input": "n INT", "calls": "SUM(ALL n) AS v"}})),
+            ("over", json!({"input": "n INT, t BIGINT", "calls": "LAG(n) RESPECT NULLS OVER (ORDER BY t) AS v"})),
+        ] {
+            let document = json!({"sources": [{"topic": "sales"}], field: part, "sink": {"topic": "sums"}});
+            let spec =
+                levada_processors::to_spec(&serde_json::from_value(document).expect("a document"), String::new());
+            let processor = ProcessorName::new("p").expect("a name");
+            let put = node.processors.put_processor(&me(), &processor, spec.expect("it is valid")).await;
+            assert!(matches!(put, Err(ProcessorError::OlderNode(_))), "{field}: {put:?}");
         }
         check(
             &node,
