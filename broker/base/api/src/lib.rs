@@ -4,7 +4,7 @@
 
 #![cfg_attr(
     not(feature = "openapi"),
-    expect(dead_code, unused_imports, reason = "some types and imports are only for the OpenAPI document")
+    expect(unused_imports, reason = "some types are only named in the descriptions of others")
 )]
 
 #[cfg(not(feature = "openapi"))]
