@@ -20,6 +20,7 @@ pub struct ExecuteRecord;
 
 /// A header of a record: `[name, value]`.
 #[derive(Debug)]
+#[cfg(feature = "openapi")]
 pub(crate) struct RecordHeader;
 
 /// A whole transaction.

@@ -290,6 +290,7 @@ pub enum PartitionState {
 /// The schema of settings in requests. No setting has a `default`, and none accepts null: generated clients would send
 /// both for settings that their caller did not name, and change these settings.
 #[derive(Debug)]
+#[cfg(feature = "openapi")]
 pub(crate) struct TopicSettings;
 
 #[cfg(test)]

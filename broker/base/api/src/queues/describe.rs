@@ -105,4 +105,5 @@ pub struct QueuePartition {
 
 /// The schema of settings. As for topics, a setting has its default only in its description.
 #[derive(Debug)]
+#[cfg(feature = "openapi")]
 pub(crate) struct QueueSettings;
