@@ -1,10 +1,9 @@
 //! The cluster of release 358f7954 keeps its schemas, its queues with their webhook, and the state of its processors, also in a backup.
 
-use std::os::unix::fs::MetadataExt as _;
-
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use levada_access::ScramMechanism;
-use levada_harness::{Wait, patiently};
+use levada_harness::Wait;
+use serde_json::Value;
 
 use super::{repeat_exchanges, store_flag, unpack};
 use crate::cluster::nodes::Nodes;
@@ -15,16 +14,15 @@ const RELEASE: &str = "358f7954";
 const FIXTURE: &str = "cluster-358f7954";
 /// Less than the state of `visitors`.
 const MEMORY: &str = "--streams-memory-bytes=4194304";
-/// The state file of `visitors`, which only node 1 has.
-const STATE_FILE: &str = "1/state/6f00440f-29a8-400b-be75-908fed4092ea_0.redb";
+/// The keys of `visitors`.
+const STATE_BYTES: u64 = 3_000_000;
+const STARTS_MAX: usize = 30;
 const WEBHOOK_KEY: &[u8] = b"only-for-this-old-cluster";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_cluster_opens_with_all_its_data_and_continues() {
     let mut endpoint = Endpoint::start().await;
     let mut nodes = unpack(FIXTURE);
-    // While it is open, no new file can get its number.
-    let state_file = std::fs::File::open(nodes.path(STATE_FILE)).expect("it is in the fixture");
     let flags = format!("{} {MEMORY} --webhook-allow={}", store_flag(&nodes), endpoint.address);
     nodes.flags = (1..=3).map(|node| (node, flags.clone())).collect();
     nodes.start_together(&[1, 2, 3]);
@@ -35,9 +33,36 @@ async fn the_cluster_opens_with_all_its_data_and_continues() {
     continue_the_schemas(server);
     continue_the_queues(&nodes);
     continue_the_webhook(server, &mut endpoint).await;
-    lead_visits_at_node_1(&nodes).await;
     continue_the_processors(server).await;
-    assert_eq!(state_file.metadata().expect("it is open").nlink(), 1, "node 1 has not replaced its state file");
+}
+
+/// Only node 1 has a state file. After a kill of all nodes, another node may lead first, and that one reads the whole change log.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_task_starts_from_the_state_file() {
+    for _ in 0..STARTS_MAX {
+        let mut nodes = unpack(FIXTURE);
+        let flags = format!("{} {MEMORY}", store_flag(&nodes));
+        nodes.flags = (1..=3).map(|node| (node, flags.clone())).collect();
+        nodes.start_together(&[1, 2, 3]);
+        let restored_bytes = Wait::patient().until_ok(async || restored_bytes_of_visitors(&nodes)).await;
+        assert!(!nodes.log(1).contains("a copy of a task's state is dropped"), "{}", nodes.log(1));
+        if restored_bytes < STATE_BYTES / 2 {
+            nodes.wait_until_in_sync();
+            return continue_the_processors(&nodes.at(1).server).await;
+        }
+    }
+    panic!("each start has read the whole change log");
+}
+
+/// How much of the change log the task has read, once it has all its keys.
+fn restored_bytes_of_visitors(nodes: &Nodes) -> Result<u64, String> {
+    let printed = nodes.levada(1, "processor describe visitors --output=json");
+    let processor: Value = serde_json::from_str(&printed.out).map_err(|_| printed.err.clone())?;
+    let task = &processor["tasks"][0];
+    match task["restored_bytes"].as_u64() {
+        Some(bytes) if task["state_entries"] == 3_000 => Ok(bytes),
+        _ => Err(printed.out),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -110,14 +135,6 @@ async fn continue_the_webhook(server: &Server, endpoint: &mut Endpoint) {
     // Both standards use HMAC with SHA-256.
     let expected = ScramMechanism::Sha256.sign(WEBHOOK_KEY, format!("{id}.{time}.{body}").as_bytes());
     assert_eq!(signature, format!("v1,{}", BASE64_STANDARD.encode(expected)));
-}
-
-/// After the start of all nodes, another one may lead, which would not need the state file.
-async fn lead_visits_at_node_1(nodes: &Nodes) {
-    patiently("node 1 leads all that it prefers", async || {
-        nodes.levada(1, "cluster elect").ok().contains("no leader has changed")
-    })
-    .await;
 }
 
 /// The sources are truncated, so only the state has their records.
