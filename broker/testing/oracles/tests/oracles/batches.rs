@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::indexmap::IndexMap;
 use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records as other;
-use levada_log::{Batch, BatchBuf, BatchBuilder, NewBatch, RecordRef};
+use levada_log::{Batch, BatchBuf, BatchBuilder, NewBatch, RecordRef, RecordsError};
 use levada_model::{Compression, Header, LeaderEpoch, Offset, Record, Timestamp, TimestampType};
 use proptest::collection::{btree_map, vec};
 use proptest::option;
@@ -93,7 +93,7 @@ proptest! {
         let batch = Batch::parse(&mut bytes.clone().freeze()).expect("one batch");
         prop_assert_eq!(batch.header().size_bytes, bytes.len());
         let unchecked = BatchBuf::parse(&mut bytes).expect("a batch");
-        unchecked.check_records(1 << 20, |_| Ok(())).expect("dense and well-formed");
+        unchecked.check_records::<RecordsError>(1 << 20, |_| Ok(())).expect("dense and well-formed");
         let ours: Result<Vec<_>, _> = batch.records().expect("unpacks").collect();
         prop_assert_eq!(ours.expect("well-formed"), theirs.into_iter().map(to_ours).collect::<Vec<_>>());
     }
