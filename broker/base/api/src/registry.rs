@@ -89,6 +89,9 @@ pub struct RegisteredSchema {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub guid: Option<String>,
+    /// What the broker ignores in the schema, or cannot check.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// A version that has a schema.

@@ -116,7 +116,7 @@ pub(super) async fn register(
         }
     };
     let (version, guid) = (!params.is_old_client).then(|| (found.version, found.schema.guid.to_string())).unzip();
-    Ok(Json(RegisteredSchema { id: found.id.0, version, guid }))
+    Ok(Json(RegisteredSchema { id: found.id.0, version, guid, warnings: Vec::new() }))
 }
 
 /// Describe a version
