@@ -109,6 +109,11 @@ impl Relation {
         Self { operation: Operation::Union { time: None }, inputs, columns, shape: Shape::of_kind(kind) }
     }
 
+    /// The same rows without their key, each with the time in this column. `kind` is the one that they had.
+    pub(super) fn with_time(self, column: String, kind: Kind) -> Self {
+        Self { operation: Operation::Union { time: Some(column) }, ..Self::union(vec![self], kind.without_key()) }
+    }
+
     /// A relation over this one, with the same shape, and with these columns after its own.
     pub(super) fn then(self, operation: Operation, added: impl IntoIterator<Item = Column>) -> Self {
         let (columns, shape) = (self.columns.iter().cloned().chain(added).collect(), self.shape.clone());

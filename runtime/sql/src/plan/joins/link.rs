@@ -3,22 +3,23 @@
 //! A join follows its inputs if it has a key by which an operator finds the partners of a row. A bounded query can have any other
 //! join too, because it can collect all rows of one side first.
 
+mod errors;
+mod relations;
+
 use levada_api::{JoinKindWord, WindowBoundWord};
 
 use super::conditions::SourceSet;
 use super::span::TimeSpan;
-use super::{JoinClause, coalesce, columns_from};
+use super::{JoinClause, coalesce};
 use crate::coercion::comparison_type;
-use crate::error::{Span, SqlError};
-use crate::limits::{SQL_COLUMNS_MAX, SQL_JOIN_DELAY_MS_MAX};
-use crate::once::{JoinKey, JoinResult, JoinTime, OnceJoin, PairRules};
+use crate::error::SqlError;
+use crate::limits::SQL_COLUMNS_MAX;
+use crate::once::JoinKey;
 use crate::plan::names::Names;
-use crate::plan::outputs::Outputs;
 use crate::plan::planner::{Mode, Wish};
-use crate::plan::relation::{ENDLESS_MS, Join, Operation, Relation};
+use crate::plan::relation::{ENDLESS_MS, Relation};
 use crate::plan::shape::{KeyPart, Kind, Shape, has_value};
-use crate::plan::trees;
-use crate::syntax::{self, Expr, ExprKind, JoinCondition, Name, Operator};
+use crate::syntax::{self, Expr, ExprKind, Operator};
 
 /// What a grace that the planner sets allows for the disorder of the records themselves, as the default grace does.
 const DISORDER_MS: u64 = 60_000;
@@ -97,12 +98,6 @@ impl Side {
         self.is_stored && self.shape.is_table()
     }
 
-    fn with_new_time(&self, rows: Relation) -> Relation {
-        let Some(time) = self.new_time.as_ref().and_then(Expr::as_column) else { return rows };
-        let operation = Operation::Union { time: Some(time.text.clone()) };
-        Relation { operation, ..Relation::union(vec![rows], self.shape.kind.without_key()) }
-    }
-
     /// None unless the pairs have the whole key of a table on this side. One bound tells the windows of a key apart.
     fn cover(&self, pairs: &[Pair], side: usize) -> Option<Cover> {
         let position = |values: &[Expr]| pairs.iter().position(|pair| has_value(values, &pair.values[side]));
@@ -130,7 +125,8 @@ impl Link {
         wish: Wish,
         names: &Names<'_>,
     ) -> Result<Self, SqlError> {
-        let (mut pairs, mut conditions) = (Vec::new(), Vec::new());
+        let mut pairs = Vec::new();
+        let mut conditions = Vec::new();
         for condition in all {
             match equality(&condition, &sides, names) {
                 Some(values) => pairs.push(Pair { values, condition }),
@@ -187,12 +183,12 @@ impl Link {
         if self.pairs.is_empty() {
             return Err(self.equality_error());
         }
-        let (tables, kind) = (self.tables(), self.clause.kind);
+        let tables = self.tables();
         let covers = [0, 1].map(|side| self.sides[side].cover(&self.pairs, side).filter(|_| tables[side]));
         // A row whose key is NULL has no place in a join on both keys.
         let keeps_null =
             |side: usize| self.keeps(side) && self.sides[side].shape.key.iter().any(|part| part.is_nullable);
-        let (key, own_keys) = match (tables, covers, kind) {
+        let (key, own_keys) = match (tables, covers, self.clause.kind) {
             ([false, false], ..) => ((0..self.pairs.len()).collect(), [None, None]),
             (_, [Some(left), Some(right)], _) if left.0 == right.0 && !keeps_null(0) && !keeps_null(1) => {
                 (left.0, [Some(left.1), Some(right.1)])
@@ -323,58 +319,6 @@ impl Link {
     fn optional_side(&self) -> Option<usize> {
         (0..2).find(|side| self.keeps(1 - side) && !self.keeps(*side) && self.sides[*side].own_key.is_some())
     }
-
-    fn condition_span(&self) -> Span {
-        if let JoinCondition::On(condition) = &self.clause.condition { condition.span } else { self.clause.span }
-    }
-
-    fn equality_error(&self) -> SqlError {
-        let detail = if self.conditions.is_empty() {
-            "in a query that continues, a CROSS JOIN needs an equality, also with one row: select a constant such as 1 AS one in both \
-             sides, GROUP BY it in an aggregate, and join ON it; or run the query once"
-        } else {
-            "a query that continues needs an equality between both sides, without OR and without modules: write ON a.id = b.id, or run \
-             it once"
-        };
-        SqlError::invalid(self.condition_span(), detail)
-    }
-
-    fn key_error(&self, covers: &[Option<Cover>; 2], names: &Names<'_>) -> SqlError {
-        let (tables, [earlier, next]) = (self.tables(), &self.sides);
-        let detail = if covers.iter().all(Option::is_none) {
-            let key = (if tables[1] { next } else { earlier }).shape.key_text(names);
-            let remedy = match key.is_empty() {
-                true => "this one has no key columns, so group it by the values of ON".to_owned(),
-                false => format!("compare {key} itself with a value of the other side"),
-            };
-            let detail =
-                format!("in a query that continues, a table joins on its whole key: {remedy}, or run the query once");
-            return SqlError::invalid(self.condition_span(), detail);
-        } else if tables == [true, true] {
-            "a join on a foreign key keeps only the rows that have that key: write JOIN, or LEFT JOIN with their table first"
-        } else {
-            "a join with a stream gives rows only for the stream's records: write JOIN, or LEFT JOIN with the stream first"
-        };
-        SqlError::invalid(self.clause.span, format!("{detail}, or run the query once"))
-    }
-
-    fn check_times(&self, mode: Mode) -> Result<(), SqlError> {
-        let (clause, tables) = (&self.clause, self.tables());
-        let has_computed_table =
-            (0..2).any(|side| tables[side] && !self.sides[side].is_stored) && mode != Mode::Bounded;
-        let detail = match (tables.iter().filter(|is_table| !**is_table).count(), clause.within_ms, clause.grace_ms) {
-            (0 | 1, Some(_), _) => "only a join of two streams has WITHIN: remove it",
-            (0, _, Some(_)) => "a join of two tables has no GRACE PERIOD: remove it",
-            (1, _, Some(_)) if has_computed_table => {
-                "a join with an inner query follows all its changes: remove GRACE PERIOD"
-            }
-            (1, _, Some(ms)) if ms > SQL_JOIN_DELAY_MS_MAX => {
-                "the GRACE PERIOD is too long: with a table, it is at most 1 MINUTE"
-            }
-            _ => return Ok(()),
-        };
-        Err(SqlError::invalid(clause.span, detail))
-    }
 }
 
 /// What it is.
@@ -427,115 +371,6 @@ impl Link {
         let sides = (0..2).filter(|side| self.sides[*side].own_key.is_none());
         let keys = sides.flat_map(|side| self.pairs.iter().map(move |pair| &pair.values[side]));
         keys.chain(&self.conditions).chain(self.sides.iter().filter_map(|side| side.new_time.as_ref()))
-    }
-}
-
-/// Its relations.
-impl Link {
-    /// Warns if it cannot see the current rows although it has no stream, and if its state grows without an end.
-    pub(super) fn warn(&self, names: &Names<'_>) {
-        let alias = Name::exact(&names.sources[self.next].alias);
-        if self.looks_up() && !self.sides.iter().any(Side::is_stream) {
-            names.planner.warn(format!(
-                "in the join with {alias}, each row gets the table's row of its own time, but the same query run once gets the current \
-                 row: for the current rows, use CREATE TABLE, without a window and without GRACE PERIOD"
-            ));
-        }
-        let kept = match self.clause.within_ms {
-            Some((ENDLESS_MS, ENDLESS_MS)) => "both sides".to_owned(),
-            Some((ENDLESS_MS, _)) => alias.to_string(),
-            Some((_, ENDLESS_MS)) => "the other side".to_owned(),
-            _ => return,
-        };
-        names.planner.warn(format!(
-            "the join with {alias} keeps all rows of {kept} for ever, because no constant limits how far apart the times of two \
-             partners are: write JOIN … WITHIN 1 HOUR ON …, or limit the times in both directions with an INTERVAL"
-        ));
-    }
-
-    pub(super) fn relation(&self, mut inputs: [Relation; 2], wish: Wish) -> Relation {
-        let is_swapped = match self.method {
-            Method::Follows { is_swapped, .. } => is_swapped,
-            Method::Once(key) => return self.once_relation(inputs, key),
-        };
-        let order = if is_swapped { [1, 0] } else { [0, 1] };
-        inputs.iter_mut().zip(&self.sides).for_each(|(input, side)| input.shape = side.shape.clone());
-        if is_swapped {
-            inputs.reverse();
-        }
-        let join = Join {
-            span: self.clause.span,
-            kind: if is_swapped && self.clause.kind == JoinKindWord::Right {
-                JoinKindWord::Left
-            } else {
-                self.clause.kind
-            },
-            reads_table: order.map(|side| self.tables()[side]),
-            on: order.map(|side| {
-                self.sides[side]
-                    .own_key
-                    .is_none()
-                    .then(|| self.pairs.iter().map(|it| it.values[side].clone()).collect())
-            }),
-            window_keys: order.map(|side| self.sides[side].own_key.clone().unwrap_or_default()),
-            within_ms: self.clause.within_ms,
-            grace_ms: self.clause.grace_ms,
-            keeps_left_time: false,
-        };
-        let [left, right] = inputs;
-        let joined = if join.reads_table[1] && !self.looks_up() {
-            left.join_table(right, join, wish)
-        } else {
-            self.sides[0].with_new_time(left).join(self.sides[1].with_new_time(right), join)
-        };
-        Relation { shape: self.shape.clone(), ..joined }
-    }
-
-    fn once_relation(&self, [left, right]: [Relation; 2], key: JoinKey) -> Relation {
-        let time = match self.tables() {
-            [false, true] => JoinTime::Left,
-            [true, false] => JoinTime::Right,
-            _ => JoinTime::Later,
-        };
-        let join = OnceJoin {
-            columns: [left.types(), right.types()],
-            keys: self.pairs.iter().map(|pair| pair.values.clone()).collect(),
-            conditions: self.conditions.clone(),
-            result: JoinResult::Pairs(PairRules {
-                kind: self.clause.kind,
-                time,
-                key,
-                within_ms: self.clause.within_ms,
-            }),
-        };
-        let mut joined = left.then(Operation::OnceJoin(Box::new(join)), right.columns.clone());
-        joined.inputs.push(right);
-        Relation { shape: self.shape.clone(), ..joined }
-    }
-
-    /// Returns the conditions that must follow the join. In an outer join, a partner that fails them becomes NULL instead.
-    pub(super) fn finish(
-        &self,
-        rows: Relation,
-        wanted: &[&Name],
-        names: &Names<'_>,
-    ) -> Result<(Relation, Vec<Expr>), SqlError> {
-        if self.is_once() {
-            return Ok((rows, Vec::new()));
-        }
-        let Some(side) = self.optional_side().filter(|_| !self.conditions.is_empty()) else {
-            return Ok((rows, self.conditions.clone()));
-        };
-        let mut outputs = Outputs::default();
-        let is_partner = trees::all(self.conditions.clone()).expect("it has conditions");
-        for output in columns_from(wanted, self.earlier().with(self.sides[1].sources), names)?.named {
-            let is_optional = self.sides[side].sources.can_compute(&output.value, names);
-            outputs.push(
-                output.name,
-                if is_optional { trees::only_if(is_partner.clone(), output.value) } else { output.value },
-            )?;
-        }
-        Ok((Relation { shape: self.shape.clone(), ..rows.select(Vec::new(), outputs, names)? }, Vec::new()))
     }
 }
 
