@@ -205,6 +205,20 @@ impl Expr {
         }
     }
 
+    /// If it is a comparison or `BETWEEN`: each smaller value, its larger one, and whether the two must differ.
+    pub(crate) fn orders(&self) -> Vec<(&Self, &Self, bool)> {
+        match &self.kind {
+            ExprKind::Binary { operator: Operator::Less, left, right } => vec![(left, right, true)],
+            ExprKind::Binary { operator: Operator::LessOrEqual, left, right } => vec![(left, right, false)],
+            ExprKind::Binary { operator: Operator::Greater, left, right } => vec![(right, left, true)],
+            ExprKind::Binary { operator: Operator::GreaterOrEqual, left, right } => vec![(right, left, false)],
+            ExprKind::Between { value, low, high, is_negated: false } => {
+                vec![(low, value, false), (value, high, false)]
+            }
+            _ => Vec::new(),
+        }
+    }
+
     /// The expressions directly in it, in the order of the text.
     #[must_use]
     pub fn children(&self) -> Vec<&Self> {

@@ -4,6 +4,7 @@
 //! another one. So it finds both the points in an interval and the intervals around a point. It may also find rows that fail the
 //! condition, which is tested afterwards.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 
 use crate::expression::Bound;
@@ -29,12 +30,19 @@ pub(super) struct Index {
     key_bytes: usize,
     /// Before [`sort`](Self::sort): each row with its bucket.
     unsorted: Vec<(u32, u32)>,
-    /// The rows by their buckets, and then by their spans.
+    /// The rows by their buckets, then by the [`length_class`] of their spans, and then by their spans.
     rows: Vec<u32>,
     /// Where the rows of each bucket end.
     ends: Vec<u32>,
-    /// For each of `rows`, if there are spans: its start, and the largest end in its bucket up to that row.
-    reaches: Vec<RowSpan>,
+    /// For each of `rows`, if there are spans.
+    reaches: Vec<Reach>,
+}
+
+struct Reach {
+    class: u16,
+    start: f64,
+    /// Of the rows in the same bucket and class, up to this row.
+    largest_end: f64,
 }
 
 impl Key {
@@ -92,23 +100,45 @@ impl Index {
             self.rows[range.clone()].sort_by(|one, other| {
                 levada_model::give_way();
                 let [one, other] = [one, other].map(|row| spans[*row as usize]);
-                one[0].total_cmp(&other[0]).then(one[1].total_cmp(&other[1]))
+                let by_class = length_class(one).cmp(&length_class(other));
+                by_class.then(one[0].total_cmp(&other[0])).then(one[1].total_cmp(&other[1]))
             });
-            let mut largest_end = f64::NEG_INFINITY;
-            for [start, end] in self.rows[range].iter().map(|row| spans[*row as usize]) {
-                largest_end = largest_end.max(end);
-                self.reaches.push([start, largest_end]);
+            let sorted: Vec<_> = self.rows[range].iter().map(|row| spans[*row as usize]).collect();
+            for similar in sorted.chunk_by(|one, other| length_class(*one) == length_class(*other)) {
+                let class = length_class(similar[0]);
+                let mut largest_end = f64::NEG_INFINITY;
+                for &[start, end] in similar {
+                    largest_end = largest_end.max(end);
+                    self.reaches.push(Reach { class, start, largest_end });
+                }
             }
         }
     }
 
+    /// All rows with this key.
+    pub(super) fn rows_of(&self, key: &[u8]) -> &[u32] {
+        self.find_bucket(key).map_or(&[], |bucket| &self.rows[self.range_of(bucket)])
+    }
+
     /// The rows with this key whose spans can overlap this one.
-    pub(super) fn find(&self, key: &[u8], [start, end]: RowSpan) -> &[u32] {
-        let Some(range) = self.find_bucket(key).map(|bucket| self.range_of(bucket)) else { return &[] };
-        let rows = &self.rows[range.clone()];
-        let Some(reaches) = self.reaches.get(range) else { return rows };
-        let last = reaches.partition_point(|reach| reach[0] <= end);
-        &rows[reaches[..last].partition_point(|reach| reach[1] < start)..last]
+    pub(super) fn find(&self, key: &[u8], [start, end]: RowSpan) -> Cow<'_, [u32]> {
+        let Some(mut rest) = self.find_bucket(key).map(|bucket| self.range_of(bucket)) else { return Cow::default() };
+        if self.reaches.is_empty() {
+            return self.rows[rest].into();
+        }
+        let mut found: Cow<'_, [u32]> = Cow::default();
+        while let reaches @ [Reach { class, .. }, ..] = &self.reaches[rest.clone()] {
+            let similar = &reaches[..reaches.partition_point(|reach| reach.class == *class)];
+            let last = similar.partition_point(|reach| reach.start <= end);
+            let first = similar[..last].partition_point(|reach| reach.largest_end < start);
+            match &self.rows[rest.start..][first..last] {
+                [] => (),
+                rows if found.is_empty() => found = Cow::Borrowed(rows),
+                rows => found.to_mut().extend_from_slice(rows),
+            }
+            rest.start += similar.len();
+        }
+        found
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
@@ -122,4 +152,12 @@ impl Index {
     fn range_of(&self, bucket: usize) -> std::ops::Range<usize> {
         bucket.checked_sub(1).map_or(0, |before| self.ends[before] as usize)..self.ends[bucket] as usize
     }
+}
+
+/// The lengths of the spans in one class differ by less than a factor of 16. Each class is searched by itself, because one long span
+/// would be the largest end of all shorter ones after it.
+fn length_class([start, end]: RowSpan) -> u16 {
+    let length = end - start;
+    // The exponent, without its two lowest bits.
+    if length > 0.0 { (length.to_bits() >> 54) as u16 } else { 0 }
 }

@@ -23,7 +23,7 @@ use crate::value::{Value, decimal_to_double, parse_number};
 /// Most branches of an `OR` that get an index each.
 const INDEXES_MAX: usize = 8;
 /// The span of a row that can be a partner of any other.
-pub(super) const WHOLE_SPAN: RowSpan = [f64::NEG_INFINITY, f64::INFINITY];
+const WHOLE_SPAN: RowSpan = [f64::NEG_INFINITY, f64::INFINITY];
 /// A span grows by this part of its numbers, because equal values of two types can give slightly different doubles.
 const ROUNDING: f64 = 1e-14;
 
@@ -167,14 +167,13 @@ impl Partners {
         faults: &mut Faults,
     ) -> Cow<'_, [u32]> {
         let span = self.span(side, row, faults);
-        let mut lists =
-            self.keys.iter().zip(&self.indexes).map(|(key, index)| {
-                if key.write(side, row.values, text, faults) { index.find(text, span) } else { &[] }
-            });
+        let mut lists = self.keys.iter().zip(&self.indexes).map(|(key, index)| {
+            if key.write(side, row.values, text, faults) { index.find(text, span) } else { Cow::default() }
+        });
         if self.keys.len() == 1 {
-            return Cow::Borrowed(lists.next().unwrap_or_default());
+            return lists.next().unwrap_or_default();
         }
-        let mut rows: Vec<_> = lists.flatten().copied().collect();
+        let mut rows = lists.collect::<Vec<_>>().concat();
         rows.sort_unstable();
         rows.dedup();
         Cow::Owned(rows)
@@ -296,14 +295,8 @@ fn conjuncts(condition: &Expr) -> Vec<&Expr> {
 
 /// The orders that follow from a condition.
 fn orders(condition: &Expr) -> Vec<Order<&Expr>> {
-    let pairs = match &condition.kind {
-        ExprKind::Binary { operator: Operator::Less | Operator::LessOrEqual, left, right } => vec![(left, right)],
-        ExprKind::Binary { operator: Operator::Greater | Operator::GreaterOrEqual, left, right } => vec![(right, left)],
-        ExprKind::Between { value, low, high, is_negated: false } => vec![(low, value), (value, high)],
-        _ => Vec::new(),
-    };
     let mut orders = Vec::new();
-    for (small, large) in pairs {
+    for (small, large, _) in condition.orders() {
         if let Some(([one, other], most)) = difference(small).zip(constant(large)) {
             orders.push(Order { small: one, large: other, gap: Some(most) });
         } else if let Some((least, [one, other])) = constant(small).zip(difference(large)) {

@@ -12,7 +12,7 @@ use levada_model::json;
 
 use super::index::{Index, Key};
 use super::kept_rows::{KeptRows, RowRef};
-use super::partners::{Decoded, Partners, WHOLE_SPAN};
+use super::partners::{Decoded, Partners};
 use super::{LEFT, OnceJoin, RIGHT, side_to_read};
 use crate::aggregates::{AggregatePlan, AggregateQuery, GroupState, SqlAggregator};
 use crate::error::{Span, SqlError};
@@ -315,7 +315,7 @@ impl Mark {
         let (equal, doubtful) = if found.is_empty() || self.members.parts.is_empty() {
             (&found[..], &[][..])
         } else if let Some(whole) = self.with_member_text(LEFT, row, text, step.faults) {
-            (self.with_members.find(&whole, WHOLE_SPAN), self.with_null.find(text, WHOLE_SPAN))
+            (self.with_members.rows_of(&whole), self.with_null.rows_of(text))
         } else {
             (&[][..], &found[..])
         };

@@ -156,16 +156,13 @@ impl Sum {
 
 /// The sums that a condition needs to be at least 0. Each part of the condition that is no such sum gives none.
 fn differences(condition: &Expr) -> Vec<Option<Sum>> {
-    let orders: Vec<(&Expr, &Expr, i64)> = match &condition.kind {
-        ExprKind::Binary { operator: Operator::Less, left, right } => vec![(left, right, 1)],
-        ExprKind::Binary { operator: Operator::LessOrEqual, left, right } => vec![(left, right, 0)],
-        ExprKind::Binary { operator: Operator::Greater, left, right } => vec![(right, left, 1)],
-        ExprKind::Binary { operator: Operator::GreaterOrEqual, left, right } => vec![(right, left, 0)],
-        ExprKind::Between { value, low, high, is_negated: false } => vec![(low, value, 0), (value, high, 0)],
-        _ => return vec![None],
-    };
+    let orders = condition.orders();
+    if orders.is_empty() {
+        return vec![None];
+    }
     let mut sums = Vec::new();
-    for (small, large, gap_ms) in orders {
+    for (small, large, is_strict) in orders {
+        let gap_ms = i64::from(is_strict);
         match &small.kind {
             ExprKind::Call { name, arguments, .. } if name.is("ABS") && arguments.len() == 1 => {
                 sums.extend([1, -1].map(|sign| Sum::of_difference((&arguments[0], sign), large, gap_ms)));
