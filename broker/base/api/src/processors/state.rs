@@ -78,7 +78,7 @@ pub struct ProcessorQuery {
     pub statement: String,
     /// Its processors, in the order in which rows pass them. The last one has the name of the query.
     pub stages: Vec<String>,
-    /// The streams and tables that it reads.
+    /// The streams, tables and views that it reads.
     pub reads: Vec<String>,
     /// The stream or table that it writes.
     pub writes: String,

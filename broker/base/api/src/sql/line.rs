@@ -64,7 +64,7 @@ pub enum SqlLine {
 pub struct SqlDone {
     /// Its first words, such as `CREATE TABLE`.
     pub statement: String,
-    /// The stream, table, function or query that it is about.
+    /// The stream, table, view, function or query that it is about.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The topic of this stream or table.

@@ -49,12 +49,18 @@ impl Select<'_> {
             let is_alone =
                 |call: &OverCall| calls.iter().filter(|other| sorting_text(other) == sorting_text(call)).count() == 1;
             let is_top = |call: &OverCall| self.limit_of(call).is_some() && is_alone(call);
+            let tops: Vec<_> = calls.iter().filter(|call| is_top(call)).map(sorting_text).collect();
             let rank = calls.iter().position(|call| is_top(call) && !(wish == Wish::Stream && can_be_stream(call)));
             let rank = rank.map(|index| calls.remove(index));
             rows = match (calls.first().map(sorting_text), rank) {
                 (Some(sorting), _) => {
                     calls.retain(|call| sorting_text(call) == sorting);
-                    self.add_calls(rows, &calls)?
+                    let mut rows = self.add_calls(rows, &calls)?;
+                    // A top is no real stream, even if its rows are final.
+                    if tops.contains(&sorting) && rows.shape.kind.is_stream() {
+                        rows.shape.kind = Kind::Rows;
+                    }
+                    rows
                 }
                 (None, rank) => self.add_rank(rows, &rank.unwrap_or(last))?,
             };
@@ -176,8 +182,8 @@ impl Select<'_> {
             let first = &window.order_by[0].value;
             let kind = rows.shape.kind.without_key();
             if time == TimeOrder::Other {
-                let time = first.as_column().map(|name| name.text.clone());
-                rows = Relation { operation: Operation::Union { time }, ..Relation::union(vec![rows], kind) };
+                let column = first.as_column().expect("the values of the calls have columns");
+                rows = rows.with_time(column.text.clone(), kind);
             }
             let times = vec![first.clone()];
             let shape = Shape { times, ..Shape::keyed_by(&window.partition_by, kind, &self.names)? };

@@ -114,7 +114,8 @@ fn a_stream_gets_the_same_rows_in_each_order_of_its_tables_also_if_they_are_load
 fn a_stream_after_distinct_or_in_sees_the_same_rows_once_and_as_a_table() {
     on_one_node(async |node| {
         node.sql(CHANGES).await;
-        let (current, of_their_time) = (json!(["new"]), json!(["gone", "old"]));
+        let current = json!(["new"]);
+        let of_their_time = json!(["gone", "old"]);
         let mut cases = vec![
             (
                 "pay p JOIN (SELECT DISTINCT acc FROM pay) d ON d.acc = p.acc JOIN tier t ON t.id = p.acc".to_owned(),
@@ -144,10 +145,14 @@ fn a_stream_after_distinct_or_in_sees_the_same_rows_once_and_as_a_table() {
             assert_eq!(&sorted(node.rows("SELECT v FROM stored").await), expected, "stored: {sql}");
             node.sql("DROP TABLE stored DELETE TOPIC").await;
         }
-        let sql = "CREATE STREAM s AS SELECT t.name FROM pay p JOIN (SELECT DISTINCT acc FROM pay) d ON d.acc = p.acc
-                   JOIN tier t ON t.id = p.acc";
-        let warnings = warnings_of(&node.sql(sql).await).join("\n");
-        assert!(warnings.contains("the same query run once gets the current row"), "{warnings}");
+        for (name, rows) in [
+            ("s1", "pay p JOIN (SELECT DISTINCT acc FROM pay) d ON d.acc = p.acc"),
+            ("s2", "(SELECT acc FROM pay QUALIFY ROW_NUMBER() OVER (PARTITION BY acc ORDER BY ROWTIME) = 1) p"),
+        ] {
+            let sql = format!("CREATE STREAM {name} AS SELECT t.name FROM {rows} JOIN tier t ON t.id = p.acc");
+            let warnings = warnings_of(&node.sql(&sql).await).join("\n");
+            assert!(warnings.contains("the same query run once gets the current row"), "{rows}: {warnings}");
+        }
     });
 }
 
@@ -229,6 +234,8 @@ fn the_usual_joins_compare_only_rows_that_can_be_partners() {
             ("a.g = b.g AND b.at BETWEEN a.at AND a.at + INTERVAL '10' SECOND", 990),
             ("a.at BETWEEN b.at - INTERVAL '1' SECOND AND b.at", 999),
             ("b.id - a.id BETWEEN 1 AND 2", 997),
+            ("b.id BETWEEN a.id AND a.id + CASE a.id WHEN 0 THEN 499 ELSE 1 END", 1_497),
+            ("a.id BETWEEN b.id AND b.id + CASE b.id WHEN 0 THEN 499 ELSE 1 END", 1_497),
             ("ABS(a.id - b.id) <= 1", 1_498),
             ("a.id IS NOT DISTINCT FROM b.id", 500),
             ("(a.id = b.id OR a.id = b.id + 1)", 999),
