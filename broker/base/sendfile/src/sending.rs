@@ -5,12 +5,14 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, MaybeDone};
 use levada_threads::run_blocking;
 use parking_lot::{Mutex, RwLock};
+use rustix::io::Errno;
 use socket2::SockRef;
 use tokio::io::{AsyncWrite, Interest};
 use tokio::net::TcpStream;
@@ -24,6 +26,9 @@ const SEND_BYTES_MAX: usize = 2 << 20;
 /// The parts whose bytes exist, by their first address.
 static PARTS: RwLock<BTreeMap<usize, Arc<MappedPart>>> = RwLock::new(BTreeMap::new());
 
+/// Set when the system has refused `sendfile`, as some file systems and sandboxes do. Then no more parts are mapped.
+static IS_REFUSED: AtomicBool = AtomicBool::new(false);
+
 struct MappedPart {
     file: Arc<dyn FilePart>,
     mapping: Mapping,
@@ -34,8 +39,11 @@ struct MappedPart {
 /// The owner of the bytes of a part. The part is in [`PARTS`] until this is dropped.
 struct ListedPart(Arc<MappedPart>);
 
-/// The bytes of a part, for [`poll_write_vectored`]. None unless all are in the page cache.
+/// The bytes of a part, for [`poll_write_vectored`]. None unless all are in the page cache, and the system can send them.
 pub fn map(file: impl FilePart) -> Option<Bytes> {
+    if IS_REFUSED.load(Ordering::Relaxed) {
+        return None;
+    }
     let mapping = Mapping::new(file.descriptor()?, file.positions())?;
     if !mapping.is_cached(0..mapping.bytes().len()) {
         file.note_eviction();
@@ -84,6 +92,11 @@ fn poll_call<T>(socket: &TcpStream, cx: &mut Context<'_>, call: impl Fn() -> io:
     }
 }
 
+/// Whether `sendfile` does not work here. sendfile(2) advises reading and writing then. A filter of system calls gives `EPERM`.
+fn is_refusal(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP | Errno::PERM))
+}
+
 impl MappedPart {
     fn address(&self) -> usize {
         self.mapping.bytes().as_ptr().addr()
@@ -106,10 +119,16 @@ impl MappedPart {
     fn poll_send(&self, socket: &mut TcpStream, cx: &mut Context<'_>, range: Range<usize>) -> Poll<io::Result<usize>> {
         let mut reload = self.reload.lock();
         if reload.is_none() {
-            if let Some(sent) = ready!(poll_call(socket, cx, || self.send_if_cached(socket, range.clone())))? {
-                return Poll::Ready(Ok(sent));
+            match ready!(poll_call(socket, cx, || self.send_if_cached(socket, range.clone()))) {
+                Ok(Some(sent)) => return Poll::Ready(Ok(sent)),
+                Ok(None) => self.file.note_eviction(),
+                Err(error) if is_refusal(&error) => {
+                    if !IS_REFUSED.swap(true, Ordering::Relaxed) {
+                        tracing::warn!(%error, "the system refuses sendfile, so records are copied to sockets");
+                    }
+                }
+                Err(error) => return Poll::Ready(Err(error)),
             }
-            self.file.note_eviction();
         }
         let reload = reload.get_or_insert_with(|| {
             let file = self.file.clone();
@@ -150,7 +169,7 @@ mod tests {
     use std::future::poll_fn;
     use std::io::Write;
     use std::os::fd::{AsFd, BorrowedFd};
-    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::sync::atomic::AtomicUsize;
 
     use tokio::io::AsyncReadExt;
     use tokio::net::TcpListener;
