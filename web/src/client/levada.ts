@@ -19,7 +19,7 @@ export interface Progress {
 }
 
 export interface ConnectionOptions {
-  /** The broker. Default: the origin of the page. */
+  /** The broker, with the path that a proxy gives it. Default: the origin of the page. */
   url?: string;
   /**
    * Gets a new ticket for the topics from the page's own server, if the broker needs a login. It is called for each
@@ -98,6 +98,11 @@ type Frame =
 
 const RETRY_MS_MIN = 250;
 const RETRY_MS_MAX = 5000;
+/** After so many sockets in a row that did not open although the server responds, the cause is taken to last. */
+const REFUSALS_MAX = 5;
+const REFUSED =
+  'the server responds, but no WebSocket opens. A proxy must pass the headers Upgrade and Connection, and Host with its ' +
+  "port; if it changes Host, set --public-url. See 'Behind a proxy' in the manual's page on security";
 const PING_MS = 20_000;
 const TICKET = /^lvt_[\w.-]+$/;
 
@@ -111,6 +116,11 @@ export function query(options: QueryOptions): Query {
   return new Query(options);
 }
 
+function noBroker(address: string): Problem {
+  const detail = `${address} does not exist; \`url\` must be the address of the broker, with its path`;
+  return { status: 404, code: 'not-found', detail, retryable: false } as Problem;
+}
+
 /** One subscription on a socket of its own: tickets, credit, and a new socket when one is lost. */
 abstract class Connection {
   readonly #options: ConnectionOptions;
@@ -121,6 +131,7 @@ abstract class Connection {
   #subscribed = false;
   #unhandled = 0;
   #failures = 0;
+  #refusals = 0;
 
   constructor(options: ConnectionOptions) {
     this.#options = options;
@@ -184,11 +195,13 @@ abstract class Connection {
   }
 
   #open(ticket?: string) {
-    const address = new URL('/v1/ws', this.#options.url ?? location.origin).href;
+    const broker = new URL(this.#options.url ?? location.origin);
+    const address = new URL(broker.pathname.replace(/(\/v1(\/ws)?)?\/*$/, '/v1/ws'), broker).href;
     // Unlike a query, a protocol does not appear in the logs of proxies.
     const protocols = ticket ? ['levada.v1', `levada.token.${ticket}`] : ['levada.v1'];
     const socket = new WebSocket(address.replace(/^http/, 'ws'), protocols);
     socket.onopen = () => {
+      this.#refusals = 0;
       socket.onclose = () => this.#reconnect();
       socket.send(this.request());
     };
@@ -202,11 +215,16 @@ abstract class Connection {
     const closes = this.#closes;
     const headers: HeadersInit = ticket ? { authorization: `Bearer ${ticket}` } : {};
     const problem = await fetch(address, { headers, signal: AbortSignal.timeout(RETRY_MS_MAX) })
-      .then((response) => response.json() as Promise<Problem>)
+      .then((response) =>
+        response.status === 404 ? noBroker(address) : (response.json() as Promise<Problem>),
+      )
       .catch(() => undefined);
     if (closes !== this.#closes) return;
+    // 426 is the response of a broker that would accept the socket.
+    this.#refusals = problem?.status === 426 || problem?.status === 404 ? this.#refusals + 1 : 0;
     if (problem?.status === 401 || problem?.status === 403) this.#end(problem);
-    else this.#reconnect();
+    else if (!problem || this.#refusals < REFUSALS_MAX) this.#reconnect();
+    else this.#end(problem.status === 426 ? { ...problem, detail: REFUSED } : problem);
   }
 
   #reconnect() {

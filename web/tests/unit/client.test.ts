@@ -163,6 +163,35 @@ test('a socket that does not open is retried, unless the broker rejects the logi
   expect(ticket).toHaveBeenCalledTimes(3);
 });
 
+test('it ends if the server responds and no socket opens, but not while the broker is full', async () => {
+  for (const [status, cause] of [
+    [426, '--public-url'],
+    [404, 'with its path'],
+    [503, undefined],
+  ] as const) {
+    vi.stubGlobal('fetch', vi.fn().mockResolvedValue({ status, json: () => Promise.resolve({ status }) }));
+    const details: string[] = [];
+    const subscription = subscribe({ ...OPTIONS, onError: ({ detail }) => details.push(detail) });
+    for (let attempt = 0; attempt < 9; attempt++) {
+      FakeSocket.last.close();
+      await vi.advanceTimersByTimeAsync(5000);
+    }
+    subscription.close();
+    expect(details).toEqual(cause ? [expect.stringContaining(cause)] : []);
+  }
+});
+
+test('the socket is below the path of the URL', () => {
+  for (const [url, expected] of [
+    ['https://127.0.0.1/levada', 'wss://127.0.0.1/levada/v1/ws'],
+    ['https://127.0.0.1/a/b/?c', 'wss://127.0.0.1/a/b/v1/ws'],
+    ['ws://127.0.0.1:1/v1/ws', 'ws://127.0.0.1:1/v1/ws'],
+  ]) {
+    subscribe({ ...OPTIONS, url }).close();
+    expect(FakeSocket.last.url).toBe(expected);
+  }
+});
+
 test('no socket is opened with a ticket that arrives after close', async () => {
   const before = FakeSocket.last;
   subscribe({ ...OPTIONS, ticket: tickets() }).close();

@@ -51,7 +51,7 @@ export const test = base.extend<Fixtures>({
 });
 
 /** Serves the pages from a folder, so that a change can be tested without a new build of the program. */
-async function serveBuild(context: BrowserContext, url: string, folder: string): Promise<void> {
+export async function serveBuild(context: BrowserContext, url: string, folder: string): Promise<void> {
   await context.grantPermissions(['local-network-access']);
   await context.route(
     ({ origin, pathname }) => origin === url && /^\/($|ui\/|assets\/|client\/|examples\/)/.test(pathname),
