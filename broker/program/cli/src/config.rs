@@ -134,7 +134,8 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_MODULES_MEMORY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     modules_memory_bytes: Option<usize>,
-    /// Most open connections, for HTTP and for Kafka each. A new HTTP connection replaces an idle one, or waits. [default: 10000]
+    /// Most open connections, for HTTP and for Kafka each. Streams leave a tenth of them to other requests. [default: as many as
+    /// memory and open files allow]
     #[arg(long, env = "LEVADA_MAX_CONNECTIONS", value_name = "COUNT")]
     #[serde(skip_serializing_if = "Option::is_none")]
     max_connections: Option<usize>,

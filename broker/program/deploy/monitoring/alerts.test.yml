@@ -170,6 +170,50 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'levada_http_refused_streams_total{job="levada", instance="a"}', values: 0x9 5+5x20}
+      - {series: 'levada_http_refused_streams_total{job="levada", instance="d"}', values: 7x30}
+      - {series: 'levada_http_connections{job="levada", instance="b"}', values: 50x9 100x20}
+      - {series: 'levada_http_connections{job="levada", instance="d"}', values: 99x30}
+      - {series: 'levada_kafka_connections{job="levada", instance="c"}', values: 5x9 50x20}
+      - {series: 'levada_connections_max{job="levada", instance="b", listener="http"}', values: 100x30}
+      - {series: 'levada_connections_max{job="levada", instance="c", listener="kafka"}', values: 50x30}
+      - {series: 'levada_connections_max{job="levada", instance="d", listener="http"}', values: 100x30}
+    alert_rule_test:
+      - {alertname: LevadaConnectionsFull, eval_time: 14m, exp_alerts: []}
+      - alertname: LevadaConnectionsFull
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: levada, instance: a}
+            exp_annotations:
+              summary: 'a is at its limit of connections.'
+              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#connections-run-out
+          - exp_labels: {severity: warning, job: levada, instance: b}
+            exp_annotations:
+              summary: 'b is at its limit of connections.'
+              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#connections-run-out
+          - exp_labels: {severity: warning, job: levada, instance: c}
+            exp_annotations:
+              summary: 'c is at its limit of connections.'
+              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#connections-run-out
+
+  - interval: 1m
+    input_series:
+      - {series: 'levada_connections_wanted{job="levada", instance="a", listener="http"}', values: 10000x30}
+      - {series: 'levada_connections_wanted{job="levada", instance="b", listener="http"}', values: 10000x30}
+      - {series: 'levada_connections_max{job="levada", instance="a", listener="http"}', values: 512x30}
+      - {series: 'levada_connections_max{job="levada", instance="b", listener="http"}', values: 10000x30}
+    alert_rule_test:
+      - {alertname: LevadaConnectionsLowered, eval_time: 4m, exp_alerts: []}
+      - alertname: LevadaConnectionsLowered
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: levada, instance: a}
+            exp_annotations:
+              summary: 'The limit of open files of a lowers its --max-connections.'
+              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#connections-run-out
+
+  - interval: 1m
+    input_series:
       - {series: 'levada_http_requests_total{job="levada", instance="a", route="/v1/topics", status="200"}', values: 0+100x30}
       - {series: 'levada_http_requests_total{job="levada", instance="b", route="/v1/topics", status="200"}', values: 0+100x30}
       - {series: 'levada_http_requests_total{job="levada", instance="a", route="/v1/topics", status="503"}', values: 0x9 100+100x20}

@@ -90,6 +90,27 @@ groups:
           summary: '{{ $labels.instance }} uses more than 90 % of the files that it may open.'
           runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#memory-or-files-run-out
 
+      - alert: LevadaConnectionsFull
+        expr: |
+          max by (job, instance) (
+            increase(levada_http_refused_streams_total[5m]) > 0
+              or levada_http_connections >= on (job, instance) levada_connections_max{listener="http"}
+              or levada_kafka_connections >= on (job, instance) levada_connections_max{listener="kafka"}
+          )
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} is at its limit of connections.'
+          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#connections-run-out
+
+      - alert: LevadaConnectionsLowered
+        expr: max by (job, instance) (levada_connections_wanted - levada_connections_max) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The limit of open files of {{ $labels.instance }} lowers its --max-connections.'
+          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#connections-run-out
+
       - alert: LevadaRequestsFail
         expr: |
           sum by (job, instance) (rate(levada_http_requests_total{route!="/readyz", status=~"5.."}[5m]))

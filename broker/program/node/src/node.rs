@@ -172,32 +172,24 @@ pub async fn start_with(
     if let Err(error) = handle_file_size_signal() {
         tracing::warn!(%error, "a write beyond the limit of file sizes (ulimit -f) will end the process");
     }
-    let connections_requested = options.server.max_connections;
-    let listeners = 1 + usize::from(options.kafka.listen.is_some());
-    let OpenFiles { connections_max, logs_max } = OpenFiles::divide(connections_requested.saturating_mul(listeners));
-    if connections_max < connections_requested {
-        tracing::warn!(
-            connections_requested,
-            connections_max,
-            "the limit of open files allows fewer connections than requested"
-        );
-    }
-    let connections_max = (connections_max / listeners).max(1);
+    let files = OpenFiles::divide(options.server.max_connections, options.kafka.listen.is_some());
+    let logs_max = files.logs_max;
     let (for_clients, tls) = (ForClients::default(), Tls::start(&options)?);
     let kafka = options
         .kafka_options()?
-        .map(|kafka| {
-            start_kafka(KafkaOptions { tls: tls.clients.clone(), ..kafka }, connections_max, &for_clients.kafka)
+        .zip(files.kafka)
+        .map(|(kafka, limit)| {
+            start_kafka(KafkaOptions { tls: tls.clients.clone(), ..kafka }, limit.max, &for_clients.kafka)
         })
         .transpose()?;
     let server_options = ServerOptions {
-        max_connections: connections_max,
+        max_connections: files.http.max,
         tls: tls.clients.clone(),
         node_tls: Some(tls.nodes.clone()),
         ..options.server.clone()
     };
     let server = Server::start(&server_options, Arc::clone(&for_clients.http)).await?;
-    server.add_metrics(process_metrics::registry());
+    server.add_metrics(process_metrics::registry(&files));
     server.add_metrics(tls.metrics());
     if let Some(kafka) = &kafka {
         server.add_metrics(kafka.metrics());

@@ -12,7 +12,7 @@ use levada_webhooks::AllowEntry;
 use crate::cluster_settings::ClusterSettings;
 use crate::jwt_keys::JwtSettings;
 use crate::kafka_settings::KafkaSettings;
-use crate::process_limits::memory_bytes;
+use crate::process_limits::{default_connections, memory_bytes};
 use crate::store_settings::StoreSettings;
 use crate::tls::TlsSettings;
 
@@ -103,7 +103,7 @@ impl Default for NodeOptions {
             webhook_allow: Vec::new(),
             tls: TlsSettings::default(),
             engine: EngineSettings::default(),
-            server: ServerOptions::default(),
+            server: ServerOptions { max_connections: default_connections(), ..ServerOptions::default() },
             kafka: KafkaSettings::default(),
             cluster: ClusterSettings::default(),
             store: StoreSettings::default(),

@@ -7,10 +7,14 @@ use std::{fs, io};
 use rustix::process::{Resource, Signal, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Connections use at most one part in so many of the files that may be open: the logs get the rest.
-const CONNECTIONS_PART: u64 = 2;
+/// Connections leave a quarter of the files that may be open to the logs. Up to so many files, they leave half.
+const LOG_FILES_USUAL: usize = 4_096;
+/// The default allows one connection for so much memory. An event stream needs less than a quarter of it.
+const MEMORY_BYTES_PER_CONNECTION: usize = 128 << 10;
+/// The least default, also on a small machine.
+const CONNECTIONS_USUAL: usize = 10_000;
 /// This part (1/N) of the rest stays free for files that are open only for a moment, and for files that are not logs.
-const OTHERS_PART: u64 = 4;
+const OTHERS_PART: usize = 4;
 /// The memory of a machine whose system does not report it.
 const ASSUMED_MEMORY_BYTES: usize = 2 << 30;
 /// Where Linux has the files of control groups.
@@ -19,30 +23,62 @@ const GROUPS_DIR: &str = "/sys/fs/cgroup";
 /// How the open files of the process are divided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OpenFiles {
-    /// Most connections.
-    pub(crate) connections_max: usize,
+    pub(crate) http: ConnectionLimit,
+    /// None without a listener.
+    pub(crate) kafka: Option<ConnectionLimit>,
     /// Most files that logs keep open.
     pub(crate) logs_max: usize,
 }
 
+/// The connections of one listener.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ConnectionLimit {
+    /// What the open files allow.
+    pub(crate) max: usize,
+    /// What the operator expects: `--max-connections`, or without it the usual number.
+    pub(crate) wanted: usize,
+}
+
 impl OpenFiles {
     /// Raises the limit as far as the system allows, and divides the files among connections and logs.
-    pub(crate) fn divide(connections_requested: usize) -> Self {
-        Self::of(connections_requested, raise_open_files_limit())
+    pub(crate) fn divide(connections_requested: usize, has_kafka: bool) -> Self {
+        let files_max = raise_open_files_limit().and_then(|max| max.try_into().ok()).unwrap_or(usize::MAX);
+        let files = Self::of(connections_requested, has_kafka, files_max);
+        for (listener, ConnectionLimit { max, wanted }) in files.listeners() {
+            if max < wanted {
+                tracing::warn!(
+                    listener,
+                    connections_requested = wanted,
+                    connections_max = max,
+                    "the limit of open files allows fewer connections than requested; raise ulimit -n"
+                );
+            }
+        }
+        files
     }
 
-    /// `open_files_max` is the limit of the process; none means any number.
-    fn of(connections_requested: usize, open_files_max: Option<u64>) -> Self {
-        let Some(open_files_max) = open_files_max else {
-            return Self { connections_max: connections_requested, logs_max: usize::MAX };
-        };
-        let connections_max = (open_files_max / CONNECTIONS_PART).max(1).min(connections_requested as u64);
-        let rest = open_files_max.saturating_sub(connections_max);
-        Self {
-            connections_max: usize::try_from(connections_max).expect("at most the requested number"),
-            logs_max: usize::try_from(rest - rest / OTHERS_PART).unwrap_or(usize::MAX),
-        }
+    /// The limits, each with the name of its listener.
+    pub(crate) fn listeners(&self) -> Vec<(&'static str, ConnectionLimit)> {
+        [("http", self.http)].into_iter().chain(self.kafka.map(|limit| ("kafka", limit))).collect()
     }
+
+    fn of(connections_requested: usize, has_kafka: bool, files_max: usize) -> Self {
+        let sockets = files_max - (files_max / 4).max(LOG_FILES_USUAL.min(files_max / 2));
+        // Pages open more connections than Kafka's clients do.
+        let of_kafka = if has_kafka { connections_requested.min(files_max / 4).max(1) } else { 0 };
+        let of_http = connections_requested.min(sockets.saturating_sub(of_kafka)).max(1);
+        let rest = files_max.saturating_sub(of_http + of_kafka);
+        let is_default = connections_requested == default_connections();
+        let [http, kafka] = [(of_http, CONNECTIONS_USUAL), (of_kafka, CONNECTIONS_USUAL / 10)].map(|(max, usual)| {
+            ConnectionLimit { max, wanted: if is_default { usual } else { connections_requested } }
+        });
+        Self { http, kafka: has_kafka.then_some(kafka), logs_max: rest - rest / OTHERS_PART }
+    }
+}
+
+/// As many connections as the memory allows.
+pub(crate) fn default_connections() -> usize {
+    (memory_bytes() / MEMORY_BYTES_PER_CONNECTION).max(CONNECTIONS_USUAL)
 }
 
 /// Raises the limit of open files as far as the process may: every connection and segment needs one. Returns the limit; none
@@ -155,18 +191,27 @@ mod tests {
     }
 
     #[test]
-    fn connections_leave_half_of_the_files_to_the_logs() {
-        assert_eq!(OpenFiles::of(10_000, Some(1024)).connections_max, 512);
-        assert_eq!(OpenFiles::of(100, Some(1024)).connections_max, 100, "never more than requested");
-        assert_eq!(OpenFiles::of(10_000, None).connections_max, 10_000);
-        assert_eq!(OpenFiles::of(10_000, Some(1)).connections_max, 1, "a server without connections is of no use");
+    fn connections_leave_files_to_the_logs_and_these_leave_some_to_other_files() {
+        for (requested, has_kafka, files_max, expected) in [
+            (9_000, false, 1_024, (512, None, 384)),
+            (9_000, true, 1_024, (256, Some(256), 384)),
+            (100, false, 1_024, (100, None, 693)),
+            (90_000, true, 20_000, (10_000, Some(5_000), 3_750)),
+            (90_000, true, 524_288, (90_000, Some(90_000), 258_216)),
+            (9_000, false, 1, (1, None, 0)),
+        ] {
+            let OpenFiles { http, kafka, logs_max } = OpenFiles::of(requested, has_kafka, files_max);
+            assert_eq!((http.max, kafka.map(|it| it.max), logs_max), expected, "{requested} of {files_max}");
+        }
     }
 
     #[test]
-    fn logs_leave_half_of_the_files_to_connections_and_some_to_other_files() {
-        assert_eq!(OpenFiles::of(10_000, Some(1024)).logs_max, 384);
-        assert_eq!(OpenFiles::of(100, Some(1024)).logs_max, 693, "they get what connections do not need");
-        assert_eq!(OpenFiles::of(10_000, Some(1)).logs_max, 0);
-        assert!(OpenFiles::of(10_000, None).logs_max > 1 << 40);
+    fn the_default_is_lowered_without_a_warning_unless_few_connections_remain() {
+        for (requested, files_max, is_lowered) in
+            [(default_connections(), 20_000, false), (default_connections(), 4_096, true), (9_001, 20_000, true)]
+        {
+            let listeners = OpenFiles::of(requested, true, files_max).listeners();
+            assert_eq!(listeners.iter().any(|(_, it)| it.max < it.wanted), is_lowered, "{requested} of {files_max}");
+        }
     }
 }

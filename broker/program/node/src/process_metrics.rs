@@ -7,10 +7,12 @@ use levada_model::{Clock, SystemClock};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use rustix::process::{Resource, getrlimit};
 
-use crate::process_limits::{memory_bytes, size_field};
+use crate::process_limits::{OpenFiles, memory_bytes, size_field};
 
 /// The unit of times in `/proc`, on all architectures for which Rust builds Linux programs (`USER_HZ`).
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -23,10 +25,18 @@ struct Process {
 }
 
 /// The metrics, which are read for each request of the page. To be called at the start.
-pub(crate) fn registry() -> Registry {
+pub(crate) fn registry(files: &OpenFiles) -> Registry {
     let started_seconds = SystemClock.now().0.unsigned_abs() / 1_000;
     let mut registry = Registry::default();
     registry.register_collector(Box::new(Process { started_seconds, memory_bytes_max: memory_bytes() as u64 }));
+    let [max, wanted] = [(); 2].map(|()| Family::<[(&str, &str); 1], Gauge>::default());
+    for (listener, limit) in files.listeners() {
+        max.get_or_create(&[("listener", listener)]).set(limit.max as i64);
+        wanted.get_or_create(&[("listener", listener)]).set(limit.wanted as i64);
+    }
+    registry.register("levada_connections_max", "Most open connections of clients", max);
+    let help = "The same as the operator has asked for it; the limit of open files may allow fewer";
+    registry.register("levada_connections_wanted", help, wanted);
     registry
 }
 
