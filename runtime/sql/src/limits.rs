@@ -11,7 +11,8 @@ pub const SQL_PARAMETER_DEPTH_MAX: usize = 16;
 pub const SQL_JOINS_MAX: usize = 16;
 /// Deepest nesting of queries, also through the names of `WITH`.
 pub const SQL_QUERY_DEPTH_MAX: usize = 16;
-/// Most `SELECT`s of one statement. A query of `WITH` or a view counts for each use of its name.
+/// Most `SELECT`s of one statement. A query of `WITH` or a view counts for each use of its name. A `UNION` of several
+/// `SELECT`s counts as one more, and so does each `EXCEPT` and `INTERSECT`.
 pub const SQL_SELECTS_MAX: usize = 64;
 /// Most stages of one query.
 pub const SQL_STAGES_MAX: usize = 96;

@@ -15,6 +15,8 @@ const STEPS: u8 = 8;
 thread_local! {
     /// The short steps so far.
     static STEP_COUNT: Cell<u8> = const { Cell::new(0) };
+    /// Whether the work of [`run_briefly`] has reached a long step.
+    static IS_STEP_LONG: Cell<bool> = const { Cell::new(false) };
     /// The checks of the running calls of [`run_while`], from the outermost one.
     static CHECKS: RefCell<Vec<Box<dyn FnMut() -> bool>>> = const { RefCell::new(Vec::new()) };
 }
@@ -53,6 +55,14 @@ pub fn run_while<T>(check: impl FnMut() -> bool + 'static, work: impl FnOnce() -
     }
 }
 
+/// Runs work on a thread that must be free again soon. It ends without a result at its first step after this time, or
+/// [before a long step](before_long_step).
+pub fn run_briefly<T>(time_max: Duration, work: impl FnOnce() -> T) -> Option<T> {
+    let end = Instant::now() + time_max;
+    IS_STEP_LONG.set(false);
+    run_while(move || !IS_STEP_LONG.get() && Instant::now() < end, work)
+}
+
 /// Marks a short step of a long loop, such as one record. The work may pause or end here, so it must hold no lock that other such
 /// work needs.
 #[inline]
@@ -69,6 +79,12 @@ pub fn give_way_now() {
     if let Some(index) = CHECKS.with_borrow_mut(|checks| checks.iter_mut().position(|check| !check())) {
         resume_unwind(Box::new(Interruption(index)));
     }
+}
+
+/// The same before a step that cannot be divided and may take much longer, such as compiling a schema.
+pub fn before_long_step() {
+    IS_STEP_LONG.set(true);
+    give_way_now();
 }
 
 #[cfg(test)]

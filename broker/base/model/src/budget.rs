@@ -16,6 +16,8 @@ const LITTLE_PART: usize = 4;
 #[derive(Clone, Debug)]
 pub struct ByteBudget {
     total: Arc<Total>,
+    /// The principal of [`of`](Self::of), or else the broker.
+    owner: Principal,
     /// The bytes of all users of one principal, if the reserve applies to it.
     of_principal: Option<Arc<AtomicUsize>>,
 }
@@ -41,7 +43,8 @@ impl ByteBudget {
     /// At most `bytes_max`. Each user may always have `free_bytes`.
     #[must_use]
     pub fn new(bytes_max: usize, free_bytes: usize) -> Self {
-        Self { total: Arc::new(Total { bytes_max, free_bytes, ..Total::default() }), of_principal: None }
+        let total = Arc::new(Total { bytes_max, free_bytes, ..Total::default() });
+        Self { total, owner: Principal::broker(), of_principal: None }
     }
 
     /// The same budget for the users of one principal. Together they leave the [reserve](share_of) to the others.
@@ -58,7 +61,13 @@ impl ByteBudget {
             }
             principals.entry(who.as_str().into()).or_default().clone()
         });
-        Self { total: self.total.clone(), of_principal }
+        Self { total: self.total.clone(), owner: who.clone(), of_principal }
+    }
+
+    /// The principal whose memory this is. The work on that memory is its work too.
+    #[must_use]
+    pub fn owner(&self) -> &Principal {
+        &self.owner
     }
 
     /// A new user without any memory.

@@ -35,7 +35,7 @@ mod time;
 mod transaction;
 mod vital;
 
-pub use background::{give_way, give_way_now, in_background, run_while};
+pub use background::{before_long_step, give_way, give_way_now, in_background, run_briefly, run_while};
 pub use backoff::Backoff;
 pub use budget::{ByteBudget, HeldBytes};
 pub use case_folding::{check_case_folding, folded_chars};

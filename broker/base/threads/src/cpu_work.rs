@@ -1,27 +1,26 @@
-//! Heavy computing: it runs apart from the threads that serve requests, on as many threads as the machine has cores.
+//! Decides by its cost where work runs: cheap work on the calling thread, and all other work in [turns](Turns).
 //!
-//! Running work also needs memory, so the number of threads limits that too. Not here: work that waits for files
-//! ([`run_blocking`]), which has no such limit.
+//! Not here: work that waits for files ([`run_blocking`](crate::run_blocking)).
 
 use std::sync::LazyLock;
-use std::thread::available_parallelism;
+use std::time::Duration;
 
-use tokio::sync::Semaphore;
+use levada_model::{Principal, run_briefly};
 
-use crate::blocking::{AnyResult, downcast, run_blocking};
-use crate::boxed;
 use crate::simulation::is_simulated;
+use crate::turns::{Turns, core_count};
+use crate::work_time::WorkKind;
 
 /// Most work that runs on the calling thread, in bytes that are read once (as for a checksum).
 const IN_PLACE_BYTES_MAX: usize = 1 << 20;
+/// The same for work whose cost is only known when it runs.
+const IN_PLACE_TIME_MAX: Duration = Duration::from_millis(2);
 /// Work beyond this is large.
 const SMALL_BYTES_MAX: usize = 64 << 20;
-/// Fewest threads: one is only for small work.
-const THREADS_MIN: usize = 2;
 
-/// The threads of the process.
-static THREADS: LazyLock<Threads> =
-    LazyLock::new(|| Threads::new(available_parallelism().map_or(THREADS_MIN, usize::from)));
+static SMALL: LazyLock<Turns> = LazyLock::new(|| Turns::new(WorkKind::Small, core_count()));
+static LARGE: LazyLock<Turns> = LazyLock::new(|| Turns::new(WorkKind::Large, core_count() - 1));
+static SCHEMA: LazyLock<Turns> = LazyLock::new(|| Turns::new(WorkKind::Schema, core_count()));
 
 /// A kind of work, by its rough cost for each byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,89 +43,78 @@ impl CpuWork {
     }
 }
 
-/// Runs work on this many bytes: small work on the calling thread, other work on a thread that may block. Large work leaves
-/// one thread free, so that small work never waits for a long queue of large work.
-pub async fn run_cpu_work<T: Send + 'static>(
+/// Runs work for a principal, whose cost follows from this many bytes. Work of an unknown cost has `usize::MAX` bytes. Small work never
+/// waits for large work. If the future is dropped, the work ends at its next [step](levada_model::give_way).
+pub async fn run_for<T: Send + 'static>(
+    who: &Principal,
     work: CpuWork,
     bytes: usize,
     run: impl FnOnce() -> T + Send + 'static,
 ) -> T {
-    let cost = bytes.saturating_mul(work.weight());
-    if cost <= IN_PLACE_BYTES_MAX { run() } else { downcast(run_apart(cost, Box::new(|| Box::new(run()))).await) }
+    let turns = match bytes.saturating_mul(work.weight()) {
+        cost if cost <= IN_PLACE_BYTES_MAX => return run(),
+        cost if cost <= SMALL_BYTES_MAX => turns_of(&SMALL, WorkKind::Small),
+        _ => turns_of(&LARGE, WorkKind::Large),
+    };
+    turns.run(who, run).await
 }
 
-#[boxed]
-async fn run_apart(cost: usize, run: Box<dyn FnOnce() -> AnyResult + Send>) -> AnyResult {
-    if is_simulated() { run_blocking(run).await } else { THREADS.run(cost > SMALL_BYTES_MAX, run).await }
-}
-
-struct Threads {
-    all: Semaphore,
-    /// The threads that large work may use.
-    large: Semaphore,
-}
-
-impl Threads {
-    fn new(threads: usize) -> Self {
-        let threads = threads.max(THREADS_MIN);
-        Self { all: Semaphore::new(threads), large: Semaphore::new(threads - 1) }
+/// The same for work with schemas on so many bytes of records. Few bytes can cost seconds, so the cost is measured: a clone of the work
+/// begins on the calling thread, and if it does not end soon, the work begins again in turns. So it must have no effects.
+pub async fn run_schema_work<T: Send + 'static>(
+    who: &Principal,
+    bytes: usize,
+    run: impl FnOnce() -> T + Clone + Send + 'static,
+) -> T {
+    if bytes.saturating_mul(CpuWork::Unpack.weight()) <= IN_PLACE_BYTES_MAX {
+        if is_simulated() {
+            return run();
+        }
+        if let Some(done) = run_briefly(IN_PLACE_TIME_MAX, run.clone()) {
+            return done;
+        }
     }
+    turns_of(&SCHEMA, WorkKind::Schema).run(who, run).await
+}
 
-    async fn run<T: Send + 'static>(&'static self, is_large: bool, run: impl FnOnce() -> T + Send + 'static) -> T {
-        let open = "the semaphores are never closed";
-        let large = if is_large { Some(self.large.acquire().await.expect(open)) } else { None };
-        let turn = self.all.acquire().await.expect(open);
-        run_blocking(move || {
-            let done = run();
-            // Held until the work has ended, even if the returned future is dropped.
-            drop((large, turn));
-            done
-        })
-        .await
-    }
+/// A simulation must not wait for the work of other threads.
+fn turns_of(of_process: &LazyLock<Turns>, kind: WorkKind) -> Turns {
+    if is_simulated() { Turns::new(kind, 1) } else { Turns::clone(of_process) }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::mpsc;
     use std::thread;
 
-    use tokio::sync::mpsc::unbounded_channel;
-    use tokio::task::JoinSet;
+    use levada_model::{before_long_step, give_way};
 
     use super::*;
 
     #[tokio::test]
     async fn small_work_runs_on_the_calling_thread_and_other_work_does_not() {
         let here = thread::current().id();
+        let who = Principal::named("a");
         for (work, bytes) in [(CpuWork::Check, 1 << 20), (CpuWork::Parse, 256 << 10), (CpuWork::Unpack, 64 << 10)] {
-            assert_eq!(run_cpu_work(work, bytes, || thread::current().id()).await, here, "{work:?}");
-            assert_ne!(run_cpu_work(work, bytes + 1, || thread::current().id()).await, here, "{work:?}");
+            assert_eq!(run_for(&who, work, bytes, || thread::current().id()).await, here, "{work:?}");
+            assert_ne!(run_for(&who, work, bytes + 1, || thread::current().id()).await, here, "{work:?}");
         }
     }
 
     #[tokio::test]
-    async fn small_work_passes_a_long_queue_of_large_work_which_never_takes_all_threads() {
-        static THREADS: LazyLock<Threads> = LazyLock::new(|| Threads::new(3));
-        let (began, mut begun) = unbounded_channel();
-        let (mut large, mut held) = (JoinSet::new(), Vec::new());
-        for _ in 0..60 {
-            let (release, released) = mpsc::channel::<()>();
-            held.push(release);
-            let began = began.clone();
-            large.spawn(THREADS.run(true, move || {
-                began.send(()).expect("the test listens");
-                // It returns an error when the test drops the sender.
-                let _ = released.recv();
-            }));
-        }
-        for _ in 0..2 {
-            begun.recv().await.expect("two threads are for large work");
-        }
-        THREADS.run(false, || ()).await;
-        assert!(begun.try_recv().is_err(), "the third took large work");
-        drop(held);
-        large.join_all().await;
-        assert_eq!(begun.len(), 58);
+    async fn costly_work_on_few_bytes_leaves_the_calling_thread() {
+        let here = thread::current().id();
+        let who = Principal::named("a");
+        assert_eq!(run_schema_work(&who, 1, || thread::current().id()).await, here);
+        let many_steps = move || {
+            while thread::current().id() == here {
+                give_way();
+            }
+        };
+        run_schema_work(&who, 1, many_steps).await;
+        let one_step = || {
+            before_long_step();
+            thread::current().id()
+        };
+        assert_ne!(run_schema_work(&who, 1, one_step).await, here);
     }
 }

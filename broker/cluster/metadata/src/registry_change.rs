@@ -125,7 +125,9 @@ pub enum RegistryRefusal {
     )]
     SubjectFull(Subject),
     /// The registry has reached its limit.
-    #[error("the registry may have {REGISTRY_BYTES_MAX} bytes; delete unused subjects permanently")]
+    #[error(
+        "the registry may have {REGISTRY_BYTES_MAX} bytes; delete unused subjects permanently, or ask an operator to do so"
+    )]
     Full,
 }
 
@@ -343,11 +345,28 @@ impl RegistryImage {
         }
     }
 
-    fn size_bytes(&self) -> usize {
-        let schemas = self.schemas.values().map(|schema| ENTRY_BYTES + schema.size_bytes());
-        let subjects = self.subjects.iter();
-        schemas.chain(subjects.map(|(name, row)| name.as_str().len() + ENTRY_BYTES * (1 + row.versions.len()))).sum()
+    /// What these subjects and their schemas count towards the registry's limit.
+    #[must_use]
+    pub fn size_bytes_of(&self, is_meant: &dyn Fn(&Subject) -> bool) -> usize {
+        let mut ids = BTreeSet::new();
+        let mut bytes = 0;
+        for (name, row) in self.subjects.iter().filter(|(name, _)| is_meant(name)) {
+            bytes += row_bytes(name, row);
+            ids.extend(row.versions.values().map(|version| version.id));
+        }
+        bytes + ids.iter().map(|id| ENTRY_BYTES + self.schemas[id].size_bytes()).sum::<usize>()
     }
+
+    /// The same for all subjects.
+    #[must_use]
+    pub fn size_bytes(&self) -> usize {
+        let schemas = self.schemas.values().map(|schema| ENTRY_BYTES + schema.size_bytes());
+        schemas.chain(self.subjects.iter().map(|(name, row)| row_bytes(name, row))).sum()
+    }
+}
+
+fn row_bytes(name: &Subject, row: &SubjectImage) -> usize {
+    name.as_str().len() + ENTRY_BYTES * (1 + row.versions.len())
 }
 
 fn named(subject: &Subject, version: Option<u32>) -> String {

@@ -4,7 +4,8 @@ use std::fmt::Debug;
 use std::ops::RangeBounds;
 use std::sync::Arc;
 
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_model::Principal;
+use levada_threads::{CpuWork, run_for};
 use openraft::storage::{LogFlushed, RaftLogStorage, RaftStateMachine};
 use openraft::{
     AnyError, EmptyNode, EntryPayload, LogState, RaftLogReader, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
@@ -113,10 +114,11 @@ impl RaftStateMachine<Types> for StateStorage {
     {
         let (mut machine, entries) = (self.member.machine(), Vec::from_iter(entries));
         // On a thread of requests, a large command would delay them, and leave its rows scattered over the memory that they use.
-        let (applied, machine) = run_cpu_work(CpuWork::Unpack, entries.iter().map(command_bytes).sum(), move || {
-            (entries.iter().map(|entry| machine.apply(entry)).collect::<Result<Vec<()>, String>>(), machine)
-        })
-        .await;
+        let (applied, machine) =
+            run_for(&Principal::broker(), CpuWork::Unpack, entries.iter().map(command_bytes).sum(), move || {
+                (entries.iter().map(|entry| machine.apply(entry)).collect::<Result<Vec<()>, String>>(), machine)
+            })
+            .await;
         self.member.set_machine(machine);
         applied.inspect_err(|reason| self.member.fail(reason.clone())).map_err(storage_error)
     }

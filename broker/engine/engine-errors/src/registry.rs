@@ -2,7 +2,7 @@
 
 use levada_membership::MetadataError;
 use levada_metadata::{Refusal, RegistryRefusal};
-use levada_model::{ClusterError, Compatibility, Denied, NodeId, Subject};
+use levada_model::{ClusterError, Compatibility, Denied, NodeId, SchemaId, ShareUsed, Subject};
 use levada_partition::FenceError;
 use thiserror::Error;
 
@@ -15,6 +15,22 @@ pub enum RegistryError {
     /// The subject or the version does not exist, or the change is not possible.
     #[error(transparent)]
     Refused(#[from] RegistryRefusal),
+    /// A schema that the principal may not delete uses the version.
+    #[error(
+        "schema {by} refers to version {version} of subject {subject}, and you may not delete that schema; ask an operator to delete \
+         it first, in the same way: GET /schemas/ids/{by}/versions lists its versions"
+    )]
+    ReferencedByOthers {
+        /// The subject.
+        subject: Subject,
+        /// The version.
+        version: u32,
+        /// The schema.
+        by: SchemaId,
+    },
+    /// The principal has its share of the registry.
+    #[error("{0}; delete unused subjects permanently, or ask an operator to do so")]
+    Reserved(#[from] ShareUsed),
     /// The schema is invalid, for this reason.
     #[error("invalid schema: {0}")]
     Invalid(String),

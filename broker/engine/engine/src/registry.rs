@@ -2,16 +2,20 @@
 //!
 //! Not here: the permissions of calls (`calls`), except those that depend on what a look-up finds.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use levada_converter::{InvalidSchema, Schema, Strictness};
 use levada_engine_errors::{RegistryError, TopicError};
 use levada_metadata::{Applied, Command, Image, RegistryChange, RegistryImage, RegistryRefusal, SchemaImage};
-use levada_model::{DenialCause, Denied, Operation, Principal, Resource, SchemaId, SchemaReference, Subject, limits};
+use levada_model::{
+    DenialCause, Denied, Operation, Principal, Resource, SchemaId, SchemaReference, ShareUse, Subject, check_share,
+    leaves_reserve, limits, share_of,
+};
 use levada_replication::SCHEMAS_LEVEL;
 use levada_schema_registry::{Candidate, NewSchema};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 
 use crate::node::broadcast::CatchUp;
 use crate::node::context::Context;
@@ -81,6 +85,7 @@ pub(crate) fn users_of<'a>(
 /// The newest version of a subject that has this schema. An import may have given one normal form several ids, so the same spelling
 /// counts first. It may also have stored a schema that a new registration would reject.
 pub(crate) async fn find_version(
+    who: &Principal,
     registry: &Arc<RegistryImage>,
     subject: &Subject,
     new: &NewSchema,
@@ -91,25 +96,27 @@ pub(crate) async fn find_version(
     if spelled.is_some() || versions.is_empty() {
         return Ok(spelled.cloned());
     }
-    let digest = parse(registry, new, Strictness::Stored).await?.image.digest;
+    let digest = parse(who, registry, new, Strictness::Stored).await?.image.digest;
     Ok(versions.into_iter().rfind(|it| it.schema.digest == digest))
 }
 
 /// Compiles a schema whose references have numbers.
 pub(crate) async fn parse(
+    who: &Principal,
     registry: &Arc<RegistryImage>,
     new: &NewSchema,
     strictness: Strictness,
 ) -> Result<Candidate, RegistryError> {
     let (registry, new) = (registry.clone(), new.clone());
-    compile(move || new.parse(&registry, strictness)).await
+    compile(who, move || new.parse(&registry, strictness)).await
 }
 
 /// The size of a text does not say how long the work takes, because of its references.
 async fn compile<T: Send + 'static>(
+    who: &Principal,
     work: impl FnOnce() -> Result<T, InvalidSchema> + Send + 'static,
 ) -> Result<T, RegistryError> {
-    run_cpu_work(CpuWork::Parse, usize::MAX, work).await.map_err(|error| RegistryError::Invalid(error.0))
+    run_for(who, CpuWork::Parse, usize::MAX, work).await.map_err(|error| RegistryError::Invalid(error.0))
 }
 
 /// Gives each reference to the latest version its number.
@@ -169,17 +176,80 @@ impl Context {
         self.allows(who, Operation::Describe, Resource::Topic(&subject.topic()))
     }
 
-    /// Checks that `who` may read a version. One that a schema refers to needs only a login: the readers of that schema need it too.
+    /// Checks that `who` may read a version. It may also if it may read a schema that refers to the version, because it cannot use that
+    /// schema otherwise. `is_wanted` says whether a reference names the version.
     pub(crate) fn check_describe(
         &self,
         who: &Principal,
+        registry: &RegistryImage,
         subject: &Subject,
-        is_referenced: impl FnOnce() -> bool,
+        is_wanted: &dyn Fn(&SchemaReference) -> bool,
     ) -> Result<(), Denied> {
         match self.access.check(who, Operation::Describe, Resource::Topic(&subject.topic())) {
-            Err(denied) if denied.cause == DenialCause::NoGrant && is_referenced() => Ok(()),
+            Err(denied) if denied.cause == DenialCause::NoGrant && self.sees_reference(who, registry, is_wanted) => {
+                Ok(())
+            }
             checked => checked,
         }
+    }
+
+    /// Whether a schema that `who` may describe has such a reference, also through other schemas.
+    fn sees_reference(
+        &self,
+        who: &Principal,
+        registry: &RegistryImage,
+        is_wanted: &dyn Fn(&SchemaReference) -> bool,
+    ) -> bool {
+        let mut found = BTreeSet::new();
+        for (subject, row) in registry.subjects.iter() {
+            let ids = row.versions.values().map(|version| version.id);
+            let mut referring = ids.filter(|id| !registry.schemas[id].references.is_empty()).peekable();
+            if referring.peek().is_some() && self.sees_subject(who, subject) {
+                found.extend(referring);
+            }
+        }
+        let mut pending = Vec::from_iter(found.iter().copied());
+        while let Some(id) = pending.pop() {
+            for reference in &registry.schemas[&id].references {
+                if is_wanted(reference) {
+                    return true;
+                }
+                if let Some(used) = registry.version(&reference.subject, reference.version)
+                    && found.insert(used.id)
+                {
+                    pending.push(used.id);
+                }
+            }
+        }
+        false
+    }
+
+    /// Checks that a principal leaves the reserve if it adds so many bytes. A subject has no owner, so all subjects that the principal
+    /// may change count as its own.
+    fn check_registry_share(&self, who: &Principal, registry: &RegistryImage, new: usize) -> Result<(), RegistryError> {
+        if !leaves_reserve(who) || new == 0 {
+            return Ok(());
+        }
+        let all = registry.size_bytes();
+        if all + new <= share_of(limits::REGISTRY_BYTES_MAX) {
+            return Ok(());
+        }
+        let own = registry.size_bytes_of(&|subject| {
+            let topic = subject.topic();
+            [Operation::Write, Operation::Alter].into_iter().any(|it| self.allows(who, it, Resource::Topic(&topic)))
+        });
+        Ok(check_share(who, "bytes of the schema registry", limits::REGISTRY_BYTES_MAX, ShareUse { all, own, new })?)
+    }
+
+    /// The error for a refused change. It does not ask the principal for what only others may do.
+    fn explain_refusal(&self, who: &Principal, registry: &RegistryImage, refusal: RegistryRefusal) -> RegistryError {
+        if let RegistryRefusal::Referenced { subject, version, by } = &refusal
+            && let mut users = registry.subjects.iter().filter(|(_, row)| row.has(*by))
+            && users.any(|(user, _)| !self.allows(who, Operation::Delete, Resource::Topic(&user.topic())))
+        {
+            return RegistryError::ReferencedByOthers { subject: subject.clone(), version: *version, by: *by };
+        }
+        refusal.into()
     }
 
     /// As [`with_numbers`], if `who` may read what the references name. Otherwise a reference would open any version.
@@ -193,7 +263,7 @@ impl Context {
             return Err(RegistryRefusal::TooManyReferences.into());
         }
         for SchemaReference { subject, version, .. } in &new.references {
-            self.check_describe(who, subject, || users_of(registry, subject, *version).next().is_some())?;
+            self.check_describe(who, registry, subject, &|it| (&it.subject, it.version) == (subject, *version))?;
         }
         with_numbers(registry, new.clone())
     }
@@ -201,13 +271,14 @@ impl Context {
     /// Compiles a new schema, and compares it with version `only`, or else with those that the subject's level names.
     pub(crate) async fn compare(
         &self,
+        who: &Principal,
         registry: &Arc<RegistryImage>,
         subject: &Subject,
         new: NewSchema,
         only: Option<(u32, SchemaId)>,
     ) -> Result<(Candidate, Vec<String>), RegistryError> {
         let (schemas, registry, subject) = (self.schemas.clone(), registry.clone(), subject.clone());
-        let compared = compile(move || {
+        let compared = compile(who, move || {
             let candidate = new.parse(&registry, Strictness::New)?;
             let conflicts = schemas.conflicts(&registry, &subject, &candidate.schema, only);
             Ok((candidate, conflicts))
@@ -226,7 +297,7 @@ impl Context {
         try_catch_up(self).await;
         let registry = self.metadata.image().registry.clone();
         let new = self.resolve(who, &registry, new).map_err(|error| self.note_rejection(error))?;
-        let (candidate, conflicts) = self.compare(&registry, subject, new, None).await?;
+        let (candidate, conflicts) = self.compare(who, &registry, subject, new, None).await?;
         Ok((candidate.schema, conflicts))
     }
 
@@ -240,14 +311,14 @@ impl Context {
     ) -> Result<Registration, RegistryError> {
         let registry = &image.registry;
         let new = self.resolve(who, registry, new).map_err(|error| self.note_rejection(error))?;
-        if let Some(found) = find_version(registry, subject, &new, false).await? {
+        if let Some(found) = find_version(who, registry, subject, &new, false).await? {
             return Ok(Registration::Known(found));
         }
         if versions_of(registry, subject, true).next().is_none() && !image.topics.contains_key(&subject.topic()) {
             self.authorize_subject(who, Operation::Create, subject)?;
         }
         check_level(image)?;
-        let (candidate, conflicts) = self.compare(registry, subject, new, None).await?;
+        let (candidate, conflicts) = self.compare(who, registry, subject, new, None).await?;
         let change = RegistryChange::Register { subject: subject.clone(), schema: candidate.image };
         registry.check_mode(&change)?;
         if conflicts.is_empty() {
@@ -276,17 +347,23 @@ impl TopicChanges {
     ) -> Result<Option<Applied>, RegistryError> {
         check_level(seen)?;
         // A large schema that is refused, or changes nothing, stays out of the log.
-        let (next, applied) = seen.registry.with_change(&change)?;
+        let changed = seen.registry.with_change(&change);
+        let (next, applied) =
+            changed.map_err(|refusal| self.context().explain_refusal(who, &seen.registry, refusal))?;
         if next == *seen.registry {
             return Ok(Some(applied));
         }
+        let new_bytes = next.size_bytes().saturating_sub(seen.registry.size_bytes());
+        self.context().check_registry_share(who, &seen.registry, new_bytes)?;
         let changes = self.begin_change().await.map_err(|error| match error {
             TopicError::Fenced(error) => RegistryError::Fenced(error),
             _ => RegistryError::Closing,
         })?;
         let command = self.context().audited(who, Command::ChangeRegistry(change.clone()));
         let proposed = self.propose_if(command, |now| {
-            check_level(now).is_ok() && has_same_input(&change, &seen.registry, &now.registry)
+            check_level(now).is_ok()
+                && has_same_input(&change, &seen.registry, &now.registry)
+                && self.context().check_registry_share(who, &now.registry, new_bytes).is_ok()
         });
         let Some(proposed) = proposed.await? else { return Ok(None) };
         drop(changes);

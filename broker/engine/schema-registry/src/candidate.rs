@@ -1,6 +1,6 @@
 //! A schema that a client sends: its identity, and whether it is compatible with the versions of a subject.
 //!
-//! This work may take long, so callers run it with `run_cpu_work`. Not here: ids, versions and modes (`levada_metadata`).
+//! This work may take long, so callers run it with `run_for`. Not here: ids, versions and modes (`levada_metadata`).
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
 //! Turns the framed keys and values of one topic into JSON text. Not here: whole sections (`sections`), and encoding (`encoding`).
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::mem::discriminant;
 use std::sync::Arc;
@@ -7,15 +8,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 use levada_converter::{Message, Schema, SchemaKey};
 use levada_metadata::{RegistryImage, SubjectImage};
-use levada_model::{DecodedSchemas, Record, RecordPart, SchemaId, Subject, TopicName, json};
+use levada_model::{DecodedSchemas, Record, RecordPart, SchemaId, Subject, TopicName, give_way, json};
 
 use crate::fault::{SchemaCause, SchemaFault};
 use crate::schemas::Schemas;
 
 /// Most schemas of one part that a decoder keeps at hand.
 const FOUND_MAX: usize = 8;
+/// So much text of schemas compiles quickly.
+const CHEAP_TEXT_BYTES: usize = 4 << 10;
+/// Most schemas that a decoder looks up to find out whether they are compiled.
+const LOOKED_UP_MAX: usize = 64;
 
-/// Decodes the records of one topic, with the registry of one moment. Its work needs `run_cpu_work` if the records are many.
+/// Decodes the records of one topic, with the registry of one moment. Its work needs `run_schema_work`.
 #[derive(Clone)]
 pub struct Decoder {
     schemas: Arc<Schemas>,
@@ -158,6 +163,41 @@ impl Decoder {
         self.work_bytes
     }
 
+    /// Whether a record may name a schema that takes long to compile.
+    #[must_use]
+    pub fn may_compile(&self) -> bool {
+        let mut ids = Vec::new();
+        for scope in &self.scopes {
+            match scope {
+                Scope::Off => {}
+                Scope::Subjects(all) => {
+                    let versions = all.iter().flat_map(|subject| subject.versions.values());
+                    ids.extend(versions.map(|version| version.id).take(LOOKED_UP_MAX));
+                }
+                Scope::Any => ids.extend(self.registry.schemas.keys().take(LOOKED_UP_MAX)),
+            }
+        }
+        if ids.len() >= LOOKED_UP_MAX {
+            return true;
+        }
+        ids.retain(|id| self.schemas.cached(&self.registry, *id).is_none());
+        let sources: Vec<_> = ids.iter().filter_map(|id| self.registry.schemas.get(id)).collect();
+        sources.iter().any(|source| !source.references.is_empty())
+            || sources.iter().map(|source| source.text.len()).sum::<usize>() > CHEAP_TEXT_BYTES
+    }
+
+    /// Compiles the schemas that a record names, so that the node's cache has them. `sizes` gets the memory of each.
+    pub fn compile_for(&mut self, record: &Record, sizes: &mut BTreeMap<SchemaId, usize>) {
+        give_way();
+        for part in RecordPart::BOTH {
+            if let Some(framed) = record.part(part).and_then(|bytes| Framed::of(bytes, record.frame_header(part)))
+                && let Ok(Found { id, schema, .. }) = self.schema(part, framed.key)
+            {
+                sizes.entry(*id).or_insert_with(|| schema.size_bytes());
+            }
+        }
+    }
+
     /// Appends the JSON text of a part, and returns its schema. A key that is a string has no quotes and escapes. `header` is the
     /// value of the record's last [header for this part](RecordPart::frame_header). None if the part is not decoded or has no frame.
     ///
@@ -208,6 +248,7 @@ impl Decoder {
         rules: Rules,
         out: &mut Vec<u8>,
     ) -> Result<(usize, Message), SchemaCause> {
+        give_way();
         let index = self.find(part, framed.key)?;
         let Found { id, schema, .. } = &self.found[part as usize][index];
         let (start, mut rest) = (out.len(), framed.rest);

@@ -9,10 +9,10 @@ use levada_converter::{Input, SchemaKey};
 use levada_extension::CallSection;
 use levada_model::limits::CONVERTED_BYTES_MAX;
 use levada_model::{
-    ClusterError, DecodedSchemas, Record, RecordPart, RequiredSchemas, SchemaChoice, Subject, TopicConfig, TopicName,
-    json,
+    ClusterError, DecodedSchemas, Principal, Record, RecordPart, RequiredSchemas, SchemaChoice, Subject, TopicConfig,
+    TopicName, give_way, json,
 };
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::run_schema_work;
 
 use crate::decoder::{Decoder, Found, Framed, Rules};
 use crate::fault::{SchemaCause, SchemaFault};
@@ -42,6 +42,7 @@ pub enum PartEncoding {
 type Faults = Vec<(usize, SchemaFault)>;
 
 /// Converts the parts of one request.
+#[derive(Clone)]
 struct Encoder {
     decoder: Decoder,
     /// For records that were read in any topic.
@@ -57,6 +58,7 @@ impl Schemas {
     /// If a schema is missing, and the node cannot catch up.
     pub async fn encode(
         self: &Arc<Self>,
+        who: &Principal,
         topic: &TopicName,
         config: &TopicConfig,
         encoding: &Arc<Encoding>,
@@ -64,7 +66,7 @@ impl Schemas {
     ) -> Result<(Vec<Record>, Faults), ClusterError> {
         let bytes = records.iter().map(Record::size_bytes).sum();
         let encoding = encoding.clone();
-        self.convert(topic, config, bytes, records, move |encoder, records| encoder.encode_all(&encoding, records))
+        self.convert(who, topic, config, bytes, records, move |encoder, records| encoder.encode_all(&encoding, records))
             .await
     }
 
@@ -75,12 +77,13 @@ impl Schemas {
     /// If a schema is missing, and the node cannot catch up.
     pub async fn check(
         self: &Arc<Self>,
+        who: &Principal,
         topic: &TopicName,
         config: &TopicConfig,
         batches: Vec<CallSection>,
     ) -> Result<Option<(usize, Faults)>, ClusterError> {
         let bytes = batches.iter().map(|batch| batch.records.len()).sum();
-        let checked = self.convert(topic, config, bytes, (batches, 0), |encoder, (batches, wrong)| {
+        let checked = self.convert(who, topic, config, bytes, (batches, 0), |encoder, (batches, wrong)| {
             let mut all = batches.iter().map(|batch| encoder.check_all(batch)).enumerate();
             let faults;
             (*wrong, faults) = all.find(|(_, faults)| !faults.is_empty()).unwrap_or_default();
@@ -91,8 +94,9 @@ impl Schemas {
     }
 
     /// Runs the work on `bytes` of records. If it misses a schema, it runs again after a catch-up.
-    async fn convert<T: Send + 'static>(
+    async fn convert<T: Clone + Send + 'static>(
         self: &Arc<Self>,
+        who: &Principal,
         topic: &TopicName,
         config: &TopicConfig,
         bytes: usize,
@@ -103,8 +107,7 @@ impl Schemas {
         loop {
             let (mut encoder, work) = (Encoder::new(self, topic, config), work.clone());
             let faults;
-            (faults, records) =
-                run_cpu_work(CpuWork::Unpack, bytes, move || (work(&mut encoder, &mut records), records)).await;
+            (faults, records) = run_schema_work(who, bytes, move || (work(&mut encoder, &mut records), records)).await;
             let missing: BTreeSet<_> = faults.iter().filter_map(|(_, fault)| fault.cause.missing()).collect();
             if missing.is_empty() || has_learned || !self.can_lag() {
                 return Ok((records, faults));
@@ -188,6 +191,7 @@ impl Encoder {
     /// Notes the result for the first of these records, and returns whether the work may continue. If not, all of them are wrong, so
     /// that a caller which sends the others again does not reach the limit once for each record.
     fn note(&self, left: Range<usize>, result: Result<(), SchemaFault>, faults: &mut Faults) -> bool {
+        give_way();
         if self.decoder.work_bytes + self.any.work_bytes > CONVERTED_BYTES_MAX {
             let fault = SchemaFault { part: RecordPart::Value, cause: SchemaCause::TooLarge };
             faults.extend(left.map(|index| (index, fault.clone())));

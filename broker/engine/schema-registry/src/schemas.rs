@@ -7,9 +7,12 @@ use std::time::Duration;
 use levada_converter::{InvalidSchema, Reference, Schema, SchemaKey, Strictness};
 use levada_membership::Metadata;
 use levada_metadata::RegistryImage;
-use levada_model::limits::{COMPILED_SCHEMAS_BYTES_MAX, SCHEMA_BYTES_MAX};
-use levada_model::{ClusterError, RecordPart, SchemaGuid, SchemaId, SchemaReference, Subject, TopicConfig, TopicName};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_model::limits::COMPILED_SCHEMAS_BYTES_MAX;
+use levada_model::{
+    ClusterError, Principal, RecordPart, SchemaGuid, SchemaId, SchemaReference, Subject, TopicConfig, TopicName,
+    before_long_step,
+};
+use levada_threads::{CpuWork, run_for};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -50,6 +53,7 @@ impl Schemas {
         if let Some(schema) = self.cache.lock().get(id, source) {
             return Ok(schema);
         }
+        before_long_step();
         let references = registry.references_of(&source.references).map_err(|missing| {
             let SchemaReference { subject, version, .. } = missing;
             InvalidSchema(format!("it refers to version {version} of {subject}, which does not exist"))
@@ -77,7 +81,7 @@ impl Schemas {
     }
 
     /// Sentences about the latest schemas of a topic: one is missing, its rules are not applied, or it has moved keys.
-    pub async fn notes(self: &Arc<Self>, topic: &TopicName, config: &TopicConfig) -> Vec<String> {
+    pub async fn notes(self: &Arc<Self>, who: &Principal, topic: &TopicName, config: &TopicConfig) -> Vec<String> {
         let (registry, mut notes) = (self.registry(), Vec::new());
         for part in RecordPart::BOTH {
             let subject = Subject::of(topic, part);
@@ -94,7 +98,7 @@ impl Schemas {
                      its own version, so a deleted key can come back"
                 ));
             }
-            if let Ok(schema) = self.compile(&registry, id).await
+            if let Ok(schema) = self.compile(who, &registry, id).await
                 && let Some(reason) = schema.unapplied_rules()
             {
                 notes.push(format!(
@@ -105,22 +109,25 @@ impl Schemas {
         notes
     }
 
-    /// As [`compiled`](Self::compiled), on another thread if the schema is large and not cached.
+    /// As [`compiled`](Self::compiled), as work of a principal if the schema is not cached.
     ///
     /// # Errors
     /// The same.
     pub async fn compile(
         self: &Arc<Self>,
+        who: &Principal,
         registry: &Arc<RegistryImage>,
         id: SchemaId,
     ) -> Result<Arc<Schema>, InvalidSchema> {
-        let source = registry.schemas.get(&id);
-        if let Some(schema) = source.and_then(|source| self.cache.lock().get(id, source)) {
+        if let Some(schema) = self.cached(registry, id) {
             return Ok(schema);
         }
-        let bytes = source.map_or(0, |it| if it.references.is_empty() { it.text.len() } else { SCHEMA_BYTES_MAX });
         let (this, registry) = (self.clone(), registry.clone());
-        run_cpu_work(CpuWork::Unpack, bytes, move || this.compiled(&registry, id)).await
+        run_for(who, CpuWork::Parse, usize::MAX, move || this.compiled(&registry, id)).await
+    }
+
+    pub(crate) fn cached(&self, registry: &RegistryImage, id: SchemaId) -> Option<Arc<Schema>> {
+        self.cache.lock().get(id, registry.schemas.get(&id)?)
     }
 
     pub(crate) fn registry(&self) -> Arc<RegistryImage> {

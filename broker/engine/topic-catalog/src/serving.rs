@@ -7,10 +7,10 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use levada_engine_errors::{ClusterError, QueryError};
 use levada_log::{Batch, ReadChunk};
-use levada_model::{LeaderEpoch, Offset, limits};
+use levada_model::{LeaderEpoch, Offset, Principal, limits};
 use levada_partition::{AppendResults, Isolation, Partition, PartitionError};
 use levada_peers::{PeerCall, PeerRequest};
-use levada_threads::{CpuWork, boxed, run_blocking, run_cpu_work};
+use levada_threads::{CpuWork, boxed, run_blocking, run_for};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until, timeout};
 use uuid::Uuid;
@@ -203,7 +203,8 @@ impl PartitionHandle {
             LogQuery::TruncateFront(before) => Ok(Box::pin(self.truncate_replica(replica, before)).await?),
             // It unpacks a batch, which may be much larger than its stored bytes.
             LogQuery::OffsetForTime(..) => {
-                run_cpu_work(CpuWork::Unpack, usize::MAX, move || this.search_log(&replica, &query)).await
+                run_for(&Principal::broker(), CpuWork::Unpack, usize::MAX, move || this.search_log(&replica, &query))
+                    .await
             }
             _ if query.searches_all() => run_blocking(move || this.search_log(&replica, &query)).await,
             _ => run_blocking(move || this.query_blocking(&replica, query)).await,

@@ -8,7 +8,10 @@ mod body;
 mod gate;
 mod head_rules;
 mod permits;
+mod rare_warning;
+mod schema_quota;
 mod service;
+mod streams;
 
 pub(crate) use gate::{Client, Gate};
 pub(crate) use permits::{ConnectionPermit, Permits};
@@ -19,8 +22,6 @@ use std::io;
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -47,6 +48,7 @@ use crate::state::PlainSocket;
 use activity::{Activity, Busy, OpenConnections, Times, WatchedStream, now_ms};
 use body::{LingeringBody, ResponseBody};
 use permits::WaitingConnections;
+use rare_warning::RareWarning;
 
 /// hyper keeps this many headers on the stack; more cost an allocation for each request.
 const HEADERS_ON_STACK: usize = 100;
@@ -76,8 +78,8 @@ pub(crate) struct Acceptor {
     permits: Arc<Permits>,
     peers: PeerEndpoint,
     tls: Option<levada_tls::Acceptor>,
-    /// The second of the last warning about a certificate, counted from 1.
-    warned_in: AtomicU64,
+    certificate_warning: RareWarning,
+    limit_warning: RareWarning,
     node_tls: Option<Arc<NodeTls>>,
     http: http1::Builder,
     times: Times,
@@ -101,7 +103,8 @@ impl Acceptor {
             peers,
             tls,
             node_tls,
-            warned_in: AtomicU64::new(0),
+            certificate_warning: RareWarning::default(),
+            limit_warning: RareWarning::default(),
             http,
             times,
             open: Arc::default(),
@@ -163,6 +166,10 @@ impl Acceptor {
     async fn permit(&self) -> OwnedSemaphorePermit {
         if let Ok(permit) = Arc::clone(&self.permits.clients).try_acquire_owned() {
             return permit;
+        }
+        if self.limit_warning.is_due() {
+            let connections_max = self.permits.clients_max;
+            tracing::warn!(connections_max, "too many HTTP connections: a new one replaces an idle one, or waits");
         }
         // From now on connections notify it when they become idle.
         self.open.set_full(true);
@@ -229,11 +236,8 @@ impl Acceptor {
             (Protocol::Tls, Some(tls), _) => {
                 let peer = stream.peer_addr()?;
                 tls.accept(stream).await.inspect_err(|reason| {
-                    // The client learns only that it was rejected. One warning in a second, so that no client can flood the log.
-                    let second = now_ms() / 1000 + 1;
-                    if reason.kind() == io::ErrorKind::PermissionDenied
-                        && self.warned_in.swap(second, Relaxed) != second
-                    {
+                    // The client learns only that it was rejected.
+                    if reason.kind() == io::ErrorKind::PermissionDenied && self.certificate_warning.is_due() {
                         tracing::warn!(%peer, %reason, "rejected the certificate of a client");
                     }
                 })

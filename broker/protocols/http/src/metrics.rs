@@ -7,6 +7,7 @@ mod lags;
 mod queues;
 mod store;
 mod topics;
+mod work;
 
 pub(crate) use cluster::PartitionHealth;
 
@@ -47,6 +48,8 @@ pub(crate) struct Metrics {
     durations: Family<RouteLabels, Histogram>,
     in_flight: Gauge,
     connections: Gauge,
+    streams: Gauge,
+    refused_streams: Counter,
     websockets: Gauge,
     subscriptions: Gauge,
     failed_logins: Counter,
@@ -170,6 +173,11 @@ impl Metrics {
         );
         registry.register("http_requests_in_flight", "Requests without response headers yet", in_flight.clone());
         registry.register("http_connections", "Open connections", connections.clone());
+        let streams = Gauge::default();
+        registry.register("http_streams", "Open event streams, WebSockets and push queries", streams.clone());
+        let refused_streams = Counter::default();
+        let help = "Streams and long polls that were refused, because the last connections are for other requests";
+        registry.register("http_refused_streams", help, refused_streams.clone());
         registry.register("websockets", "Open WebSockets, which are also counted as connections", websockets.clone());
         registry.register("websocket_subscriptions", "Subscriptions through WebSockets", subscriptions.clone());
         let (failed_logins, exceeded_quotas) = (Counter::default(), Family::<QuotaLabels, Counter>::default());
@@ -200,6 +208,8 @@ impl Metrics {
             durations,
             in_flight,
             connections,
+            streams,
+            refused_streams,
             websockets,
             subscriptions,
         }
@@ -233,6 +243,16 @@ impl Metrics {
         GaugeGuard::new(&self.in_flight)
     }
 
+    /// Counts a stream until the guard is dropped.
+    pub(crate) fn open_stream(&self) -> GaugeGuard {
+        GaugeGuard::new(&self.streams)
+    }
+
+    /// Counts a stream or a long poll for which no connection is left.
+    pub(crate) fn stream_refused(&self) {
+        self.refused_streams.inc();
+    }
+
     /// Counts an open WebSocket until the guard is dropped.
     pub(crate) fn open_websocket(&self) -> GaugeGuard {
         GaugeGuard::new(&self.websockets)
@@ -255,6 +275,7 @@ impl Metrics {
             let lags = lags::registry(backend).await;
             let mut registry = backend_registry(backend, &self.topics);
             self.queues.register(&mut registry, backend);
+            work::register(&mut registry);
             of_backend = vec![registry, lags];
         }
         let mut page = String::new();

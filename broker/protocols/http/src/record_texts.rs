@@ -12,7 +12,7 @@ use levada_engine::{Decoder, Fetched};
 use levada_log::{Batch, BatchHeader};
 use levada_model::limits::{READ_RECORDS_MAX, WS_SHARED_TEXT_BYTES_MAX};
 use levada_model::{HeldBytes, Offset, PartitionIndex, TopicId, TopicName};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for, run_schema_work};
 use parking_lot::Mutex;
 
 use crate::record_writer::RecordWriter;
@@ -106,10 +106,13 @@ impl TopicTexts {
                 let (this, batches) = (Arc::clone(self), batches.cloned().collect::<Vec<_>>());
                 let work_bytes = fetched.unpacking_bytes().min(READ_TEXT_BYTES_MAX);
                 let decoder = decoder.cloned();
-                run_cpu_work(CpuWork::Parse, work_bytes, move || {
-                    this.find_or_write(partition, &batches, decoder.as_ref())
-                })
-                .await?
+                let is_decoded = decoder.is_some();
+                let write = move || this.find_or_write(partition, &batches, decoder.as_ref());
+                if is_decoded {
+                    run_schema_work(&fetched.owner(), work_bytes, write).await?
+                } else {
+                    run_for(&fetched.owner(), CpuWork::Parse, work_bytes, write).await?
+                }
             }
         };
         let bytes = texts.iter().map(|text| text.memory_bytes()).sum();

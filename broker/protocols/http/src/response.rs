@@ -14,7 +14,7 @@ pub(crate) use confluent_error::{
     ConfluentProblem, as_confluent_error, is_confluent_path, is_registry_path, trim_confluent_path,
 };
 pub(crate) use event_stream::{
-    LAST_EVENT_ID, RETRY_MS, is_event_stream_request, problem_as_event, streamed, write_problem_event,
+    IsEndless, LAST_EVENT_ID, RETRY_MS, is_event_stream_request, problem_as_event, streamed, write_problem_event,
 };
 pub(crate) use iceberg_error::{as_iceberg_error, is_catalog_path};
 pub(crate) use json::{Json, raw_json, to_line};

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use tokio::io::{self, AsyncWriteExt, WriteHalf};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, SemaphorePermit, SetOnce, mpsc};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use crate::api::{self, BegunProduce, Wait};
 use crate::call::{Call, Session};
@@ -40,6 +40,8 @@ const IDLE_MAX: Duration = Duration::from_millis(limits::KAFKA_IDLE_MS_MAX);
 /// How long a closing connection discards input. With unread input the system would reset the connection, and the client
 /// could lose its last responses.
 const LINGER: Duration = Duration::from_millis(200);
+/// If the checks of a produce take longer than this, they end when the client leaves.
+const PRODUCE_PATIENCE: Duration = Duration::from_secs(1);
 /// Most warnings about closed connections in a second. The others have the level debug, so that no client can flood the log.
 const WARNINGS_A_SECOND_MAX: u32 = 10;
 
@@ -314,7 +316,16 @@ impl Connection<'_> {
             {
                 return Ok(None);
             }
-            PendingResponse::Produce(api::produce(&call, request, frame_bytes).await)
+            let expects_response = request.acks != 0;
+            let has_left = async {
+                sleep_until(Instant::now() + PRODUCE_PATIENCE).await;
+                closed(input).await;
+            };
+            tokio::select! {
+                biased;
+                begun = api::produce(&call, request, frame_bytes) => PendingResponse::Produce(begun),
+                () = has_left, if expects_response => return Ok(None),
+            }
         } else {
             let (handler, wait) = (api::handle(&call, api, body, &mut memory)?, Wait::of(api));
             tokio::select! {

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use levada_iceberg::has_references;
 use levada_metadata::{BadObject, Image, TableRow, TierRow};
-use levada_model::{BackupId, ModuleDigest, TopicId, TopicName};
+use levada_model::{BackupId, ModuleDigest, Principal, TopicId, TopicName};
 use levada_object_store::names::{self, BackupKind};
 use levada_object_store::{Listed, Store, StoreError};
-use levada_threads::{CpuWork, boxed, run_cpu_work};
+use levada_threads::{CpuWork, boxed, run_for};
 use tokio::sync::Semaphore;
 
 use crate::format::{Backup, CALLS_MAX};
@@ -229,7 +229,7 @@ pub(crate) async fn get_module(store: &Store, digest: ModuleDigest) -> Result<By
     let key = names::module(digest);
     let wasm = store.get(&key).await?;
     let hashed = wasm.clone();
-    if run_cpu_work(CpuWork::Parse, wasm.len(), move || ModuleDigest::of(&hashed)).await != digest {
+    if run_for(&Principal::broker(), CpuWork::Parse, wasm.len(), move || ModuleDigest::of(&hashed)).await != digest {
         return Err(store.damaged(&key, "its bytes do not have the digest in its name"));
     }
     Ok(wasm)

@@ -8,7 +8,7 @@ use levada_engine::{
     BackupStep, EngineHandle, FetchError, HeldProcessors, ModuleError, PartitionHandle, Service, Topic,
 };
 use levada_metadata::ModuleVersionImage;
-use levada_model::{Offset, ProcessorName};
+use levada_model::{Offset, Principal, ProcessorName};
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 use levada_threads::boxed;
 
@@ -55,10 +55,10 @@ impl ProcessorService {
         &self.engine
     }
 
-    /// The threads that queries and dry runs share.
+    /// The turns of a principal on the cores that queries and dry runs share.
     #[must_use]
-    pub fn slices(&self) -> &Slices {
-        &self.processors.slices
+    pub fn slices(&self, who: &Principal) -> Slices {
+        Slices::new(&self.processors.query_turns, who)
     }
 
     /// The first committed records in some offsets, in the form for a [`MemoryRun`](crate::MemoryRun). The offsets must be below the
@@ -66,12 +66,13 @@ impl ProcessorService {
     #[boxed]
     pub async fn read_stored(
         &self,
+        who: &Principal,
         topic: &Topic,
         partition: &Arc<PartitionHandle>,
         offsets: Range<Offset>,
         size: ReadSize,
     ) -> Result<StoredRecords, FetchError> {
-        read_stored((&self.engine, self.slices()), topic, partition, offsets, size).await
+        read_stored((&self.engine, &self.slices(who)), topic, partition, offsets, size).await
     }
 
     /// Numbers for the metrics page.

@@ -6,12 +6,11 @@ use std::time::Duration;
 use levada_api::{DryRunSchema, SchemaDryRun, SqlChunk, SqlRequest};
 use levada_engine::{FetchError, Fetched};
 use levada_model::{Operation, Principal, Resource, Subject, TopicName};
-use levada_processors::Slices;
 use levada_replication::PAYLOAD_LEVEL;
 use levada_sql::limits::SQL_WAIT_MS_MAX;
 use levada_sql::plan::{Plan, Settings, topics_to_sample};
 use levada_sql::syntax::{Statement, parse_statements};
-use levada_threads::{CpuWork, boxed, run_cpu_work};
+use levada_threads::{CpuWork, boxed, run_for};
 
 use crate::catalog::{self, Catalog, Planned};
 use crate::error::{QueryCause, QueryError};
@@ -58,12 +57,12 @@ impl QueryService {
                 // After the wait, the answer is what the topic has.
                 let _ = self.processors.wait_for_writers(std::slice::from_ref(topic.name()), wait).await;
             }
-            look_up(self, &topic, key).await
+            look_up(self, who, &topic, key).await
         };
         let check = &|| self.engine.check_access(who, Operation::Read, Resource::Topic(topic.name()));
         let found = tokio::select! {
             biased;
-            found = Slices::on_behalf_of(who, found) => found?,
+            found = found => found?,
             denied = self.engine.until_denied(who, check) => return Err(QueryCause::from(self.engine.reject(denied)).into()),
         };
         // The waits can be long, and no result outlives the permission.
@@ -82,7 +81,7 @@ impl QueryService {
         subject: &Subject,
         request: DryRunSchema,
     ) -> Result<SchemaDryRun, QueryError> {
-        Ok(Slices::on_behalf_of(who, dry_run::run(self, who, subject, request)).await?)
+        Ok(dry_run::run(self, who, subject, request).await?)
     }
 
     async fn run_request(
@@ -93,7 +92,7 @@ impl QueryService {
     ) -> Result<SqlLines, QueryError> {
         let (who, request) = (who.clone(), Arc::new(request));
         let mut script = Script { who, request, lines: SqlChunk::default(), is_partial: false, start: None };
-        let lines = Slices::on_behalf_of(&script.who.clone(), self.run_script(&mut script, is_read_only)).await;
+        let lines = self.run_script(&mut script, is_read_only).await;
         lines.map_err(|cause| QueryError::in_text(cause, &script.request.sql, script.is_partial))
     }
 
@@ -104,7 +103,7 @@ impl QueryService {
         }
         let request = script.request.clone();
         let statements =
-            run_cpu_work(CpuWork::Unpack, request.sql.len(), move || parse_statements(&request.sql)).await?;
+            run_for(&script.who, CpuWork::Unpack, request.sql.len(), move || parse_statements(&request.sql)).await?;
         check_order(&statements, is_read_only)?;
         check_fields(&script.request, &statements)?;
         for statement in statements.into_iter().map(Arc::new) {
@@ -147,7 +146,7 @@ impl QueryService {
             let warnings = [&statement.warnings, &statement.slips(), planned.plan.warnings()].concat();
             Ok((planned, warnings))
         };
-        self.processors.slices().run(plan).await
+        self.processors.slices(&script.who).run(plan).await
     }
 
     /// See [`Settings::sampled_fields`]. A topic that cannot be read has none.
@@ -158,7 +157,7 @@ impl QueryService {
         // That may have to compile a schema, or to parse views.
         let image = self.engine.image();
         let is_slow = !image.registry.schemas.is_empty() || catalog::has_views(&image);
-        let topics = if is_slow { self.processors.slices().run(find).await } else { find() };
+        let topics = if is_slow { self.processors.slices(who).run(find).await } else { find() };
         let mut fields = Vec::new();
         for topic in topics {
             let names = sample_if_readable(self, who, &topic).await.unwrap_or_default().names;

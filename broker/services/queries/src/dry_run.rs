@@ -48,11 +48,11 @@ pub(crate) async fn run(
 
     let report = SchemaDryRun { compatible: messages.is_empty(), messages, ..SchemaDryRun::default() };
     let trial = Trial { schema, part: subject.part(), report, work_bytes: 0 };
-    let Trial { schema, mut report, .. } = trial.read(service, &topic, from).await?;
+    let Trial { schema, mut report, .. } = trial.read(service, who, &topic, from).await?;
 
     let (own, principal, subject) = (engine.clone(), who.clone(), subject.clone());
     let find = move || breaks::find(&Catalog::new(&own, &principal, &own.image()), &topic, &subject, &schema);
-    report.breaks = service.processors.slices().run(find).await;
+    report.breaks = service.processors.slices(who).run(find).await;
     // No result outlives the permission.
     engine.readable_topic(who, &name).await?;
     Ok(report)
@@ -62,6 +62,7 @@ impl Trial {
     async fn read(
         mut self,
         service: &QueryService,
+        who: &Principal,
         topic: &Arc<Topic>,
         from: StartPosition,
     ) -> Result<Self, QueryCause> {
@@ -71,13 +72,13 @@ impl Trial {
             let mut next = engine.resolve_position(topic, partition, from).await?;
             let end = partition.last_stable_offset();
             while next < end && !self.report.truncated {
-                let stored = service.processors.read_stored(topic, partition, next..end, READ_SIZE).await?;
+                let stored = service.processors.read_stored(who, topic, partition, next..end, READ_SIZE).await?;
                 let schemas = engine.schemas();
                 let decoder =
                     schemas.decoder_for(topic.name(), state.config.schema_decode, &stored.batch.sections).await?;
                 next = stored.next;
                 let name = topic.name().clone();
-                self = service.processors.slices().run(move || self.add(&name, &stored, decoder)).await;
+                self = service.processors.slices(who).run(move || self.add(&name, &stored, decoder)).await;
             }
         }
         Ok(self)

@@ -14,6 +14,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_engine::{Topic, refresh_marks};
+use levada_model::Principal;
 use levada_processors::{ProcessorService, ReadSize};
 use levada_state_file::PagedFile;
 use levada_streams::FileError;
@@ -46,6 +47,8 @@ const DELETION_CHECK: Duration = Duration::from_secs(10);
 /// All indexes, within the memory of SQL.
 pub(crate) struct KeyIndexes {
     processors: Arc<ProcessorService>,
+    /// The broker owns the builds. An index serves all readers of its topic, and none of them may wait for the queue of another.
+    builder: Principal,
     pub(crate) memory: Memory,
     pub(crate) hasher: KeyHasher,
     /// The least recently used one is first.
@@ -73,7 +76,13 @@ pub(crate) struct PlacePages {
 
 impl KeyIndexes {
     pub(crate) fn new(processors: Arc<ProcessorService>, memory_bytes: u64) -> Self {
-        Self { processors, memory: Memory::new(memory_bytes), hasher: KeyHasher::default(), indexes: Mutex::default() }
+        Self {
+            processors,
+            builder: Principal::broker(),
+            memory: Memory::new(memory_bytes),
+            hasher: KeyHasher::default(),
+            indexes: Mutex::default(),
+        }
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -84,23 +93,29 @@ impl KeyIndexes {
     #[boxed]
     pub(crate) async fn find(
         self: &Arc<Self>,
+        who: &Principal,
         topic: &Arc<Topic>,
         form: &KeyForm,
         keys: Option<&[KeyHash]>,
     ) -> Result<Snapshot, QueryCause> {
         refresh_marks(topic.state_full().partitions()).await?;
-        match self.try_find(topic, form, keys).await {
+        match self.try_find(who, topic, form, keys).await {
             // The failure has emptied the index, so this builds it again.
-            Err(QueryCause::IndexFailed { .. }) => self.try_find(topic, form, keys).await,
+            Err(QueryCause::IndexFailed { .. }) => self.try_find(who, topic, form, keys).await,
             found => found,
         }
     }
 
     /// The next places of a snapshot, perhaps none of them. An error empties the index.
-    pub(crate) async fn next_page(&self, topic: &Topic, pages: &mut PlacePages) -> Result<Vec<Place>, QueryCause> {
+    pub(crate) async fn next_page(
+        &self,
+        who: &Principal,
+        topic: &Topic,
+        pages: &mut PlacePages,
+    ) -> Result<Vec<Place>, QueryCause> {
         let count = (self.list_places_max() / 4).clamp(1, PAGE_PLACES_MAX);
         let mut scan = pages.scan.clone();
-        let (places, scan) = self.processors.slices().run(move || (scan.read(count), scan)).await;
+        let (places, scan) = self.processors.slices(who).run(move || (scan.read(count), scan)).await;
         let error = match places {
             Ok(places) => {
                 pages.scan = scan;
@@ -122,6 +137,7 @@ impl KeyIndexes {
 
     async fn try_find(
         self: &Arc<Self>,
+        who: &Principal,
         topic: &Arc<Topic>,
         form: &KeyForm,
         keys: Option<&[KeyHash]>,
@@ -131,20 +147,25 @@ impl KeyIndexes {
         if index.partitions.iter().any(|it| it.reader.next < it.reader.partition.last_stable_offset()) {
             index = run_to_completion(self.clone().catch_up(topic.clone(), form.clone(), index)).await?;
         }
-        let Some(keys) = keys else { return self.find_all(topic, index).await };
+        let Some(keys) = keys else { return self.find_all(who, topic, index).await };
         let (is_small, has_file) = (keys.len() <= IN_PLACE_MAX, index.file.is_some());
         let keys = keys.to_vec();
         let read = move || (index.places_of(&keys), index);
         let (places, mut index) = match (is_small, has_file) {
             (true, false) => read(),
             (true, true) => run_blocking(read).await,
-            (false, _) => self.processors.slices().run(read).await,
+            (false, _) => self.processors.slices(who).run(read).await,
         };
         let places = places.map_err(|error| self.empty(&mut index, QueryCause::of_index(topic.name(), error)))?;
         Ok(Snapshot { places, pages: None, partitions: index.partitions.clone() })
     }
 
-    async fn find_all(self: &Arc<Self>, topic: &Arc<Topic>, mut index: LockedIndex) -> Result<Snapshot, QueryCause> {
+    async fn find_all(
+        self: &Arc<Self>,
+        who: &Principal,
+        topic: &Arc<Topic>,
+        mut index: LockedIndex,
+    ) -> Result<Snapshot, QueryCause> {
         let in_memory_max = if index.file.is_some() { 0 } else { self.list_places_max() };
         if index.entries.len() > in_memory_max {
             self.check_disk(topic)?;
@@ -156,13 +177,13 @@ impl KeyIndexes {
             let mut pages = PlacePages { scan: file.scan(view), index: LockedIndex::mutex(&index).clone() };
             drop(index);
             // If this page fails, the query has no rows yet, and can use a new index.
-            let places = self.next_page(topic, &mut pages).await?;
+            let places = self.next_page(who, topic, &mut pages).await?;
             return Ok(Snapshot { places, pages: Some(pages), partitions });
         }
         let places = if index.entries.len() <= IN_PLACE_MAX {
             index.all_places()
         } else {
-            self.processors.slices().run(move || index.all_places()).await
+            self.processors.slices(who).run(move || index.all_places()).await
         };
         Ok(Snapshot { places, pages: None, partitions })
     }
@@ -201,7 +222,7 @@ impl KeyIndexes {
             let mut end = index.partitions[at].reader.partition.last_stable_offset();
             while index.partitions[at].reader.next < end {
                 let reader = &mut index.partitions[at].reader;
-                let records = reader.read(&self.processors, end, READ_SIZE).await?;
+                let records = reader.read(&self.processors, &self.builder, end, READ_SIZE).await?;
                 if reader.is_unclean() || reader.may_lack_tombstone() {
                     end = end.min(reader.partition.last_stable_offset());
                     index.start_again(at);
@@ -213,7 +234,7 @@ impl KeyIndexes {
                     index.add(at, &records, &mut form, &this.hasher);
                     index
                 };
-                index = if is_small { add() } else { self.processors.slices().run(add).await };
+                index = if is_small { add() } else { self.processors.slices(&self.builder).run(add).await };
                 if self.count_memory(&topic, &mut index).is_err() {
                     self.check_disk(&topic).map_err(|error| self.empty(&mut index, error))?;
                     index = self.clone().move_to_file(topic.clone(), index).await?;
@@ -236,7 +257,7 @@ impl KeyIndexes {
             let file = index.file.take().map_or_else(|| this.create_file(index.share.bytes_max()), Ok);
             (file.and_then(|file| index.move_entries(this.processors.engine(), file)), index)
         };
-        let (written, mut index) = self.processors.slices().run(write).await;
+        let (written, mut index) = self.processors.slices(&self.builder).run(write).await;
         let written = written.map_err(|error| QueryCause::of_index(topic.name(), error));
         match written.and_then(|()| self.count_memory(&topic, &mut index)) {
             Ok(()) => Ok(index),

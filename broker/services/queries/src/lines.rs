@@ -29,6 +29,7 @@ pub struct SqlLines {
 }
 
 struct RunningQuery {
+    is_push: bool,
     permissions: Arc<Permissions>,
     chunks: mpsc::Receiver<SqlChunk>,
     /// None after the task has ended.
@@ -74,6 +75,7 @@ impl SqlLines {
     /// A response that a task continues. The task sends its error before it drops its lines.
     pub(crate) fn of_query(
         mut first: SqlChunk,
+        is_push: bool,
         progress: Progress,
         permissions: Arc<Permissions>,
     ) -> (Self, LineSender, oneshot::Sender<QueryError>) {
@@ -84,7 +86,7 @@ impl SqlLines {
         let sent = (Instant::now(), progress.clone());
         let lines = Self {
             first: Some(first),
-            query: Some(RunningQuery { permissions: permissions.clone(), chunks, failure: Some(failure) }),
+            query: Some(RunningQuery { is_push, permissions: permissions.clone(), chunks, failure: Some(failure) }),
         };
         let chunk_bytes = permissions.chunk_bytes();
         (
@@ -128,6 +130,12 @@ impl SqlLines {
         };
         (self.first, self.query) = (None, None);
         error
+    }
+
+    /// Whether they are those of a push query, which continue until the client leaves.
+    #[must_use]
+    pub fn is_push(&self) -> bool {
+        self.query.as_ref().is_some_and(|query| query.is_push)
     }
 
     /// The topics that the query reads; none without a query.

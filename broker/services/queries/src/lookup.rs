@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use levada_engine::{FetchError, FetchRequest, Fetched, Isolation, ReadForm, StartPosition, Topic};
 use levada_model::limits::READ_BYTES_FREE;
-use levada_model::{RecordPart, json};
+use levada_model::{Principal, RecordPart, json};
 use levada_sql::limits::SQL_INDEX_WAIT_MS;
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::run_schema_work;
 use tokio::time::timeout;
 
 use crate::error::QueryCause;
@@ -18,37 +18,41 @@ use crate::service::QueryService;
 /// given as its text, or as its stored bytes.
 pub(crate) async fn look_up(
     service: &QueryService,
+    who: &Principal,
     topic: &Arc<Topic>,
     key: &[u8],
 ) -> Result<Option<Fetched>, QueryCause> {
-    let mut form = KeyForm::decoded(&service.engine, topic);
-    let key = form.key(key, None).into_owned();
+    let form = KeyForm::decoded(&service.engine, topic);
+    let (mut own, given) = (form.clone(), key.to_vec());
+    let key = run_schema_work(who, key.len(), move || own.key(&given, None).into_owned()).await;
     let mut compact = Vec::new();
     if let Some(record) = json::check(&key).ok().filter(|json| form.decodes() && json.starts_with(['{', '['])) {
         json::write_compact(record, &mut compact);
     }
     let has_space = !compact.is_empty() && compact != key;
-    match find(service, topic, &form, key).await? {
-        None if has_space => find(service, topic, &form, compact).await,
+    match find(service, who, topic, &form, key).await? {
+        None if has_space => find(service, who, topic, &form, compact).await,
         found => Ok(found),
     }
 }
 
 async fn find(
     service: &QueryService,
+    who: &Principal,
     topic: &Arc<Topic>,
     form: &KeyForm,
     key: Vec<u8>,
 ) -> Result<Option<Fetched>, QueryCause> {
     let (keys, mut removed) = ([service.indexes.hasher.hash(&key)], None);
     loop {
-        let found = timeout(Duration::from_millis(SQL_INDEX_WAIT_MS), service.indexes.find(topic, form, Some(&keys)));
+        let found =
+            timeout(Duration::from_millis(SQL_INDEX_WAIT_MS), service.indexes.find(who, topic, form, Some(&keys)));
         let Ok(found) = found.await else {
             return Err(QueryCause::Busy(format!("the key index of {} is being built; try again", topic.name())));
         };
         // If the index names a removed record again, the key has no later one.
         let Some(place) = found?.places.pop().filter(|place| Some(*place) != removed) else { return Ok(None) };
-        if let Some(fetched) = read(service, topic, place, form.clone(), key.clone()).await? {
+        if let Some(fetched) = read(service, who, topic, place, form.clone(), key.clone()).await? {
             return Ok(Some(fetched));
         }
         removed = Some(place);
@@ -58,6 +62,7 @@ async fn find(
 /// None if compaction or retention has removed the record since the index has read it.
 async fn read(
     service: &QueryService,
+    who: &Principal,
     topic: &Topic,
     place: Place,
     mut form: KeyForm,
@@ -76,8 +81,8 @@ async fn read(
         Err(FetchError::BelowStart { .. } | FetchError::NoPartition { .. }) => return Ok(None),
         fetched => fetched?,
     };
-    let mut records = fetched.records();
-    let is_found = move || match records.next() {
+    let read = fetched.clone();
+    let is_found = move || match read.records().next() {
         Some(Ok(first)) => {
             let header = first.record.frame_header(RecordPart::Key);
             first.offset == place.offset && first.record.key.as_ref().is_some_and(|its| form.key(its, header) == key)
@@ -86,5 +91,5 @@ async fn read(
         Some(Err(_)) => true,
         None => false,
     };
-    Ok(run_cpu_work(CpuWork::Unpack, fetched.unpacking_bytes(), is_found).await.then_some(fetched))
+    Ok(run_schema_work(who, fetched.unpacking_bytes(), is_found).await.then_some(fetched))
 }

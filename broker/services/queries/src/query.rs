@@ -20,10 +20,10 @@ use std::time::Duration;
 use levada_api::{SqlColumns, SqlKind, SqlLine};
 use levada_engine::{FetchError, Place};
 use levada_model::TopicName;
-use levada_processors::{ProcessorError, ProcessorSpec, Slices, to_spec};
+use levada_processors::{ProcessorError, ProcessorSpec, to_spec};
 use levada_sql::limits::{SQL_WAIT_MS, SQL_WAIT_MS_MAX};
 use levada_sql::plan::QueryPlan;
-use levada_threads::{CpuWork, boxed, run_cpu_work, spawn_task};
+use levada_threads::{CpuWork, boxed, run_for, spawn_task};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
@@ -91,11 +91,11 @@ async fn start_task(
         first.push(&SqlLine::Warning { detail });
     }
 
-    let (response, lines, fail) = SqlLines::of_query(first, stages.progress(), permissions.clone());
+    let (response, lines, fail) = SqlLines::of_query(first, plan.is_push, stages.progress(), permissions.clone());
     let (service, results) = (service.clone(), Results::new(&plan, request.interval_ms));
     let query =
         Query { service, stages, results, lines, is_push: plan.is_push, warned: Vec::new(), share, _place: place };
-    spawn_task(&Handle::current(), Slices::on_behalf_of(&script.who, query.run_while_wanted(permissions, fail)));
+    spawn_task(&Handle::current(), query.run_while_wanted(permissions, fail));
     Ok(response)
 }
 
@@ -127,7 +127,7 @@ impl Query {
             result = self.run() => result,
         };
         // Its memory and its place are free before the client sees the end. A large state takes long to free.
-        run_cpu_work(CpuWork::Parse, self.share.bytes(), move || drop(self)).await;
+        run_for(&permissions.who, CpuWork::Parse, self.share.bytes(), move || drop(self)).await;
         if let Err(cause) = result {
             // Without a client, no error is needed.
             let _ = fail.send(permissions.error(cause));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use levada_engine::{FetchError, PartitionHandle, Topic, TopicState};
-use levada_model::{LeaderEpoch, Offset};
+use levada_model::{LeaderEpoch, Offset, Principal};
 use levada_processors::{ProcessorService, ReadSize, StoredRecords};
 
 /// Reads the committed records of a partition in order.
@@ -28,10 +28,11 @@ impl Reader {
     pub(crate) async fn read(
         &mut self,
         processors: &ProcessorService,
+        who: &Principal,
         end: Offset,
         size: ReadSize,
     ) -> Result<StoredRecords, FetchError> {
-        let records = processors.read_stored(&self.topic, &self.partition, self.next..end, size).await?;
+        let records = processors.read_stored(who, &self.topic, &self.partition, self.next..end, size).await?;
         // A new leader may have compacted more than the replica that had the earlier records.
         let (epoch, dropped_end) = marks(&self.partition);
         self.may_lack_tombstone |= self.has_read && (epoch, dropped_end) != self.seen && self.next < dropped_end;

@@ -17,7 +17,7 @@ const KEY_SAMPLE_RECORDS: usize = 8;
 
 /// None if the topic is missing, or cannot be read.
 pub(crate) async fn sample_if_readable(service: &QueryService, who: &Principal, topic: &str) -> Option<Sample> {
-    sample(&service.processors, &readable_topic(service, who, topic).await?).await.ok()
+    sample(&service.processors, who, &readable_topic(service, who, topic).await?).await.ok()
 }
 
 /// None if the topic is missing, or the principal may not read it.
@@ -30,14 +30,19 @@ pub(crate) async fn readable_topic(service: &QueryService, who: &Principal, topi
 }
 
 /// Checks no permission.
-pub(crate) async fn sample(processors: &ProcessorService, topic: &Arc<Topic>) -> Result<Sample, FetchError> {
-    last_records(processors, topic, SQL_SAMPLE_RECORDS).await
+pub(crate) async fn sample(
+    processors: &ProcessorService,
+    who: &Principal,
+    topic: &Arc<Topic>,
+) -> Result<Sample, FetchError> {
+    last_records(processors, who, topic, SQL_SAMPLE_RECORDS).await
 }
 
 /// The names of a source's fields, and the warnings for the query that reads it. It reads only the records that these need; the
 /// names are complete only with `needs_names`. Checks no permission.
 pub(crate) async fn check_source(
     processors: &ProcessorService,
+    who: &Principal,
     topic: &Arc<Topic>,
     source: &QuerySource,
     needs_names: bool,
@@ -46,9 +51,9 @@ pub(crate) async fn check_source(
     let is_plain_look_up =
         source.keys.is_some() && processors.engine().image().writers_of(topic.name()).next().is_some();
     let sample = if needs_names || !source.fields.is_empty() || !source.paths.is_empty() {
-        sample(processors, topic).await?
+        sample(processors, who, topic).await?
     } else if source.compared_key.is_some() && !is_plain_look_up {
-        last_records(processors, topic, KEY_SAMPLE_RECORDS).await.unwrap_or_default()
+        last_records(processors, who, topic, KEY_SAMPLE_RECORDS).await.unwrap_or_default()
     } else {
         return Ok(Default::default());
     };
@@ -57,10 +62,15 @@ pub(crate) async fn check_source(
         let warnings = sample.check_query(&source);
         (sample.names, warnings)
     };
-    Ok(processors.slices().run(check).await)
+    Ok(processors.slices(who).run(check).await)
 }
 
-async fn last_records(processors: &ProcessorService, topic: &Arc<Topic>, records: usize) -> Result<Sample, FetchError> {
+async fn last_records(
+    processors: &ProcessorService,
+    who: &Principal,
+    topic: &Arc<Topic>,
+    records: usize,
+) -> Result<Sample, FetchError> {
     let state = topic.state_full();
     refresh_marks(state.partitions()).await?;
     let with_records = state.partitions().filter(|it| it.is_available() && it.last_stable_offset() > it.log_start());
@@ -70,7 +80,7 @@ async fn last_records(processors: &ProcessorService, topic: &Arc<Topic>, records
     for partition in partitions {
         let from = processors.engine().resolve_position(topic, partition, StartPosition::Tail(size.records as u64));
         let offsets = from.await?..partition.last_stable_offset();
-        let mut batch = processors.read_stored(topic, partition, offsets, size).await?.batch;
+        let mut batch = processors.read_stored(who, topic, partition, offsets, size).await?.batch;
         let schemas = processors.engine().schemas();
         let decoder = schemas.decoder_for(topic.name(), state.config.schema_decode, &batch.sections).await?;
         let add = move || {
@@ -82,7 +92,7 @@ async fn last_records(processors: &ProcessorService, topic: &Arc<Topic>, records
             batch.records().flatten().for_each(|record| sample.add(record.key, record.value));
             sample
         };
-        sample = processors.slices().run(add).await;
+        sample = processors.slices(who).run(add).await;
     }
     Ok(sample)
 }

@@ -83,7 +83,7 @@ async fn check(
     columns: impl FnOnce() -> Vec<ColumnDefinition> + Send + 'static,
 ) -> Vec<String> {
     let Some(topic) = readable_topic(service, who, topic).await else { return Vec::new() };
-    let last = if format == ValueFormatWord::Protobuf { last_message(service, &topic).await } else { None };
+    let last = if format == ValueFormatWord::Protobuf { last_message(service, who, &topic).await } else { None };
     let (engine, topic) = (service.engine.clone(), topic.name().clone());
     let find = move || {
         let columns = columns().into_iter().filter(|column| column.role == ColumnRole::Value).collect();
@@ -91,25 +91,25 @@ async fn check(
         let other = last.and_then(|(id, message)| reading.other_message(&engine, id, &message));
         other.map_or_else(|| reading.other_versions(&engine), |warning| vec![warning])
     };
-    service.processors.slices().run(find).await
+    service.processors.slices(who).run(find).await
 }
 
 /// The schema and the Protobuf message of one of the last values.
-async fn last_message(service: &QueryService, topic: &Arc<Topic>) -> Option<(SchemaId, String)> {
+async fn last_message(service: &QueryService, who: &Principal, topic: &Arc<Topic>) -> Option<(SchemaId, String)> {
     let (engine, state) = (&service.engine, topic.state_full());
     let mut decoder = engine.schemas().decoder(topic.name(), state.config.schema_decode)?;
     let partition = state.partitions().find(|it| it.is_available() && it.last_stable_offset() > it.log_start())?;
     let from =
         engine.resolve_position(topic, partition, StartPosition::Tail(LAST_RECORDS.records as u64)).await.ok()?;
     let offsets = from..partition.last_stable_offset();
-    let batch = service.processors.read_stored(topic, partition, offsets, LAST_RECORDS).await.ok()?.batch;
+    let batch = service.processors.read_stored(who, topic, partition, offsets, LAST_RECORDS).await.ok()?.batch;
     let decode = move || {
         let record = batch.records().flatten().filter(|record| record.value.is_some()).last()?;
         let header = record.last_header(RecordPart::Value.frame_header());
         let decoded = decoder.decode(RecordPart::Value, record.value?, header, &mut Vec::new()).ok()??;
         Some((decoded.id, decoded.message?.to_owned()))
     };
-    service.processors.slices().run(decode).await
+    service.processors.slices(who).run(decode).await
 }
 
 impl Reading {

@@ -9,7 +9,7 @@ use levada_iceberg::{Table, TableError};
 use levada_metadata::{Image, ObjectKind, StoreHealth, TopicImage};
 use levada_model::{Operation, Principal, Resource, TopicId, TopicName};
 use levada_object_store::StoreError;
-use levada_threads::{CpuWork, boxed, run_cpu_work};
+use levada_threads::{CpuWork, boxed, run_for};
 use tokio::time::{Instant, timeout_at};
 
 use crate::error::CatalogError;
@@ -128,7 +128,9 @@ impl TableService {
         let key = folder.key(&path);
         let metadata = folder.store.get(&key).await?;
         let content = metadata.clone();
-        match run_cpu_work(CpuWork::Parse, metadata.len(), move || Table::location_in(&path, &content)).await {
+        match run_for(&Principal::broker(), CpuWork::Parse, metadata.len(), move || Table::location_in(&path, &content))
+            .await
+        {
             Ok(location) if location != folder.location() => Ok(None),
             Ok(_) => Ok(Some(LoadedTable { metadata_location: folder.store.url_of(&key), metadata })),
             Err(TableError::Damaged { cause, .. }) => Err(folder.store.damaged(&key, cause)),

@@ -8,9 +8,9 @@ use futures_util::future::{BoxFuture, join_all, try_join_all};
 use levada_engine::EngineHandle;
 use levada_iceberg::{Change, Files, SNAPSHOTS_MAX, Table, TableError, has_references, references};
 use levada_metadata::{Image, TableCommit, TableRow};
-use levada_model::{Offset, Timestamp, TopicId, in_background};
+use levada_model::{Offset, Principal, Timestamp, TopicId, in_background};
 use levada_object_store::{STORE_BACKOFF, Store, StoreError, names};
-use levada_threads::{CpuWork, boxed, random_id, run_cpu_work};
+use levada_threads::{CpuWork, boxed, random_id, run_for};
 use tokio::time::{Instant, sleep_until};
 
 use crate::error::TaskError;
@@ -40,7 +40,7 @@ pub(crate) fn metadata_name(path: &str) -> &str {
 
 /// Runs computing apart from the threads of requests, and so that they can pass it.
 pub(crate) async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    run_cpu_work(CpuWork::Parse, usize::MAX, || in_background(work)).await
+    run_for(&Principal::broker(), CpuWork::Parse, usize::MAX, || in_background(work)).await
 }
 
 /// The keys of all objects that a row reaches through any of its snapshots, with their sizes if they are known. A file that names

@@ -12,7 +12,7 @@ use levada_metadata::WebhookImage;
 use levada_model::limits::REJECT_REASON_CHARS_MAX;
 use levada_model::{Backoff, GroupName, HeldBytes, PartitionIndex, Principal, QueueReceipt, TopicId};
 use levada_processors::{RecordSteps, StepsFailure};
-use levada_threads::{CpuWork, random_id, run_cpu_work};
+use levada_threads::{CpuWork, random_id, run_for};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
@@ -174,7 +174,7 @@ impl DeliveryContext {
         let (form, now) = (self.form.clone(), self.engine.now());
         let bytes = output.record.size_bytes();
         let (headers, body) =
-            run_cpu_work(CpuWork::Parse, bytes, move || form.fill(&id, partition, &output, now)).await;
+            run_for(&self.webhook.owner, CpuWork::Parse, bytes, move || form.fill(&id, partition, &output, now)).await;
         self.engine.meter(&self.engine.owner(&self.webhook.owner)).charge(Quota::BytesOut, body.len());
         let reply = self.endpoint.post(headers, body).await;
         let failure = Failure::of_reply(reply, self.engine.now());

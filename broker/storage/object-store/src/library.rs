@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_model::Principal;
+use levada_threads::{CpuWork, run_for};
 use levada_tls::HandshakeError;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, Checksum};
 use object_store::client::HttpError;
@@ -106,7 +107,8 @@ impl Library {
             let (path, bytes) = (path?, payload.content_length());
             let mut put = async move { uploads.put_opts(&path, payload, PutOptions::default()).await }.boxed();
             // The first poll hashes all bytes for the signature. On a thread of the transfers, that would stop other calls.
-            let (early, put) = run_cpu_work(CpuWork::Parse, bytes, move || ((&mut put).now_or_never(), put)).await;
+            let (early, put) =
+                run_for(&Principal::broker(), CpuWork::Parse, bytes, move || ((&mut put).now_or_never(), put)).await;
             match early {
                 Some(result) => result?,
                 None => put.await?,

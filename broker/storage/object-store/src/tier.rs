@@ -13,8 +13,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_log::{Batch, ReadChunk};
-use levada_model::{Offset, PartitionIndex, TopicId};
-use levada_threads::{CpuWork, boxed, run_cpu_work};
+use levada_model::{Offset, PartitionIndex, Principal, TopicId};
+use levada_threads::{CpuWork, boxed, run_for};
 
 use crate::cache::{Get, Key, Part, Value, Wanted};
 use crate::error::StoreError;
@@ -139,7 +139,9 @@ impl Tier {
     pub async fn download(&self, object: &Entry) -> Result<ReadChunk, StoreError> {
         let bytes = self.get_exactly(&object.name, 0..object.file_bytes()).await?;
         let (owner, entry) = (self.owner, object.clone());
-        let chunk = run_cpu_work(CpuWork::Check, bytes.len(), move || decode_object(&bytes, owner, &entry)).await;
+        let chunk =
+            run_for(&Principal::broker(), CpuWork::Check, bytes.len(), move || decode_object(&bytes, owner, &entry))
+                .await;
         chunk.map_err(|cause| self.damaged(&object.name, &cause))
     }
 
@@ -209,7 +211,9 @@ impl Tier {
         Box::pin(async move {
             let bytes = tier.get_exactly(&entry.name, entry.bytes..entry.file_bytes()).await?;
             let (owner, name, size) = (tier.owner, entry.name.clone(), bytes.len());
-            let footer = run_cpu_work(CpuWork::Unpack, size, move || Footer::decode(&bytes, owner, &entry)).await;
+            let footer =
+                run_for(&Principal::broker(), CpuWork::Unpack, size, move || Footer::decode(&bytes, owner, &entry))
+                    .await;
             Ok((Arc::new(footer.map_err(|cause| tier.damaged(&name, &cause))?) as Value, size))
         })
     }
@@ -219,7 +223,8 @@ impl Tier {
         Box::pin(async move {
             let bytes = tier.get_exactly(&entry.name, footer.positions_of(block)).await?;
             let size = bytes.len();
-            let batches = run_cpu_work(CpuWork::Check, size, move || footer.decode_block(block, bytes)).await;
+            let batches =
+                run_for(&Principal::broker(), CpuWork::Check, size, move || footer.decode_block(block, bytes)).await;
             let batches = batches.map_err(|cause| tier.damaged(&entry.name, &cause))?;
             let size = size + batches.capacity() * size_of::<Batch>();
             Ok((Arc::new(batches) as Value, size))
@@ -231,7 +236,8 @@ impl Tier {
     async fn get_manifest(&self, name: &str) -> Result<(Manifest, u64), StoreError> {
         let bytes = self.store.get(&self.key_of(name)).await?;
         let (owner, size) = (self.owner, bytes.len());
-        let manifest = run_cpu_work(CpuWork::Unpack, size, move || Manifest::decode(&bytes, owner)).await;
+        let manifest =
+            run_for(&Principal::broker(), CpuWork::Unpack, size, move || Manifest::decode(&bytes, owner)).await;
         Ok((manifest.map_err(|cause| self.damaged(name, &cause))?, size as u64))
     }
 

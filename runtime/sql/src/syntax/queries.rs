@@ -173,7 +173,8 @@ impl Query {
             .try_fold(1, |count, query| Some(count + query.all_queries().len()).filter(|it| *it <= SQL_SELECTS_MAX));
         if selects.is_none() {
             let detail = format!(
-                "the query has more than {SQL_SELECTS_MAX} SELECTs, if each use of a name of WITH counts: store some as streams or tables"
+                "the query has more than {SQL_SELECTS_MAX} SELECTs, if each use of a name of WITH counts, and a UNION, EXCEPT or \
+                 INTERSECT counts as one more: store some as streams or tables"
             );
             return Err(SqlError::too_large(self.span, detail));
         }

@@ -23,7 +23,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levada-metadata", &["levada-access", "levada-replication", "levada-model"]),
     ("levada-boxed", &[]),
     ("levada-no-openapi", &[]),
-    ("levada-threads", &["levada-boxed"]),
+    ("levada-threads", &["levada-boxed", "levada-model"]),
     ("levada-sendfile", &["levada-threads"]),
     ("levada-raft", &["levada-replication", "levada-model", "levada-threads"]),
     ("levada-log", &["levada-model"]),

@@ -184,7 +184,10 @@ impl Engine {
     ) -> Result<TopicVolume, FetchError> {
         self.authorize(who, Operation::Read, Resource::Topic(topic))?;
         let context = &self.parts.context;
-        context.read_topic(topic, |topic| async move { volume(context, &topic, request, self.now()).await }).await
+        let memory = &context.directory.reads().of(who);
+        context
+            .read_topic(topic, |topic| async move { volume(context, memory, &topic, request, self.now()).await })
+            .await
     }
 
     /// A reader of all partitions.

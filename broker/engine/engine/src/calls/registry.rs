@@ -97,8 +97,9 @@ impl Engine {
         with_deleted: bool,
     ) -> Result<FoundVersion, RegistryError> {
         let read = self.parts.context.read_registry(|registry| async move {
-            let mut users = version.into_iter().flat_map(|version| users_of(&registry, subject, version));
-            self.parts.context.check_describe(who, subject, || users.next().is_some())?;
+            self.parts
+                .context
+                .check_describe(who, &registry, subject, &|it| it.subject == *subject && Some(it.version) == version)?;
             version_of(&registry, subject, version, with_deleted)
         });
         read.await
@@ -133,7 +134,8 @@ impl Engine {
         context.authorize_subject(who, Operation::Describe, subject)?;
         let read = context.read_registry(|registry| async move {
             version_of(&registry, subject, None, with_deleted)?;
-            let found = find_version(&registry, subject, &context.resolve(who, &registry, new)?, with_deleted).await?;
+            let found =
+                find_version(who, &registry, subject, &context.resolve(who, &registry, new)?, with_deleted).await?;
             found.ok_or_else(|| RegistryError::NoSchema(format!("subject {subject} lacks this schema; register it")))
         });
         read.await
@@ -152,7 +154,12 @@ impl Engine {
         self.check_login(who)?;
         let read = self.parts.context.read_registry(|registry| async move {
             self.schema_in(who, &registry, SchemaKey::Id(id))?;
-            self.parts.context.schemas.compile(&registry, id).await.map_err(|error| RegistryError::Invalid(error.0))
+            self.parts
+                .context
+                .schemas
+                .compile(who, &registry, id)
+                .await
+                .map_err(|error| RegistryError::Invalid(error.0))
         });
         read.await
     }
@@ -196,7 +203,7 @@ impl Engine {
             Err(_) if number.is_none() => None,
             Err(error) => return Err(error),
         };
-        Ok(context.compare(&registry, subject, new, only).await?.1)
+        Ok(context.compare(who, &registry, subject, new, only).await?.1)
     }
 
     /// The settings that a subject or the registry has itself, and the same completed with those of the registry.
@@ -233,10 +240,10 @@ impl Engine {
             let (versions, hidden): (Vec<_>, Vec<_>) =
                 all.filter(|it| it.id == id).partition(|it| context.sees_subject(who, &it.subject));
             let Some(first) = versions.first().or(hidden.first()) else { continue };
-            let mut references = registry.schemas.values().flat_map(|schema| &schema.references);
-            let is_referenced = versions.is_empty()
-                && references.any(|it| registry.version(&it.subject, it.version).is_some_and(|it| it.id == id));
-            match context.check_describe(who, &first.subject, || is_referenced) {
+            let checked = context.check_describe(who, registry, &first.subject, &|reference| {
+                registry.version(&reference.subject, reference.version).is_some_and(|it| it.id == id)
+            });
+            match checked {
                 Ok(()) => return Ok(FoundSchema { id, schema: first.schema.clone(), versions }),
                 // The name of the subject is hidden too.
                 Err(denied) => error = Denied { resource: format!("of schema {key}"), ..denied }.into(),
@@ -259,7 +266,7 @@ impl Engine {
         let (context, registry) = (&self.parts.context, self.registry());
         context.authorize_subject(who, Operation::Write, subject)?;
         if let Ok(new) = context.resolve(who, &registry, &new)
-            && let Ok(Some(found)) = find_version(&registry, subject, &new, false).await
+            && let Ok(Some(found)) = find_version(who, &registry, subject, &new, false).await
         {
             return Ok(found);
         }
@@ -291,7 +298,7 @@ impl Engine {
         loop {
             let image = self.parts.context.metadata.image();
             let new = with_numbers(&image.registry, new.clone())?;
-            let schema = parse(&image.registry, &new, Strictness::Stored).await?.image;
+            let schema = parse(who, &image.registry, &new, Strictness::Stored).await?.image;
             let change = RegistryChange::Import { subject: subject.clone(), schema, id, version };
             if let Some(applied) = self.parts.topics.change_registry(who, &image, change.clone()).await? {
                 return Ok(self.stored_version(change, applied));

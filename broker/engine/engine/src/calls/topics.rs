@@ -130,7 +130,7 @@ impl Engine {
     pub async fn schema_notes(&self, who: &Principal, name: &TopicName) -> Vec<String> {
         let context = &self.parts.context;
         let Some(topic) = context.catalog.get(name).filter(|_| self.sees_topic(who, name)) else { return Vec::new() };
-        context.schemas.notes(name, &topic.state_full().config).await
+        context.schemas.notes(who, name, &topic.state_full().config).await
     }
 
     /// The name of a topic; none if it does not exist, was deleted, or `who` may not see it.

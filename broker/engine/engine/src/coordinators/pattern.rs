@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use levada_model::{check_case_folding, give_way_now, limits, run_while};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_model::{Principal, check_case_folding, give_way_now, limits, run_while};
+use levada_threads::{CpuWork, run_for, work_clock};
 use regex::RegexBuilder;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
-use tokio::time::Instant;
 
 /// Most memory of a compiled expression. It also bounds the time for each character of a name.
 const COMPILED_BYTES_MAX: usize = 2 << 20;
@@ -22,6 +21,7 @@ pub struct PatternError(String);
 /// # Errors
 /// If `pattern` does not have the syntax of RE2, or is too large.
 pub async fn select_by_pattern<T: Send + 'static>(
+    who: &Principal,
     pattern: String,
     items: Vec<T>,
     name: fn(&T) -> &str,
@@ -29,15 +29,14 @@ pub async fn select_by_pattern<T: Send + 'static>(
     if pattern.len() > limits::PATTERN_BYTES_MAX {
         return Err(PatternError(format!("expected at most {} bytes", limits::PATTERN_BYTES_MAX)));
     }
-    // As large work, it leaves a thread to the others.
-    run_cpu_work(CpuWork::Unpack, usize::MAX, move || {
+    run_for(who, CpuWork::Unpack, usize::MAX, move || {
         let pattern = format!("^(?:{pattern})$");
         check_case_folding(&pattern).map_err(PatternError)?;
         let regex = RegexBuilder::new(&pattern).size_limit(COMPILED_BYTES_MAX).build();
         let regex = regex.map_err(|error| PatternError(error.to_string()))?;
-        let deadline = Instant::now() + Duration::from_millis(limits::PATTERN_MATCH_MS_MAX);
+        let deadline = work_clock() + Duration::from_millis(limits::PATTERN_MATCH_MS_MAX);
         let selected = run_while(
-            move || Instant::now() < deadline,
+            move || work_clock() < deadline,
             || items.into_iter().inspect(|_| give_way_now()).filter(|item| regex.is_match(name(item))).collect(),
         );
         selected.ok_or_else(|| PatternError("it takes too long to match all names: repeat less".to_owned()))

@@ -3,19 +3,20 @@
 //! part of its records, or none.
 
 use levada_log::{AbortedBatches, AbortedTransaction, Batch, ReadChunk};
-use levada_model::{Compression, Offset};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_model::{Compression, Offset, Principal};
+use levada_threads::{CpuWork, run_for};
 
 /// The batches with the first `max_records` records from `from` on, and the next offset after these: `end` if there are
 /// no more. Batches without such a record are removed, except control batches.
 pub(super) async fn keep_records(
+    who: &Principal,
     batches: Vec<Batch>,
     from: Offset,
     max_records: usize,
     end: Offset,
 ) -> (Vec<Batch>, Offset) {
     let bytes = to_unpack_bytes(&batches, from, max_records);
-    run_cpu_work(CpuWork::Unpack, bytes, move || keep(batches, from, max_records, end)).await
+    run_for(who, CpuWork::Unpack, bytes, move || keep(batches, from, max_records, end)).await
 }
 
 /// How many records of a chunk count from `from` on, at least: some of those before it in its batch may not exist.
@@ -169,7 +170,8 @@ mod tests {
         let (release, released) = mpsc::channel::<()>();
         runtime.block_on(async {
             tokio::task::spawn_blocking(move || released.recv());
-            let mut counting = pin!(keep_records(batches, Offset(from), max_records, Offset(1_000)));
+            let who = Principal::broker();
+            let mut counting = pin!(keep_records(&who, batches, Offset(from), max_records, Offset(1_000)));
             let is_done = counting.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready();
             drop(release);
             if !is_done {

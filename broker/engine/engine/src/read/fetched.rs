@@ -2,15 +2,17 @@
 //!
 //! Not here: which records count (`counting`), and how a filter runs (`filter`).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::vec;
 
 use bytes::Bytes;
 use levada_log::{AbortedTransaction, Batch, Damage, RecordRef, Records, RecordsError};
-use levada_model::{HeldBytes, LeaderEpoch, Offset, PartitionIndex, Record};
+use levada_model::limits::COMPILED_SCHEMAS_BYTES_MAX;
+use levada_model::{HeldBytes, LeaderEpoch, Offset, PartitionIndex, Principal, Record};
 use levada_partition::MappedBatches;
 use levada_schema_registry::Decoder;
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for, run_schema_work};
 
 use super::counting;
 use super::filter::Piece;
@@ -18,6 +20,8 @@ use super::filter::Piece;
 /// Bytes that are unpacked at once to find the first record of a read: on the calling thread, and on a blocking one.
 const SEEK_BYTES_IN_PLACE: usize = 256 << 10;
 const SEEK_BYTES: usize = 4 << 20;
+/// Most memory of the compiled schemas of one read, so that the node's cache keeps them until its records are written.
+const SCHEMAS_BYTES_MAX: usize = COMPILED_SCHEMAS_BYTES_MAX / 4;
 
 /// The result of a read, with the offsets of the partition at the same moment.
 #[derive(Clone, Debug)]
@@ -85,19 +89,52 @@ impl Fetched {
         self.batches.iter().map(counting::unpacking_bytes).fold(0, usize::saturating_add)
     }
 
+    /// The principal for whom it was read.
+    #[must_use]
+    pub fn owner(&self) -> Principal {
+        self.held.as_ref().map_or_else(Principal::broker, |held| held.budget().owner().clone())
+    }
+
+    /// Compiles the schemas of its records, because a response decodes them on a thread that serves requests. If they are too many, a
+    /// read of batches ends earlier.
+    pub(crate) async fn compile_schemas(&mut self) {
+        let Some(mut decoder) = self.decoder.as_ref().filter(|decoder| decoder.may_compile()).cloned() else { return };
+        let read = self.clone();
+        let compiled = run_schema_work(&self.owner(), self.unpacking_bytes(), move || {
+            let mut sizes = BTreeMap::new();
+            for (kept, record) in read.records().map_while(Result::ok).enumerate() {
+                let known = sizes.len();
+                decoder.compile_for(&record.record, &mut sizes);
+                if kept > 0 && sizes.len() > known && sizes.values().sum::<usize>() > SCHEMAS_BYTES_MAX {
+                    return Some((kept, record.offset));
+                }
+            }
+            None
+        })
+        .await;
+        if let Some((kept, end)) = compiled
+            && self.filtered.is_none()
+        {
+            self.max_records = kept;
+            self.end_at(end);
+        }
+    }
+
     /// The same, unpacked up to its first record, so that the caller gets this record at once. If a packed batch begins
     /// long before it, much has to be unpacked. This is done in pieces on threads that may block, so that other
     /// requests run in between.
     pub(crate) async fn unpack_to_start(mut self) -> Self {
+        self.compile_schemas().await;
         let first = self.batches.first().filter(|first| !first.header().is_control());
         // An error in the batch is returned when its records are read.
         let Some(Ok(mut records)) = first.filter(|it| it.header().base_offset < self.from).map(Batch::records) else {
             return self;
         };
         let from = self.from;
+        let who = self.owner();
         let mut is_there = records.seek(from, SEEK_BYTES_IN_PLACE);
         while !is_there {
-            let seek = run_cpu_work(CpuWork::Unpack, SEEK_BYTES, move || (records.seek(from, SEEK_BYTES), records));
+            let seek = run_for(&who, CpuWork::Unpack, SEEK_BYTES, move || (records.seek(from, SEEK_BYTES), records));
             (is_there, records) = seek.await;
         }
         self.unpacked_start = UnpackedStart(Some(Box::new(records)));
@@ -149,7 +186,8 @@ impl Fetched {
     pub(crate) async fn keep_bytes(self, max_bytes: usize) -> Self {
         match self.batches.first() {
             Some(first) if first.bytes().len() > max_bytes && self.max_records > 1 => {
-                run_cpu_work(CpuWork::Unpack, counting::unpacking_bytes(first), move || self.cut(max_bytes)).await
+                let who = self.owner();
+                run_for(&who, CpuWork::Unpack, counting::unpacking_bytes(first), move || self.cut(max_bytes)).await
             }
             _ => self,
         }

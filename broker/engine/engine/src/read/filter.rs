@@ -18,7 +18,7 @@ use levada_extension::{
 use levada_log::{Batch, RecordRef};
 use levada_model::{HeldBytes, ModuleRef, Offset, Principal, TimestampType, TopicName, limits};
 use levada_module_registry::{Extension, JudgedFront, Modules, judge_front};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 use tokio::time::timeout;
 
 use super::counting;
@@ -133,7 +133,7 @@ impl Room {
 }
 
 /// The sections of many reads, and to which read each belongs.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Gathered {
     sections: Vec<CallSection>,
     /// The same as they are stored, if some are decoded.
@@ -144,6 +144,7 @@ struct Gathered {
 }
 
 /// The origin of a piece.
+#[derive(Clone)]
 enum Source {
     /// The next section.
     Section,
@@ -166,12 +167,12 @@ pub(super) async fn filter_reads(
 ) -> Result<Vec<Fetched>, FetchError> {
     let batches = reads.iter().flat_map(|(_, fetched)| &fetched.batches);
     let bytes = batches.map(counting::unpacking_bytes).fold(0_usize, usize::saturating_add);
-    let (reads, gathered) = run_cpu_work(CpuWork::Unpack, bytes, move || {
+    let (reads, gathered) = run_for(&filter.who, CpuWork::Unpack, bytes, move || {
         let gathered = gather(&mut reads);
         (reads, gathered)
     })
     .await;
-    let (mut reads, gathered) = decoding::decode(context, reads, gathered).await?;
+    let (mut reads, gathered) = decoding::decode(context, &filter.who, reads, gathered).await?;
     let Gathered { sections, stored, reads: sources, unpacked_bytes } = gathered;
     let given_bytes: usize = sections.iter().map(|section| section.records.len()).sum();
     let memory = filter.modules.read_memory().of(&filter.who);

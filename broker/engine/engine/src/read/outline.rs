@@ -9,10 +9,10 @@ use levada_coordinator::{Due, Outline, OutlineForm, OutlineSpan};
 use levada_engine_errors::{ClusterError, QueryError};
 use levada_extension::TopicPartition;
 use levada_log::{Batch, ReadChunk, ReadError};
-use levada_model::{Offset, Record, Timestamp, parse_time};
+use levada_model::{Offset, Principal, Record, Timestamp, parse_time};
 use levada_partition::Isolation;
 use levada_peers::PeerCall;
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 use levada_topic_catalog::PartitionHandle;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -76,7 +76,7 @@ impl ReadOutline {
         let work = work.fold(0, usize::saturating_add);
         // Retention may pass `from` during the read. The receive of such records finds that they are lost.
         let log_start = partition.log_start().min(self.from);
-        let (spans, to) = run_cpu_work(CpuWork::Unpack, work, move || self.spans_of(chunk)).await;
+        let (spans, to) = run_for(&Principal::broker(), CpuWork::Unpack, work, move || self.spans_of(chunk)).await;
         Ok(Outline { log_start, to, leader_epoch, spans })
     }
 

@@ -221,7 +221,7 @@ impl<'a> PartitionReader<'a> {
     async fn fetched(&self, from: Offset, max_records: usize, chunk: ReadChunk, held: HeldBytes) -> Fetched {
         let ReadChunk { batches, gaps, next_offset: end, mut aborted } = chunk;
         let batches = counting::without_aborted(batches, &aborted);
-        let (batches, next_offset) = counting::keep_records(batches, from, max_records, end).await;
+        let (batches, next_offset) = counting::keep_records(self.memory.owner(), batches, from, max_records, end).await;
         aborted.retain(|aborted| aborted.first_offset < next_offset);
         let gaps = gaps.into_iter().filter(|gap| gap.from < next_offset).collect();
         Fetched { batches, aborted, gaps, ..self.without_records(from, max_records, next_offset, held) }

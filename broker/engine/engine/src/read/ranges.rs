@@ -10,7 +10,7 @@ use bytes::Bytes;
 use levada_engine_errors::FetchError;
 use levada_log::{Batch, Damage, RecordRef};
 use levada_model::{HeldBytes, Offset, limits};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 
 use super::fetched::detach;
 use super::partition_reader::PartitionReader;
@@ -100,7 +100,8 @@ impl PartitionReader<'_> {
             let work = spans.iter().filter_map(Span::batch).map(|part| part.unpacking_bytes());
             let work = work.fold(0, usize::saturating_add);
             let bytes;
-            (spans, bytes) = run_cpu_work(CpuWork::Unpack, work, move || unpack(spans, max_bytes)).await;
+            (spans, bytes) =
+                run_for(self.memory.owner(), CpuWork::Unpack, work, move || unpack(spans, max_bytes)).await;
             if !memory.set(bytes) {
                 return Err(FetchError::Overloaded);
             }

@@ -7,9 +7,9 @@ use futures_util::future::try_join_all;
 use levada_api::TopicVolume;
 use levada_engine_errors::FetchError;
 use levada_log::Batch;
-use levada_model::{Offset, Timestamp, limits};
+use levada_model::{ByteBudget, Offset, Timestamp, limits};
 use levada_partition::Isolation;
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 use levada_topic_catalog::{PartitionHandle, Topic, refresh_marks};
 
 use super::partition_reader::{PartitionReader, offset_for_time};
@@ -37,6 +37,7 @@ type Found = (Offset, Timestamp);
 /// Counts the offsets of a topic below the last stable ones.
 pub(crate) async fn volume(
     context: &Context,
+    memory: &ByteBudget,
     topic: &Topic,
     request: VolumeRequest,
     now: Timestamp,
@@ -59,7 +60,7 @@ pub(crate) async fn volume(
     let mut counts = vec![0; length_ms.div_ceil(bucket_ms) as usize];
     for some in firsts.chunks(PARTITIONS_AT_ONCE) {
         let tallies = some.iter().map(|&(partition, first)| {
-            let reader = PartitionReader::new(context, topic, partition, Isolation::ReadCommitted);
+            let reader = PartitionReader::new(context, topic, partition, Isolation::ReadCommitted).with_memory(memory);
             let end = partition.last_stable_offset();
             count_partition(reader, Tally { from, to, bucket_ms, end, first, counts: Vec::new() })
         });
@@ -88,7 +89,7 @@ async fn count_partition(reader: PartitionReader<'_>, mut tally: Tally) -> Resul
                 Ok(fetched) => {
                     passed = fetched.next_offset;
                     let bytes = fetched.unpacking_bytes();
-                    tally = run_cpu_work(CpuWork::Unpack, bytes, move || {
+                    tally = run_for(reader.memory.owner(), CpuWork::Unpack, bytes, move || {
                         // The whole read moves here, with its share of the memory.
                         let fetched = fetched;
                         fetched.batches.iter().for_each(|batch| tally.pass(batch));

@@ -24,7 +24,7 @@ use levada_model::{
     GroupName, MemberId, PartitionIndex, Principal, Record, Sequence, Timestamp, TopicName, dead_letter,
 };
 use levada_partition::{FenceError, NewAppend, PartitionError};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 use levada_topic_catalog::{PartitionHandle, Topic, TopicState};
 
 use crate::coordinators::groups::{Groups, RejectRecords};
@@ -179,7 +179,8 @@ impl DeadLetters {
         let count = letters.len();
         let bytes = letters.iter().map(|letter| letter.record.size_bytes()).sum();
         let (topics, now) = (topics.clone(), self.context.directory.now());
-        let appends = run_cpu_work(CpuWork::Parse, bytes, move || appends(&topics, &letters, now)).await;
+        let appends =
+            run_for(&Principal::broker(), CpuWork::Parse, bytes, move || appends(&topics, &letters, now)).await;
         let (mut pending, mut error) = (Vec::with_capacity(appends.len()), None);
         for LettersAppend { source, topic, partition, indexes, append } in appends {
             match partition.push(append) {

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use levada_access::Quota;
 use levada_engine_errors::ProduceError;
 use levada_model::{Compression, Operation, Principal, Resource, Timestamp, TopicName, limits};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 use levada_topic_catalog::{Topic, TopicState};
 
 use crate::coordinators::transactions::Transactions;
@@ -78,7 +78,7 @@ impl RecordWriter {
             Some(topic) => topic,
             None => {
                 let state = TopicState::to_be(self.num_partitions);
-                schemas::encode(&self.context, topic, &state.config, &mut request).await?;
+                schemas::encode(&self.context, who, topic, &state.config, &mut request).await?;
                 self.check(topic, &state, &request, self.context.directory.now())?;
                 if let Idempotence::Transaction { transaction, .. } = &request.once {
                     transaction::check_open(&self.transactions, *transaction).await?;
@@ -127,7 +127,7 @@ impl RecordWriter {
         let stored = StoredParts::default();
         let (request, partitions) = modules::place(&self.context, who, &topic, &state, request, &stored, now).await?;
         let producer = producer_of(who, &topic, &request.once);
-        Ok(append(&state, request, &partitions, &stored, producer, now).produced().await)
+        Ok(append(who.clone(), &state, request, &partitions, &stored, producer, now).produced().await)
     }
 
     /// Stores batches as they are, all in one partition. All are checked before the first is stored.
@@ -141,7 +141,8 @@ impl RecordWriter {
             Some(topic) => topic,
             None => {
                 self.context.storage_quotas.check(topic)?;
-                let count = self.check_batches(&Arc::new(TopicState::to_be(self.num_partitions)), &request).await?;
+                let count =
+                    self.check_batches(who, &Arc::new(TopicState::to_be(self.num_partitions)), &request).await?;
                 if let Some(error) = offset_mismatch(request.expected_offset) {
                     return Ok(Produced { records: vec![Err(error); count], duplicate: false });
                 }
@@ -160,7 +161,7 @@ impl RecordWriter {
     ) -> Result<usize, ProduceError> {
         let found = self.writable_topic(who, topic).await?;
         let state = found.map_or_else(|| Arc::new(TopicState::to_be(self.num_partitions)), |topic| topic.state_full());
-        schemas::encode(&self.context, topic, &state.config, request).await?;
+        schemas::encode(&self.context, who, topic, &state.config, request).await?;
         self.check(topic, &state, request, self.context.directory.now())?;
         Ok(state.active_count as usize)
     }
@@ -175,7 +176,7 @@ impl RecordWriter {
         let producer = producer_of(who, topic, &request.once);
         let (state, now, stored, partitions) = loop {
             let (state, now) = (topic.state_full(), self.context.directory.now());
-            let encoded = schemas::encode(&self.context, topic.name(), &state.config, &mut request).await;
+            let encoded = schemas::encode(&self.context, who, topic.name(), &state.config, &mut request).await;
             let is_unencoded = encoded.is_err();
             let refusal = encoded.and_then(|()| self.check(topic.name(), &state, &request, now)).err();
             if refusal.is_some() && self.has_more_partitions(topic, &state, &request).await? {
@@ -191,7 +192,7 @@ impl RecordWriter {
                 Some(error) if stored.is_empty() => return Err(error),
                 other => other,
             };
-            request = stored.name_partitions(&state, request).await;
+            request = stored.name_partitions(who, &state, request).await;
             if stored.has_unknown_rest() {
                 schemas::check_keys_stay(&state.config, &request).map_err(|error| stored.wrap_error(error))?;
             }
@@ -239,8 +240,10 @@ impl RecordWriter {
         let work = if state.config.compression == Compression::None { CpuWork::Check } else { CpuWork::Parse };
         let record_bytes: usize = request.records.iter().map(|record| record.record.size_bytes()).sum();
         let bytes = record_bytes + partitions.len().min(state.partitions.len()) * PARTITION_WORK_BYTES;
+        let owner = who.clone();
         let mut appended =
-            run_cpu_work(work, bytes, move || append(&state, request, &partitions, &stored, producer, now)).await;
+            run_for(who, work, bytes, move || append(owner, &state, request, &partitions, &stored, producer, now))
+                .await;
         (appended.transaction, appended.part_bytes) = (transaction, part_bytes);
         Ok(Accepted::from(appended))
     }

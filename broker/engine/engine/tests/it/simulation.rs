@@ -127,11 +127,12 @@ const SIMULATED: [&str; 15] = [
     "storage/log",
 ];
 /// The seam itself, and tests of an engine.
-const SEAM: [&str; 5] = [
+const SEAM: [&str; 6] = [
     "cluster/partition/src/hang.rs",
     "cluster/partition/src/log_threads.rs",
     "base/threads/src/simulation.rs",
     "base/threads/src/blocking.rs",
+    "base/threads/src/turns.rs",
     "engine/engine/src/tests/shards.rs",
 ];
 /// What makes a run differ from the one before.

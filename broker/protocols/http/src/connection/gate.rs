@@ -15,6 +15,7 @@ use levada_model::{Login, Principal, RequestSource, leaves_reserve};
 use parking_lot::Mutex;
 
 use super::head_rules::{Exemptions, HeadRules};
+use super::streams::{OpenStream, Streams};
 use crate::login::{Cookie, Sent, Site, Visitor};
 use crate::openapi::is_open_operation;
 use crate::options::{OptionError, ServerOptions};
@@ -37,6 +38,7 @@ pub(crate) struct Gate {
     open_files: Vec<&'static str>,
     /// For the connections of principals. The acceptor limits all.
     connections: Places,
+    pub(super) streams: Streams,
 }
 
 /// The other end of a connection. Keep it until the socket is closed: it counts against the quota of connections.
@@ -50,6 +52,8 @@ pub(crate) struct Client {
     login: Mutex<RecentLogin>,
     /// It counts for the principal of its last request. Through a proxy, several principals can use one connection.
     counted: Mutex<Option<(Place, Option<CountedConnection>)>>,
+    /// Set when the connection becomes a WebSocket.
+    pub(super) socket: Mutex<Option<OpenStream>>,
 }
 
 impl Client {
@@ -66,6 +70,7 @@ impl Client {
             certificate,
             login: Mutex::default(),
             counted: Mutex::default(),
+            socket: Mutex::default(),
         }
     }
 
@@ -110,6 +115,7 @@ impl Gate {
         open_files: Vec<&'static str>,
     ) -> Result<Self, OptionError> {
         Ok(Self {
+            streams: Streams::new(options.max_connections, state.clone()),
             state,
             head_rules: HeadRules::new(options)?,
             site: Arc::new(Site::new(options)?),

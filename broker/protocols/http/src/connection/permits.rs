@@ -23,7 +23,7 @@ const CALL_START: &[u8] = b"POST /peer/";
 /// All permits of a server.
 pub(crate) struct Permits {
     pub(super) clients: Arc<Semaphore>,
-    clients_max: u32,
+    pub(super) clients_max: u32,
     peers: Arc<Semaphore>,
     /// The metric of the clients' connections.
     connections: Gauge,

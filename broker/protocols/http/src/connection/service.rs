@@ -26,7 +26,9 @@ use tower_http::cors::{AllowHeaders, AllowOrigin, Cors, CorsLayer};
 use uuid::Uuid;
 
 use super::head_rules::logged_path;
+use super::schema_quota::SchemaQuota;
 use super::{Client, Gate};
+use crate::problems::access::quota_exceeded;
 use crate::problems::{denied, topic_name};
 use crate::request::accepts;
 use crate::response::{
@@ -153,15 +155,26 @@ impl GatedRouter {
             return ProblemResponse(problem).into_response();
         }
         let (method, uri) = (parts.method.clone(), parts.uri.clone());
-        let who = parts.extensions.get::<Principal>().filter(|who| !who.is_anonymous()).cloned();
+        let effect = if method.is_safe() { Effect::None } else { Effect::Possible };
+        // The routes that need no login never wait.
+        let caller = parts.extensions.get::<Principal>().cloned();
+        let streams = &self.gate.streams;
+        let _poll = match caller.as_ref().map(|who| streams.admit_poll(&parts, who)).transpose() {
+            Ok(place) => place,
+            Err(reason) => return streams.refuse(&reason, Effect::None),
+        };
+        let schema_quota = SchemaQuota::of(&parts, &self.state);
+        if let Some(quota) = &schema_quota
+            && let Err(exceeded) = quota.wait().await
+        {
+            return ProblemResponse(quota_exceeded(&exceeded)).into_response();
+        }
+        let who = caller.as_ref().filter(|who| !who.is_anonymous());
         let response = self.router.clone().oneshot(Request::from_parts(parts, body));
         let response = tokio::select! {
             biased;
             response = AssertUnwindSafe(response).catch_unwind() => response,
-            Some(problem) = self.login_ended(who.as_ref()) => {
-                let effect = if method.is_safe() { Effect::None } else { Effect::Possible };
-                return ProblemResponse(problem.effect(effect)).into_response();
-            }
+            Some(problem) = self.login_ended(who) => return ProblemResponse(problem.effect(effect)).into_response(),
         };
         let response = match response {
             Ok(response) => response.unwrap_or_else(|never| match never {}),
@@ -171,7 +184,13 @@ impl GatedRouter {
                 ProblemResponse(Problem::new(ErrorCode::Internal, detail)).into_response()
             }
         };
-        count_memory(as_problem(response, &method, &uri), self.state.unread_responses(), who.as_ref(), &method, &uri)
+        if let Some(quota) = schema_quota {
+            quota.charge(&response);
+        }
+        let response =
+            count_memory(as_problem(response, &method, &uri), self.state.unread_responses(), who, &method, &uri);
+        let Some(caller) = &caller else { return response };
+        streams.admit(response, caller, client).unwrap_or_else(|reason| streams.refuse(&reason, effect))
     }
 
     /// Returns a while after the login of a request has ended; at once and with none, if it has no login.

@@ -14,6 +14,8 @@ pub(crate) const NO_SCHEMA: u32 = 40403;
 pub(crate) const INVALID_SCHEMA: u32 = 42201;
 /// The same for a change that the state forbids.
 pub(crate) const NOT_PERMITTED: u32 = 42205;
+/// The same for a version that a schema refers to.
+const REFERENCED: u32 = 42206;
 
 pub(crate) fn problem(error: &RegistryError) -> Problem {
     with_code(error).problem
@@ -36,7 +38,8 @@ fn with_code(error: &RegistryError) -> ConfluentProblem {
         RegistryError::Incompatible { .. } => (None, ErrorCode::IncompatibleSchema),
         RegistryError::Invalid(_) => (Some(INVALID_SCHEMA), ErrorCode::InvalidSchema),
         RegistryError::NoSchema(_) => (Some(NO_SCHEMA), ErrorCode::SchemaNotFound),
-        RegistryError::NotEmpty => (Some(NOT_PERMITTED), ErrorCode::SchemaChangeRefused),
+        RegistryError::NotEmpty | RegistryError::Reserved(_) => (Some(NOT_PERMITTED), ErrorCode::SchemaChangeRefused),
+        RegistryError::ReferencedByOthers { .. } => (Some(REFERENCED), ErrorCode::SchemaChangeRefused),
         RegistryError::Refused(refusal) => {
             let (code, own) = codes_of(refusal);
             (Some(code), own)
@@ -56,7 +59,7 @@ fn codes_of(refusal: &RegistryRefusal) -> (u32, ErrorCode) {
         RegistryRefusal::NoReference(_) | RegistryRefusal::TooManyReferences => {
             (INVALID_SCHEMA, ErrorCode::InvalidSchema)
         }
-        RegistryRefusal::Referenced { .. } => (42206, ErrorCode::SchemaChangeRefused),
+        RegistryRefusal::Referenced { .. } => (REFERENCED, ErrorCode::SchemaChangeRefused),
         RegistryRefusal::Mode { .. }
         | RegistryRefusal::IdInUse(_)
         | RegistryRefusal::VersionInUse(..)

@@ -15,8 +15,8 @@ use levada_api::media::{OCTET_STREAM, WASM};
 use levada_api::{ErrorCode, Problem};
 use levada_model::limits::COMPRESSION_RATIO_MAX;
 use levada_model::limits::INCOMING_BYTES_A_SECOND_MIN;
-use levada_model::{ByteBudget, HeldBytes};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_model::{ByteBudget, HeldBytes, Principal};
+use levada_threads::{CpuWork, run_for};
 
 use super::decompression::{Damaged, Decompressor, Encoding};
 use super::input::{InputMemory, running_now, within_running_time};
@@ -59,7 +59,7 @@ impl FromRequest<AppState> for ModuleBytes {
 
 /// A budget, for the principal of a request.
 fn of_caller(all: &ByteBudget, parts: &http::request::Parts) -> ByteBudget {
-    parts.extensions.get().map_or_else(|| all.clone(), |who| all.of(who))
+    parts.extensions.get().map_or_else(|| all.of(&Principal::anonymous()), |who| all.of(who))
 }
 
 pub(super) async fn whole(
@@ -78,7 +78,8 @@ pub(super) async fn whole(
     let mut held = input.into_held();
     let Some(encoding) = encoding else { return Ok((bytes, held)) };
     // A few bytes may decompress to as many as are allowed, which is not known before.
-    let decompressed = run_cpu_work(CpuWork::Check, limits.bytes_max, move || {
+    let who = held.budget().owner().clone();
+    let decompressed = run_for(&who, CpuWork::Check, limits.bytes_max, move || {
         let body = decompress_whole(&bytes, encoding, limits, &mut held)?.freeze();
         Ok::<_, Problem>((body, held))
     });

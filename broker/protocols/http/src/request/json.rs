@@ -8,7 +8,7 @@ use levada_api::{CreateSession, ErrorCode, Problem, strict};
 use levada_input_formats::{Door, decode_document, explain_json};
 use levada_model::limits::CREDENTIAL_BYTES_MAX;
 use levada_model::{BYTE_ORDER_MARK, HeldBytes, Unmarked as _};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::body::whole;
@@ -83,7 +83,8 @@ pub(crate) async fn read_json<T: Send + 'static>(
     parse: impl FnOnce(&Bytes) -> Result<T, Problem> + Send + 'static,
 ) -> Result<(T, HeldBytes), Problem> {
     let BodyBytes(mut body, mut held) = BodyBytes::from_request(request, state).await.map_err(|error| error.0)?;
-    run_cpu_work(CpuWork::Parse, body.len(), move || {
+    let who = held.budget().owner().clone();
+    run_for(&who, CpuWork::Parse, body.len(), move || {
         if body.starts_with(BYTE_ORDER_MARK.as_bytes()) || is_utf16(&body) {
             let text = decode_document(&body);
             let text = text.map_err(|error| Problem::new(ErrorCode::InvalidJson, error.message(Door::Query)))?;

@@ -15,6 +15,10 @@ pub(crate) const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event
 /// How long a browser waits before it connects again.
 pub(crate) const RETRY_MS: u32 = 1_000;
 
+/// Marks a response that continues until its client leaves. An event stream needs no mark.
+#[derive(Clone, Copy)]
+pub(crate) struct IsEndless;
+
 /// A response of this media type whose pieces are sent as they come.
 pub(crate) fn streamed(body: Body, media: &'static str) -> Response {
     let mut response = body.into_response();

@@ -10,7 +10,8 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use flate2::bufread::DeflateDecoder;
 use http::header;
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_model::Principal;
+use levada_threads::{CpuWork, run_for};
 use rawzip::{CompressionMethod, ZipArchive};
 use utoipa_swagger_ui_vendored::SWAGGER_UI_VENDORED as ARCHIVE;
 
@@ -49,7 +50,7 @@ async fn respond(Path(name): Path<String>) -> Response {
     if name == "swagger-initializer.js" {
         return (headers, INITIALIZER).into_response();
     }
-    match run_cpu_work(CpuWork::Parse, ARCHIVE.len(), move || unpack(&name)).await {
+    match run_for(&Principal::anonymous(), CpuWork::Parse, ARCHIVE.len(), move || unpack(&name)).await {
         Some(content) => (headers, content).into_response(),
         None => no_route().await,
     }

@@ -14,7 +14,8 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::{HeaderMap, HeaderName, StatusCode, header};
 use levada_api::media::{JSON, OCTET_STREAM};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_model::Principal;
+use levada_threads::{CpuWork, run_for};
 use sha2::{Digest, Sha256};
 use tokio::sync::OnceCell;
 
@@ -82,8 +83,9 @@ struct Encoding {
 impl WebFile {
     async fn respond(&self, request: &HeaderMap) -> Response {
         let content = self.content;
-        let encoding =
-            self.encoding.get_or_init(|| run_cpu_work(CpuWork::Parse, content.len(), || encode(content))).await;
+        let encoded =
+            async { run_for(&Principal::anonymous(), CpuWork::Parse, content.len(), || encode(content)).await };
+        let encoding = self.encoding.get_or_init(|| encoded).await;
         let cache = if self.path.starts_with(HASHED) { "public, max-age=31536000, immutable" } else { "no-cache" };
         let etag = format!("W/{}", encoding.tag);
         let headers = [

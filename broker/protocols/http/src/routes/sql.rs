@@ -16,7 +16,7 @@ use levada_input_formats::{Door, decode_document};
 use levada_model::{HeldBytes, Principal};
 use levada_queries::SqlLines;
 use levada_sql::limits::{SQL_WAIT_MS, SQL_WAIT_MS_MAX};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 use utoipa::IntoParams;
 
 pub(super) use output::QueryOutput;
@@ -190,6 +190,8 @@ fn read_fields(params: &mut Params) -> Result<SqlRequest, Problem> {
 /// Reads a body of text in UTF-8 or UTF-16. Keep the share of the memory as long as the text.
 async fn read_text(request: Request, state: &AppState) -> Result<(String, HeldBytes), Problem> {
     let BodyBytes(body, held) = BodyBytes::from_request(request, state).await.map_err(|error| error.0)?;
-    let text = run_cpu_work(CpuWork::Parse, body.len(), move || decode_document(&body).map(String::from)).await;
+    let text =
+        run_for(held.budget().owner(), CpuWork::Parse, body.len(), move || decode_document(&body).map(String::from))
+            .await;
     Ok((text.map_err(|error| Problem::new(ErrorCode::SqlSyntax, error.message(Door::Query)))?, held))
 }

@@ -135,7 +135,7 @@ async fn list(call: &Call<'_>, open_ms: i64, pattern: Option<String>) -> Result<
     let ids = call.engine.list_transactional_ids(call.who, open_ms.try_into().ok()).await?;
     let ids = Brokers::coordinated_here(call, ids, |view| CoordinatorKey::TransactionalId(view.id.as_str())).await?;
     let Some(pattern) = pattern.filter(|pattern| !pattern.is_empty()) else { return Ok(ids) };
-    let selected = select_by_pattern(pattern, ids, |view| view.id.as_str()).await;
+    let selected = select_by_pattern(call.who, pattern, ids, |view| view.id.as_str()).await;
     selected.map_err(|error| Failure::new(ErrorCode::INVALID_REGULAR_EXPRESSION, error))
 }
 

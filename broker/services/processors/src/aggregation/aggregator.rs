@@ -9,7 +9,7 @@ use levada_extension::{
     Stateful, StatefulAggregator, TopicAliases,
 };
 use levada_metadata::{AggregateSpec, AggregationSpec, EmitSpec, ProcessorSpec, WindowShape};
-use levada_model::ModuleRef;
+use levada_model::{ModuleRef, Principal};
 use levada_replication::EXACT_SUM_LEVEL;
 use levada_sql::{AggregatePlan, Fault, OverPlan, OverRows, SqlAggregator};
 use levada_threads::run_blocking;
@@ -48,6 +48,7 @@ enum OperatorModule {
 #[derive(Clone)]
 pub(crate) struct LoadedAggregator {
     source: AggregatorSource,
+    who: Principal,
     version: Option<(Arc<dyn ModuleVersion>, ModuleUser)>,
     trial: Option<Trial>,
     /// That of a plan, once it is created. It gathers the expressions that fail.
@@ -81,6 +82,7 @@ impl AggregatorSource {
     ) -> Result<LoadedAggregator, String> {
         let mut loaded = LoadedAggregator {
             source: self.clone(),
+            who: user.who().clone(),
             version: None,
             trial: None,
             sql: Arc::default(),
@@ -210,7 +212,9 @@ impl LoadedAggregator {
     ) -> Result<R, String> {
         let this = self.clone();
         match &self.version {
-            None if self.source.plan.is_some() => Slices::of_tasks().run(move || Ok(job(&*this.create()?))).await,
+            None if self.source.plan.is_some() => {
+                Slices::of_tasks(&self.who).run(move || Ok(job(&*this.create()?))).await
+            }
             None => run_blocking(move || Ok(job(&*this.create()?))).await,
             Some((version, user)) => user
                 .run(std::slice::from_ref(version), work, move || Ok(job(&*this.create()?)))

@@ -311,7 +311,7 @@ impl ProcessorService {
         let _slot = self.dry_runs.acquire(who).await.map_err(ProcessorError::busy)?;
         let run = dry_run_processor(
             &self.engine,
-            self.slices(),
+            &self.slices(who),
             who,
             &spec,
             Span { from, max_records, until },

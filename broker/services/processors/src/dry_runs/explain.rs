@@ -78,7 +78,7 @@ pub(crate) async fn explain_window(
     let until = offsets.end().advance(1);
     let mut history = History::new(topic, partition.index(), partition.log_start().clamp(*offsets.start(), until));
     history
-        .read(engine, Some(until), limits::DRY_RUN_RECORDS_MAX, limits::DRY_RUN_BYTES_MAX)
+        .read(engine, who, Some(until), limits::DRY_RUN_RECORDS_MAX, limits::DRY_RUN_BYTES_MAX)
         .await
         .map_err(ProcessorError::busy)?;
     // Retention and compaction both delete the oldest record of a key first.
@@ -92,7 +92,8 @@ pub(crate) async fn explain_window(
     let steps = Steps::new(engine, &user, Arc::new(pipeline?), true).await?;
     let aggregator = load_aggregator(engine, &aggregation, note.aggregator(), true).await?;
     let recomputation = Recomputation::new(aggregation.options, needs_merge, &explanation.entry);
-    Replay { aggregation, recomputation, explanation }.run(history, (steps, &processors.slices), &aggregator).await
+    let slices = Slices::new(&processors.query_turns, who);
+    Replay { aggregation, recomputation, explanation }.run(history, (steps, &slices), &aggregator).await
 }
 
 impl Replay {

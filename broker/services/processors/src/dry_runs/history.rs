@@ -7,7 +7,7 @@ use std::time::Duration;
 use levada_engine::{EngineHandle, FetchError, FetchRequest, ReadForm, Topic};
 use levada_extension::CallBatch;
 use levada_metadata::StartPosition;
-use levada_model::{Offset, PartitionIndex};
+use levada_model::{Offset, PartitionIndex, Principal};
 use levada_partition::Isolation;
 
 use crate::in_memory::DRY_RUN_MOMENT;
@@ -41,6 +41,7 @@ impl History {
     pub(super) async fn read(
         &mut self,
         engine: &EngineHandle,
+        who: &Principal,
         until: Option<Offset>,
         mut max_records: usize,
         mut max_bytes: usize,
@@ -56,7 +57,7 @@ impl History {
                 form: ReadForm::Records,
             };
             let fetched = engine.fetch(&self.topic, self.partition, request).await?;
-            let Input { batch, next, .. } = Input::new(self.topic.name(), fetched, until, DRY_RUN_MOMENT).await;
+            let Input { batch, next, .. } = Input::new(who, self.topic.name(), fetched, until, DRY_RUN_MOMENT).await;
             if next == self.next {
                 break;
             }

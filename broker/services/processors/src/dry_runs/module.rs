@@ -17,7 +17,7 @@ use levada_extension::{
 use levada_metadata::StartPosition;
 use levada_model::{ModuleName, ModuleRef, Offset, PartitionIndex, Principal, Timestamp, TopicName, limits};
 use levada_partition::Isolation;
-use levada_threads::{CpuWork, run_blocking, run_cpu_work};
+use levada_threads::{CpuWork, run_blocking, run_for};
 use tokio::time::Instant;
 
 use super::assignor::AssignorRun;
@@ -84,7 +84,7 @@ pub(crate) async fn dry_run_module(
     user.check_quota().map_err(FetchError::from)?;
     let slot = slots.acquire(who).await.map_err(|busy| ModuleError::Busy(busy.to_string()))?;
     let (topic, records, partitions) = read_input(engine, who, request.input).await?;
-    let (records, undecoded) = decode(engine, &topic, records).await?;
+    let (records, undecoded) = decode(engine, who, &topic, records).await?;
     let inputs = members + records.len();
     let time = records.iter().map(|record| record.timestamp).max().unwrap_or(Timestamp(0));
     let partition_count = request.partition_count.or(partitions).unwrap_or(PARTITIONS);
@@ -176,6 +176,7 @@ async fn read_stored(
 /// Decodes stored records, as far as their text fits the limit of a dry run.
 async fn decode(
     engine: &EngineHandle,
+    who: &Principal,
     name: &TopicName,
     mut records: Vec<DryRunRecord>,
 ) -> Result<(Vec<DryRunRecord>, Undecoded), FetchError> {
@@ -200,7 +201,7 @@ async fn decode(
         });
         (records, undecoded)
     };
-    Ok(run_cpu_work(CpuWork::Unpack, usize::MAX, decode_all).await)
+    Ok(run_for(who, CpuWork::Unpack, usize::MAX, decode_all).await)
 }
 
 async fn run_version(

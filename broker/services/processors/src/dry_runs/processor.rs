@@ -97,7 +97,7 @@ async fn read_sources(
     }
     let (count, mut left) = (histories.len(), max_records);
     for history in &mut histories {
-        history.read(engine, None, left.min(max_records.div_ceil(count)), DRY_RUN_BYTES_MAX / count).await?;
+        history.read(engine, who, None, left.min(max_records.div_ceil(count)), DRY_RUN_BYTES_MAX / count).await?;
         left = left.saturating_sub(history.record_count());
     }
     let unread: u64 = histories.iter().zip(&ends).map(|(history, end)| end.0.saturating_sub(history.next.0)).sum();
@@ -105,7 +105,7 @@ async fn read_sources(
     for (history, end) in histories.iter_mut().zip(ends) {
         if history.next < end && unread <= left as u64 {
             let bytes_before = history.size_bytes();
-            history.read(engine, Some(end), left, bytes_left).await?;
+            history.read(engine, who, Some(end), left, bytes_left).await?;
             bytes_left = bytes_left.saturating_sub(history.size_bytes() - bytes_before);
         }
         history.is_cut &= history.next < end;

@@ -17,7 +17,7 @@ use crate::definition::Definition;
 use crate::state::files::StateFiles;
 use crate::state::memory::StateMemory;
 use crate::stats::Counters;
-use crate::steps::slices::Slices;
+use crate::steps::slices::query_turns;
 use crate::types::ProcessorState;
 
 /// The processors on this node. Each node has a runner for each processor, which runs the tasks of that node.
@@ -27,7 +27,7 @@ pub(crate) struct Processors {
     pub(crate) engine: EngineHandle,
     pub(crate) counters: Counters,
     /// For the documents that run in memory.
-    pub(crate) slices: Slices,
+    pub(crate) query_turns: levada_threads::Turns,
     pub(crate) registry: Mutex<Registry>,
     /// For the batches that are processed at the same time.
     pub(crate) permits: Places,
@@ -77,7 +77,7 @@ impl Processors {
             files: Arc::new(StateFiles::new(&engine)),
             engine,
             counters: Counters::default(),
-            slices: Slices::new(),
+            query_turns: query_turns(),
             registry: Mutex::default(),
             permits: Places::new(limits::PROCESSOR_BATCHES_AT_ONCE_MAX, "batches of processors"),
             commits: Semaphore::new(limits::PROCESSOR_COMMITS_AT_ONCE_MAX),

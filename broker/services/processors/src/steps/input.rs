@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use levada_engine::{EngineHandle, FetchError, Fetched, PartitionHandle, Sections, Topic};
 use levada_extension::{CallBatch, CallRecord, Moment};
-use levada_model::{Offset, TopicName, limits};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_model::{Offset, Principal, TopicName, limits};
+use levada_threads::{CpuWork, run_for};
 
 /// Records of one partition.
 pub(crate) struct Input {
@@ -24,6 +24,7 @@ impl Input {
     /// Reads a batch of a task. The seed for its modules depends only on its location.
     pub(crate) async fn read(
         engine: &EngineHandle,
+        who: &Principal,
         topic: &Topic,
         partition: &Arc<PartitionHandle>,
         from: Offset,
@@ -32,24 +33,32 @@ impl Input {
     ) -> Result<Self, FetchError> {
         let fetched = engine.read(topic, partition, from, limits::MODULE_CALL_RECORDS_MAX, max_bytes).await?;
         let location = format!("{} {} {from}", topic.id().0, partition.index());
-        Ok(Self::new(topic.name(), fetched, until, engine.moment(Some(location.as_bytes()))).await)
+        Ok(Self::new(who, topic.name(), fetched, until, engine.moment(Some(location.as_bytes()))).await)
     }
 
     /// The records of a read, up to an offset.
-    pub(crate) async fn new(topic: &TopicName, fetched: Fetched, until: Option<Offset>, moment: Moment) -> Self {
+    pub(crate) async fn new(
+        who: &Principal,
+        topic: &TopicName,
+        fetched: Fetched,
+        until: Option<Offset>,
+        moment: Moment,
+    ) -> Self {
         let bytes = fetched.unpacking_bytes();
         let topic = topic.clone();
-        run_cpu_work(CpuWork::Unpack, bytes, move || {
-            let mut input = Self {
-                batch: CallBatch { moment, sections: Vec::new() },
-                next: until.map_or(fetched.next_offset, |until| until.min(fetched.next_offset)),
-                gaps: fetched.gaps.iter().map(|gap| gap.from..gap.to).collect(),
-                broken: None,
-            };
-            input.add_batches(&topic, &fetched);
-            input
-        })
-        .await
+        run_for(who, CpuWork::Unpack, bytes, move || Self::unpack(&topic, &fetched, until, moment)).await
+    }
+
+    /// The same on this thread.
+    pub(crate) fn unpack(topic: &TopicName, fetched: &Fetched, until: Option<Offset>, moment: Moment) -> Self {
+        let mut input = Self {
+            batch: CallBatch { moment, sections: Vec::new() },
+            next: until.map_or(fetched.next_offset, |until| until.min(fetched.next_offset)),
+            gaps: fetched.gaps.iter().map(|gap| gap.from..gap.to).collect(),
+            broken: None,
+        };
+        input.add_batches(topic, fetched);
+        input
     }
 
     /// The records of the batch.

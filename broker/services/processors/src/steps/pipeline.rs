@@ -17,7 +17,7 @@ use levada_extension::{
 };
 use levada_model::{ModuleRef, Offset, PartitionIndex, Timestamp, run_while};
 use levada_sql::{AggregatePlan, RowCall, RowOutcome, RowOutput, RowProgram};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for, run_schema_work};
 use parking_lot::Mutex;
 
 use super::decoding::Decoding;
@@ -173,16 +173,15 @@ impl Pipeline {
             Err(reason) => return StepResult { records, judged: Err(StepError::Busy(reason)) },
         };
         if versions.steps.is_empty() && self.has_sql() {
-            return Slices::on_behalf_of(
-                versions.user.who(),
-                Slices::of_tasks().run(move || this.judge_front(&all, batch)),
-            )
-            .await;
+            return Slices::of_tasks(versions.user.who()).run(move || this.judge_front(&all, batch)).await;
         }
         if versions.steps.is_empty() {
             let bytes = batch.sections.iter().map(|section| section.records.len()).sum::<usize>();
-            let work = if all.decoder.is_some() { CpuWork::Unpack } else { CpuWork::Parse };
-            let judged = run_cpu_work(work, bytes, move || this.judge(&all, batch)).await;
+            let judged = if all.decoder.is_some() {
+                run_schema_work(versions.user.who(), bytes, move || this.judge(&all, batch)).await
+            } else {
+                run_for(versions.user.who(), CpuWork::Parse, bytes, move || this.judge(&all, batch)).await
+            };
             return StepResult { records, judged };
         }
         let result =

@@ -49,8 +49,12 @@ pub(crate) async fn read_stored(
         }
         fetched => fetched?,
     };
-    let _turn = if fetched.unpacking_bytes() > READ_BYTES_FREE { Some(slices.turn().await) } else { None };
-    let Input { batch, next, gaps, broken } = Input::new(topic.name(), fetched, Some(offsets.end), moment).await;
+    let Input { batch, next, gaps, broken } = if fetched.unpacking_bytes() > READ_BYTES_FREE {
+        let name = topic.name().clone();
+        slices.run(move || Input::unpack(&name, &fetched, Some(offsets.end), moment)).await
+    } else {
+        Input::new(slices.who(), topic.name(), fetched, Some(offsets.end), moment).await
+    };
     let next = broken.as_ref().map_or(next, |broken| broken.end.min(offsets.end));
     let lost = gaps.iter().chain(&broken).map(|gap| gap.end.min(next).0.saturating_sub(gap.start.max(offsets.start).0));
     Ok(StoredRecords { batch, next, removed: 0, damaged: lost.sum() })

@@ -23,7 +23,7 @@ use levada_metadata::{StartPosition, StateLayout, Then};
 use levada_model::{Offset, PartitionIndex, Record, Timestamp, TopicName, limits};
 use levada_replication::STREAM_TIME_LEVEL;
 use levada_streams::DELAY_STEP;
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 use tokio::time::Instant;
 
 use super::mixed_sources::MixingWatch;
@@ -261,8 +261,9 @@ impl RegroupTask {
             task.read_ahead(processors, source, next);
             let (origin, outputs) = (QueueOrigin::new(task, &batch, false), batch.outputs.clone());
             let task_count = self.layout.task_count;
+            let who = task.plan.user.who().clone();
             let records =
-                run_cpu_work(CpuWork::Parse, size_of_val(&outputs[..]), move || origin.copy(&outputs, task_count));
+                run_for(&who, CpuWork::Parse, size_of_val(&outputs[..]), move || origin.copy(&outputs, task_count));
             task.sources[source].is_whole = false;
             append(&self.groups, task, processors, records.await).await?;
             task.settle(processors, &mut batch, next).await?;
@@ -294,7 +295,7 @@ impl RegroupTask {
         if let Some(hold) = hold.as_mut().filter(|_| without_batch.any(|(_, source)| !source.is_at_end())) {
             hold.end_history();
         }
-        let merged = run_cpu_work(CpuWork::Parse, bytes, move || {
+        let merged = run_for(task.plan.user.who(), CpuWork::Parse, bytes, move || {
             (merge(&mut queues, &origins, &mut named, hold.as_mut()), queues, named, hold)
         });
         let ((records, is_blocked), queues, named, hold) = merged.await;
@@ -487,7 +488,9 @@ async fn append(groups: &Topic, task: &mut Task, processors: &Processors, record
     let partitions: Vec<_> = records.keys().map(|index| TopicPartition { topic, partition: *index }).collect();
     task.session.add_partitions(processors, &partitions).await?;
     for (index, records) in records {
-        task.session.append(state.partition(index).expect("it has one for each task"), records).await?;
+        task.session
+            .append(task.plan.user.who(), state.partition(index).expect("it has one for each task"), records)
+            .await?;
     }
     Ok(())
 }

@@ -41,7 +41,7 @@ use crate::state::commit_note::UsedModule;
 use crate::state::window_stores::{StateGuard, Store, WindowState};
 use crate::steps::outcome::{BatchOutcome, Output, Rejection};
 use crate::steps::regrouped::partition_of;
-use crate::steps::slices::{BATCH_TIME, SliceSize, Slices, work_clock};
+use crate::steps::slices::{BATCH_TIME, SliceSize, work_clock};
 use crate::task_error::Halt;
 use crate::types::ProcessorWaiting;
 use emitted_output::store_emitted;
@@ -392,7 +392,6 @@ impl WindowTask {
             Ok((output, results, work_clock() - began))
         });
         let module = self.aggregation.module().cloned();
-        let output = Slices::on_behalf_of(task.plan.user.who(), output);
         // Only the work of SQL can be interrupted.
         let output = if self.aggregation.is_sql() { task.plan.unless_too_slow(output).await? } else { output.await };
         let (output, results, time) = match output.map_err(Halt::Backoff)? {

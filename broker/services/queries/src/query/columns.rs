@@ -21,7 +21,7 @@ pub(super) async fn describe(
         let Ok(topic) = TopicName::new(&source.topic) else { continue };
         let topic = service.engine.readable_topic(who, &topic).await?;
         let needs_names = plan.open_fields.iter().any(|open| open.source == Some(index));
-        let (names, found) = check_source(&service.processors, &topic, source, needs_names).await?;
+        let (names, found) = check_source(&service.processors, who, &topic, source, needs_names).await?;
         fields[index] = names;
         warnings.extend(found);
     }

@@ -159,7 +159,7 @@ impl Sources {
             }
             FeedKind::Partition(feed) if feed.reader.next >= feed.end => None,
             FeedKind::Partition(feed) => {
-                let records = feed.reader.read(&self.service.processors, feed.end, size).await?;
+                let records = feed.reader.read(&self.service.processors, &self.permissions.who, feed.end, size).await?;
                 feed.check(!matches!(source.begin, Begin::Stream(..)))?;
                 self.lost += records.damaged + records.removed;
                 Some(records.batch)

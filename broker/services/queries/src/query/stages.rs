@@ -102,7 +102,8 @@ impl Stages {
                 let earlier =
                     spec.sources.iter().filter_map(|source| stages.iter().position(|it| it.sink == source.topic));
                 let origins = earlier.map(Origin::Stage).collect();
-                let run = Run::Once(OnceStage::new(operation, now, service.processors.slices()).await?);
+                let run =
+                    Run::Once(OnceStage::new(operation, now, &service.processors.slices(&permissions.who)).await?);
                 stages.push(Stage {
                     run,
                     sink: spec.sink,
@@ -121,8 +122,10 @@ impl Stages {
             for module in spec.modules() {
                 engine.find_module(module).await?;
             }
-            let (mut run, mut origins) =
-                (MemoryRun::new(engine, service.processors.slices(), &user, &spec, mode).await?, Vec::new());
+            let (mut run, mut origins) = (
+                MemoryRun::new(engine, &service.processors.slices(&permissions.who), &user, &spec, mode).await?,
+                Vec::new(),
+            );
             if gives_history {
                 run.give_history();
             }

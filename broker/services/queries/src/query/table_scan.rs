@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use levada_engine::Topic;
 use levada_extension::{CallBatch, SectionWriter};
+use levada_model::Principal;
 use levada_processors::ReadSize;
 
 use crate::error::QueryCause;
@@ -16,6 +17,7 @@ const GAP_OFFSETS_MAX: u64 = 256;
 
 /// The records of a table that are still to be read.
 pub(super) struct TableScan {
+    who: Principal,
     topic: Arc<Topic>,
     form: KeyForm,
     places: VecDeque<Place>,
@@ -32,15 +34,28 @@ impl TableScan {
     /// A scan of some keys, or of all. Also returns the positions after its records.
     pub(super) async fn new(
         service: &QueryService,
+        who: &Principal,
         topic: &Arc<Topic>,
         form: KeyForm,
         keys: Option<&[Vec<u8>]>,
         is_bounded: bool,
     ) -> Result<(Self, Vec<IndexedPartition>), QueryCause> {
         let hashes: Option<Vec<_>> = keys.map(|keys| keys.iter().map(|key| service.indexes.hasher.hash(key)).collect());
-        let Snapshot { places, pages, partitions } = service.indexes.find(topic, &form, hashes.as_deref()).await?;
+        let Snapshot { places, pages, partitions } = service.indexes.find(who, topic, &form, hashes.as_deref()).await?;
         let (topic, places) = (topic.clone(), places.into());
-        Ok((Self { topic, form, places, pages, removed: Vec::new(), is_bounded, has_missed_rows: false }, partitions))
+        Ok((
+            Self {
+                who: who.clone(),
+                topic,
+                form,
+                places,
+                pages,
+                removed: Vec::new(),
+                is_bounded,
+                has_missed_rows: false,
+            },
+            partitions,
+        ))
     }
 
     /// About how many rows are left.
@@ -69,7 +84,7 @@ impl TableScan {
         while self.places.is_empty()
             && let Some(pages) = self.pages.as_mut().filter(|pages| !pages.has_ended())
         {
-            self.places = service.indexes.next_page(&self.topic, pages).await?.into();
+            self.places = service.indexes.next_page(&self.who, &self.topic, pages).await?.into();
         }
         let Some(first) = self.places.front().copied() else { return Ok(None) };
         let Some(partition) = self.topic.state().partition(first.partition).cloned() else {
@@ -84,14 +99,16 @@ impl TableScan {
             last = place.offset;
         }
         let size = ReadSize { records: size.records.min((last.0 - first.offset.0 + 1) as usize), ..size };
-        let stored =
-            service.processors.read_stored(&self.topic, &partition, first.offset..last.advance(1), size).await?;
+        let stored = service
+            .processors
+            .read_stored(&self.who, &self.topic, &partition, first.offset..last.advance(1), size)
+            .await?;
         let count = self.places.partition_point(|place| place.at() < (first.partition, stored.next));
         let places: Vec<_> = self.places.drain(..count).collect();
         let (moment, mut form, indexes) = (stored.batch.moment, self.form.clone(), service.indexes.clone());
         let select = move || select(&stored.batch, places, &mut form, &indexes.hasher);
         let (wanted, removed) =
-            if self.form.decodes() { service.processors.slices().run(select).await } else { select() };
+            if self.form.decodes() { service.processors.slices(&self.who).run(select).await } else { select() };
         match self.is_bounded {
             true => self.removed.extend(removed),
             false => self.has_missed_rows |= !removed.is_empty(),
@@ -104,7 +121,7 @@ impl TableScan {
     /// Continues with the later records of the keys whose records were removed. A key that has none is left out.
     async fn find_again(&mut self, service: &QueryService) -> Result<(), QueryCause> {
         let keys: Vec<_> = self.removed.iter().map(|place| place.key).collect();
-        let found = service.indexes.find(&self.topic, &self.form, Some(&keys)).await?;
+        let found = service.indexes.find(&self.who, &self.topic, &self.form, Some(&keys)).await?;
         let removed = std::mem::take(&mut self.removed);
         let is_new = |place: &Place| removed.binary_search_by_key(&place.at(), Place::at).is_err();
         self.places = found.places.into_iter().filter(is_new).collect();

@@ -40,7 +40,13 @@ impl Attempt<'_> {
         };
         // A list parses all declarations, which can have many megabytes.
         let (engine, who, image) = (self.service.engine.clone(), self.who.clone(), self.image.clone());
-        Ok(self.service.processors.slices().run(move || list(&Catalog::new(&engine, &who, &image))).await.into())
+        Ok(self
+            .service
+            .processors
+            .slices(self.who)
+            .run(move || list(&Catalog::new(&engine, &who, &image)))
+            .await
+            .into())
     }
 
     /// Without declared columns, it shows the fields of the last records, which needs the permission to read them.
@@ -56,7 +62,7 @@ impl Attempt<'_> {
         if declaration.row.columns.is_none() {
             let topic = checked_name(TopicName::new(&declaration.topic), self.span)?;
             let topic = self.service.engine.readable_topic(self.who, &topic).await?;
-            for name in sample(&self.service.processors, &topic).await?.names {
+            for name in sample(&self.service.processors, self.who, &topic).await?.names {
                 list.add(&[json!(name), json!("JSON"), json!(false)]);
             }
         }

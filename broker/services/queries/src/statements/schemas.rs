@@ -45,7 +45,7 @@ impl Attempt<'_> {
         let level = registry.settings_of(Some(&subject)).compatibility.unwrap_or_default();
         let (Some(new), Some(id)) = (new, registry.latest(&subject)) else { return checked };
         let compile = move || engine.schemas().compiled(&registry, id).map(|it| type_of(&it.shape(Message::default())));
-        let Ok(latest) = self.service.processors.slices().run(compile).await else { return checked };
+        let Ok(latest) = self.service.processors.slices(self.who).run(compile).await else { return checked };
         match checked {
             Err(RegistryError::Incompatible { subject, level, conflicts }) => {
                 let missing = misfits(&new.sql_type, &latest).into_iter().find(|it| it.types.is_none());

@@ -65,7 +65,9 @@ impl Attempt<'_> {
         let mut warnings = versions::check_query(self.service, self.who, &query.stages, &query.sources).await;
         for source in &query.sources {
             let Some(topic) = readable_topic(self.service, self.who, &source.topic).await else { continue };
-            warnings.extend(check_source(&self.service.processors, &topic, source, false).await.unwrap_or_default().1);
+            warnings.extend(
+                check_source(&self.service.processors, self.who, &topic, source, false).await.unwrap_or_default().1,
+            );
         }
         warnings
     }
@@ -73,7 +75,8 @@ impl Attempt<'_> {
     async fn check_declaration(&self, declaration: &Declaration) -> Vec<String> {
         let of_versions = versions::check_declaration(self.service, self.who, declaration).await;
         let (sample, declaration) = (self.sample(&declaration.topic).await.unwrap_or_default(), declaration.clone());
-        let of_records = self.service.processors.slices().run(move || sample.check_declaration(&declaration)).await;
+        let of_records =
+            self.service.processors.slices(self.who).run(move || sample.check_declaration(&declaration)).await;
         [of_versions, of_records].concat()
     }
 

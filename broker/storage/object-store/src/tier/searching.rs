@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use levada_log::{AbortedTransaction, Batch};
-use levada_model::{LeaderEpoch, Offset, Timestamp, give_way, in_background};
-use levada_threads::{CpuWork, boxed, run_cpu_work};
+use levada_model::{LeaderEpoch, Offset, Principal, Timestamp, give_way, in_background};
+use levada_threads::{CpuWork, boxed, run_for};
 
 use super::{Object, Tier};
 use crate::error::StoreError;
@@ -87,7 +87,7 @@ impl Tier {
         let footer = &object.footer;
         let aborted = if search.is_committed { footer.aborted_in(footer.offsets_of(block)) } else { Vec::new() };
         let work = move || in_background(|| search.find_in(&batches, &aborted));
-        Ok(run_cpu_work(CpuWork::Unpack, object.block_bytes(block), work).await)
+        Ok(run_for(&Principal::broker(), CpuWork::Unpack, object.block_bytes(block), work).await)
     }
 }
 

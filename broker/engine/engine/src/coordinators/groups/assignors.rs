@@ -12,7 +12,7 @@ use levada_extension::{
 use levada_model::{GroupName, ModuleRef, Principal};
 use levada_module_registry::{Extension, Modules};
 use levada_partition::Isolation;
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 use levada_topic_catalog::Topics;
 use serde::{Deserialize, Serialize};
 
@@ -120,5 +120,5 @@ pub(super) async fn assign(
     };
     let partitions: usize = input.topics.iter().map(|topic| topic.partitions.len()).sum();
     let bytes = (input.members.len() + partitions) * ITEM_BYTES;
-    run_cpu_work(CpuWork::Check, bytes, move || assignor.assign(&input)).await
+    run_for(&Principal::broker(), CpuWork::Check, bytes, move || assignor.assign(&input)).await
 }

@@ -45,7 +45,10 @@ impl Queues {
         if let Some(error) = error.filter(|_| taken.parts.is_empty()) {
             return Err(error);
         }
-        let parts = taken.parts.into_iter().map(|part| self.received_part(part, lock)).collect();
+        let mut parts: Vec<_> = taken.parts.into_iter().map(|part| self.received_part(part, lock)).collect();
+        for part in &mut parts {
+            part.fetched.compile_schemas().await;
+        }
         Ok(Received { parts, refused: refused(taken.refusals.receipts) })
     }
 

@@ -4,9 +4,9 @@
 use levada_engine_errors::ClusterError;
 use levada_extension::{CallRecord, CallSection, MalformedRecord};
 use levada_log::RecordRef;
-use levada_model::TopicName;
+use levada_model::{Principal, TopicName};
 use levada_schema_registry::{DecodedSection, keep_stored};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::run_schema_work;
 
 use super::{Gathered, Source};
 use crate::node::context::Context;
@@ -18,6 +18,7 @@ type Reads = Vec<(TopicName, Fetched)>;
 /// Replaces the sections of topics with schemas by decoded ones. If their text is too much for one call, the reads end earlier.
 pub(super) async fn decode(
     context: &Context,
+    who: &Principal,
     mut reads: Reads,
     mut gathered: Gathered,
 ) -> Result<(Reads, Gathered), ClusterError> {
@@ -32,7 +33,7 @@ pub(super) async fn decode(
         return Ok((reads, gathered));
     }
     let bytes = gathered.sections.iter().map(|section| section.records.len()).sum();
-    let decoded = run_cpu_work(CpuWork::Unpack, bytes, move || {
+    let decoded = run_schema_work(who, bytes, move || {
         gathered.stored = std::mem::take(&mut gathered.sections);
         let count = decode_reads(&mut reads, &mut gathered);
         reads.truncate(count);

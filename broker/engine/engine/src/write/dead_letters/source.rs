@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use levada_engine_errors::{FetchError, GroupError};
 use levada_model::{
-    GroupName, Header, ModuleRef, Offset, PartitionIndex, Record, Timestamp, TopicId, TopicName, dead_letter, limits,
+    GroupName, Header, ModuleRef, Offset, PartitionIndex, Principal, Record, Timestamp, TopicId, TopicName,
+    dead_letter, limits,
 };
 use levada_partition::Isolation;
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 
 use crate::coordinators::groups::RejectRecords;
 use crate::node::context::Context;
@@ -122,7 +123,9 @@ async fn read_batch(
         Ok(fetched) => {
             let count = offsets.iter().take_while(|offset| **offset < fetched.next_offset).count().max(1);
             let bytes = fetched.unpacking_bytes();
-            let found = run_cpu_work(CpuWork::Unpack, bytes, move || copy_records(fetched, &offsets[..count])).await;
+            let found =
+                run_for(&Principal::broker(), CpuWork::Unpack, bytes, move || copy_records(fetched, &offsets[..count]))
+                    .await;
             Ok((found, count))
         }
         Err(FetchError::Cluster(error)) => Err(error.into()),

@@ -72,6 +72,7 @@ struct PartitionAppend {
 
 /// A request whose records are in the queues of their partitions.
 pub(super) struct AppendedRequest {
+    who: Principal,
     /// The timestamps of the records that have one.
     timestamps: Vec<Option<Timestamp>>,
     /// The timestamp of all others.
@@ -114,7 +115,7 @@ impl AppendedRequest {
                 result => result,
             };
             duplicate &= matches!(result, Ok(Some(AppendResult { duplicate: true, .. })));
-            let first_times = repeats::first_times(&partition, &result, indexes.len()).await;
+            let first_times = repeats::first_times(&self.who, &partition, &result, indexes.len()).await;
             for (i, index) in indexes.into_iter().enumerate() {
                 records[index] = Some(result.clone().map(|result| {
                     let timestamp = match &first_times {
@@ -206,6 +207,7 @@ pub(crate) fn keyed_producer(
 
 /// Builds one batch for each partition, and adds it to the partition's queue. Stored parts keep their first result.
 pub(super) fn append(
+    who: Principal,
     state: &TopicState,
     request: ProduceRequest,
     partitions: &[PartitionIndex],
@@ -240,6 +242,7 @@ pub(super) fn append(
     let parts = parts.collect();
     let timestamps = request.records.iter().map(|record| record.timestamp).collect();
     AppendedRequest {
+        who,
         timestamps,
         now,
         parts,

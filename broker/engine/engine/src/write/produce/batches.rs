@@ -9,7 +9,7 @@ use levada_engine_errors::{ProduceError, StoreError};
 use levada_log::{AppendNumbers, BatchBuf, BatchHeader, CompressionError, RecordsError, SequenceCheck};
 use levada_model::{Compression, PartitionIndex, Principal, Timestamp, TimestampType, TopicConfig, limits};
 use levada_partition::{AppendResult, NewAppend};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 use levada_topic_catalog::{Topic, TopicState};
 
 use super::append::{placed, stored_time};
@@ -26,11 +26,13 @@ impl RecordWriter {
     /// Checks batches without storing them. Returns the number of records.
     pub(super) async fn check_batches(
         &self,
+        who: &Principal,
         state: &Arc<TopicState>,
         request: &BatchesRequest,
     ) -> Result<usize, ProduceError> {
         check_target(state, request)?;
-        let Checked { timestamps, refusal, .. } = self.parse(state, request.bytes.clone(), request.transaction).await?;
+        let Checked { timestamps, refusal, .. } =
+            self.parse(who, state, request.bytes.clone(), request.transaction).await?;
         refusal.map_or(Ok(()), Err)?;
         if let Some(transaction) = request.transaction {
             transaction::check_open(&self.transactions, transaction).await?;
@@ -56,7 +58,7 @@ impl RecordWriter {
             return Err(wrong_target.expect("an active partition exists"));
         };
         let BatchesRequest { bytes, acks, expected_offset, transaction, .. } = request;
-        let mut checked = self.parse(state, bytes, transaction).await?;
+        let mut checked = self.parse(who, state, bytes, transaction).await?;
         let refusal = wrong_target.or(checked.refusal.take());
         let headers: Vec<_> = checked.batches.iter().map(|batch| *batch.header()).collect();
         let Checked { batches, keyless, timestamps, .. } = checked;
@@ -119,7 +121,7 @@ impl RecordWriter {
             // Without `acks`, there are no results.
             let result = results.get(batch).map_or(Ok(None), |result| result.clone().map(Some));
             let count = header.record_count as usize;
-            let first_times = repeats::first_times(&partition, &result, count).await;
+            let first_times = repeats::first_times(who, &partition, &result, count).await;
             records.extend((0..count).map(|i| {
                 result.clone().map(|result| {
                     let timestamp = match &first_times {
@@ -153,14 +155,14 @@ impl RecordWriter {
         }
         let bytes = batches.iter().map(|batch| batch.header().size_bytes).sum();
         let name = topic.name().clone();
-        let (batches, sections) = run_cpu_work(CpuWork::Unpack, bytes, move || {
+        let (batches, sections) = run_for(who, CpuWork::Unpack, bytes, move || {
             let sections = batches.iter().map(|batch| modules::section(&name, partition, batch));
             let sections: Result<Vec<_>, _> = sections.collect();
             (batches, sections)
         })
         .await;
         let sections = sections.map_err(|error| ProduceError::Batch { index: 0, detail: error.to_string() })?;
-        schemas::check_batches(&self.context, topic.name(), &state.config, &sections).await?;
+        schemas::check_batches(&self.context, who, topic.name(), &state.config, &sections).await?;
         modules::validate_batches(&self.context, who, topic, state, partition, sections).await?;
         Ok(batches)
     }
@@ -171,6 +173,7 @@ impl RecordWriter {
     /// When they are wrong in any topic.
     async fn parse(
         &self,
+        who: &Principal,
         state: &Arc<TopicState>,
         bytes: BytesMut,
         transaction: Option<TransactionHandle>,
@@ -183,7 +186,7 @@ impl RecordWriter {
         let work = if is_compressed { CpuWork::Unpack } else { CpuWork::Check };
         let now = self.context.directory.now();
         let (context, state) = (self.context.clone(), state.clone());
-        run_cpu_work(work, bytes.len(), move || {
+        run_for(who, work, bytes.len(), move || {
             Checked::parse(&context.producer_ids, &state.config, bytes, transaction, now)
         })
         .await

@@ -16,7 +16,7 @@ use levada_model::{
 };
 use levada_partition::NewAppend;
 use levada_replication::LARGE_WINDOWS_LEVEL;
-use levada_threads::{CpuWork, boxed, run_cpu_work};
+use levada_threads::{CpuWork, boxed, run_for};
 use levada_topic_catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState};
 use tokio::time::{Instant, sleep_until};
 
@@ -175,7 +175,7 @@ impl RecordWriter {
             tokio::task::yield_now().await;
         }
         let (shared, now) = (state.clone(), self.context.directory.now());
-        let append = run_cpu_work(work, bytes.len(), move || parse(&shared.config, bytes, now)).await?;
+        let append = run_for(who, work, bytes.len(), move || parse(&shared.config, bytes, now)).await?;
         Ok(NewAppend { batches: self.validate_batches(who, topic, state, partition, append.batches).await?, ..append })
     }
 }

@@ -71,7 +71,7 @@ pub(super) async fn validate(
     let order: Vec<_> = parts.iter().flat_map(|(_, indexes)| indexes).copied().collect();
     let records = Arc::new(std::mem::take(&mut request.records));
     let name = topic.name().clone();
-    let shared = match decoded_records(context, &name, &state.config, &records).await {
+    let shared = match decoded_records(context, who, &name, &state.config, &records).await {
         Ok(decoded) => decoded,
         Err(error) => {
             request.records = Arc::unwrap_or_clone(records);
@@ -128,7 +128,7 @@ pub(super) async fn validate_batches(
 ) -> Result<(), ProduceError> {
     let Some(validator) = &state.validator else { return Ok(()) };
     let module = validator.module();
-    let sections = decoded_sections(context, topic.name(), &state.config, sections).await?;
+    let sections = decoded_sections(context, who, topic.name(), &state.config, sections).await?;
     let counts: Vec<_> = sections.iter().map(|section| section.record_count).collect();
     let batch = CallBatch { moment: context.modules.moment(None), sections };
     let judged = validator.validate(&validator_user(context, who, topic), move || batch).await;
@@ -209,7 +209,7 @@ async fn choose_by_module(
     let (moment, partition_count) = (context.modules.moment(replacement), state.active_count);
     let (name, replacement) = (topic.name().clone(), replacement.map(<[u8]>::to_vec));
     let records = Arc::new(request.records);
-    let shared = decoded_records(context, &name, &state.config, &records).await?;
+    let shared = decoded_records(context, who, &name, &state.config, &records).await?;
     let user = user(context, who, topic);
     let chosen = partitioner.call(&user, ModuleWork::Produce, move |module, _| {
         let unplaced = shared.iter().filter(|record| record.partition.is_none());

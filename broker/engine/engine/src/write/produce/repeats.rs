@@ -11,9 +11,9 @@ use std::sync::atomic::Ordering;
 use futures_util::future::join_all;
 use levada_engine_errors::{ClusterCause, ClusterError, ProduceError, StoreError};
 use levada_log::{AppendError, AppendNumbers, Batch, SequenceCheck, is_derived};
-use levada_model::{PartitionIndex, Record, Timestamp};
+use levada_model::{PartitionIndex, Principal, Record, Timestamp};
 use levada_partition::{AppendResult, Isolation, PartitionError};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 use levada_topic_catalog::{PartitionHandle, SearchDepth, TopicState};
 
 use super::append::Producer;
@@ -117,7 +117,12 @@ impl StoredParts {
     }
 
     /// Names for each stored record the partition that has it.
-    pub(super) async fn name_partitions(&mut self, state: &TopicState, mut request: ProduceRequest) -> ProduceRequest {
+    pub(super) async fn name_partitions(
+        &mut self,
+        who: &Principal,
+        state: &TopicState,
+        mut request: ProduceRequest,
+    ) -> ProduceRequest {
         let Some(first) = self.parts.keys().next().copied() else { return request };
         if let [record] = &mut request.records[..] {
             record.partition.get_or_insert(first);
@@ -132,7 +137,7 @@ impl StoredParts {
         };
         let bytes = stored.iter().map(|(_, batch)| unpacking_bytes(batch)).fold(0, usize::saturating_add);
         let mut records = request.records;
-        (request.records, self.are_records_known) = run_cpu_work(CpuWork::Unpack, bytes, move || {
+        (request.records, self.are_records_known) = run_for(who, CpuWork::Unpack, bytes, move || {
             let found = find_records(&records, &stored);
             let are_known = found.is_some();
             for (index, partition) in found.unwrap_or_default() {
@@ -363,6 +368,7 @@ pub(super) async fn is_other_part(
 /// The timestamps in the first result of an append that was stored before; none if it was not, or cannot be read any
 /// more.
 pub(super) async fn first_times(
+    who: &Principal,
     partition: &Arc<PartitionHandle>,
     result: &Result<Option<AppendResult>, Arc<StoreError>>,
     record_count: usize,
@@ -373,7 +379,7 @@ pub(super) async fn first_times(
     }
     let batch = stored_batch(partition, result).await?;
     let bytes = unpacking_bytes(&batch);
-    let times = run_cpu_work(CpuWork::Unpack, bytes, move || {
+    let times = run_for(who, CpuWork::Unpack, bytes, move || {
         batch.records().ok()?.map(|record| Some(record.ok()?.timestamp)).collect::<Option<Vec<_>>>()
     });
     times.await.filter(|times| times.len() == record_count)

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use levada_converter::SchemaKey;
 use levada_engine_errors::{ProduceError, RecordFault};
 use levada_extension::CallSection;
-use levada_model::{PartitionIndex, Record, RecordPart, RequiredSchemas, Timestamp, TopicConfig, TopicName, limits};
+use levada_model::{
+    PartitionIndex, Principal, Record, RecordPart, RequiredSchemas, Timestamp, TopicConfig, TopicName, limits,
+};
 use levada_schema_registry::{Decoder, SchemaCause, SchemaFault};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::run_schema_work;
 
 use super::types::{ProduceRecord, ProduceRequest};
 use crate::node::context::Context;
@@ -31,6 +33,7 @@ pub(super) fn check_keys_stay(config: &TopicConfig, request: &ProduceRequest) ->
 /// Encodes and checks the records. After an error, those that fit are encoded.
 pub(super) async fn encode(
     context: &Context,
+    who: &Principal,
     topic: &TopicName,
     config: &TopicConfig,
     request: &mut ProduceRequest,
@@ -42,7 +45,8 @@ pub(super) async fn encode(
     }
     let records = request.records.iter().map(|it| it.record.clone()).collect();
     let encoding = request.encoding.clone().unwrap_or_default();
-    let (records, faults) = context.schemas.encode(topic, config, &encoding, records).await?;
+    let (records, faults) =
+        while_logged_in(context, who, context.schemas.encode(who, topic, config, &encoding, records)).await??;
     for (old, record) in request.records.iter_mut().zip(records) {
         old.record = record;
     }
@@ -52,6 +56,7 @@ pub(super) async fn encode(
 /// Checks the batches of a client for `schema.required`.
 pub(super) async fn check_batches(
     context: &Context,
+    who: &Principal,
     topic: &TopicName,
     config: &TopicConfig,
     sections: &[CallSection],
@@ -59,13 +64,15 @@ pub(super) async fn check_batches(
     if config.schema_required == RequiredSchemas::None {
         return Ok(());
     }
-    let Some((batch, faults)) = context.schemas.check(topic, config, sections.to_vec()).await? else { return Ok(()) };
+    let checked = context.schemas.check(who, topic, config, sections.to_vec());
+    let Some((batch, faults)) = while_logged_in(context, who, checked).await?? else { return Ok(()) };
     Err(ProduceError::BatchRecords { batch, faults: rejected(context, faults) })
 }
 
 /// The records as a partitioner or a validator gets them. One that does not decode stays as it is.
 pub(super) async fn decoded_records(
     context: &Context,
+    who: &Principal,
     topic: &TopicName,
     config: &TopicConfig,
     records: &Arc<Vec<ProduceRecord>>,
@@ -76,16 +83,17 @@ pub(super) async fn decoded_records(
     let decoder = context.schemas.decoder_for(topic, config.schema_decode, &sections).await?;
     let Some(mut decoder) = decoder.filter(|_| !framed.is_empty()) else { return Ok(records.clone()) };
     let (bytes, records) = (records.iter().map(|it| it.record.size_bytes()).sum(), records.clone());
-    let decoded = run_cpu_work(CpuWork::Unpack, bytes, move || {
+    let decoded = run_schema_work(who, bytes, move || {
         let decoded = records.iter().map(|it| Ok(ProduceRecord { record: decode(&mut decoder, &it.record)?, ..*it }));
         decoded.collect::<Result<_, _>>().map(Arc::new)
     });
-    decoded.await
+    while_logged_in(context, who, decoded).await?
 }
 
 /// The same for the batches of a client.
 pub(super) async fn decoded_sections(
     context: &Context,
+    who: &Principal,
     topic: &TopicName,
     config: &TopicConfig,
     sections: Vec<CallSection>,
@@ -93,11 +101,25 @@ pub(super) async fn decoded_sections(
     let decoder = context.schemas.decoder_for(topic, config.schema_decode, &sections).await?;
     let Some(mut decoder) = decoder else { return Ok(sections) };
     let bytes = sections.iter().map(|section| section.records.len()).sum();
-    let decoded = run_cpu_work(CpuWork::Unpack, bytes, move || {
+    let decoded = run_schema_work(who, bytes, move || {
         let decoded = sections.iter().map(|section| decoder.decode_section(section, limits::CONVERTED_BYTES_MAX));
         decoded.map(|it| if it.rest.is_none() { Ok(it.section) } else { Err(ProduceError::TooMuchText) }).collect()
     });
-    decoded.await
+    while_logged_in(context, who, decoded).await?
+}
+
+/// Not every caller ends with its login: a commit of a processor, for example, runs to its end.
+async fn while_logged_in<T>(
+    context: &Context,
+    who: &Principal,
+    work: impl Future<Output = T>,
+) -> Result<T, ProduceError> {
+    let ended = async { context.access.until_denied(who, &|| context.access.check_login(who)).await };
+    tokio::select! {
+        biased;
+        done = work => Ok(done),
+        denied = ended => Err(denied.into()),
+    }
 }
 
 fn has_frame(record: &Record, part: RecordPart) -> bool {

@@ -27,7 +27,7 @@ fn is_denied<T>(result: Result<T, RegistryError>) -> bool {
 }
 
 #[test]
-fn a_reference_opens_one_version_to_all_and_only_a_principal_that_sees_it_can_add_the_first() {
+fn a_reference_opens_one_version_to_the_readers_of_its_schema() {
     simulate(1, async {
         let (node, _) = open(&["t"]).await;
         let (parts, t) = (&named_subject("parts"), &named_subject("t-value"));
@@ -43,6 +43,9 @@ fn a_reference_opens_one_version_to_all_and_only_a_principal_that_sees_it_can_ad
         }
 
         node.register_schema(&operator(), &named_subject("other"), list_of_parts(1)).await.expect("it is stored");
+        assert!(is_denied(node.schema_version(who, parts, Some(1), false).await), "it may not read `other`");
+        assert!(is_denied(node.schema(who, SchemaKey::Id(SchemaId(1))).await));
+        node.register_schema(&operator(), t, list_of_parts(1)).await.expect("it is stored");
         assert_eq!(node.schema_version(who, parts, Some(1), false).await.expect("it is open").id, SchemaId(1));
         assert_eq!(node.schema(who, SchemaKey::Id(SchemaId(1))).await.expect("it is open").versions, []);
         let own = node.register_schema(who, t, list_of_parts(1)).await.expect("the reference is open");
@@ -57,6 +60,43 @@ fn a_reference_opens_one_version_to_all_and_only_a_principal_that_sees_it_can_ad
         for version in [None, Some(2), Some(9)] {
             assert!(is_denied(node.schema_version(who, parts, version, false).await), "{version:?}");
         }
+    });
+}
+
+#[test]
+fn an_owner_whose_version_another_team_refers_to_is_told_to_ask_an_operator() {
+    simulate(1, async {
+        let (node, _) = open(&[]).await;
+        let parts = &named_subject("parts");
+        node.register_schema(&operator(), parts, empty_record("")).await.expect("it is stored");
+        node.register_schema(&operator(), &named_subject("other"), list_of_parts(1)).await.expect("it is stored");
+        let owner = grant(&node, "b", "delete topic parts").await;
+        for (who, remedy) in [(owner, "ask an operator"), (operator(), "first delete that schema")] {
+            let error = node.delete_schemas(&who, parts, Versions::All, false).await.expect_err("it is used");
+            assert!(error.to_string().contains(remedy), "{error}");
+        }
+    });
+}
+
+#[test]
+fn a_producer_that_fills_the_registry_leaves_the_reserve() {
+    simulate(1, async {
+        let (node, _) = open(&["a_in", "b_in"]).await;
+        let a = &grant(&node, "a", "write topic a_in").await;
+        let b = &grant(&node, "b", "write topic b_in").await;
+        // All these subjects belong to one topic. White space is quick to read.
+        let mut stored = 0;
+        let error = loop {
+            let subject = named_subject(&format!("a{}in-value", char::from(b"!#$%&()*+,"[stored / 7])));
+            let mut schema = empty_record(&stored.to_string());
+            schema.text = format!("{}{}", schema.text, " ".repeat(1_000_000)).into();
+            match node.register_schema(a, &subject, schema).await {
+                Ok(_) => stored += 1,
+                Err(error) => break error,
+            }
+        };
+        assert!(stored == 50 && matches!(error, RegistryError::Reserved(_)), "{stored}: {error}");
+        node.register_schema(b, &named_subject("b_in-value"), empty_record("b")).await.expect("the reserve");
     });
 }
 

@@ -11,9 +11,9 @@ use levada_api::{
 use levada_engine::{ModuleError, StartPosition};
 use levada_extension::{ModuleConfigError, Verdict};
 use levada_model::limits::{DRY_RUN_RECORDS_MAX, MODULE_CONFIG_BYTES_MAX};
-use levada_model::{Offset, PartitionIndex, Record, Timestamp, TimestampType, TopicName};
+use levada_model::{Offset, PartitionIndex, Principal, Record, Timestamp, TimestampType, TopicName};
 use levada_processors::{DryRun, DryRunInput, DryRunRecord, DryRunReport, named_start};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 use serde_json::value::RawValue;
 
 use super::conversion::{log_line, world};
@@ -49,7 +49,7 @@ pub(super) async fn dry_run(
     JsonBody(request): JsonBody<DryRunModule>,
 ) -> Result<Response, ProblemResponse> {
     let world = request.world;
-    let report = processors.dry_run_module(&who, &name, engine_request(request).await?).await;
+    let report = processors.dry_run_module(&who, &name, engine_request(&who, request).await?).await;
     let report = report.map_err(|error| match error {
         ModuleError::Config { module, error } => {
             let pointer = if matches!(error, ModuleConfigError::World { .. }) { "/world" } else { "/config" };
@@ -61,18 +61,18 @@ pub(super) async fn dry_run(
     })?;
     let size = report.records.iter().map(|given| given.record.size_bytes()).sum();
     Ok(throttle.count_response(
-        run_cpu_work(CpuWork::Parse, size, move || Json(response(world, report)).into_response()).await,
+        run_for(&who, CpuWork::Parse, size, move || Json(response(world, report)).into_response()).await,
     ))
 }
 
 /// Converts the request for the engine.
-async fn engine_request(mut request: DryRunModule) -> Result<DryRun, Problem> {
+async fn engine_request(who: &Principal, mut request: DryRunModule) -> Result<DryRun, Problem> {
     let config = request.config.as_ref().map_or_else(|| "{}".to_owned(), |raw| raw.get().to_owned());
     if config.len() > MODULE_CONFIG_BYTES_MAX {
         return Err(invalid_field("/config", format!("a config has at most {MODULE_CONFIG_BYTES_MAX} bytes")));
     }
     let input =
-        if request.world == WorldWord::Assignor { group::group(&request)? } else { records(&mut request).await? };
+        if request.world == WorldWord::Assignor { group::group(&request)? } else { records(who, &mut request).await? };
     Ok(DryRun {
         world: world(request.world),
         version: request.version,
@@ -84,7 +84,7 @@ async fn engine_request(mut request: DryRunModule) -> Result<DryRun, Problem> {
 }
 
 /// The records of a dry run, given or stored.
-async fn records(request: &mut DryRunModule) -> Result<DryRunInput, Problem> {
+async fn records(who: &Principal, request: &mut DryRunModule) -> Result<DryRunInput, Problem> {
     let of_assignors = [("/members", request.members.is_some()), ("/topics", request.topics.is_some())];
     if let Some((field, _)) = of_assignors.into_iter().find(|(_, is_present)| *is_present) {
         return Err(invalid_field(field, "only a dry run of an assignor has members and topics"));
@@ -95,7 +95,7 @@ async fn records(request: &mut DryRunModule) -> Result<DryRunInput, Problem> {
                 let field = if request.from.is_some() { "/from" } else { "/max_records" };
                 return Err(invalid_field(field, "it needs a topic"));
             }
-            given_records(records).await
+            given_records(who, records).await
         }
         (None, Some(topic)) => {
             let topic = TopicName::new(&topic).map_err(|error| topic_name(&error).at("/topic", error.to_string()))?;
@@ -112,10 +112,10 @@ async fn records(request: &mut DryRunModule) -> Result<DryRunInput, Problem> {
     }
 }
 
-async fn given_records(list: Box<RawValue>) -> Result<DryRunInput, Problem> {
+async fn given_records(who: &Principal, list: Box<RawValue>) -> Result<DryRunInput, Problem> {
     let list = Bytes::from(String::from(Box::<str>::from(list)));
     let size = list.len();
-    let records = run_cpu_work(CpuWork::Parse, size, move || parse_record_list(&list)).await.map_err(produce::body)?;
+    let records = run_for(who, CpuWork::Parse, size, move || parse_record_list(&list)).await.map_err(produce::body)?;
     if records.len() > DRY_RUN_RECORDS_MAX {
         return Err(invalid_field("/records", format!("a dry run has at most {DRY_RUN_RECORDS_MAX} records")));
     }

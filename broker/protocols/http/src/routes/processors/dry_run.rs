@@ -7,7 +7,7 @@ use levada_engine::StartPosition;
 use levada_model::ProcessorName;
 use levada_model::limits::{DRY_RUN_OUTPUT_BYTES_MAX, DRY_RUN_RECORDS_MAX};
 use levada_processors::{CompareWith, DryRunRow, START_RULE, named_start};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
@@ -53,7 +53,7 @@ pub(super) async fn dry_run(
 ) -> Result<Response, ProblemResponse> {
     let Document { spec, from, max_records, compare_with, until } = document;
     let compare_with = match compare_with {
-        Some(json) => Some(run_cpu_work(CpuWork::Parse, json.get().len(), move || compared(&json, name)).await?),
+        Some(json) => Some(run_for(&who, CpuWork::Parse, json.get().len(), move || compared(&json, name)).await?),
         None => None,
     };
     let from = from.as_deref().map_or(Ok(StartPosition::Earliest), |text| {
@@ -73,7 +73,7 @@ pub(super) async fn dry_run(
     let size = rows.chain(keys).chain(report.logs.iter().map(|(_, _, message)| message.len())).sum();
     // The engine has begun the next dry run, so the report counts as a response while it waits for a thread.
     let memory = ResponseMemory::reserve(&state.unread_responses().of(&who), size)?;
-    let response = run_cpu_work(CpuWork::Parse, size, move || {
+    let response = run_for(&who, CpuWork::Parse, size, move || {
         let _memory = memory;
         Json(response(report)).into_response()
     });

@@ -8,7 +8,7 @@ use levada_api::media::JSON;
 use levada_api::{AcksWord, RawAnswer};
 use levada_engine::{Idempotence, ProduceRecord, ProduceRequest};
 use levada_model::Record;
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 
 use super::digest::digest;
 use super::encoding::{self, EncodingParams};
@@ -89,7 +89,7 @@ pub(super) async fn produce_raw(
     let record = Record { key, value: Some(body), headers: record_headers };
     let sent = ProduceRecord { record, timestamp, partition };
     let size_bytes = sent.record.size_bytes();
-    let digested = run_cpu_work(CpuWork::Parse, size_bytes, move || {
+    let digested = run_for(&who, CpuWork::Parse, size_bytes, move || {
         let once = once.of_body(|| digest(std::slice::from_ref(&sent)));
         (sent, once)
     });

@@ -15,7 +15,7 @@ use levada_engine::{Idempotence, ProduceError, ProduceRecord, ProduceRequest};
 use levada_input_formats::{Door, Entry, ErrorKind, InputError};
 use levada_model::limits::{GROWTH_FACTOR_MAX, JSON_DEPTH_MAX, PROBLEM_ERRORS_MAX, REQUEST_RECORDS_MAX};
 use levada_model::{Header, HeldBytes, Record, json};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 
 use super::digest::digest;
 use super::encoding::{self, EncodingParams};
@@ -101,7 +101,7 @@ pub(super) async fn produce_values(
     let request = Throttle::admit_body(&engine, &who, request)?;
     let BodyBytes(body, held) = BodyBytes::from_request(request, &state).await?;
     let work_bytes = if compression_of(&body).is_some() { bytes_max } else { body.len() };
-    let read = run_cpu_work(CpuWork::Unpack, work_bytes, move || {
+    let read = run_for(&who, CpuWork::Unpack, work_bytes, move || {
         let mut values = Values { common, records: Vec::new(), lines: Vec::new(), bytes_max, held: held.join() };
         let notes = values.read(reading, &body, trace.size_bytes())?;
         // A retry may belong to another trace, so the digest does not include the trace.

@@ -7,7 +7,7 @@ use levada_api::{ErrorCode, Problem};
 use levada_engine::{FoundSchema, FoundVersion, SchemaKey};
 use levada_model::limits::REGISTRY_BYTES_MAX;
 use levada_model::{SchemaGuid, SchemaType};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 use uuid::Uuid;
 
 use super::{Deleted, Format, IdSegment, Paging, Prefix, Reply, bare_text, content, formatted, subject_schema};
@@ -37,7 +37,7 @@ pub(super) async fn list(
         );
         return Err(Problem::new(ErrorCode::InvalidParameter, detail).into());
     }
-    let response = run_cpu_work(CpuWork::Parse, size_bytes, move || {
+    let response = run_for(&who, CpuWork::Parse, size_bytes, move || {
         let versions = page.iter().map(|found| subject_schema(found, content(&found.schema, &params), &params));
         Json(Vec::from_iter(versions)).into_response()
     });

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use levada_api::{ErrorCode, Problem};
 use levada_engine::{FoundVersion, Message, NewSchema, Schema, Strictness};
 use levada_model::{RecordPart, SchemaChoice, SchemaId, SchemaType, Subject, json};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
@@ -89,7 +89,7 @@ impl Selection {
                 .await
                 .map_err(|error| about(part, registry::problem(&error)))?,
             VersionChoice::Text(kind, text) => {
-                let parsed = run_cpu_work(CpuWork::Parse, usize::MAX, move || {
+                let parsed = run_for(&target.who, CpuWork::Parse, usize::MAX, move || {
                     Schema::parse(kind, text, &[], Strictness::Stored)
                 });
                 Arc::new(

@@ -15,8 +15,8 @@ use http::header::CONTENT_LENGTH;
 use levada_api::media::JSON;
 use levada_api::{ErrorCode, Problem, echo};
 use levada_engine::{Encoding, FoundVersion, Input, PartEncoding, Placed, ProduceError, ProduceRecord, ProduceRequest};
-use levada_model::RecordPart;
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_model::{Principal, RecordPart};
+use levada_threads::{CpuWork, run_for};
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
@@ -187,7 +187,7 @@ impl Upload {
         }
         self.is_empty = false;
         let (mut prepared, mut known) = (Vec::with_capacity(lines.len()), Known::new());
-        for parsed in parse_all(lines, self.intake.too_long()).await {
+        for parsed in parse_all(&self.to.target.who, lines, self.intake.too_long()).await {
             prepared.push(match parsed {
                 Ok((record, forms)) => self.to.prepare(record, forms, &mut known).await,
                 Err(problem) if problem.code == ErrorCode::InvalidJson => {
@@ -305,9 +305,13 @@ impl Destination {
     }
 }
 
-async fn parse_all(lines: Vec<Line>, too_long: Problem) -> Vec<Result<(ProduceRecord, [Option<Form>; 2]), Problem>> {
+async fn parse_all(
+    who: &Principal,
+    lines: Vec<Line>,
+    too_long: Problem,
+) -> Vec<Result<(ProduceRecord, [Option<Form>; 2]), Problem>> {
     let bytes = lines.iter().flat_map(|line| &line.text).map(|text| text.len()).sum();
-    run_cpu_work(CpuWork::Parse, bytes, move || {
+    run_for(who, CpuWork::Parse, bytes, move || {
         let texts = lines.into_iter().map(|line| line.text.ok_or_else(|| too_long.clone()));
         texts.map(|text| object::parse(&text?)).collect()
     })

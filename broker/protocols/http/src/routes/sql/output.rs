@@ -29,6 +29,10 @@ impl QueryOutput {
         Self { is_admitted: true, ..self }
     }
 
+    pub(super) fn is_push(&self) -> bool {
+        self.lines.is_push()
+    }
+
     /// Lists the query among the readers of its topics.
     pub(crate) fn register(
         &mut self,

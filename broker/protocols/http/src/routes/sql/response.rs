@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use super::QueryOutput;
 use crate::request::accepts;
-use crate::response::{RETRY_MS, streamed, write_problem_event};
+use crate::response::{IsEndless, RETRY_MS, streamed, write_problem_event};
 
 /// The id of the last event of a query that must not run again.
 pub(super) const END_ID: &str = "end";
@@ -40,6 +40,7 @@ struct Writer {
 
 /// The response with all lines. It says that it is still there after each `heartbeat` without one.
 pub(super) fn stream(output: QueryOutput, framing: Framing, heartbeat: Duration) -> Response {
+    let is_push = output.is_push();
     let writer = Writer { output, framing, heartbeat, has_begun: false, has_ended: false };
     let pieces = stream::unfold(writer, |mut writer| async move {
         if writer.has_ended {
@@ -52,7 +53,11 @@ pub(super) fn stream(output: QueryOutput, framing: Framing, heartbeat: Duration)
         Framing::Json => JSON,
         Framing::Events => EVENT_STREAM,
     };
-    streamed(Body::from_stream(pieces), media)
+    let mut response = streamed(Body::from_stream(pieces), media);
+    if is_push {
+        response.extensions_mut().insert(IsEndless);
+    }
+    response
 }
 
 impl Framing {

@@ -2,7 +2,7 @@
 
 use axum::response::{IntoResponse, Response};
 use levada_api::{DryRunSchema, SchemaDryRun};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 
 use crate::problems::sql::{FieldsIn, problem};
 use crate::request::{JsonBody, NoParams, SchemaSubjectPath};
@@ -37,5 +37,5 @@ pub(super) async fn dry_run(
     let report = report.map_err(|error| problem(error, FieldsIn::Json))?;
     let failures = report.failed.iter().map(|failure| failure.reason.len());
     let size = failures.chain(report.breaks.iter().map(|broken| broken.detail.len())).sum();
-    Ok(throttle.count_response(run_cpu_work(CpuWork::Parse, size, move || Json(report).into_response()).await))
+    Ok(throttle.count_response(run_for(&who, CpuWork::Parse, size, move || Json(report).into_response()).await))
 }

@@ -6,7 +6,7 @@ use levada_access::{Quota, QuotaExceeded};
 use levada_api::{AcksWord, FrameId, Problem, Produce, ServerFrame, parse_record_list};
 use levada_engine::{Encoding, Engine, ProduceRequest};
 use levada_model::{Principal, TopicName};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 
 use crate::metrics::Metrics;
 use crate::problems::access::quota_exceeded;
@@ -70,7 +70,7 @@ async fn begin_records(
 ) -> Result<(levada_engine::Accepted, usize), Problem> {
     let topic = TopicName::new(topic).map_err(|error| topic_name(&error).at("/topic", error.to_string()))?;
     let size_bytes = records.len();
-    let parsed = run_cpu_work(CpuWork::Parse, size_bytes, move || parse_record_list(&records)).await;
+    let parsed = run_for(who, CpuWork::Parse, size_bytes, move || parse_record_list(&records)).await;
     let parsed = parsed.map_err(produce::body)?;
     let count = parsed.len();
     let (records, encoding) = encoding::convert_all(parsed, Encoding::default());

@@ -20,10 +20,10 @@ use levada_model::limits::{
     WS_MESSAGE_TIMEOUT_MS, WS_SUBSCRIPTIONS_MAX,
 };
 use levada_model::{Denied, NodeId, Principal};
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
 use super::channels::{self, COMMANDS_MAX, Channels, Command, Delivery};
 use super::login::{LoginEvent, LoginWatch};
@@ -49,6 +49,9 @@ const CHECKS: u32 = 4;
 const CLOSE_PATIENCE: Duration = Duration::from_secs(2);
 /// After the end of its login, a socket waits so long for its last frames, and as long for its close.
 const LOGIN_END_PATIENCE: Duration = Duration::from_millis(400);
+
+/// While the checks of a produce take long, the client gets a ping at this interval.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 const SLOW: Close = Close { code: 4008, reason: "the client read nothing for --ws-slow-reader-timeout-ms" };
 const TOO_MANY_ERRORS: Close = Close { code: 1008, reason: "100 frames in a row were invalid" };
@@ -93,6 +96,8 @@ pub(super) struct Session {
     response_bytes: usize,
     errors_in_a_row: u32,
     pings: Pings,
+    /// Whether the client has left while a frame was handled.
+    is_gone: bool,
 }
 
 impl Session {
@@ -117,6 +122,7 @@ impl Session {
             responses: VecDeque::new(),
             response_bytes: 0,
             errors_in_a_row: 0,
+            is_gone: false,
             pings: Pings::new(state.ws().ping_interval),
         }
     }
@@ -312,14 +318,14 @@ impl Session {
 
     async fn on_text(&mut self, text: Bytes) -> Option<End> {
         let size_bytes = text.len();
-        let frame = run_cpu_work(CpuWork::Check, size_bytes, move || read_frame(&text)).await;
+        let frame = run_for(&self.who, CpuWork::Check, size_bytes, move || read_frame(&text)).await;
         let handled = match frame {
             Ok(frame) => self.on_frame(frame, size_bytes).await,
             Err(bad) => Err(Box::new(bad)),
         };
         let Err(bad) = handled else {
             self.errors_in_a_row = 0;
-            return None;
+            return self.is_gone.then_some(End::Gone);
         };
         let BadFrame { id, problem } = *bad;
         self.respond(&ServerFrame::Error { id, problem: Box::new(problem) });
@@ -335,10 +341,15 @@ impl Session {
         match frame {
             ClientFrame::Ping { id } => self.respond(&ServerFrame::Pong { id }),
             ClientFrame::Produce(produce) => {
-                let (pending, bytes) =
-                    produce::begin(&self.engine, self.state.metrics(), &self.who, produce, size_bytes).await;
-                self.produce_bytes += bytes;
-                self.produces.push_back(pending);
+                let begun = produce::begin(&self.engine, self.state.metrics(), &self.who, produce, size_bytes);
+                tokio::select! {
+                    biased;
+                    (pending, bytes) = begun => {
+                        self.produce_bytes += bytes;
+                        self.produces.push_back(pending);
+                    }
+                    () = until_gone(&mut self.socket) => self.is_gone = true,
+                }
             }
             ClientFrame::Authenticate(authenticate) => return self.authenticate(authenticate),
             ClientFrame::Subscribe(subscribe) => return self.subscribe(*subscribe),
@@ -425,6 +436,19 @@ impl Session {
 
 fn bad_frame(id: FrameId, code: ErrorCode, detail: String) -> Box<BadFrame> {
     Box::new(BadFrame { id: Some(id), problem: Problem::new(code, detail) })
+}
+
+/// Returns when the client has left. No frame may be read meanwhile, so only a write that fails shows it.
+async fn until_gone(socket: &mut Socket) {
+    loop {
+        sleep_until(Instant::now() + PROBE_INTERVAL).await;
+        if socket.can_send() {
+            socket.ping();
+        }
+        if matches!(socket.event(false).await, Event::Gone) {
+            return;
+        }
+    }
 }
 
 /// Waits until the subscription's channel is not full, and sends the command.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use levada_engine::{EngineHandle, FetchError, Origin, ProduceRecord, RecordLocation, Topic};
 use levada_extension::LogLevel;
 use levada_metadata::Then;
-use levada_model::{Offset, Record, RecordPart, Timestamp, dead_letter, limits};
+use levada_model::{Offset, Principal, Record, RecordPart, Timestamp, dead_letter, limits};
 use tokio::time::{Instant, sleep_until};
 
 use super::commit_session::Stored;
@@ -239,7 +239,8 @@ impl Task {
         if !source.partition.try_load(from).map_err(FetchError::from)? {
             return Ok(None);
         }
-        let read = Input::read(engine, &source.topic, &source.partition, from, until, bytes).await;
+        let read =
+            Input::read(engine, self.plan.user.who(), &source.topic, &source.partition, from, until, bytes).await;
         source.follow_epoch()?;
         let (topic, partition) = (source.topic.name(), source.partition.index());
         let input = match read {
@@ -300,7 +301,7 @@ impl Task {
                 ..self.at_position(batch.source)
             });
         };
-        let original = match read_record(engine, &location).await {
+        let original = match read_record(engine, self.plan.user.who(), &location).await {
             // The store still has the bytes that a dead letter needs.
             Err(FetchError::Store(error)) if matches!(self.plan.spec.on_error.then, Then::DeadLetter(_)) => {
                 return Err(Halt::Restart(error.to_string()));
@@ -320,10 +321,11 @@ fn find_record(input: &Input, offset: Offset) -> Option<(Timestamp, Record)> {
 
 async fn read_record(
     engine: &EngineHandle,
+    who: &Principal,
     (name, index, offset): &RecordLocation,
 ) -> Result<Option<(Timestamp, Record)>, FetchError> {
     let Some(topic) = engine.topic(name) else { return Ok(None) };
     let Some(partition) = topic.state().partition(*index).cloned() else { return Ok(None) };
     let fetched = engine.read(&topic, &partition, *offset, 1, 1).await?;
-    Ok(find_record(&Input::new(name, fetched, None, engine.moment(None)).await, *offset))
+    Ok(find_record(&Input::new(who, name, fetched, None, engine.moment(None)).await, *offset))
 }

@@ -16,7 +16,7 @@ use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_metadata::Guarantee;
 use levada_model::{GroupName, Offset, Principal, ProcessorName, Record, Sequence, Timestamp, limits};
 use levada_partition::NewAppend;
-use levada_threads::{CpuWork, run_cpu_work};
+use levada_threads::{CpuWork, run_for};
 
 use crate::definition::{Definition, TaskId};
 use crate::registry::holds::Ticket;
@@ -175,6 +175,7 @@ impl CommitSession {
     /// come from records that were accepted once.
     pub(crate) async fn append(
         &mut self,
+        who: &Principal,
         partition: &Arc<PartitionHandle>,
         records: Vec<(Timestamp, Record)>,
     ) -> Result<(), Halt> {
@@ -187,7 +188,7 @@ impl CommitSession {
             let portion: Vec<_> = rest.by_ref().take(count).collect();
             let bytes = portion.iter().map(|(_, record)| record.size_bytes()).sum();
             let keyless = portion.iter().any(|(_, record)| record.key.is_none());
-            let batch = run_cpu_work(CpuWork::Check, bytes, move || {
+            let batch = run_for(who, CpuWork::Check, bytes, move || {
                 let mut builder = BatchBuilder::new(new, bytes);
                 portion.iter().for_each(|(time, record)| builder.push(*time, record));
                 builder.finish().expect("it is not compressed")

@@ -43,7 +43,7 @@ impl Task {
         let mut job = JoinSet::new();
         job.spawn(async move {
             let _permits = permits;
-            let input = Input::read(&engine, &topic, &partition, from, None, bytes).await.ok()?;
+            let input = Input::read(&engine, user.who(), &topic, &partition, from, None, bytes).await.ok()?;
             let versions = pipeline.versions(&engine, &user).await.ok().filter(|_| input.next > from)?;
             Some(pipeline.run_input(versions, input).await)
         });

@@ -30,7 +30,7 @@ pub(crate) async fn append_rows(
     let partition = PartitionIndex(change_log.partition.0 % state.active_count);
     task.session.add_partitions(processors, &[change_log, TopicPartition { topic, partition }]).await?;
     let records = rows.into_iter().map(|row| (row.timestamp, row.record)).collect();
-    task.session.append(state.partition(partition).expect("none is ever dropped"), records).await
+    task.session.append(task.plan.user.who(), state.partition(partition).expect("none is ever dropped"), records).await
 }
 
 /// Deletes the rows before a committed position, if that can free a segment.

@@ -123,7 +123,7 @@ impl Store {
             .map(|block| (now, Record { value: Some(block.clone()), ..Record::default() }))
             .collect();
         task.session.add_partitions(processors, &[self.log_partition()]).await?;
-        task.session.append(&log, blocks).await?;
+        task.session.append(task.plan.user.who(), &log, blocks).await?;
         Ok(WrittenChanges { changes, log_end, log_epoch })
     }
 

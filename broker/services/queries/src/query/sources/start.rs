@@ -42,7 +42,8 @@ impl Sources {
                 let form =
                     if *reads_stored_keys { KeyForm::default() } else { KeyForm::decoded(&self.service.engine, topic) };
                 let (scan, partitions) =
-                    TableScan::new(&self.service, topic, form, keys.as_deref(), is_bounded).await?;
+                    TableScan::new(&self.service, &self.permissions.who, topic, form, keys.as_deref(), is_bounded)
+                        .await?;
                 self.feeds.push(Feed { source: index, kind: FeedKind::Scan(Some(scan)) });
                 if keys.is_none() {
                     self.keyless += partitions.iter().map(|partition| partition.keyless).sum::<u64>();

@@ -190,7 +190,7 @@ impl GroupCoordinator {
             return Ok(Vec::new());
         }
         let names = self.context().catalog.topics().iter().map(|topic| topic.name().clone()).collect();
-        let mut names = select_by_pattern(pattern, names, TopicName::as_str).await?;
+        let mut names = select_by_pattern(who, pattern, names, TopicName::as_str).await?;
         let who = &self.context().access.owner(who);
         names.retain(|name| !name.is_internal() && self.context().allows(who, Operation::Read, Resource::Topic(name)));
         Ok(names)

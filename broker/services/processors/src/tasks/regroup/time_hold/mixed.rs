@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use super::{STEP, TimeHold, WriterLimits};
 use crate::registry::processors::Processors;
 use crate::status::writers::{WriterLag, WriterWait};
+use crate::steps::slices::Slices;
 use crate::steps::stored_records::{ReadSize, read_stored};
 use crate::task_error::Halt;
 use crate::tasks::task::Task;
@@ -161,7 +162,7 @@ impl Survey {
         source.partition.wait_for_load(self.next).await;
         let Some(_permits) = task.permits(processors).await else { return Ok(()) };
         let size = ReadSize { records: MODULE_CALL_RECORDS_MAX, bytes: READ_BYTES_DEFAULT };
-        let readers = (engine, &processors.slices);
+        let readers = (engine, &Slices::of_tasks(task.plan.user.who()));
         let stored = read_stored(readers, &source.topic, &source.partition, self.next..end, size).await?;
         let versions = pipeline.versions(engine, &task.plan.user).await.map_err(Halt::Backoff)?;
         let mut batches = VecDeque::from([stored.batch]);

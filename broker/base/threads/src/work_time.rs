@@ -1,0 +1,80 @@
+//! How long the heavy work of each principal has run in this process.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use levada_model::Principal;
+use parking_lot::Mutex;
+
+/// Most principals with sums of their own. A company's login can have any number of them.
+const PRINCIPALS_MAX: usize = 200;
+/// The name for all further principals.
+const OTHERS: &str = "(others)";
+
+static TIMES: Mutex<BTreeMap<String, BTreeMap<WorkKind, Duration>>> = Mutex::new(BTreeMap::new());
+
+/// Each kind of heavy work has its own turns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum WorkKind {
+    /// Parsing, packing or unpacking of a few megabytes.
+    Small,
+    /// The same for more bytes, and work of an unknown size, such as compiling a schema.
+    Large,
+    /// Encoding, decoding and checking records with schemas.
+    Schema,
+    /// Queries and dry runs.
+    Query,
+    /// The steps of processors.
+    Task,
+    /// The calls of modules. The host has the threads for them.
+    Module,
+}
+
+/// The sum of the turns of one principal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WorkTime {
+    /// Its name.
+    pub principal: String,
+    /// The work.
+    pub kind: WorkKind,
+    /// The sum. On a busy machine it is more than the CPU time.
+    pub time: Duration,
+}
+
+impl WorkKind {
+    /// Its name in metrics.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Small => "small",
+            Self::Large => "large",
+            Self::Schema => "schema",
+            Self::Query => "query",
+            Self::Task => "task",
+            Self::Module => "module",
+        }
+    }
+}
+
+/// Adds a turn to the sums. [`Turns`](crate::Turns) does this for its work.
+pub fn count_work(who: &Principal, kind: WorkKind, time: Duration) {
+    let mut times = TIMES.lock();
+    let own = match times.get_mut(who.as_str()) {
+        Some(own) => own,
+        None => {
+            let name = if times.len() < PRINCIPALS_MAX { who.as_str() } else { OTHERS };
+            times.entry(name.to_owned()).or_default()
+        }
+    };
+    *own.entry(kind).or_default() += time;
+}
+
+/// All sums, by principal and kind.
+#[must_use]
+pub fn work_times() -> Vec<WorkTime> {
+    let mut all = Vec::new();
+    for (principal, own) in &*TIMES.lock() {
+        all.extend(own.iter().map(|(&kind, &time)| WorkTime { principal: principal.clone(), kind, time }));
+    }
+    all
+}
