@@ -18,7 +18,7 @@ use thiserror::Error;
 pub use queue::{OffsetReset, QueueConfig};
 pub use stored::{TableConfig, TierConfig};
 
-use crate::{DecodedSchemas, KafkaSetting, ModuleRef, RequiredSchemas, limits};
+use crate::{DecodedSchemas, KafkaSetting, ModuleRef, RequiredSchemas, WireFormat, limits};
 
 /// Why a configuration was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -166,6 +166,8 @@ pub struct TopicConfig {
     pub tier: Option<TierConfig>,
     /// `validator` and `validator.config`; none accepts every record.
     pub validator: Option<TopicModule>,
+    /// `wire.format`. Each topic has its own default, which `TopicImage::settings` adds.
+    pub wire_format: WireFormat,
 }
 
 /// A setting in the table.
@@ -204,7 +206,7 @@ fn module_config(value: &Value) -> bool {
 const JSON_MAX: i64 = limits::JSON_INTEGER_MAX.cast_signed();
 
 /// All settings, in order of name.
-static KEYS: [ConfigKey; 33] = [
+static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: "cleanup.policy",
         rule: "one of \"delete\", \"compact\", \"compact,delete\", \"delete,compact\"",
@@ -436,6 +438,13 @@ static KEYS: [ConfigKey; 33] = [
         default: || json!({}),
         check: module_config,
     },
+    ConfigKey {
+        name: WireFormat::SETTING,
+        rule: "\"confluent\" or \"legacy\"",
+        effect: "the bytes of REST Proxy's JSON and of the Avro schema \"bytes\"; if not set, legacy for a topic from below feature level 15",
+        default: || json!("confluent"),
+        check: |v| one_of(v, WireFormat::NAMES),
+    },
 ];
 
 impl ConfigKey {
@@ -590,6 +599,7 @@ impl TopicConfig {
             table: TableConfig::of(all)?,
             tier: TierConfig::of(all),
             validator: topic_module(all, "validator", "validator.config"),
+            wire_format: WireFormat::named(text(all, WireFormat::SETTING)).expect("checked to be a name"),
         })
     }
 }

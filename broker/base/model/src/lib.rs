@@ -66,7 +66,7 @@ pub use reserve::{ShareUse, ShareUsed, check_share, leaves_reserve, share_of};
 pub use scalar::{IntegerError, Number, parse_boolean, parse_integer};
 pub use schema::{
     Compatibility, CompatibilityPolicy, DecodedSchemas, RecordPart, RegistryMode, RequiredSchemas, SchemaChoice,
-    SchemaReference, SchemaType,
+    SchemaReference, SchemaType, WireFormat,
 };
 pub use shared_map::{SharedEntries, SharedMap};
 pub use table_schema::{ColumnType, SchemaError, TableColumn, TableSchema};

@@ -128,6 +128,22 @@ named! {
     }
 }
 
+named! {
+    /// The setting `wire.format`: the bytes that a topic has where releases below feature level 15 differ from Confluent's code.
+    WireFormat {
+        /// Those of Confluent's code.
+        #[default]
+        Confluent = "confluent",
+        /// Those of these releases: REST Proxy's JSON keeps its spelling, and Avro's bare `bytes` have a length.
+        Legacy = "legacy",
+    }
+}
+
+impl WireFormat {
+    /// The name of the setting.
+    pub const SETTING: &str = "wire.format";
+}
+
 /// A part of a record that can have a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordPart {

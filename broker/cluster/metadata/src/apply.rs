@@ -30,9 +30,10 @@ impl Image {
     fn apply_with(&mut self, command: &Command, is_spread: bool) -> Result<Applied, Refusal> {
         match command {
             Command::Spread(command) => self.apply_with(command, true),
-            Command::CreateTopic { name, id, partitions, config, assignments } => {
-                let topic = TopicImage { id: *id, version: 1, config: config.clone(), partitions: Vec::new() };
-                self.create(name, topic, *partitions, NewReplicas { assignments, is_spread })
+            &Command::CreateTopic { ref name, id, partitions, ref config, follows_confluent, ref assignments } => {
+                let topic =
+                    TopicImage { id, version: 1, config: config.clone(), follows_confluent, partitions: Vec::new() };
+                self.create(name, topic, partitions, NewReplicas { assignments, is_spread })
             }
             Command::AlterTopic { name, if_version, partitions, config, assignments } => {
                 self.alter(name, *if_version, *partitions, config, NewReplicas { assignments, is_spread })

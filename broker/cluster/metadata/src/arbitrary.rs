@@ -65,6 +65,7 @@ impl Draw<'_> {
                 id: TopicId(self.id()),
                 partitions: self.below(6),
                 config: self.list(0..4, Self::setting).into_iter().collect(),
+                follows_confluent: self.one_in(2),
                 assignments: Vec::new(),
             },
             8 => AlterTopic {

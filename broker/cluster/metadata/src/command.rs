@@ -34,6 +34,9 @@ pub enum Command {
         partitions: u32,
         /// The settings that differ from the defaults; checked by the proposer.
         config: BTreeMap<String, Value>,
+        /// Whether the default of `wire.format` is `confluent`.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        follows_confluent: bool,
         /// The replicas of each partition, which also set `replication.factor`; empty: chosen by load and rack.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         assignments: Vec<Vec<NodeId>>,

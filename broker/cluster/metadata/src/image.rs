@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use levada_access::{AccessImage, AccessSettings, AuditImage, TrustImage};
 use levada_model::{
-    CleanupPolicy, ClusterId, GroupName, ModuleDigest, ModuleName, ModuleWorld, Offset, PartitionIndex, Principal,
-    ProcessorName, ProducerId, SharedMap, Timestamp, TopicConfig, TopicId, TopicName,
+    CleanupPolicy, ClusterId, ConfigError, GroupName, ModuleDigest, ModuleName, ModuleWorld, Offset, PartitionIndex,
+    Principal, ProcessorName, ProducerId, SharedMap, Timestamp, TopicConfig, TopicId, TopicName, WireFormat,
 };
-use levada_replication::{Nodes, PartitionImage, RowView, Stage, TopicRules};
+use levada_replication::{Nodes, PartitionImage, RowView, Stage, TopicRules, WIRE_FORMAT_LEVEL};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -89,6 +89,9 @@ pub struct TopicImage {
     pub version: u64,
     /// The settings that differ from the defaults.
     pub config: BTreeMap<String, Value>,
+    /// Whether the default of `wire.format` is `confluent`. It never changes, so a tool that resets all settings keeps the bytes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub follows_confluent: bool,
     /// All partitions that ever existed, by number; the active ones come first. Each is shared with earlier images until
     /// it changes.
     pub partitions: Vec<Arc<PartitionImage>>,
@@ -204,6 +207,12 @@ impl Image {
         self.nodes.0.len() <= 1
     }
 
+    /// Whether a topic that is created now [follows Confluent](TopicImage::follows_confluent).
+    #[must_use]
+    pub fn new_topics_follow_confluent(&self) -> bool {
+        self.nodes.feature_level() >= WIRE_FORMAT_LEVEL
+    }
+
     /// All versions of all modules.
     pub fn module_versions(&self) -> impl Iterator<Item = &Arc<ModuleVersionImage>> {
         self.modules.values().flat_map(|module| &module.versions)
@@ -226,6 +235,21 @@ impl TopicImage {
         CleanupPolicy::of(&self.config).compact
     }
 
+    /// Its `wire.format`.
+    #[must_use]
+    pub fn wire_format(&self) -> WireFormat {
+        let set = self.config.get(WireFormat::SETTING).and_then(Value::as_str).and_then(WireFormat::named);
+        set.unwrap_or(if self.follows_confluent { WireFormat::Confluent } else { WireFormat::Legacy })
+    }
+
+    /// The values in use.
+    ///
+    /// # Errors
+    /// If this version does not know a setting or its value.
+    pub fn settings(&self) -> Result<TopicConfig, ConfigError> {
+        Ok(TopicConfig { wire_format: self.wire_format(), ..TopicConfig::new(&self.config)? })
+    }
+
     /// All settings with the values in use. The defaults of replication are those of the first partition.
     #[must_use]
     pub fn effective_config(&self) -> BTreeMap<String, Value> {
@@ -233,6 +257,7 @@ impl TopicImage {
         let mut set = self.config.clone();
         set.entry(REPLICATION_FACTOR.to_owned()).or_insert(replicas.into());
         set.entry(MIN_INSYNC_REPLICAS.to_owned()).or_insert(self.rules().minimum_of(replicas).into());
+        set.insert(WireFormat::SETTING.to_owned(), self.wire_format().name().into());
         TopicConfig::effective(&set)
     }
 

@@ -24,6 +24,9 @@ pub struct RestoredTopicSpec {
     pub backup: BackupId,
     /// The settings that differ from the defaults; checked by the proposer.
     pub config: BTreeMap<String, Value>,
+    /// Whether the default of `wire.format` is `confluent`, as in the backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub follows_confluent: bool,
     /// By number; the active ones come first.
     pub partitions: Vec<RestoredPartition>,
     /// The node that has the logs of a compacted topic. The incarnation must be live, because a start moves unknown logs aside.
@@ -55,7 +58,13 @@ impl Image {
         if !is_reserved || !has_logs || !self.owns_store() {
             return Err(Refusal::StoreChanged);
         }
-        let empty = TopicImage { id: spec.id, version: 1, config: spec.config.clone(), partitions: Vec::new() };
+        let empty = TopicImage {
+            id: spec.id,
+            version: 1,
+            config: spec.config.clone(),
+            follows_confluent: spec.follows_confluent,
+            partitions: Vec::new(),
+        };
         let count = u32::try_from(spec.partitions.len()).unwrap_or(u32::MAX);
         self.create(&spec.name, empty, count, NewReplicas { assignments: &[], is_spread: true })?;
 

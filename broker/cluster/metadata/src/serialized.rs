@@ -39,8 +39,10 @@ const RELATIONS_FORMAT: u32 = 13;
 const SCHEMAS_FORMAT: u32 = 14;
 /// It adds webhooks, also as the cause of a rollback.
 const WEBHOOKS_FORMAT: u32 = 15;
+/// It adds the fields of feature level 15, such as a topic's default of `wire.format`.
+const LEVEL_15_FORMAT: u32 = 16;
 /// The newest format.
-const FORMAT: u32 = WEBHOOKS_FORMAT;
+const FORMAT: u32 = LEVEL_15_FORMAT;
 
 /// Bytes that are no command or result that this version knows.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -103,6 +105,8 @@ impl Command {
             Self::AlterIsr(entries) if entries.iter().any(|entry| entry.change.epoch_start.is_some()) => {
                 EPOCH_START_FORMAT
             }
+            Self::CreateTopic { follows_confluent: true, .. } => LEVEL_15_FORMAT,
+            Self::RestoreTopic(spec) if spec.follows_confluent => LEVEL_15_FORMAT,
             Self::PutWebhook { .. }
             | Self::DeleteWebhook { .. }
             | Self::RollBackModule { cause: Rollback::Failure { by: ModuleUse::Webhook(_), .. }, .. } => {

@@ -33,7 +33,7 @@ pub use nodes::{
     SQL_LEVEL, STATE_BACKUP_LEVEL, STATEFUL_LEVEL, STORE_CHECK_LEVEL, STORE_LEVEL, STREAM_TIME_LEVEL,
     TABLE_FORMS_LEVEL, TRIAL_LEVEL, UPKEEP_LEVEL,
 };
-pub use nodes::{EXACT_SUM_LEVEL, PENDING_ROWS_LEVEL, QUEUES_LEVEL, SINK_TIME_LEVEL, VIEWS_LEVEL};
+pub use nodes::{EXACT_SUM_LEVEL, PENDING_ROWS_LEVEL, QUEUES_LEVEL, SINK_TIME_LEVEL, VIEWS_LEVEL, WIRE_FORMAT_LEVEL};
 pub use placement::Placement;
 pub use row::{EpochStart, PartitionImage, RowView, Stage, TopicRules};
 pub use sessions::{DeathCause, Sessions};

@@ -96,6 +96,9 @@ pub const QUEUES_LEVEL: u32 = 14;
 /// From this level on, the metadata may have views, and documents may have the SQL that came with them.
 pub const VIEWS_LEVEL: u32 = 15;
 
+/// From this level on, topics may have the setting `wire.format`, and its default for a new topic is `confluent`.
+pub const WIRE_FORMAT_LEVEL: u32 = 15;
+
 /// All nodes that have ever joined. Removed ones stay, so that no id is given twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]

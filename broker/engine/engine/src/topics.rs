@@ -210,7 +210,9 @@ impl TopicChanges {
         self.context.add_default_tier(&name, &mut set);
         let config = self.context.check_settings(None, &set)?;
         let id = TopicId(random_id());
-        let create = Command::CreateTopic { name: name.clone(), id, partitions, config: set, assignments };
+        let follows_confluent = !name.is_internal() && self.context.metadata.image().new_topics_follow_confluent();
+        let create =
+            Command::CreateTopic { name: name.clone(), id, partitions, config: set, follows_confluent, assignments };
         let opened = loop {
             let checked = self.context.modules.check_topic_settings(&config).await?;
             let _change = self.begin_change().await?;
@@ -312,6 +314,7 @@ impl TopicChanges {
             id: TopicId(random_id()),
             partitions,
             config,
+            follows_confluent: self.context.metadata.image().new_topics_follow_confluent(),
             assignments: Vec::new(),
         })
     }

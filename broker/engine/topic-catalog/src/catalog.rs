@@ -9,7 +9,7 @@ use arc_swap::{ArcSwap, Guard};
 use levada_coordinator::{TopicInfo, TopicsView};
 use levada_extension::{ModuleCallError, Murmur2, Partitioner, Transform};
 use levada_membership::Metadata;
-use levada_metadata::{PartitionImage, TopicImage};
+use levada_metadata::{Image, PartitionImage, TopicImage};
 use levada_model::{ModuleRef, Offset, PartitionIndex, SharedMap, TopicConfig, TopicId, TopicModule, TopicName};
 use levada_module_registry::{Emits, Extension, FromModule};
 use levada_object_store::StoreRoot;
@@ -377,10 +377,15 @@ fn extension<E: FromModule + ?Sized>(named: &TopicModule) -> Extension<E> {
 
 impl TopicState {
     /// A topic as producing to it would create it, to check a request against before that is done.
-    pub fn to_be(partitions: u32) -> Self {
-        let image =
-            TopicImage { id: TopicId(Uuid::nil()), version: 0, config: BTreeMap::new(), partitions: Vec::new() };
-        let config = TopicConfig::new(&image.config).expect("the defaults are settings that may be");
+    pub fn to_be(partitions: u32, cluster: &Image) -> Self {
+        let image = TopicImage {
+            id: TopicId(Uuid::nil()),
+            version: 0,
+            config: BTreeMap::new(),
+            follows_confluent: cluster.new_topics_follow_confluent(),
+            partitions: Vec::new(),
+        };
+        let config = image.settings().expect("the defaults are settings that may be");
         Self { active_count: partitions, ..Self::new(Arc::new(image), config, Vec::new()) }
     }
 

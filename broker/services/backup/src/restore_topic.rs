@@ -137,6 +137,7 @@ async fn prepare(engine: &EngineHandle, request: &RestoreTopic) -> Result<Prepar
         source: request.source.clone(),
         backup,
         config: topic.config,
+        follows_confluent: topic.follows_confluent,
         partitions: copied.into_iter().map(|partition| partition.row).collect(),
         holder: None,
         misfits,

@@ -352,6 +352,7 @@ fn create(number: u32) -> Command {
         name: TopicName::new(&format!("topic-{number}")).expect("within the rule"),
         id: TopicId(Uuid::from_u128(number.into())),
         partitions: 1_000,
+        follows_confluent: false,
         assignments: Vec::new(),
         config: BTreeMap::from([("large".to_owned(), json!("x".repeat(30_000)))]),
     }

@@ -49,6 +49,7 @@ impl Draw<'_> {
             source: self.topic_name(),
             backup: BackupId { generation: 1, number: 1, random: 0 },
             config: config.into_iter().collect(),
+            follows_confluent: self.one_in(2),
             partitions: stages.into_iter().map(|stage| self.restored_partition(stage)).collect(),
             holder: self.maybe(|draw| (node, Incarnation(draw.near(incarnation)))),
             misfits: Vec::new(),

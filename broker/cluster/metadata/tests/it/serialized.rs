@@ -64,7 +64,14 @@ fn commands() -> Vec<(Command, &'static str)> {
     };
     let config = BTreeMap::from([("retention.ms".to_owned(), json!(-1))]);
     let change = BTreeMap::from([("retention.ms".to_owned(), None), ("segment.bytes".to_owned(), Some(json!(1024)))]);
-    let create = Command::CreateTopic { name: topic("orders"), id, partitions: 3, config, assignments: Vec::new() };
+    let create = Command::CreateTopic {
+        name: topic("orders"),
+        id,
+        partitions: 3,
+        config,
+        follows_confluent: false,
+        assignments: Vec::new(),
+    };
     let alter = Command::AlterTopic {
         name: topic("orders"),
         if_version: Some(2),
@@ -273,6 +280,14 @@ fn the_bytes_of_a_webhook_stay_as_they_are() {
 }
 
 #[test]
+fn the_bytes_of_a_topic_that_follows_confluent_stay_as_they_are() {
+    let topic = r#""name":"a","id":"00000000-0000-0000-0000-000000000001","partitions":1,"config":{}"#;
+    let bytes = format!(r#"{{"format":16,"command":{{"create_topic":{{{topic},"follows_confluent":true}}}}}}"#);
+    let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
+    assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
+}
+
+#[test]
 fn the_bytes_of_results_stay_as_they_are() {
     let missing = ModuleRef { name: module(), version: None };
     let results = [
@@ -299,8 +314,8 @@ fn the_bytes_of_results_stay_as_they_are() {
 
 #[test]
 fn an_unknown_form_is_an_error() {
-    let newer = Command::from_bytes(br#"{"format":16,"anything":[]}"#);
-    assert_eq!(newer, Err(SerializedError::NewerFormat { format: 16 }));
+    let newer = Command::from_bytes(br#"{"format":17,"anything":[]}"#);
+    assert_eq!(newer, Err(SerializedError::NewerFormat { format: 17 }));
     for unknown in [
         r#"{"format":3,"command":{"rename_topic":{"name":"a"}}}"#,
         r#"{"format":3,"command":{"delete_topic":{"name":"a","force":true}}}"#,

@@ -18,6 +18,7 @@ fn a_change_of_one_partition_shares_all_others() {
         id,
         partitions: 10,
         config: BTreeMap::new(),
+        follows_confluent: false,
         assignments: Vec::new(),
     };
     image.apply(&create).expect("created");

@@ -25,7 +25,14 @@ fn image_with(policy: &str) -> Image {
     let mut image = Image::new(ClusterId(Uuid::nil()));
     let config = json!({"remote.storage.enable": "true", "iceberg.enable": true, "cleanup.policy": policy});
     let config = config.as_object().expect("an object").clone().into_iter().collect();
-    let create = Command::CreateTopic { name: name(), id: TOPIC, partitions: 2, config, assignments: Vec::new() };
+    let create = Command::CreateTopic {
+        name: name(),
+        id: TOPIC,
+        partitions: 2,
+        config,
+        follows_confluent: false,
+        assignments: Vec::new(),
+    };
     apply(&mut image, &[create, Command::ChangeStore(StoreChange::Init { id: STORE })]);
     image
 }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use levada_engine_errors::TopicError;
 use levada_membership::MetadataError;
 use levada_metadata::{Command, Image, Refusal, StoreChange, StoreImage};
-use levada_model::{ConfigKey, StoreId, TableConfig, TierConfig, TopicConfig, TopicName};
+use levada_model::{ConfigKey, StoreId, TableConfig, TierConfig, TopicConfig, TopicName, WireFormat};
 use levada_object_store::StoreRoot;
-use levada_replication::{SCHEMAS_LEVEL, STORE_LEVEL, TABLE_FORMS_LEVEL};
+use levada_replication::{SCHEMAS_LEVEL, STORE_LEVEL, TABLE_FORMS_LEVEL, WIRE_FORMAT_LEVEL};
 use levada_threads::{boxed, random_id};
 use serde_json::Value;
 
@@ -39,6 +39,11 @@ impl Context {
             && let Some(node) = self.metadata.image().nodes.first_below(SCHEMAS_LEVEL)
         {
             return Err(TopicError::OlderNode { setting: setting.clone(), node });
+        }
+        if new.contains_key(WireFormat::SETTING)
+            && let Some(node) = self.metadata.image().nodes.first_below(WIRE_FORMAT_LEVEL)
+        {
+            return Err(TopicError::OlderNode { setting: WireFormat::SETTING.to_owned(), node });
         }
         if self.metadata.image().nodes.feature_level() < TABLE_FORMS_LEVEL && TableConfig::needs_forms_level(old, new) {
             let message = "iceberg.schema: a node runs a version that finds other columns in it; upgrade all nodes first, or \

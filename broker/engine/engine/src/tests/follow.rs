@@ -26,7 +26,14 @@ async fn topics_are_created_changed_and_deleted() {
     let id = TopicId(Uuid::from_u128(1));
     propose(
         &engine,
-        Command::CreateTopic { name: topic(), id, partitions: 1, config: BTreeMap::new(), assignments: Vec::new() },
+        Command::CreateTopic {
+            name: topic(),
+            id,
+            partitions: 1,
+            config: BTreeMap::new(),
+            follows_confluent: false,
+            assignments: Vec::new(),
+        },
     )
     .await;
     Wait::busy().until("the topic exists", async || partition_count(&engine) == 1).await;

@@ -24,6 +24,7 @@ fn create(id: u128, partitions: u32) -> Command {
         id: TopicId(Uuid::from_u128(id)),
         partitions,
         config: BTreeMap::new(),
+        follows_confluent: false,
         assignments: Vec::new(),
     }
 }

@@ -135,7 +135,14 @@ async fn a_topic_of_an_earlier_version_gets_the_settings_of_this_one() {
     update_topic_config::<GroupKind>(&metadata).await.expect("nothing to do");
     let config = BTreeMap::from([("retention.ms".to_owned(), json!(-1))]);
     let id = TopicId(Uuid::from_u128(1));
-    let create = Command::CreateTopic { name: GroupKind::topic(), id, partitions: 50, config, assignments: Vec::new() };
+    let create = Command::CreateTopic {
+        name: GroupKind::topic(),
+        id,
+        partitions: 50,
+        config,
+        follows_confluent: false,
+        assignments: Vec::new(),
+    };
     metadata.propose(create).await.expect("created");
     for _ in 0..2 {
         update_topic_config::<GroupKind>(&metadata).await.expect("changed");

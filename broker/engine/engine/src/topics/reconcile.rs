@@ -203,7 +203,7 @@ impl Reconciler {
         topic: &'a Arc<TopicImage>,
         image: &'a Image,
     ) -> Result<Difference<'a>, OpenError> {
-        let config = TopicConfig::new(&topic.config).map_err(|error| OpenError::Metadata {
+        let config = topic.settings().map_err(|error| OpenError::Metadata {
             path: format!("the settings of topic {name}"),
             detail: error.to_string(),
         })?;

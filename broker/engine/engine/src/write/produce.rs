@@ -77,7 +77,7 @@ impl RecordWriter {
         let topic = match self.writable_topic(who, topic).await? {
             Some(topic) => topic,
             None => {
-                let state = TopicState::to_be(self.num_partitions);
+                let state = self.future_topic();
                 schemas::encode(&self.context, who, topic, &state.config, &mut request).await?;
                 self.check(topic, &state, &request, self.context.directory.now())?;
                 if let Idempotence::Transaction { transaction, .. } = &request.once {
@@ -141,8 +141,7 @@ impl RecordWriter {
             Some(topic) => topic,
             None => {
                 self.context.storage_quotas.check(topic)?;
-                let count =
-                    self.check_batches(who, &Arc::new(TopicState::to_be(self.num_partitions)), &request).await?;
+                let count = self.check_batches(who, &Arc::new(self.future_topic()), &request).await?;
                 if let Some(error) = offset_mismatch(request.expected_offset) {
                     return Ok(Produced { records: vec![Err(error); count], duplicate: false });
                 }
@@ -160,7 +159,7 @@ impl RecordWriter {
         request: &mut ProduceRequest,
     ) -> Result<usize, ProduceError> {
         let found = self.writable_topic(who, topic).await?;
-        let state = found.map_or_else(|| Arc::new(TopicState::to_be(self.num_partitions)), |topic| topic.state_full());
+        let state = found.map_or_else(|| Arc::new(self.future_topic()), |topic| topic.state_full());
         schemas::encode(&self.context, who, topic, &state.config, request).await?;
         self.check(topic, &state, request, self.context.directory.now())?;
         Ok(state.active_count as usize)
@@ -286,6 +285,10 @@ impl RecordWriter {
         }
         self.context.authorize(who, Operation::Create, Resource::Topic(name))?;
         Ok(None)
+    }
+
+    fn future_topic(&self) -> TopicState {
+        TopicState::to_be(self.num_partitions, &self.context.metadata.image())
     }
 
     /// Creates the topic for a request that was checked against the topic's future settings, so that a refused request

@@ -29,3 +29,4 @@ mod settle;
 mod simulation;
 mod topics;
 mod transactions;
+mod wire_format;

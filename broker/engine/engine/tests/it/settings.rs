@@ -14,7 +14,7 @@ use levada_model::{Compression, ConfigKey, Offset, ProducerEpoch, Sequence, Time
 use serde_json::{Value, json};
 
 /// Tests by the setting whose effect they show.
-const SHOWN: [(&str, &str); 23] = [
+const SHOWN: [(&str, &str); 24] = [
     ("cleanup.policy", "compaction::schedule::each_cleanup_policy_does_what_it_names"),
     ("compression.type", "compression_applies_to_batches_that_the_broker_builds"),
     ("delete.retention.ms", "compaction::customers::a_tombstone_stays_for_its_time_and_its_customer_never_comes_back"),
@@ -41,6 +41,7 @@ const SHOWN: [(&str, &str); 23] = [
     ("segment.ms", "segments_roll_by_size_and_age"),
     ("validator", "modules::producing::the_validator_rejects_records_with_their_indexes"),
     ("validator.config", "modules::producing::the_validator_rejects_records_with_their_indexes"),
+    ("wire.format", "wire_format::an_older_topic_keeps_its_format_until_it_is_set"),
 ];
 
 /// The same for the settings of the object store, whose tests are in `broker/services/backup/tests/it`.

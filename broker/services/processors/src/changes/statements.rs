@@ -98,6 +98,7 @@ impl Processors {
             id: TopicId(random_id()),
             partitions,
             config,
+            follows_confluent: known.new_topics_follow_confluent(),
             assignments: Vec::new(),
         });
         let mut commands: Vec<_> = create.into_iter().chain(change.declaration.clone()).collect();

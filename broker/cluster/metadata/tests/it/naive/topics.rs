@@ -119,6 +119,7 @@ impl Naive {
             id: spec.id,
             partitions: spec.partitions.iter().map(|row| u32::from(row.stage == Stage::Active)).sum(),
             config: spec.config.clone(),
+            follows_confluent: spec.follows_confluent,
             assignments: Vec::new(),
         };
         if !has_logs || !self.store.has_reserved(spec.id) || !self.change_topics(&create) {
