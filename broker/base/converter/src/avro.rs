@@ -4,6 +4,7 @@ mod compatibility;
 mod decoder;
 mod document;
 mod encoder;
+mod logical;
 mod parser;
 mod shapes;
 mod time;
@@ -22,4 +23,8 @@ pub(crate) struct Avro {
     root: TypeId,
     pub(crate) normal_form: Vec<u8>,
     pub(crate) size_bytes: usize,
+    /// What the text has that is ignored, or that some libraries reject.
+    pub(crate) warnings: Vec<String>,
+    /// What it has that nodes below feature level 15 reject.
+    pub(crate) newer_syntax: Option<&'static str>,
 }

@@ -2,21 +2,26 @@
 //!
 //! `parser` resolves the references and the differences of the drafts, and gives a `graph`. All other parts read only that graph.
 
+mod assertions;
 mod compatibility;
 mod graph;
+mod overlaps;
 mod parser;
+mod pattern;
+mod released;
 mod rules;
 mod shapes;
+mod steps;
+mod validation;
 mod value;
-
-use std::sync::OnceLock;
 
 use levada_model::limits::DECODED_BYTES_MAX;
 use levada_model::{CompatibilityPolicy, json};
 
 use self::graph::Graph;
-use self::rules::{Rules, Surplus};
+use self::rules::Rules;
 pub(crate) use self::shapes::text_for;
+use self::validation::Surplus;
 use crate::error::{InvalidSchema, Mismatch};
 use crate::shape::Shape;
 use crate::types::{Input, Reference, Strictness};
@@ -24,10 +29,9 @@ use crate::types::{Input, Reference, Strictness};
 pub(crate) struct JsonSchema {
     pub(crate) normal_form: Vec<u8>,
     graph: Graph,
-    /// Or why they are not applied.
-    rules: Result<Rules, String>,
-    /// Only dry runs need these.
-    rules_with_surplus: OnceLock<Result<Rules, String>>,
+    rules: Rules,
+    /// False for a version from below feature level 15 whose rules were never applied.
+    applies_rules: bool,
 }
 
 impl JsonSchema {
@@ -35,16 +39,31 @@ impl JsonSchema {
         let graph = parser::parse(text, references, strictness)?;
         let mut normal_form = Vec::new();
         value::write_normal_form(text.trim(), false, &mut normal_form);
-        let rules = Rules::compile(&graph, Surplus::Checked);
-        Ok(Self { normal_form, graph, rules, rules_with_surplus: OnceLock::new() })
+        let rules = Rules::compile(&graph);
+        Ok(Self { normal_form, graph, rules, applies_rules: true })
     }
 
     pub(crate) fn size_bytes(&self) -> usize {
-        self.normal_form.len() + self.graph.size_bytes + self.rules.as_ref().map_or(0, |rules| rules.size_bytes)
+        self.normal_form.len() + self.graph.size_bytes + self.rules.size_bytes
+    }
+
+    /// A sentence for each rule that is not checked.
+    pub(crate) fn warnings(&self) -> &[String] {
+        &self.rules.gaps
     }
 
     pub(crate) fn unapplied_rules(&self) -> Option<&str> {
-        self.rules.as_ref().err().map(String::as_str)
+        if self.applies_rules { None } else { self.rules.gaps.first().map(String::as_str) }
+    }
+
+    pub(crate) fn keep_released_rules(&mut self) {
+        if let Err(cause) = released::check(&self.graph) {
+            self.applies_rules = false;
+            self.rules.gaps = vec![format!(
+                "the broker checks only that a value is JSON, because the schema is from below feature level 15, and {cause}; \
+                 to turn its rules on, register a changed version, for example with a new description"
+            )];
+        }
     }
 
     pub(crate) fn check(&self, payload: &[u8], out: &mut Vec<u8>) -> Result<(), Mismatch> {
@@ -71,15 +90,15 @@ impl JsonSchema {
         if self.graph.nodes == writer.graph.nodes {
             return Vec::new();
         }
-        compatibility::conflicts([&self.graph, &writer.graph], policy, names)
+        compatibility::conflicts([self, writer], policy, names)
     }
 
     fn apply_rules(&self, json: &str, input: Input) -> Result<(), Mismatch> {
-        let rules = match input {
-            Input::WithSurplus => self.rules_with_surplus.get_or_init(|| Rules::compile(&self.graph, Surplus::Ignored)),
-            Input::Plain | Input::RestProxy => &self.rules,
-        };
-        rules.as_ref().map_or(Ok(()), |rules| rules.apply(json))
+        if !self.applies_rules {
+            return Ok(());
+        }
+        let surplus = if input == Input::WithSurplus { Surplus::Ignored } else { Surplus::Checked };
+        validation::apply(&self.graph, &self.rules, json, surplus)
     }
 }
 

@@ -1,5 +1,7 @@
 //! A compiled schema of any language, and the rules that are the same for all languages.
 
+mod language;
+
 use std::fmt;
 use std::sync::Arc;
 
@@ -13,6 +15,9 @@ use crate::json_schema::{self, JsonSchema};
 use crate::protobuf::{self, Protobuf};
 use crate::shape::Shape;
 use crate::types::{Input, Message, Reference, Strictness};
+
+/// Most warnings of one schema.
+pub(crate) const WARNINGS_MAX: usize = 20;
 
 /// A compiled schema. Its functions that take `out` append to it, and after an error they may have appended a part.
 ///
@@ -48,8 +53,11 @@ impl Schema {
         if text.trim().is_empty() {
             return Err(InvalidSchema("the schema is empty".to_owned()));
         }
-        let compiled = compile(kind, &mut text, references, strictness);
-        Ok(Self { kind, text, compiled: compiled.map_err(|error| InvalidSchema(printable(error.0)))? })
+        let compiled = compile(kind, &mut text, references, strictness).map_err(|InvalidSchema(cause)| {
+            let doubt = language::doubt(kind, &text).map(|doubt| format!("{doubt}; as {kind} it is invalid: "));
+            InvalidSchema(printable(doubt.unwrap_or_default() + &cause))
+        })?;
+        Ok(Self { kind, text, compiled })
     }
 
     /// The text of a schema for values of this shape, in which every field may be null. `name` is the full name of its type.
@@ -104,10 +112,37 @@ impl Schema {
         self.text.len() + compiled_bytes
     }
 
-    /// Why only the syntax of payloads is checked. Some JSON Schemas could take any time to apply.
+    /// Sentences for its author: what the broker ignores in it, or cannot check.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let own = match &self.compiled {
+            Compiled::Avro(avro) => &avro.warnings,
+            Compiled::Protobuf(_) => &[][..],
+            Compiled::Json(json) => json.warnings(),
+        };
+        let all = language::doubt(self.kind, &self.text).into_iter().chain(own.iter().cloned());
+        all.take(WARNINGS_MAX).map(printable).collect()
+    }
+
+    /// Why only the syntax of payloads is checked.
     #[must_use]
     pub fn unapplied_rules(&self) -> Option<&str> {
         if let Compiled::Json(json) = &self.compiled { json.unapplied_rules() } else { None }
+    }
+
+    /// The schema as nodes below feature level 15 apply it: a JSON Schema with one rule that they cannot check has no rules.
+    #[must_use]
+    pub fn with_released_rules(mut self) -> Self {
+        if let Compiled::Json(json) = &mut self.compiled {
+            json.keep_released_rules();
+        }
+        self
+    }
+
+    /// What it has that nodes below feature level 15 cannot compile, in words.
+    #[must_use]
+    pub fn newer_syntax(&self) -> Option<&'static str> {
+        if let Compiled::Avro(avro) = &self.compiled { avro.newer_syntax } else { None }
     }
 
     /// Why a reader with this schema cannot read all records of `writer`; nothing if it can. Each reason names the field and the

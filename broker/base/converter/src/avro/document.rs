@@ -2,6 +2,7 @@
 //! be deeper: a record in a union needs four levels. Not here: what the JSON means (`parser`).
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use levada_model::json::{self, Cursor, JsonError};
 use levada_model::limits::SCHEMA_DEPTH_MAX;
@@ -93,6 +94,35 @@ impl Json {
 impl From<JsonError> for ReadError {
     fn from(error: JsonError) -> Self {
         Self::Syntax(error)
+    }
+}
+
+/// A number that is equal for equal definitions in the normal form. Docs do not count, and an inner definition counts as its name.
+pub(super) fn fingerprint(definition: &Attributes) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hash_members(definition, &mut hasher);
+    hasher.finish()
+}
+
+fn hash_members(members: &Attributes, hasher: &mut DefaultHasher) {
+    for (name, value) in members.iter().filter(|(name, _)| *name != "doc") {
+        name.hash(hasher);
+        hash_value(value, hasher);
+    }
+    '}'.hash(hasher);
+}
+
+fn hash_value(json: &Json, hasher: &mut DefaultHasher) {
+    match json {
+        Json::Literal(_) | Json::String(_) => json.to_text().hash(hasher),
+        Json::Array(elements) => {
+            elements.len().hash(hasher);
+            elements.iter().for_each(|element| hash_value(element, hasher));
+        }
+        Json::Object(members) => match (members.get("type").and_then(Json::as_str), members.get("name")) {
+            (Some("record" | "error" | "enum" | "fixed"), Some(name)) => hash_value(name, hasher),
+            _ => hash_members(members, hasher),
+        },
     }
 }
 

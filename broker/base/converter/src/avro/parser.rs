@@ -2,19 +2,19 @@
 //! has no meaning is removed.
 
 use std::collections::{HashMap, HashSet};
-use std::f64::consts::LOG10_2;
 use std::fmt::Display;
 
 use levada_model::limits::{COMPILED_SCHEMAS_BYTES_MAX, JSON_DEPTH_MAX, SCHEMA_DEPTH_MAX};
 use levada_model::{Number, json};
 
 use super::Avro;
-use super::document::{Attributes, Json};
+use super::document::{Attributes, Json, fingerprint};
 use super::encoder::{Encoder, Form};
-use super::time::Time;
-use super::types::{Decimal, Enum, Field, Fixed, Name, Record, Type, TypeId, Union};
+use super::logical::{self, decimal_within, logical_type, primitive};
+use super::types::{Enum, Field, Fixed, Name, Record, Type, TypeId, Union};
 use crate::error::{InvalidSchema, schema_too_deep, shorten};
 use crate::names::{check_name, split_name};
+use crate::schema::WARNINGS_MAX;
 use crate::types::{Reference, Strictness};
 
 /// Roughly the memory of a type, a field or a symbol, without its name.
@@ -26,12 +26,18 @@ struct Parser {
     types: Vec<Type>,
     /// The named types, by their full names.
     named: HashMap<String, TypeId>,
+    /// The fingerprint of each complete definition, by its full name.
+    definitions: HashMap<String, u64>,
+    /// The names that are used and not defined yet. Each has a place in the table, and an error in case that it stays undefined.
+    awaited: HashMap<String, (TypeId, InvalidSchema)>,
     /// The first type of the text that is being read.
     first_own: TypeId,
     strictness: Strictness,
     /// What is being read, for errors: such as `field id of record shop.Order`.
     place: String,
     size_bytes: usize,
+    warnings: Vec<String>,
+    newer_syntax: Option<&'static str>,
 }
 
 /// Where a type stands in its text.
@@ -46,10 +52,14 @@ pub(crate) fn parse(text: &str, references: &[Reference], strictness: Strictness
     let mut parser = Parser {
         types: Vec::new(),
         named: HashMap::new(),
+        definitions: HashMap::new(),
+        awaited: HashMap::new(),
         first_own: 0,
         strictness: Strictness::Stored,
         place: String::new(),
         size_bytes: 0,
+        warnings: Vec::new(),
+        newer_syntax: None,
     };
     for Reference { name, text } in references {
         parser
@@ -57,12 +67,14 @@ pub(crate) fn parse(text: &str, references: &[Reference], strictness: Strictness
             .map_err(|error| InvalidSchema(format!("in the reference {}: {error}", shorten(name))))?;
     }
     parser.strictness = strictness;
+    parser.warnings.clear();
     let (root, document) = parser.read_text(text)?;
     if strictness == Strictness::New {
         parser.check_defaults()?;
     }
     let normal_form = document.to_text().into_bytes();
-    Ok(Avro { types: parser.types, root, size_bytes: parser.size_bytes + normal_form.len(), normal_form })
+    let Parser { types, size_bytes, warnings, newer_syntax, .. } = parser;
+    Ok(Avro { types, root, size_bytes: size_bytes + normal_form.len(), normal_form, warnings, newer_syntax })
 }
 
 impl Parser {
@@ -70,6 +82,20 @@ impl Parser {
         self.first_own = self.types.len();
         let mut document = Json::parse(text).map_err(InvalidSchema)?;
         let root = self.read_type(&mut document, Scope { namespace: "", depth: 0 })?;
+        if let Some((_, error)) = self.awaited.values().min_by_key(|(id, _)| *id) {
+            return Err(error.clone());
+        }
+        // Only now is the kind of each branch known.
+        for id in self.first_own..self.types.len() {
+            let Type::Union(union) = &self.types[id] else { continue };
+            let mut candidates = Union::default().candidates;
+            for (index, branch) in union.branches.iter().enumerate() {
+                self.types[*branch].json_kinds().iter().for_each(|kind| candidates[*kind as usize].push(index));
+            }
+            if let Type::Union(union) = &mut self.types[id] {
+                union.candidates = candidates;
+            }
+        }
         Ok((root, document))
     }
 
@@ -95,6 +121,9 @@ impl Parser {
             "record" | "error" | "enum" | "fixed" => self.read_definition(&keyword, attributes, inner),
             _ => self.read_use(&mut keyword, attributes, scope),
         }?;
+        if let Some(cause) = logical::why_ignored(&keyword, attributes) {
+            self.warn(cause);
+        }
         if attributes.len() == 1 {
             *json = Json::String(keyword);
         } else {
@@ -111,7 +140,7 @@ impl Parser {
         }
     }
 
-    /// Reads a primitive type, or the name of a type that is defined already.
+    /// Reads a primitive type, or the name of a type. As in Java, its definition may come later.
     fn read_use(&mut self, name: &mut String, attributes: &Attributes, scope: Scope<'_>) -> Parsed<TypeId> {
         if let Some(primitive) = primitive(name, attributes) {
             return self.add(primitive);
@@ -122,16 +151,25 @@ impl Parser {
             name.clone_from(found);
             return Ok(*id);
         }
-        Err(self.error(match name.as_str() {
-            "array" | "map" | "record" | "enum" | "fixed" => {
-                format!(r#"{name:?} alone is not a type: write an object with its attributes, {{"type": {name:?}, …}}"#)
-            }
-            _ => format!(
-                "unknown type {:?}: define it before its first use, add a reference to its schema, or use null, boolean, \
-                 int, long, float, double, bytes or string",
-                shorten(name)
-            ),
-        }))
+        if let Some((id, _)) = self.awaited.get(&full) {
+            *name = full;
+            return Ok(*id);
+        }
+        if matches!(name.as_str(), "array" | "map" | "record" | "enum" | "fixed") {
+            let remedy = format!(r#"write an object with its attributes, {{"type": {name:?}, …}}"#);
+            return Err(self.error(format!("{name:?} alone is not a type: {remedy}")));
+        }
+        let error = self.error(format!(
+            "unknown type {:?}: define it, add a reference to its schema, or use null, boolean, int, long, float, double, bytes or \
+             string",
+            shorten(name)
+        ));
+        self.count(error.0.len())?;
+        let id = self.add_unfinished(&full)?;
+        self.awaited.insert(full.clone(), (id, error));
+        self.newer_syntax = Some("a type that is used before its definition");
+        *name = full;
+        Ok(id)
     }
 
     fn read_union(&mut self, branches: &mut [Json], scope: Scope<'_>) -> Parsed<TypeId> {
@@ -145,7 +183,6 @@ impl Parser {
             if union.indexes.insert(branch.label().to_owned(), index).is_some() {
                 return Err(self.error(format!("a union has two branches of the type {branch}: remove one")));
             }
-            branch.json_kinds().iter().for_each(|kind| union.candidates[*kind as usize].push(index));
             union.branches.push(id);
         }
         self.count(size_of::<Union>())?;
@@ -157,17 +194,33 @@ impl Parser {
         let name = self.read_name(attributes, scope.namespace)?;
         let full = name.full.clone();
         let outer_place = std::mem::replace(&mut self.place, format!("{keyword} {}", shorten(&full)));
-        // Several referenced schemas may each have their own copy of a type.
-        let id = self.types.len();
+        // The fields of a record can use it, so it has a place in the table before it has fields.
+        let id = match self.awaited.remove(&full) {
+            Some((id, _)) => id,
+            None => self.add_unfinished(&full)?,
+        };
         let earlier = self.named.insert(full.clone(), id);
-        if earlier.is_some_and(|earlier| earlier >= self.first_own || self.strictness == Strictness::New) {
-            return Err(self.error("the name is defined twice: write only the name where the type is used again"));
-        }
-        match keyword {
-            "enum" => self.read_enum(name, attributes).and_then(|symbols| self.add(symbols))?,
-            "fixed" => self.read_fixed(name, attributes).and_then(|fixed| self.add(fixed))?,
+        let earlier_fingerprint = self.definitions.remove(&full);
+        self.types[id] = match keyword {
+            "enum" => self.read_enum(name, attributes)?,
+            "fixed" => self.read_fixed(name, attributes)?,
             _ => self.read_record(name, attributes, Scope { namespace: split_name(&full).0, ..scope })?,
         };
+        let fingerprint = fingerprint(attributes);
+        // Several referenced schemas may each have their own copy of a type.
+        let is_repeated = earlier.is_some_and(|earlier| earlier >= self.first_own);
+        if (is_repeated || earlier.is_some() && self.strictness == Strictness::New)
+            && earlier_fingerprint != Some(fingerprint)
+        {
+            self.place = format!("{keyword} {}", shorten(&full));
+            return Err(self.error(
+                "the name is defined twice, in different ways: write only the name where the type is used again",
+            ));
+        }
+        if is_repeated {
+            self.newer_syntax = Some("a type that is defined twice");
+        }
+        self.definitions.insert(full, fingerprint);
         self.place = outer_place;
         Ok(id)
     }
@@ -176,7 +229,18 @@ impl Parser {
         let namespace =
             if attributes.contains_key("namespace") { self.string(attributes, "namespace")? } else { outer };
         let full = self.full_name(self.string(attributes, "name")?, namespace)?;
-        full.split('.').try_for_each(|part| self.check_name(part))?;
+        let (namespace, short) = split_name(&full);
+        self.check_name(short)?;
+        // Java checks a namespace only from Avro 1.12.1 on. The types within a record have its warning.
+        if namespace != outer
+            && !namespace.is_empty()
+            && let Err(cause) = namespace.split('.').try_for_each(|part| check_name("Avro", part))
+        {
+            self.warn(format!(
+                "some libraries, such as Java's Avro 1.12.1, reject the namespace {:?}: {cause}",
+                shorten(namespace)
+            ));
+        }
         if primitive(&full, &Attributes::new()).is_some() {
             return Err(self.error(format!("{full} is the name of a primitive type: choose another name")));
         }
@@ -212,8 +276,8 @@ impl Parser {
         }
         let default = attributes.get("default").filter(|default| !default.is_null());
         let has_default = default.and_then(Json::as_str).is_some_and(|symbol| indexes.contains_key(symbol));
-        if default.is_some() && !has_default && self.strictness == Strictness::New {
-            return Err(self.wrong_attribute(attributes, "default", "one of the symbols"));
+        if default.is_some() && !has_default {
+            self.warn("the default is ignored, because it is not one of the symbols");
         }
         Ok(Type::Enum(Box::new(Enum { name, symbols, indexes, has_default })))
     }
@@ -222,19 +286,15 @@ impl Parser {
         let Some(size) = attributes.get("size").and_then(Json::as_count) else {
             return Err(self.wrong_attribute(attributes, "size", "the number of its bytes"));
         };
-        let digits_max = (f64::from(size) * 8.0 - 1.0) * LOG10_2;
-        let decimal = decimal(attributes).filter(|decimal| f64::from(decimal.precision) <= digits_max);
+        let decimal = decimal_within(attributes, size);
         let is_uuid = size == 16 && logical_type(attributes) == "uuid";
         Ok(Type::Fixed(Box::new(Fixed { name, size: size as usize, decimal, is_uuid })))
     }
 
-    fn read_record(&mut self, name: Name, attributes: &mut Attributes, scope: Scope<'_>) -> Parsed<TypeId> {
+    fn read_record(&mut self, name: Name, attributes: &mut Attributes, scope: Scope<'_>) -> Parsed<Type> {
         let Some(Json::Array(fields)) = attributes.get_mut("fields") else {
             return Err(self.wrong_attribute(attributes, "fields", "an array of fields"));
         };
-        // Its fields can use it, so it has a name in the table before it has fields.
-        let unfinished = Record { name: Name { full: name.full.clone(), ..Name::default() }, ..Record::default() };
-        let id = self.add(Type::Record(Box::new(unfinished)))?;
         let mut record = Record { name, ..Record::default() };
         for (index, json) in fields.iter_mut().enumerate() {
             self.place = place_of_field(&(index + 1).to_string(), &record);
@@ -248,8 +308,7 @@ impl Parser {
             record.alias_indexes.extend(field.aliases.iter().map(|alias| (alias.clone(), index)));
             record.fields.push(field);
         }
-        self.types[id] = Type::Record(Box::new(record));
-        Ok(id)
+        Ok(Type::Record(Box::new(record)))
     }
 
     fn read_field(&mut self, attributes: &mut Attributes, record: &Record, scope: Scope<'_>) -> Parsed<Field> {
@@ -258,6 +317,9 @@ impl Parser {
         self.place = place_of_field(&name, record);
         self.check_name(&name)?;
         let type_id = self.read_part(attributes, "type", scope)?;
+        if let Some(cause) = logical::why_misplaced(attributes) {
+            self.warn(cause);
+        }
         let aliases = self.read_aliases(attributes, None)?;
         if attributes.contains_key("order") {
             match self.string(attributes, "order")?.to_ascii_lowercase().as_str() {
@@ -342,6 +404,12 @@ impl Parser {
         Ok(self.types.len() - 1)
     }
 
+    /// Adds the place of a named type whose definition is not read yet.
+    fn add_unfinished(&mut self, full: &str) -> Parsed<TypeId> {
+        let name = Name { full: full.to_owned(), ..Name::default() };
+        self.add(Type::Record(Box::new(Record { name, ..Record::default() })))
+    }
+
     /// Counts the memory of one item that has so many more bytes than the smallest.
     fn count(&mut self, bytes: usize) -> Parsed<()> {
         self.size_bytes += ITEM_BYTES + bytes;
@@ -357,6 +425,12 @@ impl Parser {
             Some(found) => format!("invalid value {} for {key:?}: expected {expected}", found.echo()),
             None => format!("the attribute {key:?} is missing: add it, with {expected}"),
         })
+    }
+
+    fn warn(&mut self, detail: impl Display) {
+        if self.warnings.len() < WARNINGS_MAX {
+            self.warnings.push(self.error(detail).0);
+        }
     }
 
     fn error(&self, detail: impl Display) -> InvalidSchema {
@@ -375,31 +449,4 @@ fn remove_empty(attributes: &mut Attributes) {
         ("aliases" | "doc" | "namespace" | "order", _) => !value.is_null(),
         _ => true,
     });
-}
-
-/// As the specification says, a logical type that is unknown or invalid is ignored.
-fn primitive(keyword: &str, attributes: &Attributes) -> Option<Type> {
-    let time = Time::named(logical_type(attributes), keyword);
-    Some(match keyword {
-        "null" => Type::Null,
-        "boolean" => Type::Boolean,
-        "int" => Type::Int(time),
-        "long" => Type::Long(time),
-        "float" => Type::Float,
-        "double" => Type::Double,
-        "bytes" => Type::Bytes(decimal(attributes)),
-        "string" => Type::String,
-        _ => return None,
-    })
-}
-
-fn logical_type(attributes: &Attributes) -> &str {
-    attributes.get("logicalType").and_then(Json::as_str).unwrap_or_default()
-}
-
-fn decimal(attributes: &Attributes) -> Option<Decimal> {
-    let precision = attributes.get("precision")?.as_count()?;
-    let scale = attributes.get("scale").map_or(Some(0), Json::as_count)?;
-    let is_valid = logical_type(attributes) == "decimal" && precision > 0 && scale <= precision;
-    is_valid.then_some(Decimal { precision, scale })
 }

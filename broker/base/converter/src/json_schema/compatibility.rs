@@ -2,21 +2,25 @@
 //!
 //! The rules compare keyword with keyword, so they can reject a pair that is compatible for another reason. They accept three
 //! changes that a validator can notice: a new required property with a default, another `format`, and a new branch of `oneOf`
-//! that overlaps an old one.
+//! that overlaps an old one, unless `overlaps` finds a value.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use jsonschema::Validator;
-use levada_model::CompatibilityPolicy;
 use levada_model::limits::SCHEMA_STEPS_MAX;
+use levada_model::{CompatibilityPolicy, give_way};
 use serde_json::Value;
 
+use super::JsonSchema;
 use super::graph::{
     ANY, ARRAY, BOOLEAN, Child, Graph, INTEGER, NULL, NUMBER, Node, NodeId, OBJECT, ROOT, STRING, Types, type_names,
     type_of,
 };
-use super::rules::{self, PATH_NODES_MAX};
+use super::overlaps::Overlaps;
+use super::pattern::{PROGRAMS_BYTES_MAX, Pattern};
+use super::rules::PATH_NODES_MAX;
+use super::steps::Steps;
+use super::value::{names_in, order, weight_of};
 use crate::error::{Mismatch, shorten};
 
 /// Most conflicts that one comparison reports.
@@ -24,7 +28,7 @@ const CONFLICTS_MAX: usize = 20;
 /// What compiling a pattern counts.
 const PATTERN_STEPS: usize = 10_000;
 /// Most memory for one compiled pattern.
-const PROGRAM_BYTES: usize = rules::PROGRAMS_BYTES_MAX / (SCHEMA_STEPS_MAX / PATTERN_STEPS);
+const PROGRAM_BYTES: usize = PROGRAMS_BYTES_MAX / (SCHEMA_STEPS_MAX / PATTERN_STEPS);
 
 /// Each limit, the types that it restricts, how a stricter limit compares with it, and its other keyword.
 const LIMITS: [(&str, Types, Ordering, Option<&str>); 12] = [
@@ -70,15 +74,20 @@ struct Comparison<'a> {
     assumed: Vec<Pair>,
     /// The branch of each choice that fitted last. Versions keep the order of their branches, so the next search begins there.
     last_branches: HashMap<NodeId, usize>,
-    matchers: HashMap<&'a str, Option<Validator>>,
+    matchers: HashMap<&'a str, Option<Pattern>>,
+    overlaps: Overlaps<'a>,
     steps: usize,
     depth: usize,
 }
 
-pub(super) fn conflicts([reader, writer]: [&Graph; 2], policy: CompatibilityPolicy, names: [&str; 2]) -> Vec<String> {
+pub(super) fn conflicts(
+    [reader, writer]: [&JsonSchema; 2],
+    policy: CompatibilityPolicy,
+    names: [&str; 2],
+) -> Vec<String> {
     let mut comparison = Comparison {
-        reader,
-        writer,
+        reader: &reader.graph,
+        writer: &writer.graph,
         is_reversed: false,
         policy,
         names,
@@ -86,6 +95,7 @@ pub(super) fn conflicts([reader, writer]: [&Graph; 2], policy: CompatibilityPoli
         assumed: Vec::new(),
         last_branches: HashMap::new(),
         matchers: HashMap::new(),
+        overlaps: Overlaps::new(reader, writer),
         steps: 0,
         depth: 0,
     };
@@ -106,7 +116,15 @@ impl<'a> Comparison<'a> {
         let written = self.written(writers, ANY);
         let mut conflicts = Vec::new();
         for id in self.reader.with_parts(readers.to_vec(), &mut self.steps) {
-            add(&mut conflicts, self.compare(id, &written)?);
+            let mut found = self.compare(id, &written)?;
+            if found.is_empty()
+                && !self.is_reversed
+                && let Some(value) = self.overlaps.find(id, &written.parts)
+            {
+                let own = format!("has two branches of oneOf for the value {}, which", shorten(&value.to_string()));
+                found = vec![self.conflict(&own, "allows: use anyOf, or let only one branch take it")];
+            }
+            add(&mut conflicts, found);
         }
         self.spend(1)?;
         Ok(conflicts)
@@ -421,8 +439,12 @@ impl<'a> Comparison<'a> {
         let mut ids = Vec::from_iter(node.child("properties", name));
         for Child { name: pattern, id, .. } in node.children("patternProperties") {
             self.spend(if self.matchers.contains_key(pattern.as_str()) { 1 + name.len() } else { PATTERN_STEPS })?;
-            let matcher = self.matchers.entry(pattern).or_insert_with(|| rules::matcher(pattern, PROGRAM_BYTES));
-            if matcher.as_ref().is_some_and(|matcher| matcher.is_valid(&name.into())) {
+            let matcher = self.matchers.entry(pattern).or_insert_with(|| Pattern::compile(pattern, PROGRAM_BYTES).ok());
+            let Some(matcher) = matcher else { continue };
+            let mut steps = Steps::new(SCHEMA_STEPS_MAX);
+            let is_match = matcher.is_match(&name.into(), &mut steps).map_err(|_| TooComplex)?;
+            self.steps += steps.used;
+            if is_match {
                 ids.push(*id);
             }
         }
@@ -448,6 +470,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn spend(&mut self, steps: usize) -> Result<(), TooComplex> {
+        give_way();
         self.steps += steps;
         if self.steps > SCHEMA_STEPS_MAX || self.depth > PATH_NODES_MAX { Err(TooComplex) } else { Ok(()) }
     }
@@ -498,31 +521,11 @@ fn item(node: &Node, index: usize) -> Option<NodeId> {
     own.or(node.child("items", "")).or(node.child("unevaluatedItems", ""))
 }
 
-fn names_in(names: Option<&Value>) -> impl Iterator<Item = &str> {
-    names.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
-}
-
 /// The parser has sorted the names.
 fn has_name(names: Option<&Value>, name: &str) -> bool {
     names
         .and_then(Value::as_array)
         .is_some_and(|names| names.binary_search_by(|own| own.as_str().cmp(&Some(name))).is_ok())
-}
-
-/// The steps to read a value.
-fn weight_of(value: &Value) -> usize {
-    1 + match value {
-        Value::String(text) => text.len() / 64,
-        Value::Array(elements) => elements.iter().map(weight_of).sum(),
-        Value::Object(members) => members.iter().map(|(name, value)| name.len() / 64 + weight_of(value)).sum(),
-        _ => 0,
-    }
-}
-
-fn order(one: &Value, other: &Value) -> Ordering {
-    let [one, other] =
-        [one, other].map(|value| (value.as_f64(), value.as_number().and_then(|number| number.as_i128())));
-    one.partial_cmp(&other).expect("JSON has no NaN")
 }
 
 /// Allows for the rounding of decimal fractions, so that 0.3 is a multiple of 0.1.

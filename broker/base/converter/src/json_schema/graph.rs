@@ -1,5 +1,7 @@
 //! A schema and all that it refers to, with the keywords of draft 2020-12. References can make cycles.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 
 /// The index of a node. The nodes of a document are in the order of its text.
@@ -47,7 +49,7 @@ pub(super) struct Node {
     pub(super) notes: Vec<(&'static str, Value)>,
     /// Sorted by keyword, and then by name.
     pub(super) children: Vec<Child>,
-    /// What it uses that `rules` cannot apply in a bounded time.
+    /// What it uses that is not checked.
     pub(super) unbounded: Option<&'static str>,
 }
 
@@ -105,7 +107,7 @@ impl Node {
 impl Graph {
     /// These nodes and all their parts, sorted. Each visit adds to `steps`.
     pub(super) fn with_parts(&self, mut pending: Vec<NodeId>, steps: &mut usize) -> Vec<NodeId> {
-        let mut found = std::collections::BTreeSet::new();
+        let mut found = BTreeSet::new();
         while let Some(id) = pending.pop() {
             *steps += 1;
             if found.insert(id) {
@@ -113,6 +115,28 @@ impl Graph {
             }
         }
         found.into_iter().collect()
+    }
+
+    /// The nodes that the root leads to. Other definitions have no effect.
+    pub(super) fn used(&self) -> BTreeSet<NodeId> {
+        let mut found = BTreeSet::new();
+        let mut pending = vec![ROOT];
+        while let Some(id) = pending.pop() {
+            if found.insert(id) {
+                pending.extend(self.nodes[id].children.iter().map(|child| child.id));
+            }
+        }
+        found
+    }
+
+    /// The patterns for strings and for names in these nodes.
+    pub(super) fn patterns(&self, ids: &BTreeSet<NodeId>) -> BTreeSet<&str> {
+        let mut patterns = BTreeSet::new();
+        for node in ids.iter().map(|id| &self.nodes[*id]) {
+            patterns.extend(node.rule("pattern").and_then(Value::as_str));
+            patterns.extend(node.children("patternProperties").iter().map(|child| child.name.as_str()));
+        }
+        patterns
     }
 
     /// The types that all these nodes allow.

@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 
 use jsonschema::{Draft, uri};
-use levada_model::json;
 use levada_model::limits::{COMPILED_SCHEMAS_BYTES_MAX, SCHEMA_DEPTH_MAX};
+use levada_model::{give_way, give_way_now, json};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
 use super::graph::{ANY, Child, Graph, Node, NodeId, TYPE_NAMES, type_of};
-use super::{rules, value};
+use super::{pattern, value};
 use crate::error::{InvalidSchema, Mismatch, schema_too_deep, shorten};
 use crate::types::{Reference, Strictness};
 
@@ -303,13 +303,15 @@ impl<'a> Parser<'a> {
 
     /// Other registries also hold patterns in the dialect of Java.
     fn check_pattern(&self, pattern: &str) -> Result<(), Mismatch> {
-        if self.strictness == Strictness::Stored || rules::is_pattern(pattern) {
+        give_way_now();
+        if self.strictness == Strictness::Stored || pattern::is_valid(pattern) {
             return Ok(());
         }
         Err(Mismatch::expected("a regular expression as in JavaScript", &format!("{:?}", shorten(pattern))))
     }
 
     fn add(&mut self, node: Node) -> Result<NodeId, Mismatch> {
+        give_way();
         self.count_bytes(size_of::<Node>() + size_of::<Child>())?;
         self.graph.nodes.push(node);
         Ok(self.graph.nodes.len() - 1)
@@ -330,7 +332,7 @@ impl<'a> Parser<'a> {
             match self.resources.get(&join(&resource.uri, path)).or_else(|| self.resources.get(path)) {
                 Some(other) => resource = other.clone(),
                 None if Draft::from_schema_uri(path) != Draft::Unknown => {
-                    self.graph.nodes[id].unbounded = Some("the schema of a draft");
+                    self.graph.nodes[id].unbounded = Some("a $ref to the schema of a draft");
                     return Ok(());
                 }
                 None => {

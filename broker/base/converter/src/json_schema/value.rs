@@ -1,5 +1,6 @@
-//! Reads valid JSON text as a tree, and writes the normal form of a schema's text.
+//! Reads valid JSON text as a tree, measures and compares such trees, and writes the normal form of a schema's text.
 
+use std::cmp::Ordering;
 use std::io::Write as _;
 
 use levada_model::json::{self, Cursor, JsonError};
@@ -36,6 +37,28 @@ pub(super) fn write_normal_form(json: &str, is_properties: bool, out: &mut Vec<u
     } else {
         write!(out, "{json},").expect("a vector takes all bytes");
     }
+}
+
+/// The names in a keyword such as `required`.
+pub(super) fn names_in(names: Option<&Value>) -> impl Iterator<Item = &str> {
+    names.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
+}
+
+/// The steps to read a value.
+pub(super) fn weight_of(value: &Value) -> usize {
+    1 + match value {
+        Value::String(text) => text.len() / 64,
+        Value::Array(elements) => elements.iter().map(weight_of).sum(),
+        Value::Object(members) => members.iter().map(|(name, value)| name.len() / 64 + weight_of(value)).sum(),
+        _ => 0,
+    }
+}
+
+/// Compares two numbers.
+pub(super) fn order(one: &Value, other: &Value) -> Ordering {
+    let [one, other] =
+        [one, other].map(|value| (value.as_f64(), value.as_number().and_then(|number| number.as_i128())));
+    one.partial_cmp(&other).expect("JSON has no NaN")
 }
 
 fn take(cursor: &mut Cursor<'_>) -> Result<Value, JsonError> {

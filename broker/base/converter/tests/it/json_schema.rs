@@ -135,7 +135,7 @@ fn an_invalid_schema_is_rejected_with_its_place() {
         assert!(error.contains(part), "{text}: {error}");
     }
     let stored = Schema::parse(SchemaType::Json, r#"{"pattern":"(a"}"#.into(), &[], Strictness::Stored);
-    assert!(stored.expect("another registry had it").unapplied_rules().is_some());
+    assert!(stored.expect("another registry had it").warnings()[0].contains("no regular expression"));
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn a_schema_may_have_64_levels() {
 }
 
 #[test]
-fn rules_without_a_bound_are_not_applied_and_say_why() {
+fn an_older_version_with_a_rule_that_its_release_could_not_check_has_no_rules_and_says_why() {
     for (text, cause) in [
         ("{'type':'object','properties':{'next':{'$ref':'#'}}}".to_owned(), "cycle"),
         (format!("{{{DRAFT_2020},'type':'object','unevaluatedProperties':false}}"), "unevaluatedProperties"),
@@ -166,15 +166,90 @@ fn rules_without_a_bound_are_not_applied_and_say_why() {
         (chain(60, "{'allOf':[NEXT,NEXT]}", "false"), "10000 nodes"),
         (chain(1000, "NEXT", "false"), "too deeply"),
     ] {
-        let schema = parse(&text);
-        assert!(
-            schema.unapplied_rules().is_some_and(|why| why.contains(cause)),
-            "{cause}: {:?}",
-            schema.unapplied_rules()
-        );
+        assert!(!fits(&parse(&text), "1") || cause == "draft", "a new version: {cause}");
+        let schema = parse(&text).with_released_rules();
+        assert!(matches!(&schema.warnings()[..], [why] if why.contains(cause)), "{cause}: {:?}", schema.warnings());
         assert!(fits(&schema, "1") && !fits(&schema, "{"), "{cause}");
     }
-    assert_eq!(parse("{'definitions':{'unused':{'items':{'$ref':'#/definitions/unused'}}}}").unapplied_rules(), None);
+    let plain = parse("{'type':'null','definitions':{'unused':{'items':{'$ref':'#/definitions/unused'}}}}")
+        .with_released_rules();
+    assert!(plain.warnings().is_empty() && !fits(&plain, "1"));
+}
+
+#[test]
+fn a_rule_that_cannot_be_checked_leaves_the_others_on_and_rejects_no_valid_value() {
+    let pattern = r"{'pattern':'\\p{InGreek}'}";
+    for (text, good, bad) in [
+        (format!("{{'required':['id'],'properties':{{'a':{pattern}}}}}"), "{'id':1,'a':'x'}", "{'a':'α'}"),
+        (format!("{{'maxLength':1,'not':{pattern}}}"), "'x'", "'xy'"),
+        (format!("{{'type':'string','oneOf':[{pattern},{{'const':'x'}}]}}"), "'x'", "1"),
+        (format!("{{'if':{pattern},'then':{{'const':'α'}},'else':{{'const':'x'}}}}"), "'x'", "'y'"),
+        (format!("{{{DRAFT_2020},'contains':{pattern},'maxContains':1}}"), "['α','x']", "[]"),
+        (
+            r"{'patternProperties':{'a\\Z':{'type':'null'}},'additionalProperties':false,'maxProperties':1}".into(),
+            "{'a':null}",
+            "{'a':1,'b':1}",
+        ),
+        (
+            format!("{{{DRAFT_2020},'properties':{{'a':{{'type':'null'}}}},'unevaluatedProperties':false}}"),
+            "{'a':null}",
+            "{'a':1}",
+        ),
+    ] {
+        let schema = parse(&text);
+        assert!(
+            matches!(&schema.warnings()[..], [why] if why.contains("all other rules")),
+            "{text}: {:?}",
+            schema.warnings()
+        );
+        assert_eq!((fits(&schema, good), fits(&schema, bad)), (true, false), "{text}");
+    }
+}
+
+#[test]
+fn a_recursive_schema_is_checked_at_each_level() {
+    let tree = parse("{'properties':{'v':{'type':'integer'},'next':{'oneOf':[{'type':'null'},{'$ref':'#'}]}}}");
+    let [good, bad] = ["{'v':1}", "{'v':'x'}"]
+        .map(|last| "{'next':".repeat(JSON_DEPTH_MAX - 1) + last + &"}".repeat(JSON_DEPTH_MAX - 1));
+    assert!(tree.warnings().is_empty() && fits(&tree, &good) && !fits(&tree, &bad));
+    let endless = parse("{'type':'null','allOf':[{'$ref':'#'}]}");
+    assert!(fits(&endless, "null") && !fits(&endless, "1"));
+}
+
+#[test]
+fn long_lists_of_codes_cost_little_and_endless_work_is_rejected() {
+    let codes = Vec::from_iter((0..9000).map(|code| json!({"const": code, "title": "a code"})));
+    let schema = parse(&json!({"items": {"oneOf": codes}}).to_string());
+    assert!(fits(&schema, &json!(vec![8999; 30_000]).to_string()) && !fits(&schema, "[9000]"));
+    let error = encode_as(&parse(&chain(1000, "NEXT", "true")), "1", Input::Plain).expect_err("it is too deep");
+    assert!(error.detail().contains("simplify"), "{error}");
+}
+
+#[test]
+fn multiples_are_decimal_and_exact() {
+    for (factor, good, bad) in
+        [("0.01", "19.99", "19.999"), ("3", "9007199254740993", "9007199254740992"), ("2.5", "1e30", "1e-30")]
+    {
+        let schema = parse(&format!("{{'multipleOf':{factor}}}"));
+        assert!(fits(&schema, good) && fits(&schema, "0") && !fits(&schema, bad), "{factor}");
+    }
+}
+
+#[test]
+fn a_value_that_would_fit_two_branches_is_a_conflict() {
+    for (new, old, value) in [
+        ("{'oneOf':[{'type':'null'},{'type':['null','boolean']}]}", "{'type':['null','boolean']}", "null"),
+        ("{'items':{'oneOf':[{'type':'integer'},{'type':'number'}]}}", "{'items':{'type':'integer'}}", "0"),
+        (
+            "{'oneOf':[{'const':'x'},{'const':'y'},{'enum':['y','z']}]}",
+            "{'oneOf':[{'const':'x'},{'const':'y'}]}",
+            "\"y\"",
+        ),
+    ] {
+        let found = conflicts(new, old, CompatibilityPolicy::Strict).join("\n");
+        assert!(found.contains(&format!("two branches of oneOf for the value {value},")), "{new}: {found}");
+        assert_eq!(conflicts(&format!("{{'allOf':[{new}]}}"), new, CompatibilityPolicy::Strict), [""; 0]);
+    }
 }
 
 #[test]
@@ -443,6 +518,26 @@ proptest! {
             let text = value.to_string();
             prop_assert_eq!(fits(&reader, &text), library.is_valid(value), "{}", text);
             prop_assert!(!is_compatible || !fits(&writer, &text) || fits(&reader, &text), "{}", text);
+        }
+    }
+
+    #[test]
+    fn the_other_keywords_agree_with_the_library(one in any_schema(), other in any_schema()) {
+        let values = json!([
+            null, 0, 1, 2, 1.5, "é", "ab", "2026-01-31", [], [1], [1, 1], ["a", 1, 2], {}, {"a": 1}, {"a": "ab", "b": 2}, {"ab": 0}
+        ]);
+        for mut schema in [
+            json!({"oneOf": [one, other]}),
+            json!({"if": one, "else": other, "format": "date", "exclusiveMaximum": 2}),
+            json!({"contains": one, "uniqueItems": true, "minProperties": 2}),
+            json!({"propertyNames": one, "dependencies": {"a": other, "b": ["c"]}}),
+        ] {
+            schema["minLength"] = 2.into();
+            let library = jsonschema::draft7::new(&schema).expect("valid");
+            let own = parse(&schema.to_string());
+            for value in values.as_array().expect("an array") {
+                prop_assert_eq!(fits(&own, &value.to_string()), library.is_valid(value), "{} {}", schema, value);
+            }
         }
     }
 }

@@ -4,5 +4,6 @@ mod avro;
 mod conformance;
 mod frame;
 mod json_schema;
+mod patterns;
 mod protobuf;
 mod schema;

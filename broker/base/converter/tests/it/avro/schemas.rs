@@ -55,9 +55,8 @@ fn an_invalid_schema_gets_its_place_and_a_remedy() {
 #[test]
 fn only_a_new_schema_needs_valid_names_and_defaults() {
     for (text, error) in [
-        (r#"{"type":"fixed","name":"F","namespace":"my-shop","size":1}"#, r#"invalid name "my-shop""#),
+        (r#"{"type":"fixed","name":"my-type","size":1}"#, r#"invalid name "my-type""#),
         (r#"{"type":"enum","name":"E","symbols":["1st"]}"#, r#"enum E: invalid name "1st""#),
-        (r#"{"type":"enum","name":"E","symbols":["A"],"default":"B"}"#, "one of the symbols"),
         (&record(r#"{"name":"a b","type":"int"}"#), r#"invalid name "a b""#),
         (&record(r#"{"name":"","type":"int"}"#), r#"invalid name """#),
         (&record(r#"{"name":"a","type":"string","default":null}"#), "field a of record R: the default does not fit"),
@@ -72,6 +71,66 @@ fn only_a_new_schema_needs_valid_names_and_defaults() {
     }
     let quoted = parse(&record(r#"{"name":"a\"b","type":"int"}"#), Strictness::Stored).expect("stored");
     assert_eq!(decode(&quoted, b"\x02").as_deref(), Ok(r#"{"a\"b":1}"#));
+}
+
+#[test]
+fn what_is_ignored_or_not_portable_gets_a_warning() {
+    for (field, warning) in [
+        (
+            r#""type":["null","long"],"logicalType":"timestamp-millis""#,
+            r#"as in {"type": "long", "logicalType": "timestamp-millis"}"#,
+        ),
+        (r#""type":{"type":"bytes","logicalType":"decimal","precision":4,"scale":"2"}"#, "without quotes"),
+        (r#""type":{"type":"fixed","name":"F","size":1,"logicalType":"decimal","precision":4}"#, "a larger size"),
+        (r#""type":{"type":"double","logicalType":"decimal","precision":4}"#, "needs the type bytes or fixed"),
+        (
+            r#""type":{"type":"string","logicalType":"date"}"#,
+            r#"field a of record R: the logical type "date" is ignored: it needs the type int"#,
+        ),
+        (r#""type":{"type":"long","logicalType":"timestamp_millis"}"#, "none of this name"),
+        (r#""type":{"type":"int","logical_type":"date"}"#, r#"the attribute "logical_type" is ignored"#),
+        (r#""type":{"type":"enum","name":"E","symbols":["A"],"default":"B"}"#, "enum E: the default is ignored"),
+        (
+            r#""type":{"type":"fixed","name":"F","namespace":"my-company.orders","size":1}"#,
+            r#"invalid name "my-company""#,
+        ),
+    ] {
+        let warnings = schema(&record(&format!(r#"{{"name":"a",{field}}}"#))).warnings();
+        assert!(matches!(&warnings[..], [only] if only.contains(warning)), "{field}: {warnings:?}");
+    }
+    for text in [logical("string", "uuid"), logical("int", "date"), decimal(4, 2)] {
+        assert_eq!(schema(&text).warnings(), [""; 0]);
+    }
+}
+
+#[test]
+fn a_type_may_be_used_before_its_definition_and_be_defined_again_in_the_same_way() {
+    let kind = r#"{"type":"enum","name":"Kind","symbols":["A","B"]}"#;
+    let early = schema(&record(&format!(r#"{{"name":"a","type":["null","Kind"]}},{{"name":"b","type":{kind}}}"#)));
+    assert_eq!(encode(&early, r#"{"a":"B","b":"A"}"#), Ok(vec![2, 2, 0]));
+    let [whole, short] = [kind, r#""Kind""#]
+        .map(|inner| format!(r#"{{"type":"record","name":"P","fields":[{{"name":"k","type":{inner}}}]}}"#));
+    let twice = schema(&record(&format!(r#"{{"name":"a","type":{whole}}},{{"name":"b","type":{short}}}"#)));
+    assert_eq!(decode(&twice, &[0, 2]).as_deref(), Ok(r#"{"a":{"k":"A"},"b":{"k":"B"}}"#));
+    assert!(
+        early.newer_syntax().is_some() && twice.newer_syntax().is_some() && schema(&whole).newer_syntax().is_none()
+    );
+}
+
+#[test]
+fn a_text_of_another_language_is_told_to_name_its_type() {
+    for (kind, text, wanted) in [
+        (SchemaType::Avro, r#"{"type":"object"}"#, "JSON"),
+        (SchemaType::Avro, "// Orders.\nsyntax = \"proto3\";", "PROTOBUF"),
+        (SchemaType::Json, ADDRESS, "AVRO"),
+        (SchemaType::Protobuf, ADDRESS, "AVRO"),
+    ] {
+        assert_has(
+            Schema::parse(kind, text.into(), &[], Strictness::New).expect_err(text),
+            &format!("schemaType to {wanted}"),
+        );
+    }
+    assert_has(&schema(r#"{"type":"string","pattern":"^a"}"#).warnings()[0], "schemaType to JSON");
 }
 
 #[test]
@@ -102,7 +161,8 @@ fn a_schema_can_use_the_types_of_its_references() {
     assert_eq!(encode(&events, r#"{"Left":{"zip":3}}"#), Ok(vec![2, 6]));
 
     assert_has(parse_with(user, &[]).unwrap_err(), "add a reference");
-    assert_has(parse_with(ADDRESS, &[ADDRESS]).unwrap_err(), "defined twice");
+    assert_has(parse_with(&ADDRESS.replace("int", "long"), &[ADDRESS]).unwrap_err(), "defined twice");
+    parse_with(ADDRESS, &[ADDRESS]).expect("the copy is equal");
     assert_has(parse_with(user, &["{}"]).unwrap_err(), "in the reference other.avsc");
 }
 

@@ -1,0 +1,111 @@
+//! The patterns of JSON Schema: regular expressions of JavaScript, which match code points.
+//!
+//! The library runs those that need no backtracking, in linear time. Our own `program` runs the others, and counts its steps.
+
+mod program;
+mod syntax;
+
+use std::sync::LazyLock;
+
+use jsonschema::{PatternOptions, Validator};
+use serde_json::{Value, json};
+
+use self::program::Program;
+use super::steps::{Exhausted, Steps};
+
+/// Longest pattern for the library. Its time to translate one grows with the square of the length.
+pub(super) const LINEAR_BYTES_MAX: usize = 4 << 10;
+/// Most text of all patterns of a schema that the library gets.
+pub(super) const ALL_LINEAR_BYTES_MAX: usize = 32 << 10;
+/// Most memory for all compiled patterns of a schema.
+pub(super) const PROGRAMS_BYTES_MAX: usize = 16 << 20;
+/// The memory that most compiled patterns need, and the most that one may have.
+const PROGRAM_BYTES: [usize; 2] = [32 << 10, 1 << 20];
+/// The library reads so many bytes in the time of one step.
+const LINEAR_BYTES_PER_STEP: usize = 16;
+
+pub(super) enum Pattern {
+    Linear { validator: Box<Validator>, size_bytes: usize },
+    Backtracking(Program),
+}
+
+/// Why a pattern cannot be checked. Its text continues a sentence about the pattern.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Uncheckable {
+    #[error("is no regular expression of JavaScript")]
+    Invalid,
+    /// Such as `\Z`, which JavaScript takes as the letter.
+    #[error("has syntax of another language than JavaScript")]
+    Foreign,
+    #[error("is too large")]
+    TooLarge,
+}
+
+impl Pattern {
+    /// The result needs at most about `bytes_max` of memory.
+    pub(super) fn compile(text: &str, bytes_max: usize) -> Result<Self, Uncheckable> {
+        // The library reads some older syntax otherwise than JavaScript: to it, `\<` is the start of a word.
+        if is_strict(text) && !text.contains(r"\<") && !text.contains(r"\>") {
+            return Self::linear(text, bytes_max).map_or_else(|| Self::backtracking(text, bytes_max), Ok);
+        }
+        Self::backtracking(text, bytes_max).or_else(|cause| Self::linear(text, bytes_max).ok_or(cause))
+    }
+
+    pub(super) fn linear(text: &str, bytes_max: usize) -> Option<Self> {
+        if text.len() > LINEAR_BYTES_MAX {
+            return None;
+        }
+        PROGRAM_BYTES.into_iter().find_map(|bytes| {
+            let size_bytes = bytes.min(bytes_max);
+            let validator = library(&json!({"pattern": text}), size_bytes)?.into();
+            Some(Self::Linear { validator, size_bytes })
+        })
+    }
+
+    pub(super) fn backtracking(text: &str, bytes_max: usize) -> Result<Self, Uncheckable> {
+        let bytes_max = bytes_max.min(PROGRAM_BYTES[1]);
+        Program::compile(syntax::parse(text, bytes_max)?, bytes_max).map(Self::Backtracking)
+    }
+
+    pub(super) fn size_bytes(&self) -> usize {
+        match self {
+            Self::Linear { size_bytes, .. } => *size_bytes,
+            Self::Backtracking(program) => program.size_bytes,
+        }
+    }
+
+    /// Whether it matches a part of `string`, which is a string.
+    pub(super) fn is_match(&self, string: &Value, steps: &mut Steps) -> Result<bool, Exhausted> {
+        let text = string.as_str().unwrap_or_default();
+        match self {
+            Self::Linear { validator, .. } => {
+                steps.spend(1 + text.len() / LINEAR_BYTES_PER_STEP)?;
+                Ok(validator.is_valid(string))
+            }
+            Self::Backtracking(program) => program.is_match(text, steps),
+        }
+    }
+}
+
+/// Whether a new schema may have this pattern.
+pub(super) fn is_valid(text: &str) -> bool {
+    is_strict(text) || !matches!(syntax::parse(text, PROGRAM_BYTES[1]), Err(Uncheckable::Invalid))
+}
+
+/// The library's validator for a schema of our own with one keyword. None if its pattern needs backtracking, or more memory.
+pub(super) fn library(schema: &Value, program_bytes: usize) -> Option<Validator> {
+    let patterns = PatternOptions::regex().size_limit(program_bytes).dfa_size_limit(program_bytes);
+    let options = jsonschema::draft202012::options().offline().should_validate_formats(true);
+    options.with_pattern_options(patterns).build(schema).ok()
+}
+
+/// Whether the library takes it for JavaScript, which is about the syntax of the flag `u`. Flags at its start, such as `(?i)`, are common in other languages.
+fn is_strict(text: &str) -> bool {
+    static FORMAT: LazyLock<Validator> =
+        LazyLock::new(|| library(&json!({"format": "regex"}), 0).expect("it is valid"));
+    let without_flags = text
+        .trim_start_matches('^')
+        .strip_prefix("(?")
+        .and_then(|rest| rest.trim_start_matches(|flag: char| flag.is_ascii_alphabetic()).strip_prefix(')'));
+    text.len() <= LINEAR_BYTES_MAX && FORMAT.is_valid(&without_flags.unwrap_or(text).into())
+}

@@ -1,0 +1,73 @@
+//! The patterns of JSON Schema. Node.js gives the same results, except where a comment says otherwise.
+
+use levada_converter::{Input, InvalidSchema, Message, Mismatch, Schema, Strictness};
+use levada_model::{SchemaId, SchemaType};
+use serde_json::json;
+
+fn parse(pattern: &str) -> Result<Schema, InvalidSchema> {
+    Schema::parse(SchemaType::Json, json!({"pattern": pattern}).to_string().into(), &[], Strictness::New)
+}
+
+fn check(schema: &Schema, text: &str) -> Result<(), Mismatch> {
+    schema.encode(SchemaId(1), Message::default(), json!(text).to_string().as_bytes(), Input::Plain, &mut Vec::new())
+}
+
+#[test]
+fn the_patterns_of_javascript_are_accepted_and_checked() {
+    for (pattern, good, bad) in [
+        (r"^(?!\.)(?!.*\.\.)[^@]+@[^@]+$", "a.b@c", "a..b@c"),
+        (r"^[\w-\.]+@([\w-]+\.)+[\w-]{2,4}$", "a-b.c@d.org", "a+b@d.org"),
+        (r"^(?=.*\d)(?=.*[A-Z]).{8,64}$", "Secret123", "secret123"),
+        (r"(?<=\$)\d+(?<!0)$", "$15", "$10"),
+        (r"^(a|b)\1$", "bb", "ab"),
+        (r#"^(?<quote>['"]).*?\k<quote>$"#, "'a'", "'a\""),
+        (r"(?<=\1(a))b", "aab", "cab"),
+        (r"^(?:(a)|b)*\1$", "ab", "ba"),
+        (r"^\d{3}\-\d\_\ \<b\>$", "123-4_ <b>", "123-4_ b"),
+        (r"^{[a-z]+}]a{,2}$", "{id}]a{,2}", "{id}]aa"),
+        (r"^[^][]?$", "\n", "ab"),
+        (r"^\101\8\cJ\x4\u00e9\c$", "A8\nx4é\\c", "A"),
+        (r"^(?!x)[\u0000-\uFFFF]\uD83D\uDE00$", "é😀", "é😁"),
+        (r"(?!x)\bé", "aé", " é"),
+        // These need the flag `u` or `i` there.
+        (r"^(?!\s)[\p{L}\-]+\u{1F600}$", "Zoë-Ann😀", "R2😀"),
+        (r"(?i)^(?!admin$)[^b]+$", "ADMINS", "Admin"),
+    ] {
+        let schema = parse(pattern).expect(pattern);
+        assert_eq!(schema.warnings(), [""; 0]);
+        assert_eq!(check(&schema, good), Ok(()), "{pattern}");
+        assert!(check(&schema, bad).is_err_and(|error| error.detail().contains("does not match")), "{pattern}");
+    }
+}
+
+#[test]
+fn what_javascript_rejects_is_rejected() {
+    for pattern in
+        ["(a", "a)", "[a", "[z-a]", "*a", "a**", "a{2,1}", "^*", "{1}", "\\", "(?<1>a)", "(?<a>b)\\k<c>", "(?<=a)+"]
+    {
+        assert!(parse(pattern).is_err_and(|error| error.0.contains("as in JavaScript")), "{pattern}");
+    }
+}
+
+#[test]
+fn a_pattern_that_is_too_large_or_of_java_is_accepted_with_a_warning() {
+    let deep = "(?=".repeat(5000) + &")".repeat(5000);
+    for (pattern, cause) in [
+        ("(?=a)(){999999999999}", "too large"),
+        (&deep, "too large"),
+        (r"\Qa\E", "another language"),
+        ("(?>a)", "another language"),
+    ] {
+        let warnings = parse(pattern).expect(pattern).warnings();
+        assert!(matches!(&warnings[..], [warning] if warning.contains(cause)), "{warnings:?}");
+    }
+}
+
+#[test]
+fn backtracking_takes_linear_time_or_is_stopped() {
+    let text = "a".repeat(10_000) + "!";
+    let error = check(&parse("^(?!b)(a+)+$").expect("valid"), &text).expect_err("it ends with !");
+    assert!(error.detail().contains("does not match"), "{error}");
+    let error = check(&parse(r"^(a+)+\1$").expect("valid"), &text).expect_err("it takes too long");
+    assert!(error.detail().contains("steps"), "{error}");
+}
