@@ -46,6 +46,9 @@ pub struct SchemaDryRun {
     /// True if the dry run ended at a limit before the end of the topic, so that further records may fail.
     #[serde(default)]
     pub truncated: bool,
+    /// What the broker would ignore in the schema, or cannot check. Absent if there is nothing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// A column that a schema would break.

@@ -1,5 +1,6 @@
 //! Avro, by its specification 1.12. A schema is compiled to a table of types, and values are converted without a tree.
 
+mod absences;
 mod compatibility;
 mod decoder;
 mod document;
@@ -10,6 +11,7 @@ mod shapes;
 mod time;
 mod types;
 
+pub(crate) use absences::absences;
 pub(crate) use compatibility::conflicts;
 pub(crate) use decoder::decode;
 pub(crate) use encoder::encode;

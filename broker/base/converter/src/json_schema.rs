@@ -2,6 +2,7 @@
 //!
 //! `parser` resolves the references and the differences of the drafts, and gives a `graph`. All other parts read only that graph.
 
+mod absences;
 mod assertions;
 mod compatibility;
 mod graph;
@@ -50,10 +51,6 @@ impl JsonSchema {
     /// A sentence for each rule that is not checked.
     pub(crate) fn warnings(&self) -> &[String] {
         &self.rules.gaps
-    }
-
-    pub(crate) fn unapplied_rules(&self) -> Option<&str> {
-        if self.applies_rules { None } else { self.rules.gaps.first().map(String::as_str) }
     }
 
     pub(crate) fn keep_released_rules(&mut self) {

@@ -1,5 +1,6 @@
 //! A compiled schema of any language, and the rules that are the same for all languages.
 
+mod csv_fields;
 mod language;
 
 use std::fmt;
@@ -122,12 +123,6 @@ impl Schema {
         };
         let all = language::doubt(self.kind, &self.text).into_iter().chain(own.iter().cloned());
         all.take(WARNINGS_MAX).map(printable).collect()
-    }
-
-    /// Why only the syntax of payloads is checked.
-    #[must_use]
-    pub fn unapplied_rules(&self) -> Option<&str> {
-        if let Compiled::Json(json) = &self.compiled { json.unapplied_rules() } else { None }
     }
 
     /// The schema as nodes below feature level 15 apply it: a JSON Schema with one rule that they cannot check has no rules.

@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use levada_model::TimeUnit;
+use levada_model::csv::CsvField;
 use levada_model::json::JsonPointer;
 use levada_model::limits::MESSAGE_BYTES_CEILING;
 
@@ -49,6 +50,8 @@ pub enum Format {
     Csv,
     /// Lines of any bytes.
     Text,
+    /// One value with all bytes of the input. They are neither unpacked nor decoded.
+    Whole,
 }
 
 /// What a table does not always show by itself.
@@ -66,6 +69,8 @@ pub struct CsvOptions {
     pub columns: Vec<String>,
     /// Columns whose cells stay text, also if they look like numbers or like null.
     pub text_columns: Vec<String>,
+    /// The fields of the schema that will encode the rows. A column gets the name and the type of its field.
+    pub fields: Vec<CsvField>,
 }
 
 /// What is between the cells of a row: one ASCII character.
@@ -119,7 +124,8 @@ impl FromStr for Format {
             "array" => Ok(Self::Array),
             "csv" => Ok(Self::Csv),
             "text" => Ok(Self::Text),
-            _ => Err("expected json, array, csv or text".to_owned()),
+            "whole" => Ok(Self::Whole),
+            _ => Err("expected json, array, csv, text or whole".to_owned()),
         }
     }
 }

@@ -63,6 +63,8 @@ enum Values<'a> {
     Lines(Source<'a>),
     Json(JsonValues<'a>),
     Table(Box<Table<'a>>),
+    /// None after it is returned.
+    Whole(Option<Value>),
 }
 
 impl<'a> Reader<'a> {
@@ -70,15 +72,26 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// If that fails, or the form is ambiguous.
-    pub fn new(input: impl Read + Send + 'a, options: Options) -> Result<Self, InputError> {
+    pub fn new(input: impl Read + Send + 'a, mut options: Options) -> Result<Self, InputError> {
+        if options.format == Format::Whole {
+            let value = read_whole(input, &options)?;
+            return Ok(Self { values: Some(Values::Whole(Some(value))), options, notes: Vec::new() });
+        }
         let source = packing::unpack(Source::new(input), options.unpacked_bytes_max)?;
         let source = encoding::decode(source, options.encoding)?;
         let mut notes = Vec::new();
         let values = match options.format {
-            Format::Csv => Values::Table(Box::new(Table::new(source, &options, &mut notes)?)),
+            Format::Csv => {
+                let table = Table::new(source, &options, &mut notes)?;
+                [&mut options.key_pointer, &mut options.time_pointer]
+                    .into_iter()
+                    .flatten()
+                    .for_each(|it| table.rename(it));
+                Values::Table(Box::new(table))
+            }
             Format::Json if options.key_separator.is_some() || options.terminator.is_some() => Values::Lines(source),
             Format::Json | Format::Array => Values::Json(JsonValues::new(source, &options)),
-            Format::Text => Values::Lines(source),
+            Format::Text | Format::Whole => Values::Lines(source),
         };
         Ok(Self { values: Some(values), options, notes })
     }
@@ -94,6 +107,9 @@ impl<'a> Reader<'a> {
             Some(Values::Lines(source)) => read_line(source, &self.options)?,
             Some(Values::Json(values)) => values.read(&mut self.notes)?.map(Entry::of_json),
             Some(Values::Table(table)) => table.read()?.map(Entry::of_json),
+            Some(Values::Whole(value)) => {
+                value.take().map(|value| Entry { line: 1, key: None, value, timestamp: None })
+            }
         };
         let Some(mut entry) = entry else { return Ok(None) };
         entry.follow_pointers(&self.options).map_err(|error| error.at(entry.line))?;
@@ -151,6 +167,15 @@ impl Value {
             Self::Tombstone => None,
         }
     }
+}
+
+fn read_whole(input: impl Read, options: &Options) -> Result<Value, InputError> {
+    let mut bytes = Vec::new();
+    input.take(options.value_bytes_max as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > options.value_bytes_max {
+        return Err(InputError::too_large("the input", options.value_bytes_max));
+    }
+    Ok(if options.has_tombstones && bytes.is_empty() { Value::Tombstone } else { Value::from_bytes(bytes) })
 }
 
 /// Reads input in which each line is one value.

@@ -2,21 +2,22 @@
 //! ambiguous in them is an error before the first row is returned.
 
 mod cells;
+mod columns;
 mod layout;
 mod notes;
 mod rows;
 
-use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
 
-use levada_model::csv::{Cell, is_null_word};
+use levada_model::csv::{Absence, Cell, CellKind, is_null_word};
+use levada_model::json::JsonPointer;
 use levada_model::limits::CSV_SAMPLE_BYTES;
 use serde_json::value::RawValue;
 
 use self::cells::Numbers;
+use self::columns::Column;
 use self::layout::Layout;
 use self::rows::{Row, Rows};
-use crate::error::quoted;
 use crate::source::Source;
 use crate::{InputError, Options};
 
@@ -27,15 +28,6 @@ pub(crate) struct Table<'a> {
     numbers: Numbers,
 }
 
-struct Column {
-    name: String,
-    /// The name as a JSON string.
-    json_name: String,
-    /// A column without a name is left out where it is empty: spreadsheets add such columns.
-    has_name: bool,
-    is_text: bool,
-}
-
 impl<'a> Table<'a> {
     pub(crate) fn new(mut source: Source<'a>, options: &Options, notes: &mut Vec<String>) -> Result<Self, InputError> {
         let mut sample = source.peek(|bytes| bytes.len() >= CSV_SAMPLE_BYTES)?;
@@ -44,10 +36,12 @@ impl<'a> Table<'a> {
             sample.truncate(end.ok_or_else(|| InputError::too_large("the first line", CSV_SAMPLE_BYTES))?);
         }
         let (layout, sample) = Layout::detect(&sample, &options.csv, notes)?;
-        let columns = columns(&layout.names, &options.csv.text_columns)?;
+        let columns = columns::of_header(&layout.names, &options.csv)?;
         let data: Vec<&Row> = sample.iter().filter(|row| layout.is_data(row)).collect();
         let cells = data.iter().flat_map(|row| columns.iter().zip(row.texts()));
-        let typed = cells.filter(|(column, _)| !column.is_text).map(|(column, cell)| (&column.name, cell));
+        let typed = cells
+            .filter(|(column, _)| !matches!(column.kind, CellKind::Text | CellKind::Nested))
+            .map(|(column, cell)| (&column.name, cell));
         let numbers = Numbers::detect(options.csv.decimal, layout.delimiter, typed);
         notes.extend(notes::of_rows(&data, &columns, &numbers, layout.delimiter)?);
         let rows = Rows::new(source, layout.delimiter, options.csv.quoting, options.value_bytes_max);
@@ -69,6 +63,15 @@ impl<'a> Table<'a> {
         }
     }
 
+    /// Makes a pointer to a column find it, also if the column has got the name of its field.
+    pub(crate) fn rename(&self, pointer: &mut JsonPointer) {
+        let mut columns = self.columns.iter();
+        if let Some(column) = columns.find(|column| pointer.names().eq([column.header.as_str()])) {
+            let escaped = column.name.replace('~', "~0").replace('/', "~1");
+            *pointer = format!("/{escaped}").parse().expect("it is a pointer with one name");
+        }
+    }
+
     fn object(&self, row: &Row) -> Result<Box<RawValue>, InputError> {
         let width = self.columns.iter().rposition(|column| column.has_name).map_or(0, |last| last + 1);
         if row.cells.len() < width || row.width() > self.columns.len() {
@@ -79,44 +82,20 @@ impl<'a> Table<'a> {
         let mut json = String::from("{");
         for (column, cell) in self.columns.iter().zip(&row.cells) {
             let text = if self.layout.is_padded { cell.text.trim() } else { &cell.text };
-            let value = match text {
-                "" if !column.has_name => continue,
-                "" => "null".to_owned(),
-                _ if column.is_text => json_string(text),
-                _ if is_null(cell) => "null".to_owned(),
-                _ => self.numbers.read(text, &column.name)?.unwrap_or_else(|| json_string(text)),
+            let text = if matches!(column.kind, CellKind::Text | CellKind::Guessed) { text } else { text.trim() };
+            let is_absent = text.is_empty() || !column.is_verbatim && is_null(cell);
+            let value = match (is_absent, column.absence, column.kind) {
+                _ if text.is_empty() && !column.has_name => continue,
+                (true, Absence::Omitted, _) => continue,
+                (true, Absence::Forbidden, CellKind::Text) => json_string(text),
+                (true, ..) => "null".to_owned(),
+                (false, ..) => self.numbers.read(text, column)?.unwrap_or_else(|| json_string(text)),
             };
             let comma = if json.len() > 1 { "," } else { "" };
             write!(json, "{comma}{}:{value}", column.json_name).expect("a string accepts all");
         }
         json.push('}');
         Ok(RawValue::from_string(json).expect("the cells are valid JSON"))
-    }
-}
-
-/// A column without a name gets `column_3`, and a repeated name becomes `name_2`, so that no cell is lost.
-fn columns(names: &[String], text_columns: &[String]) -> Result<Vec<Column>, InputError> {
-    let stated: HashSet<&str> = names.iter().map(String::as_str).collect();
-    let mut taken = HashSet::new();
-    let mut columns = Vec::new();
-    let mut repeats = HashMap::new();
-    for (index, stated_name) in names.iter().enumerate() {
-        let has_name = !stated_name.is_empty();
-        let base = if has_name { stated_name.clone() } else { format!("column_{}", index + 1) };
-        let mut name = base.clone();
-        while (name != *stated_name && stated.contains(&*name)) || !taken.insert(name.clone()) {
-            let count = repeats.entry(base.clone()).or_insert(1);
-            *count += 1;
-            name = format!("{base}_{count}");
-        }
-        columns.push(Column { json_name: json_string(&name), is_text: text_columns.contains(&name), name, has_name });
-    }
-    match text_columns.iter().find(|name| !names.is_empty() && !taken.contains(*name)) {
-        Some(name) => {
-            let cause = format!("the table has no column {}; it has {}", quoted(name), quoted(&names.join(", ")));
-            Err(InputError::value(cause).fatal())
-        }
-        None => Ok(columns),
     }
 }
 

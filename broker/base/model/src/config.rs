@@ -441,7 +441,7 @@ static KEYS: [ConfigKey; 34] = [
     ConfigKey {
         name: WireFormat::SETTING,
         rule: "\"confluent\" or \"legacy\"",
-        effect: "the bytes of REST Proxy's JSON and of the Avro schema \"bytes\"; if not set, legacy for a topic from below feature level 15",
+        effect: "the bytes of REST Proxy's JSON keys and of the Avro schema \"bytes\"; if not set, legacy for a topic from below feature level 15",
         default: || json!("confluent"),
         check: |v| one_of(v, WireFormat::NAMES),
     },

@@ -1,4 +1,4 @@
-//! The one reader of a row of CSV (RFC 4180), for files and for SQL's format `DELIMITED`. Not here: headers, and the types of cells.
+//! The one reader of a row of CSV (RFC 4180), for files and for SQL's format `DELIMITED`. Not here: headers, and how a cell becomes JSON.
 //!
 //! The `csv` crate does not serve: it does not report which cells had quotes, and it drops misplaced quotes without an error.
 
@@ -14,6 +14,47 @@ pub struct Cell<'a> {
     pub text: Cow<'a, str>,
     /// Whether it had quotes.
     pub is_quoted: bool,
+}
+
+/// A field of a schema, as far as a table's column needs it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CsvField {
+    /// Its name in the schema.
+    pub name: String,
+    /// What its cells are.
+    pub kind: CellKind,
+    /// How a row says that it has no value.
+    pub absence: Absence,
+}
+
+/// What the cells of a column are.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum CellKind {
+    /// The text of each cell decides.
+    #[default]
+    Guessed,
+    /// Strings.
+    Text,
+    /// Whole numbers.
+    Integer,
+    /// Other numbers.
+    Number,
+    /// True or false.
+    Boolean,
+    /// Arrays or objects, as JSON text.
+    Nested,
+}
+
+/// What a cell without a value becomes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Absence {
+    /// Null.
+    #[default]
+    Null,
+    /// No member: the field cannot be null, but it is optional or has a default.
+    Omitted,
+    /// The field needs a value, so an empty cell of text is the empty string.
+    Forbidden,
 }
 
 /// A misplaced double quote. Cells count from 1.

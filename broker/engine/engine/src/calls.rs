@@ -17,6 +17,7 @@ mod login;
 mod modules;
 mod node_keys;
 mod peer_dispatch;
+mod producers;
 mod queues;
 mod records;
 mod redrive;

@@ -80,7 +80,7 @@ impl Schemas {
         guids.range((guid, SchemaId(0))..=(guid, SchemaId(u32::MAX))).map(|(_, id)| *id).collect()
     }
 
-    /// Sentences about the latest schemas of a topic: one is missing, its rules are not applied, or it has moved keys.
+    /// Sentences about the latest schemas of a topic: one is missing, it has warnings, or it has moved keys.
     pub async fn notes(self: &Arc<Self>, who: &Principal, topic: &TopicName, config: &TopicConfig) -> Vec<String> {
         let (registry, mut notes) = (self.registry(), Vec::new());
         for part in RecordPart::BOTH {
@@ -98,12 +98,8 @@ impl Schemas {
                      its own version, so a deleted key can come back"
                 ));
             }
-            if let Ok(schema) = self.compile(who, &registry, id).await
-                && let Some(reason) = schema.unapplied_rules()
-            {
-                notes.push(format!(
-                    "for schema {id} of {subject}, the broker checks only that a {part} is JSON: {reason}"
-                ));
+            if let Ok(schema) = self.compile(who, &registry, id).await {
+                notes.extend(schema.warnings().iter().map(|warning| format!("schema {id} of {subject}: {warning}")));
             }
         }
         notes

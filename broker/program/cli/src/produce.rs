@@ -1,6 +1,8 @@
 //! `levada produce`: stores the values of standard input or a file as records. Not here: reading them (`input/records.rs`), and
 //! batches and retries (the client's producer).
 
+mod fields;
+
 use std::io::{self, IsTerminal as _};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -112,8 +114,17 @@ enum Line {
     Sent(Delivery),
 }
 
-pub(crate) async fn run(command: ProduceCommand, mut client: Client, mut printer: Printer) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(
+    mut command: ProduceCommand,
+    mut client: Client,
+    mut printer: Printer,
+) -> anyhow::Result<ExitCode> {
     let input = command.input.open()?;
+    if command.input.is_table() {
+        let choice =
+            command.value_schema.clone().map(|it| SchemaChoice { message: command.value_message.clone(), ..it });
+        command.input.fields = fields::of_values(&client, &command.topic, choice).await?;
+    }
     let schemas = [(command.key_schema, command.key_message), (command.value_schema, command.value_message)];
     for (part, (choice, message)) in RecordPart::BOTH.into_iter().zip(schemas) {
         if let Some(choice) = choice {

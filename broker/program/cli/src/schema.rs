@@ -172,6 +172,7 @@ async fn register(file: &SchemaFile, client: &Client, printer: &mut Printer) -> 
     let version = registered.version.map(|version| format!("version {version} of ")).unwrap_or_default();
     let text =
         format!("the {kind} schema is {version}{}, with id {}", one_line(file.subject.as_bytes()), registered.id);
+    warn(&registered.warnings);
     Ok(printer.result(&registered, text)?)
 }
 
@@ -179,11 +180,18 @@ async fn dry_run(command: DryRun, client: &Client, printer: &mut Printer) -> any
     let request = DryRunSchema { topic: command.topic, from: command.from, ..command.schema.read(client).await? };
     let report = client.dry_run_schema(&command.schema.subject, &request).await?;
     printer.result(&report, dry_run_text(&report))?;
+    warn(&report.warnings);
     if report.truncated {
         note("warning: the dry run has ended at a limit, so further records may fail; --from selects other records");
     }
     let is_safe = report.compatible && report.failed.is_empty() && report.breaks.is_empty();
     Ok(if is_safe { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn warn(warnings: &[String]) {
+    for warning in warnings {
+        note(format!("warning: {}", one_line(warning.as_bytes())));
+    }
 }
 
 fn dry_run_text(report: &SchemaDryRun) -> String {

@@ -228,8 +228,10 @@ impl BatchSender {
             let wrong = wrong_records(&error, batch.len());
             let mut others = Vec::new();
             for (index, queued) in batch.into_iter().enumerate() {
-                if wrong.is_empty() || wrong.contains(&index) {
+                if wrong.is_empty() {
                     queued.finish(Err(Arc::clone(&error)));
+                } else if wrong.contains(&index) {
+                    queued.finish(Err(own_error(&error, &wrong, index)));
                 } else {
                     others.push(queued);
                 }
@@ -253,6 +255,16 @@ impl QueuedRecord {
         // It fails if the caller has dropped the delivery.
         drop(self.result.send(result));
     }
+}
+
+/// The error without what it says about other records. `wrong` has the record of each of its entries.
+fn own_error(error: &Arc<ClientError>, wrong: &[usize], index: usize) -> Arc<ClientError> {
+    let Some(problem) = error.problem().filter(|problem| problem.errors.len() > 1) else { return Arc::clone(error) };
+    let own = problem.errors.iter().zip(wrong).filter(|(_, of)| **of == index);
+    let mut problem = Box::new(problem.clone());
+    problem.errors = own.map(|(entry, _)| entry.clone()).collect();
+    problem.detail = format!("{}: {}", problem.errors[0].pointer, problem.errors[0].detail);
+    Arc::new(ClientError::Refused { problem, retry_after: None })
 }
 
 /// The indexes of the records that a problem names, or none if it names anything else: then it concerns all records.

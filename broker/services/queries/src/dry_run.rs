@@ -46,7 +46,12 @@ pub(crate) async fn run(
     let new = NewSchema { kind, text: request.schema.into(), references: request.references };
     let (schema, messages) = engine.check_schema(who, subject, new).await?;
 
-    let report = SchemaDryRun { compatible: messages.is_empty(), messages, ..SchemaDryRun::default() };
+    let report = SchemaDryRun {
+        compatible: messages.is_empty(),
+        messages,
+        warnings: schema.warnings(),
+        ..SchemaDryRun::default()
+    };
     let trial = Trial { schema, part: subject.part(), report, work_bytes: 0 };
     let Trial { schema, mut report, .. } = trial.read(service, who, &topic, from).await?;
 

@@ -37,11 +37,14 @@
       .toSorted((a, b) => rankOf(a) - rankOf(b))
       .map((setting) => {
         const stored = unquote(textAt(config, `/${setting.name}`) ?? '');
+        // Some defaults depend on the topic.
+        const isSet = textAt(topicJson, `/config/${setting.name}`) !== undefined;
+        const own = isSet ? undefined : textAt(topicJson, `/effective_config/${setting.name}`);
         return {
           ...setting,
           stored,
           text: expandUnit(setting.unit, edits[setting.name] ?? stored),
-          fallback: unquote(JSON.stringify(setting.default_value)),
+          fallback: unquote(own ?? JSON.stringify(setting.default_value)),
         };
       }),
   );

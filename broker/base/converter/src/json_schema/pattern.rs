@@ -99,7 +99,8 @@ pub(super) fn library(schema: &Value, program_bytes: usize) -> Option<Validator>
     options.with_pattern_options(patterns).build(schema).ok()
 }
 
-/// Whether the library takes it for JavaScript, which is about the syntax of the flag `u`. Flags at its start, such as `(?i)`, are common in other languages.
+/// Whether the library takes it for JavaScript, which is about the syntax of the flag `u`. Flags at its start, such as `(?i)`,
+/// are common in other languages.
 fn is_strict(text: &str) -> bool {
     static FORMAT: LazyLock<Validator> =
         LazyLock::new(|| library(&json!({"format": "regex"}), 0).expect("it is valid"));

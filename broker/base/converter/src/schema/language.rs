@@ -17,14 +17,18 @@ pub(super) fn doubt(stated: SchemaType, text: &str) -> Option<String> {
 fn language_of(text: &str) -> Option<SchemaType> {
     if json::check(text.as_bytes()).is_err() {
         let mut first_words = text.lines().filter_map(|line| line.trim_start().split([' ', '=']).next());
-        return first_words.any(|word| matches!(word, "syntax" | "edition" | "message")).then_some(SchemaType::Protobuf);
+        return first_words
+            .any(|word| matches!(word, "syntax" | "edition" | "message"))
+            .then_some(SchemaType::Protobuf);
     }
     let mut seen = None;
     for (name, value) in json::members(text) {
         match (&*name, value.trim_matches('"')) {
             ("type", "record" | "enum" | "fixed") => return Some(SchemaType::Avro),
             ("type", "object" | "integer" | "number") => return Some(SchemaType::Json),
-            ("$schema" | "$ref" | "properties" | "allOf" | "anyOf" | "oneOf" | "pattern", _) => seen = Some(SchemaType::Json),
+            ("$schema" | "$ref" | "properties" | "allOf" | "anyOf" | "oneOf" | "pattern", _) => {
+                seen = Some(SchemaType::Json)
+            }
             ("fields", _) if value.starts_with('[') => seen = seen.or(Some(SchemaType::Avro)),
             _ => {}
         }

@@ -2,9 +2,12 @@
 
 use std::collections::HashSet;
 
+use levada_model::csv::CellKind;
+
 use super::cells::{Numbers, is_decorated_number};
+use super::columns::Column;
+use super::is_null;
 use super::rows::Row;
-use super::{Column, is_null};
 use crate::InputError;
 use crate::error::quoted;
 
@@ -26,22 +29,24 @@ pub(super) fn of_rows(
     let mut with_numbers = HashSet::new();
     let mut texts = Vec::new();
     for row in rows {
-        for (column, cell) in columns.iter().zip(&row.cells).filter(|(column, cell)| !column.is_text && !is_null(cell))
+        for (column, cell) in
+            columns.iter().zip(&row.cells).filter(|(column, cell)| !column.is_verbatim && !is_null(cell))
         {
-            match numbers.read(&cell.text, &column.name).map_err(|error| error.at(row.line).fatal())? {
+            match numbers.read(&cell.text, column).map_err(|error| error.at(row.line).fatal())? {
                 Some(_) => _ = with_numbers.insert(&column.name),
-                None => texts.push((row.line, &column.name, &*cell.text)),
+                None => texts.push((row.line, column, &*cell.text)),
             }
         }
     }
     let mut noted = HashSet::new();
     let mut notes = Vec::new();
-    for (line, name, text) in texts {
+    for (line, Column { name, kind, .. }, text) in texts {
         let is_missing =
             with_numbers.contains(name) && MISSING.iter().any(|word| word.eq_ignore_ascii_case(text.trim()));
-        let doubt = if is_decorated_number(text) {
+        let is_guessed = *kind == CellKind::Guessed;
+        let doubt = if is_guessed && is_decorated_number(text) {
             "is no plain number, so it stays text"
-        } else if is_missing {
+        } else if is_guessed && is_missing {
             r"stays text; only an empty cell, and NULL or \N without quotes, are null"
         } else if joins_rows(text, delimiter, columns.len()) {
             "has several rows between its quotes, and is one cell"

@@ -1,6 +1,7 @@
 //! Reads input as people and programs write it.
 
 mod bytes;
+mod fields;
 mod json;
 mod lines;
 mod tables;

@@ -299,6 +299,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levada-api",
             "levada-backup",
             "levada-client",
+            "levada-converter",
             "levada-dashboard",
             "levada-examples",
             "levada-host",

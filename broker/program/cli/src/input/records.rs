@@ -8,7 +8,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::anyhow;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use levada_api::{RecordIn, parse_record, timestamp_note};
@@ -17,8 +17,8 @@ use levada_input_formats::{
     CsvOptions, DecimalMark, Delimiter, Door, Encoding, Entry, ErrorKind, Format, InputError, Options, Quoting, Reader,
     Value,
 };
+use levada_model::csv::CsvField;
 use levada_model::json::JsonPointer;
-use levada_model::limits::MESSAGE_BYTES_CEILING;
 use levada_model::{TimeUnit, Timestamp};
 
 use super::{STDIN, cannot_read, name_of, open, separator};
@@ -88,6 +88,9 @@ pub(crate) struct RecordArgs {
     /// Columns that stay text, also where they look like numbers or like null.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = CSV_HEADING)]
     text_columns: Vec<String>,
+    /// The fields of the schema that will encode the rows of a table.
+    #[arg(skip)]
+    pub(crate) fields: Vec<CsvField>,
 }
 
 /// What the input contains.
@@ -131,6 +134,10 @@ impl RecordArgs {
         self.path() == Path::new(STDIN)
     }
 
+    pub(crate) fn is_table(&self) -> bool {
+        self.format() == InputFormat::Csv
+    }
+
     /// Checks the flags, and opens the input.
     pub(crate) fn open(&self) -> anyhow::Result<Box<dyn Read + Send>> {
         self.check()?;
@@ -144,10 +151,6 @@ impl RecordArgs {
     /// # Errors
     /// If the rest of the input cannot be read.
     pub(crate) fn read(&self, input: impl Read + Send, mut take: impl FnMut(Item) -> bool) -> anyhow::Result<()> {
-        if self.format() == InputFormat::Whole {
-            take(Item::Line(1, self.record(self.read_whole(input)?)));
-            return Ok(());
-        }
         let mut reader = Reader::new(input, self.options()).map_err(|error| self.failure(&error))?;
         let (mut count, mut hint) = (0_u64, None);
         let mut doubt = None;
@@ -207,8 +210,8 @@ impl RecordArgs {
             ("encoding", self.encoding.is_some(), &[Json, Text, Array, Csv, Records]),
             ("key", self.key.is_some(), &[Json, Text, Array, Csv, Whole]),
             ("key-separator", self.key_separator.is_some(), &[Json, Text]),
-            ("key-pointer", self.key_pointer.is_some(), &[Json, Text, Array, Csv]),
-            ("time-pointer", self.time_pointer.is_some(), &[Json, Text, Array, Csv]),
+            ("key-pointer", self.key_pointer.is_some(), &[Json, Text, Array, Csv, Whole]),
+            ("time-pointer", self.time_pointer.is_some(), &[Json, Text, Array, Csv, Whole]),
             ("tombstones", self.tombstones, &[Json, Text, Whole]),
             ("terminator", self.terminator.is_some(), &[Json, Text]),
             ("keep-cr", self.keep_cr, &[Text]),
@@ -235,7 +238,8 @@ impl RecordArgs {
                 InputFormat::Json => Format::Json,
                 InputFormat::Array | InputFormat::Records => Format::Array,
                 InputFormat::Csv => Format::Csv,
-                InputFormat::Text | InputFormat::Whole => Format::Text,
+                InputFormat::Text => Format::Text,
+                InputFormat::Whole => Format::Whole,
             },
             encoding: self.encoding,
             csv: CsvOptions {
@@ -245,6 +249,7 @@ impl RecordArgs {
                 header_line: self.header_line,
                 columns: self.columns.clone(),
                 text_columns: self.text_columns.clone(),
+                fields: self.fields.clone(),
             },
             key_pointer: self.key_pointer.clone(),
             time_pointer: self.time_pointer.clone(),
@@ -255,17 +260,6 @@ impl RecordArgs {
             has_tombstones: self.tombstones,
             ..Options::default()
         }
-    }
-
-    fn read_whole(&self, input: impl Read) -> anyhow::Result<Entry> {
-        let mut bytes = Vec::new();
-        input
-            .take(MESSAGE_BYTES_CEILING as u64 + 1)
-            .read_to_end(&mut bytes)
-            .with_context(|| cannot_read(self.path()))?;
-        ensure!(bytes.len() <= MESSAGE_BYTES_CEILING, "the input has more than {MESSAGE_BYTES_CEILING} bytes");
-        let value = if self.tombstones && bytes.is_empty() { Value::Tombstone } else { Value::from_bytes(bytes) };
-        Ok(Entry { line: 1, key: None, value, timestamp: None })
     }
 
     fn record(&self, entry: Entry) -> Result<NewRecord, String> {

@@ -20,6 +20,7 @@ mod kafka;
 mod kill;
 mod kill_group;
 mod kill_transactions;
+mod known_types;
 mod log;
 mod messages;
 mod module_proofs;

@@ -109,6 +109,9 @@ fn hint_for(code: ErrorCode, path: &str) -> Option<&'static str> {
         ErrorCode::NotFound if is_registry_path(path) => {
             Some("this registry has no contexts, associations, metadata, rules or exporters")
         }
+        ErrorCode::NotFound if path.ends_with("/records:batch") => Some(
+            "this broker has no records:batch; send the objects one after the other to the same path without :batch",
+        ),
         ErrorCode::NotFound | ErrorCode::MethodNotAllowed if !is_registry_path(path) => {
             Some("of REST Proxy, this broker has only the calls that produce; use /v1 for the others")
         }

@@ -3,6 +3,7 @@
 //! Both versions become calls of the engine's produce, which also encodes. Not here: the form of their errors, and the error of
 //! REST Proxy's other routes (`response/confluent_error.rs`).
 
+mod keys;
 mod parts;
 mod schemas;
 mod v2;

@@ -4,6 +4,7 @@ pub(crate) mod batches;
 mod feeds;
 mod habits;
 mod json;
+mod known_types;
 mod ndjson;
 mod once;
 pub(crate) mod partial;
@@ -11,6 +12,7 @@ mod placing;
 mod raw;
 mod rest_proxy;
 mod values;
+mod wire_format;
 
 use http::Method;
 use serde_json::{Value, json};

@@ -2,6 +2,7 @@
 <script lang="ts">
   import type { Schemas } from '../../../api/client';
   import Status from '../../../components/Status.svelte';
+  import Warnings from '../../../components/Warnings.svelte';
   import { formatCount, plural } from '../../../format';
   import { recordHref } from '../../../links';
   import type { Subject } from './subject';
@@ -14,6 +15,7 @@
   const { compatible, messages, read, failed, breaks } = $derived(run);
 </script>
 
+<Warnings causes={run.warnings ?? []} />
 <div>
   <h3>
     {#if !compatible}<Status kind="failed" text="The level {subject.level} does not allow it" />

@@ -1,9 +1,12 @@
 //! The headers of a request that are stored as headers of its records.
 
 use bytes::Bytes;
-use http::HeaderMap;
+use http::{HeaderMap, HeaderName};
+use levada_api::Problem;
 use levada_model::Header;
 use percent_encoding::percent_decode;
+
+use crate::request::Params;
 
 /// Request headers with this prefix are stored without it.
 const RECORD_HEADER: &str = "record-header-";
@@ -21,6 +24,16 @@ pub(super) fn record_headers(headers: &HeaderMap) -> Vec<Header> {
         (!headers.contains_key(format!("{RECORD_HEADER}{name}"))).then(|| header(name, &attribute(value.as_bytes())))
     });
     named.chain(attributes).collect()
+}
+
+/// The headers of the request that `keep_headers=` names.
+pub(super) fn kept_headers(params: &mut Params, headers: &HeaderMap) -> Result<Vec<Header>, Problem> {
+    let names = params.value("keep_headers", |text| {
+        let names = text.split(',').map(|name| name.trim().parse::<HeaderName>());
+        names.collect::<Result<Vec<_>, _>>().map_err(|_| "names of headers, separated by commas")
+    })?;
+    let kept = headers.iter().filter(|(name, _)| names.as_ref().is_some_and(|names| names.contains(name)));
+    Ok(kept.map(|(name, value)| header(name.to_string(), value.as_bytes())).collect())
 }
 
 /// A header with a value.

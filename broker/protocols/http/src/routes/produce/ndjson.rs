@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::header;
 use levada_api::media::NDJSON;
-use levada_api::{LineAnswer, Problem, RecordIn, ResultsWord, parse_record};
+use levada_api::{InvalidRecords, LineAnswer, Problem, RecordIn, ResultsWord, parse_record};
 use levada_engine::{Acks, Encoding, Idempotence, Placed, ProduceError, ProduceRequest, Produced};
 use levada_model::{HeldBytes, PartitionIndex};
 use tokio::time::timeout;
@@ -167,6 +167,11 @@ impl Upload {
             Some(text) => parse_record(text).map_err(|error| {
                 if error.is_unknown_field() {
                     line(error).hint(&self.target.values_hint())
+                } else if matches!(error, InvalidRecords::Malformed { .. })
+                    && memchr::memmem::find(text, b"}{").is_some()
+                {
+                    line(error)
+                        .hint("each record needs its own line: curl -d removes line breaks, so use --data-binary @FILE")
                 } else {
                     with_cause(line(error), text)
                 }

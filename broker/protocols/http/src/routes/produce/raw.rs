@@ -12,7 +12,7 @@ use levada_threads::{CpuWork, run_for};
 
 use super::digest::digest;
 use super::encoding::{self, EncodingParams};
-use super::headers::{header, record_headers};
+use super::headers::{header, kept_headers, record_headers};
 use super::options::{self, Trace};
 use super::response::{self, RequestInfo};
 use crate::openapi::Binary;
@@ -35,6 +35,7 @@ use crate::state::{AppState, Caller, OpenEngine};
     params(
         ("topic" = String, Path, description = "The topic's name"),
         ("key" = Option<String>, Query, description = "The record's key. If it is absent, the record has no key"),
+        ("keep_headers" = Option<String>, Query, description = "Headers of the request to store with the record, separated by commas, like `stripe-signature`"),
         ("partition" = Option<u32>, Query, description = "The partition. If it is absent, the partitioner chooses one"),
         ("timestamp" = Option<u64>, Query, description = "The record's time, in milliseconds since 1970 or as a date; default: now"),
         ("acks" = inline(Option<AcksWord>), Query, description = "When to respond: `all` (the default), `leader` or `none`"),
@@ -75,6 +76,9 @@ pub(super) async fn produce_raw(
     let partition = options::partition(&mut params)?;
     let timestamp = params.time("timestamp")?;
     let encoding = encoding::read(&mut params)?.shared();
+    let mut kept = kept_headers(&mut params, request.headers())?;
+    // It is always stored.
+    kept.retain(|kept| kept.name != CONTENT_TYPE.as_str());
     params.finish()?;
     let headers = request.headers();
     let once = options::once(headers, acks)?;
@@ -82,7 +86,7 @@ pub(super) async fn produce_raw(
     let trace = Trace::of(headers);
     let content_type = headers.get(CONTENT_TYPE).filter(|value| !value.is_empty());
     let content_type = content_type.map(|value| header(CONTENT_TYPE.to_string(), value.as_bytes()));
-    let record_headers = content_type.into_iter().chain(record_headers(headers)).collect();
+    let record_headers = content_type.into_iter().chain(record_headers(headers)).chain(kept).collect();
 
     let request = Throttle::admit_body(&engine, &who, request)?;
     let BodyBytes(body, _held) = BodyBytes::from_request(request, &state).await?;

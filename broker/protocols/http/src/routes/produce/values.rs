@@ -8,18 +8,17 @@ mod reading;
 use axum::extract::{FromRequest, Request, State};
 use axum::response::Response;
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName};
 use levada_api::media::JSON;
 use levada_api::{AcksWord, ErrorCode, Problem, ProduceAnswer};
 use levada_engine::{Idempotence, ProduceError, ProduceRecord, ProduceRequest};
 use levada_input_formats::{Door, Entry, ErrorKind, InputError};
 use levada_model::limits::{GROWTH_FACTOR_MAX, JSON_DEPTH_MAX, PROBLEM_ERRORS_MAX, REQUEST_RECORDS_MAX};
-use levada_model::{Header, HeldBytes, Record, json};
+use levada_model::{Header, HeldBytes, Record, RecordPart, json};
 use levada_threads::{CpuWork, run_for};
 
 use super::digest::digest;
 use super::encoding::{self, EncodingParams};
-use super::headers::{header, record_headers};
+use super::headers::{kept_headers, record_headers};
 use super::options::{self, Trace};
 use super::response::{self, RequestInfo};
 use crate::problems::produce;
@@ -40,6 +39,8 @@ use reading::{Reading, ReadingParams};
 /// - `text/csv`, `text/tab-separated-values`: a JSON object for each row.
 /// - `text/plain`: a text for each line, unless the body begins with a JSON object or an array of them.
 ///
+/// With `format=whole` the body is one value, byte for byte. If a schema encodes the rows of a table, its fields give the types of the cells.
+///
 /// A byte order mark, UTF-16, gzip and zstd are recognized. Headers `Record-Header-NAME` and `ce-NAME` are stored with each record,
 /// as for a raw body.
 #[utoipa::path(
@@ -51,6 +52,7 @@ use reading::{Reading, ReadingParams};
         ("topic" = String, Path, description = "The topic's name"),
         ReadingParams,
         ("keep_headers" = Option<String>, Query, description = "Headers of the request to store with each record, separated by commas, like `x-github-event`"),
+        ("key" = Option<String>, Query, description = "The key of all records. Not with `key_pointer`"),
         ("partition" = Option<u32>, Query, description = "The partition of all records. If it is absent, the partitioner chooses"),
         ("acks" = inline(Option<AcksWord>), Query, description = "When to respond: `all` (the default), `leader` or `none`"),
         EncodingParams,
@@ -88,11 +90,19 @@ pub(super) async fn produce_values(
     let headers = request.headers();
     accepts(headers, &[JSON])?;
     let bytes_max = state.limits().bytes_max;
-    let reading = Reading::read(&mut params, headers, bytes_max)?;
+    let mut reading = Reading::read(&mut params, headers, bytes_max)?;
     let mut common = ProduceRecord { partition: options::partition(&mut params)?, ..ProduceRecord::default() };
     common.record.headers = [record_headers(headers), kept_headers(&mut params, headers)?].concat();
+    common.record.key = params.text("key").map(Bytes::from);
+    if common.record.key.is_some() && reading.has_key_pointer() {
+        return Err(
+            Problem::new(ErrorCode::InvalidParameter, "key and key_pointer both give the key: remove one").into()
+        );
+    }
     let acks = options::acks(&mut params)?;
-    let encoding = encoding::read(&mut params)?.shared();
+    let encoding = encoding::read(&mut params)?;
+    let choice = encoding.all[RecordPart::Value as usize].clone();
+    let encoding = encoding.shared();
     params.finish()?;
     let once = options::once(headers, acks)?;
     let expected_offset = options::expected_offset(headers)?;
@@ -100,10 +110,22 @@ pub(super) async fn produce_values(
 
     let request = Throttle::admit_body(&engine, &who, request)?;
     let BodyBytes(body, held) = BodyBytes::from_request(request, &state).await?;
-    let work_bytes = if compression_of(&body).is_some() { bytes_max } else { body.len() };
+    let mut schema = None;
+    if reading.is_table() {
+        schema = engine.value_schema(&who, &topic, choice.as_ref()).await.map_err(|error| rejected(error, &[]))?;
+    }
+    let schema_bytes = schema.as_ref().map_or(0, |schema| schema.size_bytes());
+    let work_bytes = if compression_of(&body).is_some() { bytes_max } else { body.len() + schema_bytes };
     let read = run_for(&who, CpuWork::Unpack, work_bytes, move || {
         let mut values = Values { common, records: Vec::new(), lines: Vec::new(), bytes_max, held: held.join() };
-        let notes = values.read(reading, &body, trace.size_bytes())?;
+        if let Some(schema) = schema
+            && let Ok(message) = schema.message(choice.and_then(|choice| choice.message).as_deref())
+        {
+            reading.set_fields(schema.csv_fields(message));
+        }
+        let hint = reading.line_breaks_hint(&body);
+        let notes = values.read(reading, &body, trace.size_bytes());
+        let notes = notes.map_err(|problem| hint.into_iter().fold(problem, Problem::hint))?;
         // A retry may belong to another trace, so the digest does not include the trace.
         let once = once.of_body(|| digest(&values.records));
         values.records.iter_mut().for_each(|sent| trace.add_to(&mut sent.record));
@@ -161,7 +183,8 @@ impl Values {
             let detail = format!("the value is nested deeper than {JSON_DEPTH_MAX}; format=text stores it as text");
             return Err(Problem::new(ErrorCode::InvalidRecord, detail).in_line(entry.line));
         }
-        let (key, value) = (entry.key.map(Bytes::from), entry.value.into_bytes().map(Bytes::from));
+        let key = entry.key.map(Bytes::from).or_else(|| self.common.record.key.clone());
+        let value = entry.value.into_bytes().map(Bytes::from);
         let record = Record { key, value, headers: self.common.record.headers.clone() };
         let size_bytes =
             self.held.bytes() + record.size_bytes() + record.headers.len() * size_of::<Header>() + added_bytes;
@@ -194,16 +217,6 @@ impl Values {
         };
         error.line.into_iter().fold(problem, Problem::in_line)
     }
-}
-
-/// The headers of the request that `keep_headers=` names.
-fn kept_headers(params: &mut Params, headers: &HeaderMap) -> Result<Vec<Header>, Problem> {
-    let names = params.value("keep_headers", |text| {
-        let names = text.split(',').map(|name| name.trim().parse::<HeaderName>());
-        names.collect::<Result<Vec<_>, _>>().map_err(|_| "names of headers, separated by commas")
-    })?;
-    let kept = headers.iter().filter(|(name, _)| names.as_ref().is_some_and(|names| names.contains(name)));
-    Ok(kept.map(|(name, value)| header(name.to_string(), value.as_bytes())).collect())
 }
 
 /// The problem of a produce that was rejected as a whole, with the lines of the records that it is about.

@@ -6,11 +6,12 @@ use http::header::CONTENT_TYPE;
 use levada_api::{ErrorCode, InvalidRecords, Problem, strict};
 use levada_engine::{Encoding, Input, ProduceError, ProduceRecord, ProduceRequest};
 use levada_model::limits::REQUEST_RECORDS_MAX;
-use levada_model::{PartitionIndex, Record, RecordPart, SchemaChoice, SchemaId, SchemaType, json};
+use levada_model::{PartitionIndex, Record, RecordPart, SchemaChoice, SchemaId, SchemaType, WireFormat, json};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
+use super::keys;
 use super::parts::{ProxyFormat, checked, invalid, number};
 use super::schemas::{Selection, SubjectChoice, SubjectNameStrategy, VersionChoice, choice};
 use super::{common_code, missing_partition};
@@ -61,7 +62,7 @@ struct ProxyRecord {
     /// The value; a tombstone if it is null or absent.
     #[schema(value_type = Option<Value>)]
     value: Option<Box<RawValue>>,
-    /// Its partition, unless the path has one.
+    /// Its partition. It comes before that of the path, unless the topic has `wire.format=legacy`.
     #[serde(default, deserialize_with = "number")]
     partition: Option<u32>,
 }
@@ -127,7 +128,7 @@ pub(super) async fn produce_to_topic(
     tag = "REST Proxy",
     params(
         ("topic" = String, Path, description = "The topic's name"),
-        ("partition" = u32, Path, description = "The partition of all records"),
+        ("partition" = u32, Path, description = "The partition of the records that name none"),
     ),
     request_body(content = ProxyRecords, content_type = "application/vnd.kafka.json.v2+json"),
     responses(
@@ -157,7 +158,8 @@ async fn store(
     let known = MEDIA_TYPES.into_iter().find(|(name, _)| Some(*name) == media.as_deref());
     let (_, format) = known.ok_or_else(|| unsupported_media_type(request.headers(), &MEDIA_TYPES.map(|it| it.0)))?;
     let request = Throttle::admit_body(&target.engine, &target.who, request)?;
-    let ((body, records), _held) = read_json(request, state, move |body| parse(body, format, partition)).await?;
+    let wire = target.engine.wire_format(&target.who, &target.topic).await.map_err(refusal)?;
+    let ((body, records), _held) = read_json(request, state, move |body| parse(body, format, wire, partition)).await?;
     let schemas = match format.schema_type() {
         Some(kind) => find_schemas(&target, kind, body, &records).await?,
         None => [None, None],
@@ -189,6 +191,7 @@ async fn store(
 fn parse(
     body: &[u8],
     format: ProxyFormat,
+    wire: WireFormat,
     partition: Option<PartitionIndex>,
 ) -> Result<(ProxyRecords, Vec<ProduceRecord>), Problem> {
     // Counted first, because a record takes much more memory than `{}`.
@@ -202,12 +205,11 @@ fn parse(
             let bytes = data.map(|data| format.read(&data)).transpose();
             bytes.map_err(|expected| invalid(&format!("/records/{index}"), name, expected))
         });
-        let record = Record { key: key?, value: value?, headers: Vec::new() };
-        records.push(ProduceRecord {
-            record,
-            timestamp: None,
-            partition: partition.or(sent.partition.map(PartitionIndex)),
-        });
+        let mut record = Record { key: key?, value: value?, headers: Vec::new() };
+        keys::respell(&mut record, format, wire);
+        let own = sent.partition.map(PartitionIndex);
+        let partition = if wire == WireFormat::Legacy { partition.or(own) } else { own.or(partition) };
+        records.push(ProduceRecord { record, timestamp: None, partition });
     }
     if records.is_empty() {
         return Err(produce::problem(ProduceError::Empty, produce::no_pointer));

@@ -15,12 +15,13 @@ use http::header::CONTENT_LENGTH;
 use levada_api::media::JSON;
 use levada_api::{ErrorCode, Problem, echo};
 use levada_engine::{Encoding, FoundVersion, Input, PartEncoding, Placed, ProduceError, ProduceRecord, ProduceRequest};
-use levada_model::{Principal, RecordPart};
+use levada_model::{Principal, RecordPart, WireFormat};
 use levada_threads::{CpuWork, run_for};
 use serde::Serialize;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
+use super::keys;
 use super::parts::ProxyFormat;
 use super::schemas::{Selection, VersionChoice, choice};
 use super::{common_code, missing_partition};
@@ -187,9 +188,11 @@ impl Upload {
         }
         self.is_empty = false;
         let (mut prepared, mut known) = (Vec::with_capacity(lines.len()), Known::new());
-        for parsed in parse_all(&self.to.target.who, lines, self.intake.too_long()).await {
-            prepared.push(match parsed {
-                Ok((record, forms)) => self.to.prepare(record, forms, &mut known).await,
+        let Target { engine, who, topic } = &self.to.target;
+        let wire = engine.wire_format(who, topic).await.map_err(|error| produce::problem(error, produce::no_pointer));
+        for parsed in parse_all(who, lines, self.intake.too_long()).await {
+            prepared.push(match parsed.and_then(|parsed| Ok((parsed, wire.clone()?))) {
+                Ok(((record, forms), wire)) => self.to.prepare(record, forms, wire, &mut known).await,
                 Err(problem) if problem.code == ErrorCode::InvalidJson => {
                     self.is_lost = true;
                     Err(problem.hint("the rest of the body is ignored"))
@@ -209,8 +212,9 @@ impl Upload {
 impl Destination {
     async fn prepare(
         &self,
-        record: ProduceRecord,
+        mut record: ProduceRecord,
         forms: [Option<Form>; 2],
+        wire: WireFormat,
         known: &mut Known,
     ) -> Result<Prepared, Problem> {
         let mut parts = [None, None];
@@ -223,6 +227,9 @@ impl Destination {
                     Some((ProxyFormat::of(found.schema.kind), Some(found)))
                 }
             };
+        }
+        if let Some((format, _)) = parts[RecordPart::Key as usize] {
+            keys::respell(&mut record.record, format, wire);
         }
         Ok(Prepared { record, parts })
     }
@@ -332,7 +339,11 @@ fn request_of(waiting: &[(usize, &Prepared)]) -> ProduceRequest {
 
 /// Whether the status of the response reports a problem. That of a record is only in its line, as REST Proxy has it.
 fn is_about_request(problem: &Problem, has_no_object: bool) -> bool {
-    has_no_object || matches!(problem.code, ErrorCode::Denied | ErrorCode::TopicNotFound | ErrorCode::BodyTooLarge)
+    has_no_object
+        || matches!(
+            problem.code,
+            ErrorCode::Denied | ErrorCode::TopicNotFound | ErrorCode::BodyTooLarge | ErrorCode::RecordTooLarge
+        )
 }
 
 fn with_code(problem: Problem) -> ConfluentProblem {

@@ -10,24 +10,24 @@ use super::{chunked, column, count, raw_value, topic, utf16};
 use crate::harness::{Answer, Harness};
 use crate::secured::Secured;
 
-const V3: &str = "/v3/clusters/old/topics/t/records";
+pub(super) const V3: &str = "/v3/clusters/old/topics/t/records";
 const USER: &str = r#"{"type":"record","name":"User","namespace":"shop","fields":[
     {"name":"name","type":["null","string"]},{"name":"photo","type":"bytes","default":""}]}"#;
 const PROTO: &str = "syntax = \"proto3\"; package shop; message Item { int32 n = 1; }";
 const COUNTED: &str = r#"{"title":"Counted","type":"object","properties":{"n":{"type":"integer"}}}"#;
 
-async fn start(partitions: u32, config: Value) -> Harness {
+pub(super) async fn start(partitions: u32, config: Value) -> Harness {
     let harness = Harness::start(|_| {}).await;
     topic(&harness, "t", partitions, config).await;
     harness
 }
 
-async fn v2(harness: &Harness, path: &str, format: &str, body: impl ToString) -> Answer {
+pub(super) async fn v2(harness: &Harness, path: &str, format: &str, body: impl ToString) -> Answer {
     harness.body(Method::POST, path, &format!("application/vnd.kafka.{format}.v2+json"), body.to_string()).await
 }
 
 /// The lines of a response with status 200.
-async fn v3(harness: &Harness, path: &str, body: impl Into<reqwest::Body>) -> Vec<Value> {
+pub(super) async fn v3(harness: &Harness, path: &str, body: impl Into<reqwest::Body>) -> Vec<Value> {
     let request = harness.request(Method::POST, path).header("content-type", "application/json");
     let response = harness.stream(request.body(body)).await;
     assert_eq!(response.status(), 200);
@@ -55,7 +55,7 @@ async fn v2_stores_binary_and_json_as_rest_proxy_does() {
     assert_eq!(answer.json(), json!({ "offsets": offsets, "key_schema_id": null, "value_schema_id": null }));
     assert_eq!(raw_value(&harness, "t", 1, 0).await, [0xff, 0]);
 
-    let text = r#"{"records": [{"key": "k", "value": {"n": 1.10, "s": "a b"}, "partition": 1}]}"#;
+    let text = r#"{"records": [{"key": "k", "value": {"n": 1.10, "s": "a b"}}]}"#;
     let media = "application/vnd.kafka.json.v2+json; charset=utf-8";
     harness.body(Method::POST, "/topics/t/partitions/0?any=1", media, utf16(text)).await.expect(200);
     assert_eq!(column(&harness, "t", "key").await, json!([null, "\"k\""]));

@@ -6,6 +6,7 @@ use http::{HeaderMap, header};
 use levada_api::media::{JSON, NDJSON, OCTET_STREAM, TEXT};
 use levada_api::{ErrorCode, Problem, echo};
 use levada_input_formats::{CsvOptions, Encoding, Format, InputError, Options, Reader};
+use levada_model::csv::CsvField;
 use percent_encoding::percent_decode;
 use utoipa::IntoParams;
 
@@ -20,7 +21,7 @@ const FORM: &str = "application/x-www-form-urlencoded";
 #[into_params(parameter_in = Query)]
 #[expect(dead_code, reason = "it describes the parameters in the OpenAPI document")]
 pub(super) struct ReadingParams {
-    /// `json` (an array is one value), `array` (an array gives its elements), `csv` or `text`; by default the Content-Type decides
+    /// `json` (an array is one value), `array` (an array gives its elements), `csv`, `text` or `whole` (the body is one value); by default the Content-Type decides
     format: Option<String>,
     /// A JSON pointer to the key in each value, like `/id`. If it is absent, the records have no keys
     key_pointer: Option<String>,
@@ -57,13 +58,25 @@ impl Reading {
     pub(super) fn read(params: &mut Params, headers: &HeaderMap, bytes_max: usize) -> Result<Self, Problem> {
         let format = params.parsed::<Format>("format")?;
         let media = content_type(headers).unwrap_or(Cow::Borrowed(OCTET_STREAM)).into_owned();
+        let is_whole = format == Some(Format::Whole);
         let options = Options {
-            // With a format, the boundaries of an HTML form would be stored as values.
-            format: format.filter(|_| !media.starts_with("multipart/")).map_or_else(|| format_of(&media), Ok)?,
+            // With another format, the boundaries of an HTML form would be stored as values.
+            format: format
+                .filter(|_| is_whole || !media.starts_with("multipart/"))
+                .map_or_else(|| format_of(&media), Ok)?,
             key_pointer: params.parsed("key_pointer")?,
             time_pointer: params.parsed("time_pointer")?,
             time_unit: params.parsed("time_unit")?,
-            encoding: params.parsed("encoding")?.map_or_else(|| charset(headers), |encoding| Ok(Some(encoding)))?,
+            encoding: match params.parsed::<Encoding>("encoding")? {
+                Some(_) if is_whole => {
+                    return Err(Problem::new(
+                        ErrorCode::InvalidParameter,
+                        "format=whole keeps all bytes: remove encoding",
+                    ));
+                }
+                None if !is_whole => charset(headers)?,
+                stated => stated,
+            },
             csv: CsvOptions {
                 delimiter: params.parsed("delimiter")?,
                 decimal: params.parsed("decimal")?,
@@ -72,6 +85,7 @@ impl Reading {
                     .value("header_line", |text| json_integer(text).filter(|line| *line > 0).ok_or("a line, from 1"))?,
                 columns: names(params.text("columns")),
                 text_columns: names(params.text("text_columns")),
+                fields: Vec::new(),
             },
             value_bytes_max: bytes_max,
             unpacked_bytes_max: bytes_max as u64,
@@ -95,6 +109,30 @@ impl Reading {
 
     pub(super) fn is_table(&self) -> bool {
         self.options.format == Format::Csv
+    }
+
+    pub(super) fn has_key_pointer(&self) -> bool {
+        self.options.key_pointer.is_some()
+    }
+
+    /// Gives the columns of a table the fields of a schema.
+    pub(super) fn set_fields(&mut self, fields: Vec<CsvField>) {
+        self.options.csv.fields = fields;
+    }
+
+    /// The remedy if this body cannot be read, and may be a file that has lost its line breaks. JSON needs none.
+    pub(super) fn line_breaks_hint(&self, body: &[u8]) -> Option<&'static str> {
+        if body.is_empty() || memchr::memchr2(b'\r', b'\n', body).is_some() {
+            None
+        } else if self.is_table() {
+            Some("the body has no line break: curl -d removes them, so send a file with --data-binary @FILE")
+        } else if self.media.as_deref() == Some(FORM) && !matches!(self.payload(body).trim_ascii(), [b'{' | b'[', ..]) {
+            Some(
+                "for a table, add format=csv and send the file with --data-binary @FILE, because curl -d removes its line breaks",
+            )
+        } else {
+            None
+        }
     }
 
     /// The part of a body that has the values. GitHub and Slack send JSON as a form with the one field `payload`.

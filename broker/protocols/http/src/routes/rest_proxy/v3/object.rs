@@ -2,7 +2,9 @@
 
 use levada_api::{Problem, strict};
 use levada_engine::ProduceRecord;
-use levada_model::{Header, PartitionIndex, Record, RecordPart, SchemaId, Subject, parse_date};
+use levada_model::{
+    Header, PartitionIndex, Record, RecordPart, SchemaId, Subject, TimeUnit, Timestamp, json, parse_date,
+};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
@@ -22,8 +24,9 @@ pub(super) struct ProxyObject {
     headers: Option<Vec<ProxyHeader>>,
     key: Option<ProxyPart>,
     value: Option<ProxyPart>,
-    /// Its time, like `2026-01-31T12:00:00Z`; default: now.
-    timestamp: Option<String>,
+    /// Its time, like `2026-01-31T12:00:00Z`, or as a number of seconds since 1970; default: now.
+    #[schema(value_type = Option<String>)]
+    timestamp: Option<Box<RawValue>>,
 }
 
 /// A header of a record.
@@ -89,9 +92,19 @@ pub(super) fn parse(text: &[u8]) -> Result<(ProduceRecord, [Option<Form>; 2]), P
             forms[part as usize] = Some(form);
         }
     }
-    let timestamp = object.timestamp.as_deref().map(parse_date).transpose();
-    let timestamp = timestamp.map_err(|error| invalid("", "timestamp", &error.to_string()))?;
+    let timestamp = object.timestamp.as_deref().map(time_of).transpose()?;
     Ok((ProduceRecord { record, timestamp, partition: object.partition_id.map(PartitionIndex) }, forms))
+}
+
+/// To REST Proxy a number means seconds, as to Jackson.
+fn time_of(sent: &RawValue) -> Result<Timestamp, Problem> {
+    let text = json::text(sent.get()).unwrap_or_default();
+    let time = match TimeUnit::Seconds.parse_number(&text) {
+        Some(time) if time.is_usual() => Ok(time),
+        Some(_) => Err("a number means seconds since 1970, and this one is no usual time; send a date".to_owned()),
+        None => parse_date(&text).map_err(|error| error.to_string()),
+    };
+    time.map_err(|detail| invalid("", "timestamp", &detail))
 }
 
 impl ProxyPart {

@@ -1,0 +1,53 @@
+//! What a door must know of a topic before it can make records of a body. Not here: the produce itself (`records`).
+
+use std::sync::Arc;
+
+use levada_converter::Schema;
+use levada_engine_errors::ProduceError;
+use levada_model::{Operation, Principal, RecordPart, Resource, SchemaChoice, Subject, TopicName, WireFormat};
+use levada_threads::boxed;
+
+use crate::engine::Engine;
+
+impl Engine {
+    /// The `wire.format` of a topic, or of the one that a produce would create.
+    ///
+    /// # Errors
+    /// If `who` may not write to it, or this node cannot learn whether it exists.
+    #[boxed]
+    pub async fn wire_format(&self, who: &Principal, topic: &TopicName) -> Result<WireFormat, ProduceError> {
+        self.authorize(who, Operation::Write, Resource::Topic(topic))?;
+        Ok(match self.parts.context.find_topic(topic).await? {
+            Some(found) => found.state().config.wire_format,
+            None if self.parts.context.metadata.image().new_topics_follow_confluent() => WireFormat::Confluent,
+            None => WireFormat::Legacy,
+        })
+    }
+
+    /// The schema with which a produce would encode values. None also if it is missing: the produce reports that.
+    ///
+    /// # Errors
+    /// As [`wire_format`](Self::wire_format).
+    #[boxed]
+    pub async fn value_schema(
+        &self,
+        who: &Principal,
+        topic: &TopicName,
+        choice: Option<&SchemaChoice>,
+    ) -> Result<Option<Arc<Schema>>, ProduceError> {
+        self.authorize(who, Operation::Write, Resource::Topic(topic))?;
+        let found = self.parts.context.find_topic(topic).await?;
+        let is_required = found.is_some_and(|found| found.state().config.schema_required.has(RecordPart::Value));
+        if choice.is_none() && !is_required {
+            return Ok(None);
+        }
+        let mut id = choice.and_then(|choice| choice.id);
+        for subject in Vec::from_iter(Subject::all_of(topic, RecordPart::Value)) {
+            if id.is_none() {
+                id = self.schema_version(who, &subject, None, false).await.ok().map(|latest| latest.id);
+            }
+        }
+        let Some(id) = id else { return Ok(None) };
+        Ok(self.compiled_schema(who, id).await.ok())
+    }
+}
