@@ -59,7 +59,7 @@ pub const PROBLEM_ERRORS_MAX: usize = 100;
 pub const ECHO_CHARS_MAX: usize = 100;
 /// Most characters of a problem's `detail`, and of each `detail` in its `errors`.
 pub const DETAIL_CHARS_MAX: usize = 1_000;
-/// Most headers of one record.
+/// Most headers of a record that a client or a module sends. A dead letter has those of the broker too.
 pub const RECORD_HEADERS_MAX: usize = 1_000;
 /// Largest window of a compressed HTTP body (zstd), and of a batch that declares no larger one: 8 MiB.
 pub const ZSTD_WINDOW_LOG_MAX: u32 = 23;
@@ -456,6 +456,8 @@ pub const KAFKA_INFLIGHT_PRODUCES_MAX: usize = 256;
 pub const KAFKA_INFLIGHT_BYTES_MAX: usize = 16 << 20;
 /// How long a Kafka connection may be idle (`connections.max.idle.ms`). Clients close theirs a little earlier.
 pub const KAFKA_IDLE_MS_MAX: u64 = 10 * 60 * 1000;
+/// Most share sessions that one Kafka connection has opened.
+pub const KAFKA_SHARE_SESSIONS_MAX: usize = 16;
 /// Most Kafka listeners of a node.
 pub const KAFKA_LISTENERS_MAX: usize = 8;
 /// Longest name of a Kafka listener.

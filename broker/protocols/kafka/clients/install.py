@@ -16,7 +16,7 @@ RELEASES = ["newest", "old"] if HAS_ALL_CLIENTS else ["newest"]
 # The bench and the migration run Kafka's broker, in the release whose protocol Levada has.
 KAFKA = {"newest": "4.4.0", "old": "3.9.1", "broker": "4.3.1"}
 KAFKAJS = {"newest": "2.2.4", "old": "1.16.0"}
-GO_MODULE = {"newest": "go.mod", "old": "old.mod"}
+GO_MODULE = {"newest": "go.mod", "old": "old.mod", "first-share": "first-share.mod"}
 # The clients of a schema registry have a folder of their own. The jar of Flink has Confluent's client and Avro.
 SCHEMA_CLIENTS = TARGET / "schemas"
 SCHEMA_JAR = "org.apache.flink:flink-sql-avro-confluent-registry:2.3.0"
@@ -59,12 +59,14 @@ def client_command(client, release):
 
 
 def worker_command(client: str) -> list[str | Path]:
-    """Only the newest releases have share groups."""
+    """Only the newest releases have share groups, and the first franz-go with them, which acknowledges on a second connection."""
     match client:
         case "java":
             return java_command("Worker", "newest")
         case "franz-go":
             return [TARGET / "newest/worker"]
+        case "franz-go-1.21":
+            return [TARGET / "first-share/worker"]
         case _:
             return ["env", f"PYTHONPATH={TARGET}/newest/python", sys.executable, HERE / "python/worker_confluent_kafka.py"]
 
@@ -163,6 +165,7 @@ if __name__ == "__main__":
     if HAS_ALL_CLIENTS:
         install_go("newest", "login")
         install_go("newest", "worker")
+        install_go("first-share", "worker")
         install_schema_clients()
     else:
         install_schema_python()

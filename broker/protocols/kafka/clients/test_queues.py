@@ -6,7 +6,7 @@ import pytest
 from install import java_command, worker_command
 from processes import wait_for
 
-CLIENTS = ["java", "franz-go", "confluent-kafka"]
+CLIENTS = ["java", "franz-go", "franz-go-1.21", "confluent-kafka"]
 # Longer than a test, so that no lock expires by its time.
 LOCK_MS = 3_600_000
 

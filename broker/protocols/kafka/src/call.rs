@@ -18,7 +18,7 @@ use crate::error_code::ErrorCode;
 use crate::failure::Failure;
 use crate::login::ClientLogin;
 use crate::options::AdvertisedAddress;
-use crate::share_session::ShareSessionSlot;
+use crate::share_session::{ConnectionSessions, ShareSessions};
 
 /// How long a request waits for the newest metadata. Without a quorum, clients still need what this node knows.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(5);
@@ -53,7 +53,7 @@ pub(crate) struct Session {
     pub(crate) new_members: Mutex<VecDeque<(GroupName, MemberId)>>,
     /// Where the next Fetch begins to read in its list of partitions.
     pub(crate) first_partition: AtomicUsize,
-    pub(crate) share: ShareSessionSlot,
+    pub(crate) share: ConnectionSessions,
 }
 
 impl Session {
@@ -63,6 +63,7 @@ impl Session {
         node: NodeId,
         endpoint: Option<String>,
         advertised: AdvertisedAddress,
+        share_sessions: &ShareSessions,
     ) -> Self {
         Self {
             peer,
@@ -72,7 +73,7 @@ impl Session {
             advertised,
             new_members: Mutex::default(),
             first_partition: AtomicUsize::new(0),
-            share: ShareSessionSlot::default(),
+            share: ConnectionSessions::new(share_sessions),
         }
     }
 

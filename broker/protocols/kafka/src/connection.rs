@@ -32,6 +32,7 @@ use crate::login::ClientLogin;
 use crate::messages::produce;
 use crate::metrics::Metrics;
 use crate::options::{KafkaEndpoint, KafkaOptions};
+use crate::share_session::ShareSessions;
 use frames::{Frame, read_frame, read_start, write_frame};
 use input::Input;
 use throttle::Throttle;
@@ -60,6 +61,7 @@ pub(crate) struct Shared {
     other_requests: ByteBudget,
     /// The memory of responses that clients have not read yet. The engine limits that of their records.
     outgoing: ByteBudget,
+    share_sessions: ShareSessions,
     /// When the current second of warnings began, and how many it has.
     warnings: Mutex<(Instant, u32)>,
 }
@@ -146,7 +148,8 @@ async fn exchange_frames(
     let Some(engine) = shared.wait_for_input(shared.engine.wait()).await else { return Ok(()) };
     let advertised = endpoint.advertise.clone().unwrap_or(stream.tcp().local_addr()?.into());
     let login = ClientLogin::new(engine, peer, stream.is_tls(), stream.client_identity());
-    let session = Session::new(peer, login, engine.node_id(), endpoint.name.clone(), advertised);
+    let session =
+        Session::new(peer, login, engine.node_id(), endpoint.name.clone(), advertised, &shared.share_sessions);
     let connection =
         Connection { shared, engine, session, admit, window: Semaphore::new(limits::KAFKA_INFLIGHT_BYTES_MAX) };
     let (input, output) = io::split(stream);
@@ -171,6 +174,7 @@ impl Shared {
             produces: ByteBudget::new(limits::INCOMING_BYTES_MAX, limits::INCOMING_BYTES_FREE),
             other_requests: ByteBudget::new(limits::INCOMING_BYTES_MAX, limits::INCOMING_BYTES_FREE),
             outgoing: ByteBudget::new(limits::ANSWERS_BYTES_MAX, limits::ANSWER_BYTES_FREE),
+            share_sessions: ShareSessions::default(),
             warnings: Mutex::new((Instant::now(), 0)),
         }
     }

@@ -87,4 +87,5 @@ impl ErrorCode {
     pub const SHARE_SESSION_NOT_FOUND: Self = Self(122);
     pub const INVALID_SHARE_SESSION_EPOCH: Self = Self(123);
     pub const INVALID_REGULAR_EXPRESSION: Self = Self(128);
+    pub const SHARE_SESSION_LIMIT_REACHED: Self = Self(133);
 }

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::acknowledgements::ranges;
 use super::fetch::byte_count;
-use super::names::{group_name, per_topic};
+use super::names::{group_name, member_id, per_topic};
 use crate::call::{Call, partition_index, wait_time};
 use crate::codec::Records;
 use crate::error_code::ErrorCode;
@@ -22,7 +22,7 @@ use crate::messages::share_fetch::{
     AcknowledgementBatch, AcquiredRecords, LeaderIdAndEpoch, PartitionData, Request, Response,
     ShareFetchableTopicResponse,
 };
-use crate::share_session::{CLOSING_EPOCH, OPENING_EPOCH, ShareSession};
+use crate::share_session::{CLOSING_EPOCH, OPENING_EPOCH, PartitionChanges, SessionKey, ShareSession};
 
 // The acquire modes.
 const BATCH_OPTIMIZED: i8 = 0;
@@ -58,7 +58,7 @@ pub(super) async fn share_fetch(call: &Call<'_>, mut request: Request) -> Respon
 }
 
 pub(super) async fn share_acknowledge(call: &Call<'_>, request: acknowledge::Request) -> acknowledge::Response {
-    let acknowledge::Request { group_id, share_session_epoch, is_renew_ack, topics, .. } = request;
+    let acknowledge::Request { group_id, member_id, share_session_epoch, is_renew_ack, topics, .. } = request;
     let mut named = NamedPartitions::new();
     for topic in topics {
         for partition in topic.partitions {
@@ -70,7 +70,7 @@ pub(super) async fn share_acknowledge(call: &Call<'_>, request: acknowledge::Req
             named.entry(partition_at(topic.topic_id, partition.partition_index)).or_default().extend(batches);
         }
     }
-    let request = Request { group_id, share_session_epoch, is_renew_ack, ..Request::default() };
+    let request = Request { group_id, member_id, share_session_epoch, is_renew_ack, ..Request::default() };
     let Response { error_code, error_message, acquisition_lock_timeout_ms, responses, .. } =
         serve(call, &request, &named, false).await.unwrap_or_else(failed);
     let responses = responses.into_iter().map(|topic| {
@@ -86,7 +86,7 @@ pub(super) async fn share_acknowledge(call: &Call<'_>, request: acknowledge::Req
     acknowledge::Response { error_code, error_message, acquisition_lock_timeout_ms, responses, ..Default::default() }
 }
 
-/// Only a fetch opens a session, or changes its partitions. An error ends the session.
+/// Only a fetch opens a session, or changes its partitions. An error of the request leaves the session open.
 async fn serve(
     call: &Call<'_>,
     request: &Request,
@@ -98,17 +98,31 @@ async fn serve(
     if epoch == OPENING_EPOCH && !is_fetch {
         return Err(Failure::new(ErrorCode::INVALID_SHARE_SESSION_EPOCH, "only ShareFetch opens a share session"));
     }
-    let mut session = call.session.share.take(call.engine, &queue, epoch)?;
+    let mode = request.share_acquire_mode;
+    if ![BATCH_OPTIMIZED, RECORD_LIMIT].contains(&mode) {
+        return Err(Failure::new(ErrorCode::INVALID_REQUEST, format!("invalid acquire mode {mode}: expected 0 or 1")));
+    }
+    let member = member_id(request.member_id.as_deref().unwrap_or_default())
+        .map_err(|failure| Failure { code: ErrorCode::INVALID_REQUEST, ..failure })?;
+    let mut changes = PartitionChanges::default();
     if is_fetch {
         let forgotten = request.forgotten_topics_data.iter();
         let forgotten = forgotten.flat_map(|topic| topic.partitions.iter().map(|it| partition_at(topic.topic_id, *it)));
-        session.change_partitions(named.keys().copied(), &forgotten.collect())?;
+        changes = PartitionChanges { added: named.keys().copied().collect(), removed: forgotten.collect() };
     }
+    let key = SessionKey { queue: queue.clone(), member, principal: call.who.without_login() };
+    let session = call.session.share.enter(call.engine, key, epoch, &changes)?;
     let mut results = PartitionResults::default();
-    let fetch = to_fetch(call, request, &session, results.check_acknowledgements(named, request.is_renew_ack))?;
+    let fetch = to_fetch(call, request, &session, results.check_acknowledgements(named, request.is_renew_ack));
     let acknowledged: Vec<_> = fetch.acknowledgements.iter().map(|it| it.partition).collect();
     let mut response = Response::default();
-    match call.engine.share_fetch(call.who, &queue, fetch).await.map_err(Failure::from) {
+    let fetched = tokio::select! {
+        biased;
+        fetched = call.engine.share_fetch(call.who, &queue, fetch) => fetched.map_err(Failure::from),
+        // It would lock records that its client does not expect any more.
+        failure = session.until_ended(), if wants_records(request) => Err(failure),
+    };
+    match fetched {
         Ok(ShareFetched { acknowledged: outcomes, partitions, lock_ms, memory }) => {
             for (at, outcome) in acknowledged.into_iter().zip(outcomes) {
                 results.set_acknowledged(at, &outcome.map_err(Failure::from));
@@ -132,9 +146,6 @@ async fn serve(
         }
         Err(failure) => return Err(failure),
     }
-    if epoch != CLOSING_EPOCH {
-        call.session.share.put(session);
-    }
     for (topic_id, partitions) in per_topic(results.0) {
         response.responses.push(ShareFetchableTopicResponse { topic_id, partitions });
     }
@@ -146,26 +157,22 @@ fn to_fetch(
     request: &Request,
     session: &ShareSession,
     acknowledgements: Vec<RangeAcknowledgements>,
-) -> Result<ShareFetch, Failure> {
-    let mode = request.share_acquire_mode;
-    if ![BATCH_OPTIMIZED, RECORD_LIMIT].contains(&mode) {
-        return Err(Failure::new(ErrorCode::INVALID_REQUEST, format!("invalid acquire mode {mode}: expected 0 or 1")));
-    }
+) -> ShareFetch {
     let (partitions, max_records) = if wants_records(request) {
         (Vec::from_iter(session.partitions.iter().copied()), request.max_records.unsigned_abs() as usize)
     } else {
         (Vec::new(), 0)
     };
-    Ok(ShareFetch {
-        lock: session.lock,
+    ShareFetch {
+        lock: session.lock(),
         acknowledgements,
         partitions,
         max_records,
         max_bytes: byte_count(request.max_bytes),
-        whole_batches: mode == BATCH_OPTIMIZED,
+        whole_batches: request.share_acquire_mode == BATCH_OPTIMIZED,
         wait: wait_time(request.max_wait_ms),
         may_map: !call.session.login.is_tls(),
-    })
+    }
 }
 
 fn wants_records(request: &Request) -> bool {

@@ -17,8 +17,13 @@ const ASSIGNOR: &str = "all";
 
 pub(super) async fn share_group_heartbeat(call: &Call<'_>, request: heartbeat::Request) -> heartbeat::Response {
     match send(call, &request).await {
-        Ok(None) => heartbeat::Response { member_epoch: request.member_epoch, ..Default::default() },
+        Ok(None) => heartbeat::Response {
+            member_id: Some(request.member_id),
+            member_epoch: request.member_epoch,
+            ..Default::default()
+        },
         Ok(Some(ShareAssignment { epoch, heartbeat_interval_ms, partitions })) => heartbeat::Response {
+            member_id: Some(request.member_id),
             member_epoch: epoch.0.cast_signed(),
             heartbeat_interval_ms: heartbeat_interval_ms.try_into().expect("at most some minutes"),
             assignment: partitions.map(|partitions| {

@@ -28,18 +28,24 @@ type Acknowledgement<'a> = (i64, i64, &'a [i8]);
 /// A connection that counts the epochs of its session. It uses partition 0.
 pub(crate) struct Worker {
     pub(crate) client: TestClient,
+    member: Option<String>,
     topic: Uuid,
     epoch: i32,
 }
 
 impl Worker {
     pub(crate) async fn connect(broker: &Broker, topic: Uuid) -> Self {
-        Self { client: broker.client().await, topic, epoch: 0 }
+        Self { client: broker.client().await, member: Some("member".into()), topic, epoch: 0 }
+    }
+
+    async fn other_member(broker: &Broker, topic: Uuid) -> Self {
+        Self { member: Some("other".into()), ..Self::connect(broker, topic).await }
     }
 
     /// Waits for records, and returns their [`outline`]. With a limit it uses the mode `record_limit`.
     pub(crate) async fn receive(&mut self, limit: Option<i32>) -> String {
         let mut request = waiting_fetch(self.topic, self.next_epoch());
+        request.member_id.clone_from(&self.member);
         if let Some(limit) = limit {
             (request.share_acquire_mode, request.max_records) = (RECORD_LIMIT, limit);
         }
@@ -47,7 +53,8 @@ impl Worker {
     }
 
     pub(crate) async fn acknowledge(&mut self, batches: &[Acknowledgement<'_>]) -> ErrorCode {
-        let request = acknowledge(self.topic, self.next_epoch(), batches);
+        let mut request = acknowledge(self.topic, self.next_epoch(), batches);
+        request.member_id.clone_from(&self.member);
         let response = self.client.call(&request).await;
         assert_eq!(response.error_code, ErrorCode::NONE, "{response:?}");
         response.responses[0].partitions[0].error_code
@@ -155,7 +162,7 @@ async fn each_member_gets_all_partitions_and_a_new_queue_starts_where_its_settin
             let joined = worker.client.call(&join).await;
             let all = share_group_heartbeat::TopicPartitions { topic_id, partitions: vec![0, 1] };
             assert_eq!(joined.assignment.map(|it| it.topic_partitions), Some(vec![all]));
-            assert_eq!(joined.heartbeat_interval_ms, 700);
+            assert_eq!((joined.heartbeat_interval_ms, joined.member_id.as_deref()), (700, Some(member_id)));
         }
         store(&mut worker.client, 0, batch(&["new"])).await;
         assert_eq!(worker.receive(Some(1)).await, expected);
@@ -245,7 +252,7 @@ async fn each_offset_of_a_batch_can_have_its_own_type() {
 async fn an_invalid_acknowledgement_or_one_missing_lock_changes_nothing_in_its_partition() {
     let (broker, topic, mut worker) = start(&[&["a", "b", "c"]]).await;
     assert_eq!(worker.receive(Some(2)).await, "0-1#1");
-    let mut other = Worker::connect(&broker, topic).await;
+    let mut other = Worker::other_member(&broker, topic).await;
     assert_eq!(other.receive(None).await, "2-2#1");
     let invalid: [Acknowledgement<'_>; 7] = [
         (0, 1, &[ACCEPT]),
@@ -314,42 +321,102 @@ async fn a_session_keeps_its_partitions_until_the_client_forgets_them() {
 }
 
 #[tokio::test]
-async fn closing_replacing_or_losing_a_session_expires_its_locks() {
+async fn closing_a_session_or_the_connection_that_opened_it_expires_its_locks() {
     let (broker, topic, mut worker) = start(&[&["a", "b"]]).await;
     assert_eq!(worker.receive(None).await, "0-1#1");
     let closed = worker.client.call(&with_accept(waiting_fetch(topic, -1), 0, 0)).await;
     assert_eq!(outline(&closed), "");
     let mut other = Worker::connect(&broker, topic).await;
     assert_eq!(other.receive(None).await, "1-1#2");
-    other.epoch = 0;
-    assert_eq!(other.receive(None).await, "1-1#3");
     other.client.send(2, &waiting_fetch(topic, 1)).await;
-    broker.wait_for_metric("requests_total{api=\"ShareFetch\"} 5").await;
+    broker.wait_for_metric("requests_total{api=\"ShareFetch\"} 4").await;
     drop(other);
-    assert_eq!(Worker::connect(&broker, topic).await.receive(None).await, "1-1#4");
+    assert_eq!(Worker::other_member(&broker, topic).await.receive(None).await, "1-1#3");
 }
 
 #[tokio::test]
-async fn a_request_that_does_not_fit_the_session_of_its_connection_is_rejected() {
-    let (broker, topic, Worker { mut client, .. }) = start(&[]).await;
+async fn another_connection_continues_and_closes_a_session() {
+    let (broker, topic, mut first) = start(&[&["a"], &["b"], &["c"]]).await;
+    assert_eq!(first.receive(Some(1)).await, "0-0#1");
+    let mut second = Worker { epoch: 1, ..Worker::connect(&broker, topic).await };
+    assert_eq!(second.acknowledge(&[(0, 0, &[ACCEPT])]).await, ErrorCode::NONE);
+    assert_eq!(second.receive(None).await, "1-2#1");
+    for kind in [RELEASE, RENEW] {
+        assert_eq!(second.acknowledge(&[(0, 0, &[kind])]).await, ErrorCode::INVALID_RECORD_STATE);
+    }
+    let waiting = first.client.send(2, &waiting_fetch(topic, second.next_epoch())).await;
+    broker.wait_for_metric("requests_total{api=\"ShareFetch\"} 3").await;
+    drop(second);
+
+    let mut third = Worker { epoch: -1, ..Worker::connect(&broker, topic).await };
+    assert_eq!(third.acknowledge(&[(1, 1, &[ACCEPT])]).await, ErrorCode::NONE);
+    assert_eq!(first.client.receive(waiting).await.error_code, ErrorCode::SHARE_SESSION_NOT_FOUND);
+    assert_eq!(third.receive(None).await, "2-2#2");
+}
+
+#[tokio::test]
+async fn a_new_session_keeps_the_locks_of_its_member_and_outlasts_the_connection_of_the_old_one() {
+    let (broker, topic, mut old) = start(&[&["a"], &["b"], &["c"], &["d"]]).await;
+    for expected in ["0-0#1", "1-1#1"] {
+        old.epoch = 0;
+        assert_eq!(old.receive(Some(1)).await, expected);
+    }
+    let mut new = Worker::connect(&broker, topic).await;
+    assert_eq!(new.receive(Some(1)).await, "2-2#1");
+    // The end of this member's lock shows that the connection has ended.
+    let mut witness = Worker { member: Some("other".into()), epoch: 0, ..old };
+    assert_eq!(witness.receive(None).await, "3-3#1");
+    drop(witness);
+    assert_eq!(new.receive(None).await, "3-3#2");
+    assert_eq!(new.acknowledge(&[(0, 3, &[RENEW])]).await, ErrorCode::NONE);
+}
+
+#[tokio::test]
+async fn another_principal_neither_finds_nor_replaces_a_session() {
+    let (broker, topic, _) = start(&[]).await;
+    let (mut owner, _) = broker.user("a", &[(Group, Read), (Topic, Read)]).await;
+    let (mut stranger, _) = broker.user("b", &[(Group, Read), (Topic, Read)]).await;
+    assert_eq!(owner.call(&fetch(topic, 0)).await.error_code, ErrorCode::NONE);
+    assert_eq!(owner.call(&fetch(topic, 1)).await.error_code, ErrorCode::NONE);
+    for epoch in [2, -1] {
+        assert_eq!(stranger.call(&fetch(topic, epoch)).await.error_code, ErrorCode::SHARE_SESSION_NOT_FOUND);
+    }
+    assert_eq!(stranger.call(&fetch(topic, 0)).await.error_code, ErrorCode::NONE);
+    assert_eq!(owner.call(&fetch(topic, 2)).await.error_code, ErrorCode::NONE);
+}
+
+#[tokio::test]
+async fn a_connection_opens_a_limited_number_of_sessions() {
+    let (_broker, topic, Worker { mut client, .. }) = start(&[]).await;
+    let most = limits::KAFKA_SHARE_SESSIONS_MAX;
+    let accepted = (0..most).map(|member| (member, 0, ErrorCode::NONE));
+    let refused = (most, 0, ErrorCode::SHARE_SESSION_LIMIT_REACHED);
+    for (member, epoch, code) in accepted.chain([refused, (0, -1, ErrorCode::NONE), (most, 0, ErrorCode::NONE)]) {
+        let request = share_fetch::Request { member_id: Some(member.to_string()), ..fetch(topic, epoch) };
+        assert_eq!(client.call(&request).await.error_code, code, "{member}");
+    }
+}
+
+#[tokio::test]
+async fn a_request_that_does_not_fit_its_session_is_rejected_and_changes_nothing() {
+    let (_broker, topic, mut worker) = start(&[&["a"]]).await;
+    assert_eq!(worker.receive(None).await, "0-0#1");
     let partitions = (0..=limits::PARTITIONS_MAX.cast_signed())
         .map(|partition_index| share_fetch::FetchPartition { partition_index, ..Default::default() });
     let too_many = vec![share_fetch::FetchTopic { topic_id: topic, partitions: partitions.collect() }];
+    let other = Some("other".to_owned());
     for (request, code) in [
         (fetch(topic, 2), ErrorCode::INVALID_SHARE_SESSION_EPOCH),
-        (
-            share_fetch::Request { group_id: Some("other".into()), ..fetch(topic, 1) },
-            ErrorCode::SHARE_SESSION_NOT_FOUND,
-        ),
+        (share_fetch::Request { group_id: other.clone(), ..fetch(topic, 1) }, ErrorCode::SHARE_SESSION_NOT_FOUND),
+        (share_fetch::Request { member_id: other, ..fetch(topic, 1) }, ErrorCode::SHARE_SESSION_NOT_FOUND),
+        (share_fetch::Request { member_id: None, ..fetch(topic, 1) }, ErrorCode::INVALID_REQUEST),
         (share_fetch::Request { share_acquire_mode: 2, ..fetch(topic, 1) }, ErrorCode::INVALID_REQUEST),
         (share_fetch::Request { topics: too_many, ..fetch(topic, 1) }, ErrorCode::INVALID_REQUEST),
-        (fetch(topic, -1), ErrorCode::NONE),
     ] {
-        assert_eq!(client.call(&fetch(topic, 0)).await.error_code, ErrorCode::NONE);
-        assert_eq!(broker.client().await.call(&fetch(topic, 1)).await.error_code, ErrorCode::SHARE_SESSION_NOT_FOUND);
-        assert_eq!(client.call(&request).await.error_code, code);
-        assert_eq!(client.call(&acknowledge(topic, 1, &[])).await.error_code, ErrorCode::SHARE_SESSION_NOT_FOUND);
+        assert_eq!(worker.client.call(&request).await.error_code, code);
     }
+    assert_eq!(worker.acknowledge(&[(0, 0, &[RENEW])]).await, ErrorCode::NONE);
+    let mut client = worker.client;
     assert_eq!(client.call(&acknowledge(topic, 0, &[])).await.error_code, ErrorCode::INVALID_SHARE_SESSION_EPOCH);
     let unknown = client.call(&fetch(Uuid::max(), 0)).await;
     assert_eq!(unknown.responses[0].partitions[0].error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
