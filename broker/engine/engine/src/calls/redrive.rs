@@ -243,7 +243,13 @@ impl<'a> Run<'a> {
         if let Some(ticks) = &mut self.ticks {
             ticks.tick().await;
         }
-        match self.store(&to, original_record(found.record, &letter), partition, offset).await.map_err(E::from) {
+        let target = self.engine.parts.context.catalog.get(&to);
+        let bytes_max = target.map_or(usize::MAX, |topic| topic.state().config.max_message_bytes);
+        match self
+            .store(&to, original_record(found.record, &letter, bytes_max), partition, offset)
+            .await
+            .map_err(E::from)
+        {
             Ok((outcome, placed)) => Ok(RedriveResult {
                 outcome,
                 to_partition: Some(placed.partition.0),

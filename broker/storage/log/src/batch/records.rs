@@ -135,7 +135,7 @@ impl BatchBuf {
             })
             .transpose()
             .map_err(RecordsError::from)?;
-        let mut walk = Walk::new(*self.header());
+        let mut walk = Walk { headers_max: limits::RECORD_HEADERS_MAX, ..Walk::new(*self.header()) };
         if walk.header.record_count != walk.header.last_offset_delta + 1 {
             let offsets = walk.header.last_offset_delta + 1;
             let detail = format!("the header declares {} records for {offsets} offsets", walk.header.record_count);
@@ -310,11 +310,13 @@ pub(super) struct Walk {
     /// The smallest offset delta that the next record may have: offsets rise.
     least_delta: u32,
     ended: bool,
+    /// Only the batches of clients have a limit. The broker adds headers to records, and must read all that it has stored.
+    headers_max: usize,
 }
 
 impl Walk {
     pub(super) fn new(header: BatchHeader) -> Self {
-        Self { header, index: 0, position: 0, least_delta: 0, ended: false }
+        Self { header, index: 0, position: 0, least_delta: 0, ended: false, headers_max: usize::MAX }
     }
 
     /// The next record, none after the last, or what is wrong (and then none).
@@ -372,10 +374,10 @@ impl Walk {
         let key = cursor.length("key length", body.end)?;
         let value = cursor.length("value length", body.end)?;
         let header_count = cursor.varint_i32("header count")?;
-        let header_count = usize::try_from(header_count)
-            .ok()
-            .filter(|count| *count <= limits::RECORD_HEADERS_MAX)
-            .ok_or_else(|| format!("{header_count} headers, and {} are allowed", limits::RECORD_HEADERS_MAX))?;
+        let header_count = usize::try_from(header_count).map_err(|_| format!("its header count is {header_count}"))?;
+        if header_count > self.headers_max {
+            return Err(format!("{header_count} headers, and {} are allowed", self.headers_max));
+        }
         let mut size_bytes = len(key.as_ref()) + len(value.as_ref());
         for _ in 0..header_count {
             let name = cursor.length("header name length", body.end)?.ok_or("a header name is null")?;

@@ -12,7 +12,7 @@ use levada_access_control::Access;
 use levada_api::RedriveRange;
 use levada_metadata::{Image, StartPosition, Then};
 use levada_model::dead_letter::{DeadLetter, SUFFIX, redrive_group, redriven_headers};
-use levada_model::{Operation, Record, Resource, Timestamp, TopicName};
+use levada_model::{Operation, Record, Resource, Timestamp, TopicName, limits};
 
 use crate::write::produce::ProduceRecord;
 
@@ -102,10 +102,14 @@ impl Redrive {
     }
 }
 
-/// The record that a dead letter is sent back as.
-pub(crate) fn original_record(record: Record, letter: &DeadLetter) -> ProduceRecord {
-    let headers = redriven_headers(record.headers, letter.redrive_count + 1);
+/// The record that a dead letter is sent back as, to a topic with this `max.message.bytes`. A record that has no room for the header
+/// with the count goes back without it.
+pub(crate) fn original_record(record: Record, letter: &DeadLetter, bytes_max: usize) -> ProduceRecord {
+    let mut record = Record { headers: redriven_headers(record.headers, letter.redrive_count + 1), ..record };
+    if record.headers.len() > limits::RECORD_HEADERS_MAX || record.size_bytes() > bytes_max {
+        record.headers.pop();
+    }
     // A negative timestamp means none.
     let timestamp = letter.original_timestamp.filter(|time| *time >= 0).map(Timestamp);
-    ProduceRecord { record: Record { headers, ..record }, timestamp, partition: None }
+    ProduceRecord { record, timestamp, partition: None }
 }

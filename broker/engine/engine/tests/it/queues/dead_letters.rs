@@ -3,7 +3,7 @@
 use levada_access::AccessChange;
 use levada_engine::{ProduceRecord, Redrive};
 use levada_harness::START;
-use levada_model::{Header, Principal};
+use levada_model::{Header, Principal, limits};
 
 use super::*;
 use crate::access::RedriveFailed;
@@ -46,6 +46,37 @@ fn a_rejected_record_becomes_one_letter_with_its_origin_and_a_redrive_reaches_ev
         assert_eq!(again.key.as_deref(), Some(&b"k"[..]));
         assert_eq!(again.headers.iter().map(|it| &*it.name).collect::<Vec<_>>(), ["own", "redrive_count"]);
         assert_eq!(other.finish_all().await, ["good", "bad", "bad"]);
+    });
+}
+
+#[test]
+fn the_letter_of_a_record_at_a_limit_can_be_read_and_sent_back() {
+    with_queue(&[], async |_, worker| {
+        let mut records = vec![record("", &"v".repeat(limits::MESSAGE_BYTES_MAX))];
+        for count in [994, 999, limits::RECORD_HEADERS_MAX] {
+            let mut full = record("", "v");
+            full.record.headers.resize(count, Header { name: "h".to_owned(), value: None });
+            records.push(full);
+        }
+        for record in records {
+            produce(&worker.engine, "t", vec![record]).await;
+            worker.reject(&worker.receive(1).await).await;
+        }
+        wait_for_letters(&worker, 4).await;
+        let of_letters = Worker::create(&worker.engine, "of-letters", "t.dead-letter", &[]).await;
+        assert_eq!(of_letters.finish_all().await.len(), 4);
+
+        let (from, remaining) = (Some(StartPosition::Earliest), Vec::new());
+        let redrive =
+            Redrive { max: 10, rate: None, max_redrives: 3, to: None, from, dry_run: false, wait: SECOND, remaining };
+        worker.engine.redrive::<RedriveFailed>(&me(), &name("t.dead-letter"), redrive).await.expect("a redrive");
+        let mut counts = Vec::new();
+        for _ in 0..4 {
+            let received = worker.engine.receive(&me(), &worker.queue, receiving(1, SECOND)).await.expect("a receive");
+            let again = received.parts[0].fetched.records().next().expect("a record").expect("it is sound").record;
+            counts.push(again.headers.len());
+        }
+        assert_eq!(counts, [0, 995, 1_000, 1_000]);
     });
 }
 

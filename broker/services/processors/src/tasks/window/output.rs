@@ -8,7 +8,7 @@ use bytes::Bytes;
 use levada_engine::{ProduceRecord, RecordLocation, Topic, TopicState};
 use levada_extension::{GroupWindow, LogLevel, TopicPartition};
 use levada_metadata::{Guarantee, SinkKey, StateLayout};
-use levada_model::{Header, PartitionIndex, Record, Timestamp, dead_letter, span_text};
+use levada_model::{Header, PartitionIndex, Record, Timestamp, dead_letter, limits, span_text};
 use levada_streams::{Calls, GroupKey, LateRecord, Outcome, Row, sink_records};
 
 use super::result_output::ResultOutput;
@@ -296,7 +296,7 @@ pub(crate) fn source_location(output: &Output, calls: Calls<'_>) -> RecordLocati
     output.origin().map_or_else(|| (calls.topic.clone(), calls.partition, output.offset), |(location, _)| location)
 }
 
-/// The record as it was after the steps, with headers that say why it is late.
+/// The record as it was after the steps, with headers that say why it is late. It gets only as many of them as a topic accepts.
 fn late_record(output: &Output, late: &LateRecord, (topic, partition, offset): &RecordLocation) -> Record {
     let headers = [
         (dead_letter::ORIGINAL_TOPIC, topic.to_string()),
@@ -306,7 +306,9 @@ fn late_record(output: &Output, late: &LateRecord, (topic, partition, offset): &
         (STREAM_TIME, late.stream_time.0.to_string()),
     ];
     let mut record = output.as_stored().clone();
-    record.headers.extend(headers.map(|(name, value)| Header { name: name.to_owned(), value: Some(value.into()) }));
+    let headers = headers.map(|(name, value)| Header { name: name.to_owned(), value: Some(value.into()) });
+    let room = limits::RECORD_HEADERS_MAX.saturating_sub(record.headers.len());
+    record.headers.extend(headers.into_iter().take(room));
     record
 }
 

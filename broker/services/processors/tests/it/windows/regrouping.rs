@@ -38,6 +38,24 @@ async fn history_of_several_partitions_and_sources_is_merged_by_time_and_no_reco
 }
 
 #[tokio::test]
+async fn a_record_with_the_most_headers_is_regrouped_and_can_be_late() {
+    let broker = Broker::new(2).await;
+    let mut full = records("a@1 a@15 a@2");
+    full.iter_mut()
+        .for_each(|it| it.record.headers.resize(1_000, levada_model::Header { name: "h".into(), value: None }));
+    let last = full.split_off(2);
+    put(&broker, aggregating(AggregationSpec { late: Some(name("late")), ..final_count() })).await;
+    for part in [full, last] {
+        let other = 1 - levada_extension::partition_of_key(b"a", 2);
+        produce(&broker, "in", in_partition(other, part)).await;
+        broker.catch_up().await;
+        long_wait().until("the first window is closed", async || broker.rows().await == ["a[0,10)=1"]).await;
+    }
+    assert!(broker.has_topic(GROUPS));
+    long_wait().until("the late record is stored", async || broker.read("late").await.len() == 1).await;
+}
+
+#[tokio::test]
 async fn more_or_fewer_partitions_move_no_key_away_from_its_window() {
     let key = key_of_partition(3, 4);
     let mut broker = Broker::running(aggregating(count())).await;

@@ -175,14 +175,7 @@ fn records_that_lie_about_themselves_are_refused_by_both_walks() {
             "its value length does not fit the 1 bytes that are left",
         ),
         ("bytes behind the headers", 1, &[0x0e, 0, 0, 0, 1, 1, 0, 9], 0, "1 bytes lie behind its headers"),
-        ("a negative header count", 1, &[0x0c, 0, 0, 0, 1, 1, 1], 0, "-1 headers, and 1000 are allowed"),
-        (
-            "2^31 - 1 headers",
-            1,
-            &[0x14, 0, 0, 0, 1, 1, 0xfe, 0xff, 0xff, 0xff, 0x0f],
-            0,
-            "2147483647 headers, and 1000 are allowed",
-        ),
+        ("a negative header count", 1, &[0x0c, 0, 0, 0, 1, 1, 1], 0, "its header count is -1"),
         (
             "1000 headers that are not there",
             1,
@@ -201,6 +194,17 @@ fn records_that_lie_about_themselves_are_refused_by_both_walks() {
         let batch = with_records(*count, records);
         assert_eq!(verdicts(&batch), [expected.clone(), expected], "{name}");
     }
+}
+
+#[test]
+fn only_the_batch_of_a_client_has_a_limit_of_headers() {
+    let lie = with_records(1, &[0x14, 0, 0, 0, 1, 1, 0xfe, 0xff, 0xff, 0xff, 0x0f]);
+    let said = ["2147483647 headers, and 1000 are allowed", "it ends in its header name length"];
+    assert_eq!(verdicts(&lie), said.map(|detail| Some((0, detail.to_owned()))));
+
+    // 2,009 bytes with 1,001 headers, each with an empty name and no value.
+    let record = [&[0xb2, 0x1f, 0, 0, 0, 1, 1, 0xd2, 0x0f][..], &[0, 1].repeat(1_001)].concat();
+    assert_eq!(verdicts(&with_records(1, &record)), [Some((0, "1001 headers, and 1000 are allowed".to_owned())), None]);
 }
 
 #[test]
