@@ -11,6 +11,7 @@ mod credential;
 mod grant;
 mod image;
 mod jwt;
+mod owner;
 mod quota;
 mod scram;
 mod subject;
@@ -24,6 +25,7 @@ pub use credential::{Credential, OriginalToken, Secret, SecretKind, Token, Verif
 pub use grant::{Grant, Pattern, Preset};
 pub use image::{AccessImage, AccessSettings, SubjectImage};
 pub use jwt::{JwksError, JwtAlgorithm, JwtIssuer, JwtRules, UserClaims};
+pub use owner::{Owner, OwnerAbsence};
 pub use quota::{Balances, Quota, QuotaExceeded, Quotas};
 pub use scram::{SCRAM_ITERATIONS, ScramKeys, ScramMechanism};
 pub use subject::{Subject, SubjectError, SubjectKind};

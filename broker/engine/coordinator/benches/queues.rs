@@ -73,7 +73,7 @@ impl Queue {
         let order = BTreeMap::from([("order".to_owned(), blocked.map(|_| "key".to_owned()))]);
         let config = QueueConfig::default().changed(&order).expect("valid");
         let start = QueueStart { topic: TopicName::new("jobs").expect("a name"), offsets: Vec::new() };
-        let new = NewQueue { epoch: QueueEpoch(1), creator: "bench".into() };
+        let new = NewQueue { epoch: QueueEpoch(1), creator: "bench".into(), owner: None };
         let step = coordinator.put_queue(now(), &Topic, &name, new, config, &start);
         let mut queue = Self { name, coordinator, log: BTreeMap::new(), memory, blocked };
         queue.store(step).expect("the name is free");

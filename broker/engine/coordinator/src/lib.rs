@@ -27,8 +27,9 @@ pub use levada_model::TransactionOutcome;
 pub use queue::error::{LockRefusal, QueueRefusal};
 pub use queue::types::{
     Acknowledgement, DeadRecords, DeadRun, DeliveredRun, Due, MissingRecords, NewQueue, Outline, OutlineForm,
-    OutlineRequest, OutlineSpan, QueueCounts, QueueDelivery, QueueLimit, QueuePartitionView, QueueReceive, QueueScope,
-    QueueStart, QueueView, RangeAcknowledgements, ReceiptAcknowledgement, ShareAssignment, ShareHeartbeat, ShareMember,
+    OutlineRequest, OutlineSpan, QueueCounts, QueueDelivery, QueueLimit, QueueOwner, QueuePartitionView, QueueReceive,
+    QueueScope, QueueStart, QueueView, RangeAcknowledgements, ReceiptAcknowledgement, ShareAssignment, ShareHeartbeat,
+    ShareMember,
 };
 pub use saved::{SavedGroup, SavedQueue};
 pub use transactions::{

@@ -27,7 +27,9 @@ use levada_model::{
 use crate::records::{HeadRecord, PositionRecord, RunRecord, ShareMemberRecord};
 use crate::timers::Timers;
 use crate::tracked::Tracked;
-use crate::{NewQueue, Now, QueueLimit, QueuePartitionView, QueueRefusal, QueueStart, QueueView, TopicsView};
+use crate::{
+    NewQueue, Now, QueueLimit, QueueOwner, QueuePartitionView, QueueRefusal, QueueStart, QueueView, TopicsView,
+};
 use outline::Outlines;
 use runs::Runs;
 use transactions::Accept;
@@ -146,7 +148,7 @@ impl Queue {
         self.check_topics(&config, [&start.topic])?;
         topics::check_start(topics, start)?;
         let is_new = !self.exists();
-        self.configure(&new.creator, config);
+        self.configure(&new.creator, new.owner.clone(), config);
         self.create(new);
         self.head.topic = Some(start.topic.clone());
         if !self.topics.contains_key(&start.topic) {
@@ -162,9 +164,12 @@ impl Queue {
         self.check_topics(config, [])
     }
 
-    /// Replaces the settings with checked ones.
-    pub(crate) fn configure(&mut self, principal: &Arc<str>, config: QueueConfig) {
+    /// Replaces the settings with checked ones. Without a new owner, the old one stays as long as the topic that it has named.
+    pub(crate) fn configure(&mut self, principal: &Arc<str>, owner: Option<QueueOwner>, config: QueueConfig) {
         self.claim(principal);
+        if owner.is_some() || config.dead_letter_topic != self.config().dead_letter_topic {
+            self.head.owner = owner;
+        }
         if outline::form_of(&config) != outline::form_of(self.config()) {
             self.outlines = Outlines::default();
         }
@@ -179,9 +184,9 @@ impl Queue {
     pub(crate) fn delete(&mut self) -> Result<(), QueueRefusal> {
         self.check_idle()?;
         self.clear();
-        let HeadRecord { topic, creator, config, .. } = std::mem::take(&mut self.head);
+        let HeadRecord { topic, creator, config, owner, .. } = std::mem::take(&mut self.head);
         if topic.is_none() {
-            self.head = HeadRecord { creator, config, ..HeadRecord::default() };
+            self.head = HeadRecord { creator, config, owner, ..HeadRecord::default() };
         }
         Ok(())
     }
@@ -192,6 +197,8 @@ impl Queue {
             name: self.name.clone(),
             topic: self.head.topic.clone(),
             config: self.head.config.clone(),
+            owner: self.head.owner.clone(),
+            creator: self.head.creator.clone(),
             is_paused: self.head.is_paused,
             generation: self.head.generation,
             members: self.members.len(),

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::records::{
     HeadRecord, OffsetKey, OffsetRecord, PositionRecord, QueueKey, SettingsRecord, StartKey, StartRecord,
 };
-use crate::{Committed, CoordinatorRecord, Generation, QueueCounts, Start};
+use crate::{Committed, CoordinatorRecord, Generation, QueueCounts, QueueOwner, Start};
 
 /// A group in a backup. The names of the fields are part of that format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +38,8 @@ pub struct SavedQueue {
     /// None if the name has only settings.
     pub(crate) epoch: Option<QueueEpoch>,
     pub(crate) creator: Arc<str>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) owner: Option<QueueOwner>,
     pub(crate) counts: QueueCounts,
 }
 
@@ -93,11 +95,11 @@ impl SavedQueue {
         now: Timestamp,
         end_of: &dyn Fn(TopicPartition) -> Option<Offset>,
     ) -> Vec<CoordinatorRecord> {
-        let Self { oldest, topics, topic, config, epoch, creator, counts } = self.clone();
+        let Self { oldest, topics, topic, config, epoch, creator, owner, counts } = self.clone();
         // The original queue may have had resets after the backup, so the following epochs may have receipts too.
         let epoch = epoch.map(|epoch| QueueEpoch(epoch.0.wrapping_add(now.0 as u32 | 1 << 31)));
         let generation = Generation::default();
-        let head = HeadRecord { epoch, is_paused: epoch.is_some(), generation, counts, topic, creator, config };
+        let head = HeadRecord { epoch, is_paused: epoch.is_some(), generation, counts, topic, creator, config, owner };
         let positions = oldest.into_iter().filter_map(|(partition, oldest)| {
             let position = PositionRecord::new(topics.get(&partition.topic)?, oldest.min(end_of(partition)?), None);
             Some(QueueKey::Position(partition).record(name, Some(position.encode())))

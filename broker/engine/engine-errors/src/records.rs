@@ -73,7 +73,7 @@ pub enum FetchError {
     #[error(transparent)]
     Unavailable(#[from] PartitionUnavailable),
     /// The memory for reads is full, and the next batch does not fit.
-    #[error("the memory for the reads of all clients is full; try again")]
+    #[error("the memory for reads is full, or your principal has its share of it; try again")]
     Overloaded,
     /// Modules have run as long for the principal as its quota allows.
     #[error(transparent)]
@@ -378,7 +378,7 @@ pub enum ProduceError {
     /// The topics with a prefix have as many bytes as their quota allows.
     #[error(
         "the topics whose names begin with {prefix:?} have reached their storage quota of {max_bytes} bytes; \
-        delete records, shorten their retention, or let an operator raise the quota"
+        the state of their processors counts too; delete records or processors, shorten the retention, or let an operator raise the quota"
     )]
     StorageQuota {
         /// The prefix.

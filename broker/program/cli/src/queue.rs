@@ -187,6 +187,12 @@ fn describe(queue: &Queue, printer: &mut Printer) -> anyhow::Result<()> {
     text += &format!(
         "\nlag {lag} ({locked} locked, {delayed} delayed); {dead_letters}, {discarded} discarded, {lost} lost"
     );
+    let setting = QueueConfig::DEAD_LETTER_TOPIC;
+    if let Some(owner) = &queue.owner {
+        text += &format!("\ndead letters are stored for the owner {}", one_line(owner.as_bytes()));
+    } else if queue.config.get(setting).is_some_and(|topic| topic != "") {
+        text += &format!("\nthe queue has no owner for its dead letters; to become the owner, set {setting} again");
+    }
     let settings = table(["SETTING", "VALUE"], queue.config.iter().map(|(name, value)| [name.clone(), plain(value)]));
     Ok(printer.result(queue, format!("{text}\n\n{}\n\n{settings}", partitions(queue)))?)
 }

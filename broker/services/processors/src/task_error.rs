@@ -134,7 +134,9 @@ impl From<DeadLetterError> for Halt {
                 | TopicError::Storage(_)
                 | TopicError::Fenced(_)),
             ) => Self::Restart(error.to_string()),
-            error @ (DeadLetterError::Topic(_) | DeadLetterError::Keyless(_)) => Self::failed(error),
+            error @ (DeadLetterError::Topic(_) | DeadLetterError::Keyless(_) | DeadLetterError::Refused { .. }) => {
+                Self::failed(error)
+            }
             DeadLetterError::Produce(error) => error.into(),
             DeadLetterError::Transaction(error) => error.into(),
             DeadLetterError::Store(error) => Self::from(&error),

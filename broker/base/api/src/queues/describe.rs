@@ -59,6 +59,11 @@ pub struct Queue {
     /// All settings with their values.
     #[schema(value_type = QueueSettings)]
     pub config: BTreeMap<String, Value>,
+    /// The principal for which the broker stores its dead letters: the last one that has named their topic. Null without such a
+    /// topic, and if an earlier version has stored that setting.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub owner: Option<String>,
     /// Whether delivery is paused.
     pub paused: bool,
     /// Whether it has a webhook.

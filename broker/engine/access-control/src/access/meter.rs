@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use levada_access::{Balances, Quota, QuotaExceeded, Quotas};
+use levada_access::{Balances, Owner, Quota, QuotaExceeded, Quotas};
 use levada_model::{Clock, Principal, Tick};
 use parking_lot::Mutex;
 
@@ -121,14 +121,28 @@ impl Drop for CountedConnection {
 impl Access {
     /// The quotas of a principal at this node.
     pub fn meter(&self, who: &Principal) -> Meter {
-        let quotas = self.metadata.image().access.quotas_of(who);
+        self.meter_in(who.as_str(), self.metadata.image().access.quotas_of(who))
+    }
+
+    /// The owner's quota of incoming bytes, for what the broker writes for the owner. Its balance is a second one, so that a
+    /// processor with a backlog does not stop the owner's producers.
+    pub fn write_meter(&self, owner: &Owner) -> Meter {
+        let quotas = self.metadata.image().access.quotas_of(owner.principal());
+        if quotas.get(Quota::BytesIn).is_none() {
+            return Meter(None);
+        }
+        // No name has a control character.
+        self.meter_in(&format!("\n{}", owner.principal()), quotas)
+    }
+
+    fn meter_in(&self, account: &str, quotas: Quotas) -> Meter {
         if quotas.is_empty() {
             return Meter(None);
         }
         let mut all = self.usage.lock();
-        let usage = all.get(who.as_str()).cloned().unwrap_or_else(|| {
+        let usage = all.get(account).cloned().unwrap_or_else(|| {
             let usage = Usage { clock: self.clock.clone(), balances: Mutex::default(), connections: AtomicU64::new(0) };
-            all.entry(who.as_str().into()).or_insert(Arc::new(usage)).clone()
+            all.entry(account.into()).or_insert(Arc::new(usage)).clone()
         });
         usage.balances.lock().1 = quotas;
         Meter(Some((quotas, usage)))

@@ -2,7 +2,7 @@
 //!
 //! Not here: the rules (`queue`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,9 +18,9 @@ use crate::queue::Queue;
 use crate::records::QueueKey;
 use crate::{
     ConsumerAction, DeadRecords, KafkaMemberError, LockRefusal, MissingRecords, NewQueue, Now, Outline, OutlineRequest,
-    Producer, QueueDelivery, QueueReceive, QueueRefusal, QueueScope, QueueStart, QueueView, RangeAcknowledgements,
-    ReceiptAcknowledgement, ShareAssignment, ShareHeartbeat, ShareMember, Step, TopicsView, TransactionOutcome,
-    TransactionalAppend,
+    Producer, QueueDelivery, QueueOwner, QueueReceive, QueueRefusal, QueueScope, QueueStart, QueueView,
+    RangeAcknowledgements, ReceiptAcknowledgement, ShareAssignment, ShareHeartbeat, ShareMember, Step, TopicsView,
+    TransactionOutcome, TransactionalAppend,
 };
 
 /// A step of a queue.
@@ -48,19 +48,21 @@ impl Coordinator {
         self.at_new_queue(now, name, &new, |queue| queue.put(topics, &new, config, start))
     }
 
-    /// Replaces the settings of a name. As in Kafka, they can be set before the queue exists. `principal` makes the request.
+    /// Replaces the settings of a name. As in Kafka, they can be set before the queue exists. `principal` makes the request, and
+    /// `owner` is as in [`NewQueue`].
     pub fn configure_queue(
         &mut self,
         now: Now,
         name: &GroupName,
         principal: &Arc<str>,
+        owner: Option<QueueOwner>,
         config: QueueConfig,
     ) -> QueueStep<()> {
         if let Err(refusal) = self.check_queue_config(name, principal, &config) {
             return Step::empty(Err(refusal));
         }
         self.queue_entry(name);
-        self.at_entry(now, name, |queue| queue.configure(principal, config)).map(Ok)
+        self.at_entry(now, name, |queue| queue.configure(principal, owner, config)).map(Ok)
     }
 
     /// Checks what [`configure_queue`](Self::configure_queue) would check.
@@ -141,7 +143,7 @@ impl Coordinator {
     }
 
     /// Acknowledges records by their offsets. A partition fails as a whole if `lock` lacks the lock of an open record in its
-    /// ranges. Finished offsets pass. The caller checks [`QueueConfig::allows_renew`].
+    /// ranges. Finished offsets pass, except in a release or an extension. The caller checks [`QueueConfig::allows_renew`].
     pub fn acknowledge_ranges(
         &mut self,
         now: Now,
@@ -245,7 +247,18 @@ impl Coordinator {
     /// Store their letters only when the steps so far are durable.
     #[must_use]
     pub fn dead_records(&self, name: &GroupName, most: u64) -> Option<DeadRecords> {
-        self.existing_queue(name)?.dead_records(most)
+        self.dead_records_from(name, &BTreeMap::new(), most)
+    }
+
+    /// The same without the records before these offsets.
+    #[must_use]
+    pub fn dead_records_from(
+        &self,
+        name: &GroupName,
+        from: &BTreeMap<TopicPartition, Offset>,
+        most: u64,
+    ) -> Option<DeadRecords> {
+        self.existing_queue(name)?.dead_records(from, most)
     }
 
     /// Finishes dead records whose letters are stored. It is ignored if the queue has another epoch.

@@ -2,6 +2,7 @@
 //!
 //! Not here: accepts in transactions (`transactions`).
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -54,11 +55,16 @@ impl Queue {
         RangeAcknowledgements { partition, ranges }: &RangeAcknowledgements,
     ) -> Result<(), LockRefusal> {
         let next = self.positions.get(partition).ok_or(LockRefusal::Unknown)?.next;
-        for (offsets, _) in ranges {
+        for (offsets, acknowledgement) in ranges {
             if offsets.end > next {
                 return Err(LockRefusal::Unknown);
             }
             self.runs.overlapping(*partition, offsets).try_for_each(|run| check_lock(run, lock))?;
+            let needs_locks =
+                matches!(acknowledgement, Acknowledgement::Release { .. } | Acknowledgement::Extend { .. });
+            if needs_locks && !self.are_open(*partition, offsets) {
+                return Err(LockRefusal::Finished);
+            }
         }
         for (offsets, acknowledgement) in ranges {
             self.apply(now, *partition, offsets, acknowledgement);
@@ -70,17 +76,19 @@ impl Queue {
         self.runs.locked_by(lock).into_iter().for_each(|place| self.expire(place));
     }
 
-    pub(crate) fn dead_records(&self, most: u64) -> Option<DeadRecords> {
+    pub(crate) fn dead_records(&self, from: &BTreeMap<TopicPartition, Offset>, most: u64) -> Option<DeadRecords> {
         let mut runs = Vec::new();
         for partition in self.runs.dead_partitions().filter(|partition| self.position(*partition).is_some()) {
             let mut left = most;
-            for Run { record, .. } in self.runs.dead_in(partition) {
-                let count = record.count().min(left);
+            let from = from.get(&partition).copied().unwrap_or_default();
+            for Run { record, .. } in self.runs.dead_in(partition).filter(|run| run.record.offsets.end > from) {
+                let start = record.offsets.start.max(from);
+                let count = (record.offsets.end.0 - start.0).min(left);
                 let RunState::Dead { reason } = &record.state else { unreachable!("the index has only dead runs") };
                 if count == 0 {
                     break;
                 }
-                let offsets = record.offsets.start..record.offsets.start.advance(count);
+                let offsets = start..start.advance(count);
                 runs.push(DeadRun { partition, offsets, delivery_count: record.deliveries, reason: reason.clone() });
                 left -= count;
             }
@@ -88,7 +96,13 @@ impl Queue {
         if runs.is_empty() {
             return None;
         }
-        Some(DeadRecords { topic: self.config().dead_letter_topic.clone()?, epoch: self.head.epoch?, runs })
+        Some(DeadRecords {
+            topic: self.config().dead_letter_topic.clone()?,
+            owner: self.head.owner.clone(),
+            creator: self.head.creator.clone(),
+            epoch: self.head.epoch?,
+            runs,
+        })
     }
 
     pub(crate) fn finish_dead(&mut self, epoch: QueueEpoch, stored: &[(TopicPartition, Range<Offset>)]) {
@@ -139,6 +153,13 @@ impl Queue {
             return Err(if run.record.holder.is_some() { LockRefusal::DeliveredAgain } else { LockRefusal::Unlocked });
         }
         if run.is_dead() { Err(LockRefusal::Dead) } else { Ok(run) }
+    }
+
+    /// Whether none of these records is finished.
+    fn are_open(&self, partition: TopicPartition, offsets: &Range<Offset>) -> bool {
+        let runs = self.runs.overlapping(partition, offsets).map(|run| &run.record.offsets);
+        let open: u64 = runs.map(|run| run.end.min(offsets.end).0 - run.start.max(offsets.start).0).sum();
+        open == offsets.end.0 - offsets.start.0
     }
 
     /// Applies an acknowledgement that was checked.

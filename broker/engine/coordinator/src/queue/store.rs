@@ -102,10 +102,10 @@ impl Queue {
 
     /// What a backup has of the queue.
     pub(crate) fn saved(&self) -> SavedQueue {
-        let HeadRecord { epoch, counts, topic, creator, config, .. } = self.head.clone();
+        let HeadRecord { epoch, counts, topic, creator, config, owner, .. } = self.head.clone();
         let topics = self.topics.iter().map(|(name, id)| (*id, name.clone())).collect();
         let oldest = self.positions.iter().map(|(at, position)| (*at, self.oldest(*at, position))).collect();
-        SavedQueue { oldest, topics, topic, config, epoch, creator, counts }
+        SavedQueue { oldest, topics, topic, config, epoch, creator, owner, counts }
     }
 
     /// Removes what contradicts the head or the positions, which only damage can cause.

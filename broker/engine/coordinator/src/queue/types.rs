@@ -21,6 +21,19 @@ pub struct NewQueue {
     pub epoch: QueueEpoch,
     /// The name of the principal of the request. The queue counts towards its share of the limits.
     pub creator: Arc<str>,
+    /// The owner, if the request names the topic for dead letters. None while a node cannot read the record with an owner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<QueueOwner>,
+}
+
+/// The principal that has named the topic for a queue's dead letters. The broker stores the letters for it. The names of the fields
+/// are part of the format of backups.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueueOwner {
+    /// Its name.
+    pub name: Arc<str>,
+    /// The groups that its JWT had, each as `group:NAME`.
+    pub groups: Vec<String>,
 }
 
 /// Where a queue starts in a topic. Partitions that are not listed are read from their start.
@@ -206,6 +219,10 @@ pub enum Due {
 pub struct DeadRecords {
     /// The topic for the dead letters.
     pub topic: TopicName,
+    /// None if that topic was named before queues had owners.
+    pub owner: Option<QueueOwner>,
+    /// The principal that has created the queue.
+    pub creator: Arc<str>,
     /// The epoch of the queue.
     pub epoch: QueueEpoch,
     /// At least one, by partition and offset.
@@ -277,6 +294,12 @@ pub struct QueueView {
     pub topic: Option<TopicName>,
     /// Its settings.
     pub config: QueueConfig,
+    /// None without a topic for dead letters, and if that topic was named before queues had owners.
+    #[serde(default)]
+    pub owner: Option<QueueOwner>,
+    /// The principal that has created it; empty if its coordinator has an earlier version.
+    #[serde(default)]
+    pub creator: Arc<str>,
     /// Whether it delivers nothing.
     pub is_paused: bool,
     /// Rises whenever the partitions of a member may have changed (Kafka's group epoch).

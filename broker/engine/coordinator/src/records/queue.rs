@@ -12,7 +12,7 @@ use levada_model::{
 use uuid::Uuid;
 
 use super::wire::{Reader, put_text};
-use crate::{CoordinatorRecord, Generation, QueueCounts};
+use crate::{CoordinatorRecord, Generation, QueueCounts, QueueOwner};
 
 pub(super) const HEAD: u8 = 7;
 const POSITION: u8 = 8;
@@ -20,6 +20,8 @@ const RUN: u8 = 9;
 const ACCEPT: u8 = 10;
 pub(super) const MEMBER: u8 = 11;
 const VERSION: u8 = 1;
+/// The version of a head that has an owner.
+const OWNER_VERSION: u8 = 2;
 
 /// More runs than the limits allow. A load lists the free slots below the highest one, so it must not trust any number.
 const SLOTS_MAX: u32 = 1 << 24;
@@ -44,6 +46,7 @@ pub(crate) struct HeadRecord {
     pub(crate) topic: Option<TopicName>,
     pub(crate) creator: Arc<str>,
     pub(crate) config: QueueConfig,
+    pub(crate) owner: Option<QueueOwner>,
 }
 
 /// How far a queue has come in a partition.
@@ -153,7 +156,8 @@ impl HeadRecord {
     }
 
     pub(crate) fn encode(&self) -> Bytes {
-        let mut bytes = vec![VERSION, u8::from(self.epoch.is_some()) | u8::from(self.is_paused) << 1];
+        let version = if self.owner.is_some() { OWNER_VERSION } else { VERSION };
+        let mut bytes = vec![version, u8::from(self.epoch.is_some()) | u8::from(self.is_paused) << 1];
         bytes.put_u32(self.epoch.unwrap_or_default().0);
         bytes.put_u32(self.generation.0);
         bytes.put_u64(self.counts.dead_letters);
@@ -162,11 +166,16 @@ impl HeadRecord {
         put_text(&mut bytes, self.topic.as_ref().map_or("", TopicName::as_str));
         put_text(&mut bytes, &self.creator);
         put_text(&mut bytes, &self.config.to_json());
+        if let Some(QueueOwner { name, groups }) = &self.owner {
+            put_text(&mut bytes, name);
+            bytes.put_u16(u16::try_from(groups.len()).expect("groups are limited"));
+            groups.iter().for_each(|group| put_text(&mut bytes, group));
+        }
         bytes.into()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let mut reader = Reader::open(bytes, VERSION)?;
+        let (mut reader, version) = Reader::open_up_to(bytes, OWNER_VERSION)?;
         let flags = reader.u8()?;
         let head = Self {
             epoch: (flags & 1 != 0).then_some(QueueEpoch(reader.u32()?)),
@@ -176,6 +185,7 @@ impl HeadRecord {
             topic: reader.optional_name(TopicName::new)?,
             creator: reader.text()?.into(),
             config: QueueConfig::from_json(reader.text()?)?,
+            owner: if version == OWNER_VERSION { Some(read_owner(&mut reader)?) } else { None },
         };
         reader.end().map(|()| head)
     }
@@ -322,6 +332,13 @@ impl ShareMemberRecord {
     }
 }
 
+fn read_owner(reader: &mut Reader<'_>) -> Result<QueueOwner, String> {
+    Ok(QueueOwner {
+        name: reader.text()?.into(),
+        groups: (0..reader.u16()?).map(|_| reader.text().map(str::to_owned)).collect::<Result<_, _>>()?,
+    })
+}
+
 fn put_partition(bytes: &mut Vec<u8>, partition: TopicPartition) {
     bytes.put_slice(partition.topic.0.as_bytes());
     bytes.put_u32(partition.partition.0);
@@ -370,6 +387,18 @@ mod tests {
         let place = [&[1][..], &1_u128.to_be_bytes(), &[0, 0, 0, 2], &first, &end].concat();
         assert_eq!(run.encode(), [&place[..], &[0, 0, 0, 5, 0, 6, 3], &holder, &[2], &duration, &key].concat());
         assert_eq!(RunRecord::decode(&run.encode()), Ok(run));
+    }
+
+    #[test]
+    fn only_a_head_with_an_owner_has_the_version_that_earlier_nodes_cannot_read() {
+        let earlier = HeadRecord::default();
+        let owner = QueueOwner { name: "a".into(), groups: vec!["g".to_owned()] };
+        let owned = HeadRecord { owner: Some(owner), ..HeadRecord::default() };
+        assert_eq!(earlier.encode()[0], 1);
+        assert_eq!(owned.encode(), [&[2], &earlier.encode()[1..], &[0, 1, b'a', 0, 1, 0, 1, b'g']].concat());
+        for head in [earlier, owned] {
+            assert_eq!(HeadRecord::decode(&head.encode()), Ok(head));
+        }
     }
 
     proptest! {

@@ -266,7 +266,8 @@ impl Parts {
             options.auto_create_topics,
             options.num_partitions,
         ));
-        let dead_letters = Arc::new(DeadLetters::new(topics.clone(), groups.clone(), transactions.clone()));
+        let dead_letters =
+            Arc::new(DeadLetters::new(topics.clone(), groups.clone(), transactions.clone(), writer.clone()));
         let uploader = Arc::new(Uploader::new(context.clone()));
         let local_retention = Arc::new(LocalRetention::new(context.clone(), uploader.clone()));
         let created = Arc::new(OnceLock::new());

@@ -12,10 +12,12 @@
 mod queues;
 mod redrive;
 mod source;
+mod target;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use levada_access::{Owner, Quota};
 use levada_coordinator::TransactionHandle;
 use levada_engine_errors::{GroupCommitted, GroupError, ProduceError, StoreError, TopicError, TransactionError};
 use levada_extension::{Partitioner, TopicPartition};
@@ -30,9 +32,10 @@ use levada_topic_catalog::{PartitionHandle, Topic, TopicState};
 use crate::coordinators::groups::{Groups, RejectRecords};
 use crate::coordinators::transactions::Transactions;
 use crate::node::context::Context;
-use crate::topics::{CreateTopic, TopicChanges};
-use crate::write::produce::{Acks, check_replicas, keyed_producer};
+use crate::topics::TopicChanges;
+use crate::write::produce::{Acks, RecordWriter, check_replicas, keyed_producer};
 use source::Letter;
+use target::Target;
 
 pub use redrive::Redrive;
 pub(crate) use redrive::{Origins, original_record};
@@ -47,9 +50,10 @@ pub(crate) struct DeadLetters {
     topics: Arc<TopicChanges>,
     groups: Arc<Groups>,
     transactions: Arc<Transactions>,
+    writer: Arc<RecordWriter>,
 }
 
-/// Why a processor's dead letter was not stored.
+/// Why a dead letter was not stored.
 #[derive(Debug, thiserror::Error)]
 pub enum DeadLetterError {
     /// The topic could not be created.
@@ -61,6 +65,14 @@ pub enum DeadLetterError {
     /// The topic is compacted, and the record has no key.
     #[error("{0} is compacted and accepts no dead letter without a key")]
     Keyless(TopicName),
+    /// The schemas or the validator of the topic refuse it.
+    #[error("{topic} refuses a dead letter: {reason}; name a topic without such rules for the dead letters")]
+    Refused {
+        /// The topic.
+        topic: TopicName,
+        /// Why.
+        reason: String,
+    },
     /// The transaction does not accept it.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
@@ -70,8 +82,13 @@ pub enum DeadLetterError {
 }
 
 impl DeadLetters {
-    pub(crate) fn new(topics: Arc<TopicChanges>, groups: Arc<Groups>, transactions: Arc<Transactions>) -> Self {
-        Self { context: topics.context().clone(), topics, groups, transactions }
+    pub(crate) fn new(
+        topics: Arc<TopicChanges>,
+        groups: Arc<Groups>,
+        transactions: Arc<Transactions>,
+        writer: Arc<RecordWriter>,
+    ) -> Self {
+        Self { context: topics.context().clone(), topics, groups, transactions, writer }
     }
 
     /// Copies records that a member cannot process to dead letters. Returns where they are, in order.
@@ -100,43 +117,42 @@ impl DeadLetters {
         if !refused.is_empty() {
             return Err(GroupError::IllegalGeneration(GroupCommitted { committed: Vec::new(), refused }));
         }
-        let mut names = BTreeMap::new();
-        for topic in sources.keys() {
-            let name = letters_topic(topic)?;
-            let has_room = self.context.storage_quotas.check(&name);
-            has_room.map_err(|error| GroupError::DeadLetters { topic: topic.clone(), reason: error.to_string() })?;
-            names.insert(topic.clone(), name);
+        let names = sources.keys().map(letters_topic).collect::<Result<Vec<_>, _>>()?;
+        let letters = source::read_letters(&self.context, who, group, &reject, &sources).await?;
+        let mut targets = BTreeMap::new();
+        for (topic, name) in sources.into_keys().zip(names) {
+            let owner = self
+                .context
+                .access
+                .image()
+                .owner(who)
+                .map_err(|absence| refusal(&topic, &format!("{who} {absence}")))?;
+            let target = self.target(&owner, &topic, &name).await.map_err(|error| target_error(&topic, error))?;
+            targets.insert(topic, target);
         }
-        let letters = source::read_letters(&self.context, group, &reject, &sources).await?;
-        let mut topics = BTreeMap::new();
-        for (topic, name) in names {
-            let new = CreateTopic { name, partitions: 1, config: BTreeMap::new() };
-            let created = self.topics.ensure_topic(who, new).await;
-            topics.insert(topic.clone(), created.map_err(|error| topic_error(&topic, error))?);
-        }
-        self.store_letters(&topics, letters).await
+        self.store_letters(&targets, letters).await
     }
 
     /// Stores the dead letter of a processor, in its transaction if it has one. Creates the topic if it does not exist.
-    /// `location` replaces the key of a record without one.
     pub(crate) async fn store(
         &self,
-        who: &Principal,
+        owner: &Owner,
         name: &TopicName,
-        letter: &Record,
-        location: &str,
+        letter: Record,
+        (source, index, offset): &RecordLocation,
         transaction: Option<TransactionHandle>,
     ) -> Result<(), DeadLetterError> {
-        self.context.storage_quotas.check(name)?;
-        let new = CreateTopic { name: name.clone(), partitions: 1, config: BTreeMap::new() };
-        let topic = self.topics.ensure_topic(who, new).await?;
+        let target = self.target(owner, source, name).await?;
+        let admitted = self.admit(&target, vec![letter]).await?.remove(0);
+        let letter = &admitted.map_err(|reason| DeadLetterError::Refused { topic: name.clone(), reason })?;
+        let topic = target.topic();
         let state = topic.state_full();
         self.context.disks.check_topic(&state)?;
         check_replicas(&state, Acks::All)?;
         if state.config.cleanup.compact && letter.key.is_none() {
             return Err(DeadLetterError::Keyless(name.clone()));
         }
-        let partition = choose_partition(&topic, &state, letter, location.as_bytes());
+        let partition = choose_partition(topic, &state, letter, format!("{source} {index} {offset}").as_bytes());
         if let Some(transaction) = transaction {
             let at = TopicPartition { topic: topic.id(), partition: partition.index() };
             self.transactions.add_partitions(transaction, &[at]).await?;
@@ -147,14 +163,15 @@ impl DeadLetters {
         let mut append = NewAppend::new(Vec::new(), check);
         add_letter(&mut append, new, &state, letter, self.context.directory.now());
         let append = partition.push(append).map_err(StoreError::from)?;
+        self.context.access.write_meter(owner).charge(Quota::BytesIn, letter.size_bytes());
         append.result().await.map_err(StoreError::from)?;
         Ok(())
     }
 
-    /// Stores the letters of a member. Returns where they are, in order.
+    /// Stores the letters of a member or a queue. `topics` has the target of each source. Returns where they are, in order.
     async fn store_letters(
         &self,
-        topics: &BTreeMap<TopicName, Arc<Topic>>,
+        topics: &BTreeMap<TopicName, Target>,
         letters: Vec<Letter>,
     ) -> Result<Vec<RecordLocation>, GroupError> {
         check(topics, &letters)?;
@@ -172,15 +189,16 @@ impl DeadLetters {
     /// Stores some letters, with one append for each partition. Sets `has_stored` if one of them is new.
     async fn store_portion(
         &self,
-        topics: &BTreeMap<TopicName, Arc<Topic>>,
+        topics: &BTreeMap<TopicName, Target>,
         letters: Vec<Letter>,
         has_stored: &mut bool,
     ) -> Result<Vec<RecordLocation>, GroupError> {
         let count = letters.len();
         let bytes = letters.iter().map(|letter| letter.record.size_bytes()).sum();
+        // All targets of one call have the same owner.
+        let who = topics[&letters[0].source.0].owner().principal();
         let (topics, now) = (topics.clone(), self.context.directory.now());
-        let appends =
-            run_for(&Principal::broker(), CpuWork::Parse, bytes, move || appends(&topics, &letters, now)).await;
+        let appends = run_for(who, CpuWork::Parse, bytes, move || appends(&topics, &letters, now)).await;
         let (mut pending, mut error) = (Vec::with_capacity(appends.len()), None);
         for LettersAppend { source, topic, partition, indexes, append } in appends {
             match partition.push(append) {
@@ -237,8 +255,9 @@ fn letters_topic(source: &TopicName) -> Result<TopicName, GroupError> {
 }
 
 /// Checks whether the topics accept the letters, before any is stored.
-fn check(topics: &BTreeMap<TopicName, Arc<Topic>>, letters: &[Letter]) -> Result<(), GroupError> {
-    for (source, topic) in topics {
+fn check(topics: &BTreeMap<TopicName, Target>, letters: &[Letter]) -> Result<(), GroupError> {
+    for (source, target) in topics {
+        let topic = target.topic();
         let state = topic.state_full();
         check_replicas(&state, Acks::All).map_err(|error| match error {
             ProduceError::NotEnoughReplicas { in_sync, needed } => {
@@ -276,12 +295,12 @@ fn portions(letters: Vec<Letter>) -> Vec<Vec<Letter>> {
 }
 
 /// Builds the appends, one for each partition.
-fn appends(topics: &BTreeMap<TopicName, Arc<Topic>>, letters: &[Letter], now: Timestamp) -> Vec<LettersAppend> {
+fn appends(topics: &BTreeMap<TopicName, Target>, letters: &[Letter], now: Timestamp) -> Vec<LettersAppend> {
     let mut appends: BTreeMap<(&TopicName, PartitionIndex), LettersAppend> = BTreeMap::new();
-    let states: BTreeMap<_, _> = topics.iter().map(|(source, topic)| (source, topic.state_full())).collect();
+    let states: BTreeMap<_, _> = topics.iter().map(|(source, target)| (source, target.topic().state_full())).collect();
     for (i, letter) in letters.iter().enumerate() {
         let source = &letter.source.0;
-        let (topic, state) = (&topics[source], &states[source]);
+        let (topic, state) = (topics[source].topic(), &states[source]);
         let partition = choose_partition(topic, state, &letter.record, &letter.key);
         let append = appends.entry((source, partition.index())).or_insert_with(|| LettersAppend {
             source: source.clone(),
@@ -291,7 +310,8 @@ fn appends(topics: &BTreeMap<TopicName, Arc<Topic>>, letters: &[Letter], now: Ti
             append: NewAppend::new(Vec::new(), SequenceCheck::Key),
         });
         append.indexes.push(i);
-        // Without a digest: a letter with another reason is the same letter.
+        // Without a digest: a letter with another reason is the same letter. The keys are in the broker's name space, so that they
+        // outlast a change of the owner, and no client can use one first.
         let producer = Some(keyed_producer(&Principal::broker(), topic, &letter.key, [0; 32]));
         let new = NewBatch { producer, ..NewBatch::default() };
         add_letter(&mut append.append, new, state, &letter.record, now);
@@ -322,15 +342,16 @@ fn add_letter(append: &mut NewAppend, new: NewBatch, state: &TopicState, letter:
     append.keyless |= letter.key.is_none();
 }
 
-/// The error if the topic of the letters cannot be created.
-fn topic_error(source: &TopicName, error: TopicError) -> GroupError {
+/// The error if the topic of a member's letters cannot be used.
+fn target_error(source: &TopicName, error: DeadLetterError) -> GroupError {
+    let DeadLetterError::Topic(error) = error else { return refusal(source, &error) };
     match error {
         TopicError::Cluster(error) => error.into(),
         TopicError::Closing => GroupError::Closing,
         error @ TopicError::OutOfFiles => busy(source, &error),
         TopicError::Storage(error) => GroupError::Storage(error),
         TopicError::Fenced(error) => GroupError::Fenced(error),
-        error => GroupError::DeadLetters { topic: source.clone(), reason: error.to_string() },
+        error => refusal(source, &error),
     }
 }
 
@@ -348,8 +369,13 @@ fn store_error(source: &TopicName, error: &PartitionError) -> GroupError {
         | PartitionError::Retiring(_)
         | PartitionError::PlacementChanged
         | PartitionError::Unavailable(_) => busy(source, error),
-        PartitionError::Rejected(_) => GroupError::DeadLetters { topic: source.clone(), reason: error.to_string() },
+        PartitionError::Rejected(_) => refusal(source, error),
     }
+}
+
+/// An error that a retry does not solve.
+fn refusal(source: &TopicName, error: &impl ToString) -> GroupError {
+    GroupError::DeadLetters { topic: source.clone(), reason: error.to_string() }
 }
 
 /// A temporary error.

@@ -5,6 +5,8 @@ mod cases;
 mod cluster;
 mod credentials;
 mod node_keys;
+mod owners;
+mod processor_quotas;
 mod processors;
 mod queue_topics;
 mod queues;

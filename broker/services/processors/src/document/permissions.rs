@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use levada_access::{Subject, SubjectKind};
+use levada_access::{Owner, OwnerAbsence};
 use levada_engine::{EngineHandle, ModuleUser};
 use levada_metadata::{Cycle, ProcessorImage, ProcessorSpec, StateLayout, Then};
 use levada_model::{DenialCause, Denied, Operation, Principal, ProcessorName, Resource, TopicName, dead_letter};
@@ -35,7 +35,7 @@ pub(crate) fn authorize_put(
     engine.authorize_put(who, Resource::Processor(name), old.is_some())?;
     check_all(spec, &|operation, resource| engine.authorize(who, operation, resource))?;
     let owner = old.map_or_else(|| who.without_login(), |old| engine.owner(&old.owner));
-    if let Some(reason) = why_gone(engine, &owner) {
+    if let Err(reason) = present_owner(engine, &owner) {
         return Err(ProcessorError::Document(vec![(String::new(), reason)]));
     }
     let Err(denied) = check_all(spec, &|operation, resource| engine.check_access(&owner, operation, resource)) else {
@@ -49,7 +49,7 @@ pub(crate) fn authorize_put(
 /// Why a processor may not run now, if it may not.
 pub(crate) fn why_denied(engine: &EngineHandle, processor: &ProcessorImage) -> Option<String> {
     let owner = engine.owner(&processor.owner);
-    why_gone(engine, &owner).or_else(|| {
+    present_owner(engine, &owner).err().or_else(|| {
         let denied =
             check_all(&processor.spec, &|operation, resource| engine.check_access(&owner, operation, resource))
                 .err()?;
@@ -60,13 +60,13 @@ pub(crate) fn why_denied(engine: &EngineHandle, processor: &ProcessorImage) -> O
 /// "is disabled" or "was deleted", if an owner is. The grants of `everyone` must not keep its work running.
 #[must_use]
 pub fn owner_absence(engine: &EngineHandle, owner: &Principal) -> Option<&'static str> {
-    let access = engine.image().access.clone();
-    let is_local = Subject::new(owner.as_str()).is_ok_and(|name| name.kind() == SubjectKind::Local);
-    match access.subject(owner.as_str()) {
-        Some(row) if row.disabled => Some("is disabled"),
-        None if is_local && access.has_principals() => Some("was deleted"),
-        _ => None,
-    }
+    engine.image().access.owner(owner).err().map(OwnerAbsence::as_str)
+}
+
+/// The owner for whom a processor writes, or why it has none now.
+pub(crate) fn present_owner(engine: &EngineHandle, owner: &Principal) -> Result<Owner, String> {
+    let present = engine.image().access.owner(owner);
+    present.map_err(|absence| format!("its owner {owner} {absence}; an operator can name another owner"))
 }
 
 /// A cycle in words, with only the processors that `who` may describe.
@@ -117,8 +117,4 @@ fn check_default_dead_letters(spec: &ProcessorSpec, check: Check<'_>) -> Result<
         cause => cause,
     };
     Err(Denied { cause, ..denied })
-}
-
-fn why_gone(engine: &EngineHandle, owner: &Principal) -> Option<String> {
-    owner_absence(engine, owner).map(|state| format!("its owner {owner} {state}; an operator can name another owner"))
 }

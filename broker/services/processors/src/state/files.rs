@@ -1,7 +1,7 @@
 //! The folder with the state files of a node, one for each task or standby whose state does not fit into memory. Not here: when a
 //! file is written (`checkpoints`), and what it contains (`levada_streams`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
@@ -20,29 +20,35 @@ const EXTENSION: &str = ".redb";
 pub(crate) struct StateFiles {
     storage: Arc<dyn Storage>,
     folder: PathBuf,
-    open: Mutex<Vec<Weak<PagedFile>>>,
+    open: Arc<Mutex<BTreeMap<PartitionKey, Weak<PagedFile>>>>,
 }
 
 impl StateFiles {
     pub(crate) fn new(engine: &EngineHandle) -> Self {
         let (storage, folder) = engine.state_dir();
-        Self { storage, folder, open: Mutex::default() }
+        let files = Self { storage, folder, open: Arc::default() };
+        let open = files.open.clone();
+        engine.count_state_files(move |log| {
+            let file = open.lock().get(&log).and_then(Weak::upgrade);
+            file.map_or(0, |file| file.disk_bytes())
+        });
+        files
     }
 
     /// The size of the open files.
     pub(crate) fn disk_bytes(&self) -> u64 {
-        self.open.lock().iter().filter_map(Weak::upgrade).map(|file| file.disk_bytes()).sum()
+        self.open.lock().values().filter_map(Weak::upgrade).map(|file| file.disk_bytes()).sum()
     }
 
     /// Ends the running checkpoints, which can take seconds. The change log has their content anyway.
     pub(crate) fn close(&self) {
-        self.open.lock().iter().filter_map(Weak::upgrade).for_each(|file| file.close());
+        self.open.lock().values().filter_map(Weak::upgrade).for_each(|file| file.close());
     }
 
     /// None if there is no such file. The file must not be open.
     pub(super) fn open(&self, log: PartitionKey, cache_bytes: usize) -> Result<Option<Arc<PagedFile>>, FileError> {
         let file = PagedFile::open(self.storage.clone(), &self.folder.join(name_of(log)), cache_bytes)?;
-        Ok(file.map(|file| self.note_open(file)))
+        Ok(file.map(|file| self.note_open(log, file)))
     }
 
     /// An empty file.
@@ -50,7 +56,7 @@ impl StateFiles {
         self.storage.create_dir(&self.folder).map_err(file_error)?;
         self.storage.sync_dir(self.folder.parent().expect("it is in the data directory")).map_err(file_error)?;
         let file = PagedFile::create(self.storage.clone(), &self.folder.join(name_of(log)), cache_bytes)?;
-        Ok(self.note_open(file))
+        Ok(self.note_open(log, file))
     }
 
     /// Checks that the disk has room for a checkpoint of about this size. One that fills the disk would stop the whole node.
@@ -81,11 +87,11 @@ impl StateFiles {
         names.iter().for_each(|name| remove_file(&*self.storage, &self.folder.join(name)));
     }
 
-    fn note_open(&self, file: PagedFile) -> Arc<PagedFile> {
+    fn note_open(&self, log: PartitionKey, file: PagedFile) -> Arc<PagedFile> {
         let file = Arc::new(file);
         let mut open = self.open.lock();
-        open.retain(|other| other.strong_count() > 0);
-        open.push(Arc::downgrade(&file));
+        open.retain(|_, other| other.strong_count() > 0);
+        open.insert(log, Arc::downgrade(&file));
         file
     }
 }

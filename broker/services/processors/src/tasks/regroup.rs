@@ -414,6 +414,15 @@ impl Work for RegroupTask {
         if let Some(full) = self.groups.state().partitions().find(|partition| partition.size_bytes() > bytes_max) {
             return Err(Halt::Backoff(format!("window task {} has more than {bytes_max} bytes to read", full.index())));
         }
+        // If unread records filled a storage quota, the tasks that read and delete them would wait too. These keep some segments.
+        let room = processors.engine.room_for_state(&task.plan.definition.name)? / u64::from(self.layout.task_count);
+        let bytes_max = room.max(4 * limits::PROCESSOR_SEGMENT_BYTES);
+        if let Some(full) = self.groups.state().partitions().find(|partition| partition.size_bytes() > bytes_max) {
+            return Err(Halt::Backoff(format!(
+                "window task {} has more to read than the storage quota leaves",
+                full.index()
+            )));
+        }
         if let Some(rounds) = &mut self.rounds
             && let Some(turn) = rounds.prepare(task, processors).await?
         {

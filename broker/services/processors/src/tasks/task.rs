@@ -317,7 +317,8 @@ impl Task {
 
     /// Takes a turn, and commits if it is time for that.
     async fn take_turn(&mut self, work: &mut impl Work, processors: &Processors) -> Result<Turn, Halt> {
-        let checked = self.check_topics().and_then(|()| self.check_quota());
+        let checked =
+            self.check_topics().and_then(|()| self.check_quota()).and_then(|()| self.check_allowance(processors));
         // Before the turn: then the task keeps its state while it waits, and the rows between two stages stop too.
         let turn = match checked
             .and_then(|()| Ok(self.plan.sinks().try_for_each(|sink| processors.engine.check_disks(sink))?))

@@ -157,7 +157,9 @@ impl Work for WindowTask {
         if state.operator.has_changes() {
             task.note_change();
         }
-        let is_much = state.operator.uncommitted_bytes() as u64 > self.store.memory.uncommitted_bytes_max();
+        // A storage quota sees changes only after their commit.
+        let room = processors.engine.room_for_state(&task.plan.definition.name).unwrap_or(0);
+        let is_much = state.operator.uncommitted_bytes() as u64 > self.store.memory.uncommitted_bytes_max().min(room);
         // Without any state, it cannot get a file while it waits.
         let may_have_file = state.operator.part_count() > 0 || state.operator.has_file();
         Ok(match turn {

@@ -146,6 +146,9 @@ fn ranges_of_a_partition_fail_together_if_one_lock_is_missing() {
     assert_eq!(by_ranges(&mut world, lock, &[(0..1, RELEASE), (1..2, EXTEND), (2..3, reject("no"))]), Ok(()));
     assert_eq!(by_ranges(&mut world, lock, &[(0..2, Accept)]), Err(Unlocked));
     assert_eq!(by_ranges(&mut world, lock, &[(1..4, Accept)]), Ok(()), "a finished offset passes");
+    for how in [RELEASE, EXTEND] {
+        assert_eq!(by_ranges(&mut world, lock, &[(1..2, how)]), Err(Finished));
+    }
     assert_eq!(world.open_locked_delayed(), [2, 1, 0]);
 }
 

@@ -248,7 +248,7 @@ impl World {
 }
 
 pub(super) fn new_queue() -> NewQueue {
-    NewQueue { epoch: QueueEpoch(7), creator: "alice".into() }
+    NewQueue { epoch: QueueEpoch(7), creator: "alice".into(), owner: None }
 }
 
 pub(super) fn config(settings: &[(&str, &str)]) -> QueueConfig {

@@ -11,7 +11,7 @@ use crate::kit::{OPTIONS, committed, group, member, new_member, partition, produ
 use crate::log::Entry;
 
 fn configure(world: &mut World, settings: &[(&str, &str)]) -> Result<(), QueueRefusal> {
-    world.step(|it, now, _| it.configure_queue(now, &group(), &"alice".into(), config(settings)))
+    world.step(|it, now, _| it.configure_queue(now, &group(), &"alice".into(), None, config(settings)))
 }
 
 #[test]

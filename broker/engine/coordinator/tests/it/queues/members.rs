@@ -74,7 +74,7 @@ fn a_member_gets_its_partitions_again_when_they_change_and_when_a_response_was_l
 fn a_silent_member_is_removed_after_the_session_time_out_of_the_settings() {
     let mut world = World::without_queue(1);
     let settings = config(&[("share.session.timeout.ms", "900")]);
-    world.step(|it, now, _| it.configure_queue(now, &group(), &"alice".into(), settings)).expect("there is room");
+    world.step(|it, now, _| it.configure_queue(now, &group(), &"alice".into(), None, settings)).expect("there is room");
     let joined = join(&mut world, &["t"]);
     assert_eq!(joined.heartbeat_interval_ms, 300);
     world.pass(899);

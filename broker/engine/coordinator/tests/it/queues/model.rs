@@ -206,7 +206,9 @@ impl Model {
         let offsets = offset.0.saturating_sub(self.below(4).into())..offset.0 + 1;
         let records = &self.partitions[index.0 as usize];
         let open: Vec<_> = offsets.clone().filter(|at| records[*at as usize].state != State::Finished).collect();
-        let has_locks = open.iter().all(|at| records[*at as usize].is_held_by(lock));
+        let needs_locks = matches!(how, Acknowledgement::Release { .. } | Acknowledgement::Extend { .. });
+        let has_locks = open.iter().all(|at| records[*at as usize].is_held_by(lock))
+            && (!needs_locks || open.len() == offsets.clone().count());
         let all =
             [RangeAcknowledgements { partition: partition(index.0), ranges: vec![(range(offsets), how.clone())] }];
         let results = self.world.step(|it, now, _| it.acknowledge_ranges(now, &group(), lock, &all));

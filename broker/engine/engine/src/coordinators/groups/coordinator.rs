@@ -15,8 +15,8 @@ use levada_coordinator::{
     AddOffsetsError, ClassicJoin, ClassicJoined, CommitResults, Committed, ConsumerAssignment, ConsumerHeartbeat,
     Coordinator, GroupSummary, GroupView, JoinError, KafkaCaller, KafkaCommit, KafkaGroup, KafkaMember,
     KafkaMemberError, MarkerError, MemberCommit, MemberView, NewMember, NewQueue, Now, OffsetsMarker, OwnedPartition,
-    Producer, QueueReceive, QueueRefusal, QueueScope, QueueStart, Reading, SavedGroup, ShareAssignment, ShareHeartbeat,
-    ShareMember, Start, Step,
+    Producer, QueueOwner, QueueReceive, QueueRefusal, QueueScope, QueueStart, Reading, SavedGroup, ShareAssignment,
+    ShareHeartbeat, ShareMember, Start, Step,
 };
 use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
@@ -113,7 +113,7 @@ coordinator_calls! {
         -> QueueResult<()>;
     OncePerEpoch DeleteQueueOffsets = delete_queue_offsets(queue: GroupName, topics: Vec<TopicId>) -> QueueResult<()>;
     OncePerEpoch DeleteQueue = delete_queue(queue: GroupName) -> QueueResult<()>;
-    Repeatable Queue = queue(queue: GroupName) -> Option<QueueReport>;
+    Repeatable Queue = queue(queue: GroupName) -> Option<Box<QueueReport>>;
     Gathered QueuesAfter = queues_after(after: Option<GroupName>, count: usize) -> Vec<QueueReport>;
     Unconfirmed QueueTopic = queue_topic(queue: GroupName) -> QueueResult<TopicName>;
     Repeatable QueueConfig = queue_config(queue: GroupName) -> QueueConfig;
@@ -129,6 +129,11 @@ coordinator_calls! {
         queue: GroupName, new: NewQueue, heartbeat: ShareHeartbeat, starts: Vec<QueueStart>
     ) -> QueueResult<Option<ShareAssignment>>;
     Repeatable ShareMembers = share_members(queue: GroupName) -> Vec<ShareMember>;
+
+    // From `QUEUE_OWNERS_LEVEL` on.
+    OncePerEpoch ConfigureOwnedQueue = configure_owned_queue(
+        queue: GroupName, owner: QueueOwner, known: QueueConfig, config: QueueConfig, dry_run: bool
+    ) -> QueueResult<bool>;
 }
 
 impl GroupCoordinator {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use levada_access_control::TallyKind;
 use levada_api::Queue;
-use levada_coordinator::{NewQueue, QueueStart, Start};
+use levada_coordinator::{NewQueue, QueueOwner, QueueStart, Start};
 use levada_engine_errors::{FetchError, QueueError};
 use levada_extension::TopicPartition;
 use levada_metadata::StartPosition;
@@ -16,6 +16,9 @@ use levada_topic_catalog::refresh_marks;
 
 use super::{PutQueue, Queues, new_lock_id, queue_result, topics_of};
 use crate::read::PartitionReader;
+
+/// From this feature level on, coordinators may store the owner of a queue.
+const QUEUE_OWNERS_LEVEL: u32 = 15;
 
 impl Queues {
     pub(crate) async fn put(
@@ -30,12 +33,13 @@ impl Queues {
         }
         self.context.authorize(who, Operation::Read, Resource::Topic(&topic))?;
         let config = QueueConfig::for_topic(&topic, config)?;
-        self.check_dead_letter_topic(who, &config).await?;
+        let owner = self.check_dead_letter_topic(who, &config).await?;
         let existing = self.find(queue).await?;
         self.context.authorize_put(who, resource, existing.is_some())?;
         existing.map_or(Ok(()), |view| self.authorize_topics_of(who, &view))?;
         let start = self.find_start(&topic, start).await?.ok_or(QueueError::TopicNotFound(topic))?;
-        let put = self.ensure_route(queue).await?.put_queue(queue.clone(), new_queue(who), config, start).await;
+        let new = NewQueue { owner, ..new_queue(who) };
+        let put = self.ensure_route(queue).await?.put_queue(queue.clone(), new, config, start).await;
         let is_new = queue_result(queue, put)?;
         Ok((is_new, self.changed(who, queue, if is_new { "create queue" } else { "alter queue" }).await?))
     }
@@ -49,16 +53,17 @@ impl Queues {
         dry_run: bool,
     ) -> Result<(), QueueError> {
         self.context.authorize(who, Operation::Alter, Resource::Group(queue))?;
-        self.check_dead_letter_topic(who, &QueueConfig::default().changed(changes)?).await?;
+        let owner = self.check_dead_letter_topic(who, &QueueConfig::default().changed(changes)?).await?;
         self.find(queue).await?.map_or(Ok(()), |view| self.authorize_topics_of(who, &view))?;
         let route = self.ensure_route(queue).await?;
         loop {
             let known = route.queue_config(queue.clone()).await?;
             let config = known.changed(changes)?;
-            if queue_result(
-                queue,
-                route.configure_queue(queue.clone(), who.as_str().into(), known, config, dry_run).await,
-            )? {
+            let reply = match owner.clone() {
+                Some(owner) => route.configure_owned_queue(queue.clone(), owner, known, config, dry_run).await,
+                None => route.configure_queue(queue.clone(), who.as_str().into(), known, config, dry_run).await,
+            };
+            if queue_result(queue, reply)? {
                 break;
             }
         }
@@ -121,9 +126,13 @@ impl Queues {
         Ok(Some(QueueStart { topic: name.clone(), offsets }))
     }
 
-    /// The broker writes the letters later, so the principal that names their topic needs the permissions.
-    async fn check_dead_letter_topic(&self, who: &Principal, config: &QueueConfig) -> Result<(), QueueError> {
-        let Some(topic) = &config.dead_letter_topic else { return Ok(()) };
+    /// The broker writes the letters for the principal that names their topic. Returns that owner, if all nodes can store it.
+    async fn check_dead_letter_topic(
+        &self,
+        who: &Principal,
+        config: &QueueConfig,
+    ) -> Result<Option<QueueOwner>, QueueError> {
+        let Some(topic) = &config.dead_letter_topic else { return Ok(None) };
         if topic.is_internal() {
             return Err(unfit_for_letters(topic, "is the broker's own topic"));
         }
@@ -131,13 +140,17 @@ impl Queues {
             let is_redriven = denied.cause == DenialCause::NoGrant && topic.as_str().ends_with(dead_letter::SUFFIX);
             if is_redriven { Denied { cause: DenialCause::DeadLettersOfQueue, ..denied } } else { denied }
         })?;
-        let Some(existing) = self.context.find_topic(topic).await? else {
-            return Ok(self.context.authorize(who, Operation::Create, Resource::Topic(topic))?);
-        };
-        if existing.state().config.cleanup.compact {
-            return Err(unfit_for_letters(topic, "is compacted, so it accepts no record without a key"));
+        match self.context.find_topic(topic).await? {
+            None => self.context.authorize(who, Operation::Create, Resource::Topic(topic))?,
+            Some(existing) if existing.state().config.cleanup.compact => {
+                return Err(unfit_for_letters(topic, "is compacted, so it accepts no record without a key"));
+            }
+            Some(_) => {}
         }
-        Ok(())
+        if self.context.metadata.image().nodes.feature_level() < QUEUE_OWNERS_LEVEL {
+            return Ok(None);
+        }
+        Ok(Some(QueueOwner { name: who.as_str().into(), groups: who.read_login(|login| login.groups.clone()) }))
     }
 
     /// Notes a change, and describes its result.
@@ -149,7 +162,7 @@ impl Queues {
 
 /// What a queue needs if this principal's request creates it.
 pub(super) fn new_queue(who: &Principal) -> NewQueue {
-    NewQueue { epoch: QueueEpoch(new_lock_id().0 as u32), creator: who.as_str().into() }
+    NewQueue { epoch: QueueEpoch(new_lock_id().0 as u32), creator: who.as_str().into(), owner: None }
 }
 
 fn unfit_for_letters(topic: &TopicName, reason: &str) -> QueueError {

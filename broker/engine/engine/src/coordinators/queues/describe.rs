@@ -97,7 +97,11 @@ impl Queues {
         let mut config = view.config.effective();
         if view.config.dead_letter_topic.as_ref().is_some_and(|topic| !self.sees(who, topic)) {
             config.remove(QueueConfig::DEAD_LETTER_TOPIC);
-            letters_error = letters_error.map(|_| "their topic does not accept them".to_owned());
+            // An owner that has lost its permission must learn that.
+            if **view.owner.as_ref().map_or(&view.creator, |owner| &owner.name) != *who.as_str() {
+                letters_error =
+                    letters_error.map(|_| "their topic does not accept them from the queue's owner".to_owned());
+            }
         }
         let partitions = view.partitions.iter().map(|it| QueuePartition {
             topic: it.topic.to_string(),
@@ -114,6 +118,10 @@ impl Queues {
             topic: view.topic.as_ref().map(ToString::to_string),
             topics: topics_of(&view).collect::<BTreeSet<_>>().into_iter().map(ToString::to_string).collect(),
             config,
+            owner: view
+                .owner
+                .as_ref()
+                .map(|owner| self.context.access.owner(&Principal::named(&owner.name)).to_string()),
             paused: view.is_paused,
             has_webhook: self.context.metadata.image().webhooks.contains_key(&view.name),
             members: view.members as u32,

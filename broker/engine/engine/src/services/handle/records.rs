@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
+use levada_access::{Owner, Quota, QuotaExceeded};
 use levada_coordinator::{Committed, Producer, TransactionHandle, TransactionOutcome};
 use levada_engine_errors::{FetchError, ProduceError, TransactionError};
 use levada_extension::TopicPartition;
 use levada_metadata::StartPosition;
 use levada_model::{
-    GroupName, Offset, Operation, PartitionIndex, Principal, Record, Resource, TopicId, TopicName, TransactionalId,
+    GroupName, Offset, Operation, PartitionIndex, Principal, ProcessorName, Record, Resource, TopicId, TopicName,
+    TransactionalId,
 };
-use levada_partition::Isolation;
+use levada_partition::{Isolation, PartitionKey};
 use levada_schema_registry::Schemas;
 use levada_threads::boxed;
 use levada_topic_catalog::{PartitionHandle, Topic};
@@ -17,7 +19,7 @@ use levada_topic_catalog::{PartitionHandle, Topic};
 use super::EngineHandle;
 use crate::node::expected_commits::ExpectedCommit;
 use crate::read::{FetchRequest, Fetched, PartitionReader, fetch};
-use crate::write::dead_letters::DeadLetterError;
+use crate::write::dead_letters::{DeadLetterError, RecordLocation};
 use crate::write::produce::{Accepted, ProduceRequest, Produced};
 
 /// Reading.
@@ -107,12 +109,31 @@ impl EngineHandle {
     #[boxed]
     pub async fn produce(
         &self,
-        who: &Principal,
+        owner: &Owner,
         topic: &Arc<Topic>,
         request: ProduceRequest,
     ) -> Result<Accepted, ProduceError> {
-        self.context.access.check(who, Operation::Write, Resource::Topic(topic.name()))?;
-        self.writer.produce_to(who, topic, request).await
+        self.context.access.check(owner.principal(), Operation::Write, Resource::Topic(topic.name()))?;
+        let bytes = request.records.iter().map(|it| it.record.size_bytes()).sum();
+        let accepted = self.writer.produce_to(owner.principal(), topic, request).await?;
+        self.context.access.write_meter(owner).charge(Quota::BytesIn, bytes);
+        Ok(accepted)
+    }
+
+    /// Checks the owner's quota of incoming bytes, for which outputs and dead letters count. Call it between two batches: a refusal
+    /// within a batch would abort the outputs that have used up the quota.
+    pub fn check_write_quota(&self, owner: &Owner) -> Result<(), QuotaExceeded> {
+        self.context.access.write_meter(owner).check(Quota::BytesIn)
+    }
+
+    /// The bytes by which the storage quotas let the state of a processor grow. It fails if they leave none.
+    pub fn room_for_state(&self, processor: &ProcessorName) -> Result<u64, ProduceError> {
+        self.context.storage_quotas.room_for_state(processor)
+    }
+
+    /// Makes the storage quotas count state files. `bytes_of` gets a partition of a change log, and must not block.
+    pub fn count_state_files(&self, bytes_of: impl Fn(PartitionKey) -> u64 + Send + Sync + 'static) {
+        self.context.storage_quotas.state_files.get_or_init(|| Box::new(bytes_of));
     }
 
     /// Checks that the disks have space for records in any partition of a topic.
@@ -132,18 +153,17 @@ impl EngineHandle {
         Ok(self.writer.begin(who, topic, request).await?.produced().await)
     }
 
-    /// Stores a dead letter, and creates its topic if it does not exist. `location` replaces the key of a record without one.
+    /// Stores the dead letter of the record at `location`, and creates its topic if it does not exist.
     #[boxed]
     pub async fn store_dead_letter(
         &self,
-        who: &Principal,
+        owner: &Owner,
         topic: &TopicName,
-        letter: &Record,
-        location: &str,
+        letter: Record,
+        location: &RecordLocation,
         transaction: Option<TransactionHandle>,
     ) -> Result<(), DeadLetterError> {
-        self.context.access.check(who, Operation::Write, Resource::Topic(topic)).map_err(ProduceError::from)?;
-        self.dead_letters.store(who, topic, letter, location, transaction).await
+        self.dead_letters.store(owner, topic, letter, location, transaction).await
     }
 
     /// Adds dead letters to the engine's statistics, once they are committed.

@@ -1,33 +1,48 @@
 //! The dead letters of queues. The coordinator's node stores a letter, and then finishes its record. A crash in between stores no
 //! second letter, because each has an idempotency key.
 //!
-//! While the letters of a queue cannot be stored, its records stay dead, and its description has the reason.
+//! The letters are stored for the queue's owner. While a letter cannot be stored, its record stays dead, and the description of the
+//! queue has the reason. The other letters pass it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use levada_coordinator::DeadRun;
-use levada_model::{Backoff, GroupName, Principal, QueueEpoch, limits};
+use levada_access::{Owner, Quota};
+use levada_coordinator::{DeadRecords, DeadRun};
+use levada_engine_errors::{ProduceError, TopicError};
+use levada_extension::TopicPartition;
+use levada_model::{Backoff, GroupName, Login, Offset, Principal, QueueConfig, RequestSource, TopicName, limits};
 use levada_partition::Isolation;
-use levada_topic_catalog::Topic;
 use tokio::time::{Instant, sleep_until};
 
 use super::source::{Letter, Origin};
-use super::{DeadLetters, PORTION_BYTES};
+use super::target::is_topic_of;
+use super::{DeadLetterError, DeadLetters, PORTION_BYTES};
 use crate::coordinators::groups::GroupKind;
 use crate::coordinators::queues::{Queues, missing_records};
 use crate::coordinators::shards::CoordinatorHandle;
 use crate::read::{Content, PartitionReader, RangeForm, Span};
-use crate::topics::CreateTopic;
 
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
+/// After this time, a wait for a quota begins again, because the quota may have changed.
+const QUOTA_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Only its text is used: each failure gets the same retry.
 type Failure = Box<dyn Error + Send + Sync>;
+
+/// One walk over the dead records of a queue.
+struct Pass<'a> {
+    queues: &'a Queues,
+    coordinator: CoordinatorHandle<GroupKind>,
+    queue: &'a GroupName,
+    /// Where it continues in the partitions in which it has left dead records.
+    from: BTreeMap<TopicPartition, Offset>,
+}
 
 impl DeadLetters {
     /// Stores the letters of the queues that this node coordinates. One queue does not delay the others.
@@ -52,70 +67,68 @@ impl DeadLetters {
         let (shards, mut backoff) = (self.groups.shards(), RETRY_BACKOFF);
         let errors = &shards.kind().letters_errors;
         while let Some(coordinator) = shards.by_key(queue.as_str()) {
-            match self.store_some(queues, &coordinator, &queue).await {
-                Ok(false) => break,
-                Ok(true) => {
-                    backoff.reset();
-                    errors.lock().remove(&queue);
-                }
-                Err(error) => {
-                    if errors.lock().insert(queue.clone(), error.to_string()).is_none() {
-                        tracing::warn!(%queue, %error, "the dead letters of a queue wait");
-                    }
-                    sleep_until(Instant::now() + backoff.next_wait()).await;
-                }
+            let mut pass = Pass { queues, coordinator, queue: &queue, from: BTreeMap::new() };
+            match self.walk(&mut pass).await {
+                Ok(()) if pass.from.is_empty() => break,
+                Ok(()) => {}
+                Err(error) => self.report(&queue, &error),
             }
+            sleep_until(Instant::now() + backoff.next_wait()).await;
         }
         errors.lock().remove(&queue);
         queue
     }
 
-    /// Returns whether the queue had dead records.
-    async fn store_some(
-        &self,
-        queues: &Queues,
-        coordinator: &CoordinatorHandle<GroupKind>,
-        queue: &GroupName,
-    ) -> Result<bool, Failure> {
-        let dead = coordinator.read_durable(|machine| machine.dead_records(queue, limits::REJECT_RECORDS_MAX as u64));
-        let Some(dead) = dead.await? else { return Ok(false) };
-        self.context.storage_quotas.check(&dead.topic)?;
-        let new = CreateTopic { name: dead.topic.clone(), partitions: 1, config: BTreeMap::new() };
-        let target = self.topics.ensure_topic(&Principal::broker(), new).await?;
-        self.context.disks.check_topic(&target.state())?;
-        let mut result = Ok(true);
-        for runs in dead.runs.chunk_by(|a, b| a.partition == b.partition) {
-            // A partition that cannot be read does not stop the others.
-            result = self.store_runs(queues, coordinator, queue, dead.epoch, runs, &target).await.and(result);
+    /// Tries each dead record once.
+    async fn walk(&self, pass: &mut Pass<'_>) -> Result<(), Failure> {
+        let queue = pass.queue;
+        loop {
+            let most = limits::REJECT_RECORDS_MAX as u64;
+            let dead = pass.coordinator.read_durable(|machine| machine.dead_records_from(queue, &pass.from, most));
+            let Some(dead) = dead.await? else { return Ok(()) };
+            for runs in dead.runs.chunk_by(|a, b| a.partition == b.partition) {
+                // A partition whose letters cannot be stored does not stop the others.
+                if let Err(error) = self.store_runs(pass, &dead, runs).await {
+                    self.report(queue, &error);
+                    pass.from.insert(runs[0].partition, Offset(u64::MAX));
+                }
+            }
         }
-        result
+    }
+
+    fn report(&self, queue: &GroupName, error: &Failure) {
+        if self.groups.shards().kind().letters_errors.lock().insert(queue.clone(), error.to_string()).is_none() {
+            tracing::warn!(%queue, %error, "the dead letters of a queue wait");
+        }
     }
 
     /// Stores the letters of the first records of runs of one partition, and finishes these records.
-    async fn store_runs(
-        &self,
-        queues: &Queues,
-        coordinator: &CoordinatorHandle<GroupKind>,
-        queue: &GroupName,
-        epoch: QueueEpoch,
-        runs: &[DeadRun],
-        target: &Arc<Topic>,
-    ) -> Result<(), Failure> {
-        let at = runs[0].partition;
-        let (topic, partition) = queues.locate(at).await?;
+    async fn store_runs(&self, pass: &mut Pass<'_>, dead: &DeadRecords, runs: &[DeadRun]) -> Result<(), Failure> {
+        let (queue, at, epoch) = (pass.queue, runs[0].partition, dead.epoch);
+        let (topic, partition) = pass.queues.locate(at).await?;
+        let owner = self.owner_of(dead, topic.name())?;
+        let meter = self.context.access.write_meter(&owner);
+        if let Err(exceeded) = meter.check(Quota::BytesIn) {
+            self.report(queue, &exceeded.into());
+            sleep_until(Instant::now() + exceeded.wait.min(QUOTA_WAIT_MAX)).await;
+            return Ok(());
+        }
+        let target = self.target(&owner, topic.name(), &dead.topic).await.map_err(|error| explain(dead, error))?;
+        self.context.disks.check_topic(&target.topic().state())?;
+        if target.topic().state().has_modules() {
+            self.context.access.meter(owner.principal()).check(Quota::ModuleMs)?;
+        }
         let ranges: Vec<_> = runs.iter().map(|run| run.offsets.clone()).collect();
         let reader = PartitionReader::new(&self.context, &topic, &partition, Isolation::ReadUncommitted);
         let read =
-            reader.read_ranges(&queues.recent, &ranges, RangeForm::Records, PORTION_BYTES, PORTION_BYTES).await?;
+            reader.read_ranges(&pass.queues.recent, &ranges, RangeForm::Records, PORTION_BYTES, PORTION_BYTES).await?;
         let missing = missing_records(&partition, &read);
-        let (mut letters, mut stored) = (Vec::new(), Vec::new());
-        for Span { range, offsets, content } in read.spans {
-            let Content::Records(records) = content else { continue };
-            stored.push((at, offsets));
-            for record in records {
-                let source = (topic.name().clone(), at.partition, record.offset);
+        let (mut offsets, mut records) = (Vec::new(), Vec::new());
+        for Span { range, content, .. } in read.spans {
+            let Content::Records(found) = content else { continue };
+            for record in found {
                 let origin = Origin {
-                    location: &source,
+                    location: &(topic.name().clone(), at.partition, record.offset),
                     timestamp: record.timestamp,
                     group: queue,
                     error: &runs[range].reason,
@@ -123,16 +136,68 @@ impl DeadLetters {
                     attempts: Some(runs[range].delivery_count.into()),
                     step: None,
                 };
-                // With the epoch, a record that is dead again after a reset gets a new letter.
-                let key =
-                    format!("reject {queue} {} {} {} {epoch}", at.topic, at.partition, record.offset).into_bytes();
-                letters.push(Letter { record: origin.add_to(record.record), source, key });
+                offsets.push(record.offset);
+                records.push(origin.add_to(record.record));
             }
         }
-        self.store_letters(&BTreeMap::from([(topic.name().clone(), target.clone())]), letters).await?;
-        let finished = coordinator.step_without_waiting(|machine, now, _| {
+        let (mut letters, mut stored) = (Vec::new(), Vec::<(_, Range<Offset>)>::new());
+        for (offset, admitted) in offsets.into_iter().zip(self.admit(&target, records).await?) {
+            match admitted {
+                Ok(record) => {
+                    // With the epoch, a record that is dead again after a reset gets a new letter.
+                    let key = format!("reject {queue} {} {} {offset} {epoch}", at.topic, at.partition).into_bytes();
+                    letters.push(Letter { record, source: (topic.name().clone(), at.partition, offset), key });
+                    match stored.last_mut() {
+                        Some((_, last)) if last.end == offset => last.end = offset.advance(1),
+                        _ => stored.push((at, offset..offset.advance(1))),
+                    }
+                }
+                Err(reason) => {
+                    let reason = format!("partition {}, offset {offset}: {reason}", at.partition);
+                    self.report(queue, &DeadLetterError::Refused { topic: dead.topic.clone(), reason }.into());
+                    pass.from.insert(at, offset.advance(1));
+                }
+            }
+        }
+        let bytes = letters.iter().map(|letter| letter.record.size_bytes()).sum();
+        self.store_letters(&BTreeMap::from([(topic.name().clone(), target)]), letters).await?;
+        meter.charge(Quota::BytesIn, bytes);
+        if pass.from.is_empty() {
+            self.groups.shards().kind().letters_errors.lock().remove(queue);
+        }
+        let finished = pass.coordinator.step_without_waiting(|machine, now, _| {
             machine.finish_dead(now, queue, epoch, &stored).and(machine.finish_missing(now, queue, None, &missing))
         });
         Ok(finished.await.map(drop)?)
     }
+
+    /// A queue of an earlier version has not stored who named the topic. Then the letters for a topic's own topic of dead letters
+    /// belong to the operator, and all others to the queue's creator.
+    fn owner_of(&self, dead: &DeadRecords, source: &TopicName) -> Result<Owner, Failure> {
+        let stored = match &dead.owner {
+            Some(owner) => {
+                let login = Login { groups: owner.groups.clone(), ..Login::default() };
+                Principal::new(&owner.name, login, RequestSource::default())
+            }
+            None if is_topic_of(source, &dead.topic) && !source.is_internal() => Principal::operator(),
+            None => Principal::named(&dead.creator),
+        };
+        let who = self.context.access.owner(&stored);
+        self.context.access.image().owner(&who).map_err(|absence| without_owner(dead, &format!("{who} {absence}")))
+    }
+}
+
+fn explain(dead: &DeadRecords, error: DeadLetterError) -> Failure {
+    match error {
+        DeadLetterError::Produce(ProduceError::Denied(denied)) | DeadLetterError::Topic(TopicError::Denied(denied)) => {
+            without_owner(dead, &denied.to_string())
+        }
+        error => error.into(),
+    }
+}
+
+/// `reason` begins with the name of the principal.
+fn without_owner(dead: &DeadRecords, reason: &str) -> Failure {
+    let role = if dead.owner.is_some() { "the queue's owner" } else { "the queue has no owner, and its creator" };
+    format!("{role} {reason}; to become the owner, set {} again", QueueConfig::DEAD_LETTER_TOPIC).into()
 }

@@ -55,6 +55,7 @@ type Found = BTreeMap<Offset, (Record, Timestamp)>;
 /// the ids of the topics.
 pub(super) async fn read_letters(
     context: &Context,
+    who: &Principal,
     group: &GroupName,
     reject: &RejectRecords,
     topics: &BTreeMap<TopicName, TopicId>,
@@ -69,7 +70,7 @@ pub(super) async fn read_letters(
         let same_partition =
             rest.iter().map(|i| &reject.records[*i]).take_while(|it| (&it.0, &it.1) == (topic, partition));
         let offsets: Vec<_> = same_partition.map(|record| record.2).collect();
-        let (found, count) = read_batch(context, topics[topic], *partition, offsets).await?;
+        let (found, count) = read_batch(context, who, topics[topic], *partition, offsets).await?;
         let here;
         (here, rest) = rest.split_at(count);
         for i in here {
@@ -107,6 +108,7 @@ pub(super) async fn read_letters(
 /// many of the offsets it covers, at least one.
 async fn read_batch(
     context: &Context,
+    who: &Principal,
     topic: TopicId,
     index: PartitionIndex,
     offsets: Vec<Offset>,
@@ -123,9 +125,7 @@ async fn read_batch(
         Ok(fetched) => {
             let count = offsets.iter().take_while(|offset| **offset < fetched.next_offset).count().max(1);
             let bytes = fetched.unpacking_bytes();
-            let found =
-                run_for(&Principal::broker(), CpuWork::Unpack, bytes, move || copy_records(fetched, &offsets[..count]))
-                    .await;
+            let found = run_for(who, CpuWork::Unpack, bytes, move || copy_records(fetched, &offsets[..count])).await;
             Ok((found, count))
         }
         Err(FetchError::Cluster(error)) => Err(error.into()),

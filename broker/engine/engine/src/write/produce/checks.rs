@@ -2,13 +2,44 @@
 //!
 //! Not here: batches that clients build (`batches`), and transactions (`transaction`).
 
+use std::sync::Arc;
+
+use levada_access::Owner;
 use levada_engine_errors::{ProduceError, RecordFault};
-use levada_model::{PartitionIndex, Timestamp, TimestampType, TopicConfig, limits};
-use levada_topic_catalog::TopicState;
+use levada_model::{PartitionIndex, Record, Timestamp, TimestampType, TopicConfig, limits};
+use levada_topic_catalog::{Topic, TopicState};
 
 use super::repeats::StoredParts;
 use super::types::{Acks, ProduceRecord, ProduceRequest};
+use super::{RecordWriter, modules, schemas};
 use crate::node::disks::Disks;
+
+impl RecordWriter {
+    /// Applies the schemas and the validator of a topic, as a produce of the owner would. Returns the records in their stored form.
+    pub(crate) async fn apply_rules(
+        &self,
+        owner: &Owner,
+        topic: &Arc<Topic>,
+        records: Vec<Record>,
+    ) -> Result<Vec<Record>, ProduceError> {
+        if records.is_empty() {
+            return Ok(records);
+        }
+        let (context, who) = (&*self.context, owner.principal());
+        let records = records.into_iter().map(|record| ProduceRecord { record, timestamp: None, partition: None });
+        let mut request = ProduceRequest { records: records.collect(), ..ProduceRequest::default() };
+        let state = topic.state_full();
+        schemas::encode(context, who, topic.name(), &state.config, &mut request).await?;
+        if state.validator.is_some() {
+            let now = context.directory.now();
+            let stored = StoredParts::default();
+            let partitions;
+            (request, partitions) = modules::place(context, who, topic, &state, request, &stored, now).await?;
+            modules::validate(context, who, topic, &state, &mut request, (&partitions, &stored), now).await?;
+        }
+        Ok(request.records.into_iter().map(|it| it.record).collect())
+    }
+}
 
 /// Checks that the topic has as many replicas as its `min.insync.replicas` names. Each leader checks how many are in sync.
 pub(crate) fn check_replicas(state: &TopicState, acks: Acks) -> Result<(), ProduceError> {

@@ -10,6 +10,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use levada_access::{Owner, QuotaExceeded};
 use levada_engine::{EngineHandle, FetchError, Origin, ProduceRecord, RecordLocation, Topic};
 use levada_extension::LogLevel;
 use levada_metadata::Then;
@@ -19,6 +20,7 @@ use tokio::time::{Instant, sleep_until};
 use super::commit_session::Stored;
 use super::source::Batch;
 use super::{Plan, Task, Turn};
+use crate::document::permissions::present_owner;
 use crate::document::wording::in_words_of;
 use crate::registry::processors::Processors;
 use crate::steps::findings::{SKIPPED_BY_RULE, WarningRule, short_reason};
@@ -182,9 +184,8 @@ impl Task {
         };
         self.sources[source].is_whole = false;
         let transaction = self.session.output_transaction(processors).await?;
-        let place = format!("{topic} {partition} {offset}");
-        let owner = self.plan.owner(processors);
-        processors.engine.store_dead_letter(&owner, &to, &origin.add_to(record), &place, transaction).await?;
+        let owner = self.owner(processors)?;
+        processors.engine.store_dead_letter(&owner, &to, origin.add_to(record), &location, transaction).await?;
         let counts = &mut self.sources[source].counts;
         counts.dead_letters += 1;
         let remedy = if topic.is_internal() { "" } else { ": remove the cause, and redrive them" };
@@ -200,7 +201,7 @@ impl Task {
         topic: &Arc<Topic>,
         mut records: Vec<ProduceRecord>,
     ) -> Result<Stored, Halt> {
-        let (state, owner) = (topic.state_full(), self.plan.owner(processors));
+        let (state, owner) = (topic.state_full(), self.owner(processors)?);
         let encoding = if topic.id() == self.plan.sink.id() { self.plan.encoding.clone() } else { None };
         let has_key_schema = encoding.as_ref().is_some_and(|it| it.all[RecordPart::Key as usize].is_some());
         if has_key_schema || state.config.schema_required.has(RecordPart::Key) {
@@ -208,6 +209,22 @@ impl Task {
         }
         let stored = self.session.produce(processors, &owner, topic, records, encoding);
         if state.has_modules() { self.plan.unless_too_slow(stored).await? } else { stored.await }
+    }
+
+    /// Checks before a turn that the quotas let it write. The turn itself may exceed them, so that it is never repeated for them.
+    pub(super) fn check_allowance(&self, processors: &Processors) -> Result<(), Halt> {
+        processors.engine.room_for_state(&self.plan.definition.name)?;
+        // Without the wait, which differs each time: each new reason is a line of the log.
+        processors.engine.check_write_quota(&self.owner(processors)?).map_err(
+            |QuotaExceeded { quota, limit, .. }| {
+                Halt::Backoff(format!("its owner has reached the quota of {limit} {}", quota.as_str()))
+            },
+        )
+    }
+
+    /// The owner for whom records are written. Without one, the runner stops the tasks in a moment.
+    fn owner(&self, processors: &Processors) -> Result<Owner, Halt> {
+        present_owner(&processors.engine, &self.plan.owner(processors)).map_err(Halt::Backoff)
     }
 
     /// The most bytes of one batch.

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use levada_access::Owner;
 use levada_engine::{
     Accepted, AcceptedAppend, Committed, Encoding, ExpectedCommit, Idempotence, PartitionHandle, ProduceError,
     ProduceRecord, ProduceRequest, Producer, RecordFault, Topic, TopicState, TransactionError, TransactionHandle,
@@ -130,7 +131,7 @@ impl CommitSession {
     pub(crate) async fn produce(
         &mut self,
         processors: &Processors,
-        who: &Principal,
+        owner: &Owner,
         topic: &Arc<Topic>,
         records: Vec<ProduceRecord>,
         encoding: Option<Arc<Encoding>>,
@@ -143,7 +144,7 @@ impl CommitSession {
         // A transaction usually stores its positions next, without a wait for these records.
         let waits_for_next = matches!(once, Idempotence::Transaction { .. });
         let request = ProduceRequest { records, once, encoding, waits_for_next, ..ProduceRequest::default() };
-        let accepted = match processors.engine.produce(who, topic, request).await {
+        let accepted = match processors.engine.produce(owner, topic, request).await {
             Err(ProduceError::Records(wrong))
                 if wrong
                     .iter()

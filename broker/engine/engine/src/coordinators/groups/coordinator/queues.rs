@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use levada_coordinator::{
-    NewQueue, Producer, QueueRefusal, QueueStart, QueueView, ShareAssignment, ShareHeartbeat, ShareMember, Step,
+    NewQueue, Producer, QueueOwner, QueueRefusal, QueueStart, QueueView, ShareAssignment, ShareHeartbeat, ShareMember,
+    Step,
 };
 use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
@@ -42,11 +43,35 @@ impl GroupCoordinator {
         Ok(self.step(|machine, now, topics| machine.put_queue(now, topics, &queue, new, config, &start)).await?)
     }
 
-    /// Returns false, and changes nothing, if the settings are no longer `known`.
     pub(super) async fn configure_queue(
         &self,
         queue: GroupName,
         principal: Arc<str>,
+        known: QueueConfig,
+        config: QueueConfig,
+        dry_run: bool,
+    ) -> Result<QueueResult<bool>, GroupError> {
+        self.replace_config(queue, principal, None, known, config, dry_run).await
+    }
+
+    /// For a change that names the topic for dead letters.
+    pub(super) async fn configure_owned_queue(
+        &self,
+        queue: GroupName,
+        owner: QueueOwner,
+        known: QueueConfig,
+        config: QueueConfig,
+        dry_run: bool,
+    ) -> Result<QueueResult<bool>, GroupError> {
+        self.replace_config(queue, owner.name.clone(), Some(owner), known, config, dry_run).await
+    }
+
+    /// Returns false, and changes nothing, if the settings are no longer `known`.
+    async fn replace_config(
+        &self,
+        queue: GroupName,
+        principal: Arc<str>,
+        owner: Option<QueueOwner>,
         known: QueueConfig,
         config: QueueConfig,
         dry_run: bool,
@@ -58,7 +83,7 @@ impl GroupCoordinator {
             let step = if dry_run {
                 Step::empty(machine.check_queue_config(&queue, &principal, &config))
             } else {
-                machine.configure_queue(now, &queue, &principal, config)
+                machine.configure_queue(now, &queue, &principal, owner, config)
             };
             step.map(|result| result.map(|()| true))
         });
@@ -114,9 +139,9 @@ impl GroupCoordinator {
         Ok(step.await?)
     }
 
-    pub(super) async fn queue(&self, queue: GroupName) -> Result<Option<QueueReport>, GroupError> {
+    pub(super) async fn queue(&self, queue: GroupName) -> Result<Option<Box<QueueReport>>, GroupError> {
         let view = self.read_durable(|machine| machine.queue(&queue)).await?;
-        Ok(view.map(|view| self.set().kind().report(view)))
+        Ok(view.map(|view| Box::new(self.set().kind().report(view))))
     }
 
     pub(super) async fn queues_after(
