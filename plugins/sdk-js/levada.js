@@ -45,6 +45,39 @@ globalThis.console ??= Object.fromEntries(
     [name, (...values) => log(level, values.map(shown).join(' '))]),
 );
 
+// The state of QuickJS's own generator is a part of the built module, so each instance would return the same numbers. During a call,
+// this has the seed and the inputs, and from the first number on the state of sfc32 (Chris Doty-Humphrey, PractRand).
+let generator;
+const ownRandom = Math.random;
+Math.random = () => {
+  if (!generator) return ownRandom();
+  const state = generator.state ??= seededState(generator.inputs);
+  return ((nextWord(state) >>> 5) * 2 ** 26 + (nextWord(state) >>> 6)) / 2 ** 53;
+};
+
+// The parts of a batch have the same seed, so a sample of their input tells them apart. A layout has the seed in its head.
+function seededState(inputs) {
+  const state = new Int32Array([0x243f6a88, 0x13198a2e, 0x299f31d0, 1]);
+  for (const input of inputs) {
+    const step = (input.length >> 8) + 1;
+    state[0] ^= input.length;
+    for (let at = 0; at < input.length; at += at < 64 ? 1 : step) {
+      nextWord(state);
+      state[0] ^= typeof input === 'string' ? input.charCodeAt(at) : input[at];
+    }
+  }
+  for (let round = 0; round < 15; round++) nextWord(state);
+  return state;
+}
+
+function nextWord(state) {
+  const word = (state[0] + state[1] + state[3]++) | 0;
+  state[0] = state[1] ^ (state[1] >>> 9);
+  state[1] = state[2] + (state[2] << 3);
+  state[2] = ((state[2] << 21) | (state[2] >>> 11)) + word;
+  return word;
+}
+
 function shown(value) {
   if (typeof value === 'string') return value;
   if (value instanceof Error) return failure(value);
@@ -86,7 +119,7 @@ export function partitioner(options) {
   const partition = (keys, partitionCount) => {
     try {
       const { records, call } = readKeys(keys);
-      return new Uint32Array(run((config) => records.map((one) => options.partition(one, partitionCount, config, call))));
+      return new Uint32Array(run((config) => records.map((one) => options.partition(one, partitionCount, config, call)), keys));
     } catch (error) {
       // This function of the contract has no error result. So the call traps, and the last logged error is the reason.
       log('error', error.val ?? failure(error));
@@ -113,9 +146,10 @@ export function aggregator(options) {
   const [add, remove] = [options.add, options.remove].map((step) => step && withWholeArguments(step, options.fields));
   const value = (accumulator, group, config) => options.value(accumulator, group.toWhole(), config);
   const rowOf = options.value?.length === 1 ? options.value.bind(options) : value;
-  const answered = (bytes, answer, hasParts) => run((config) => writeAnswers(answerGroups(readGroups(bytes), answer, config, hasParts)));
+  const answered = (bytes, answer, hasParts) =>
+    run((config) => writeAnswers(answerGroups(readGroups(bytes), answer, config, hasParts)), bytes);
   const folded = (step, bytes, batch, eachRecord) =>
-    run((config) => writeAnswers(foldGroups(readGroups(bytes), readBatch(batch), options, step, config, eachRecord)));
+    run((config) => writeAnswers(foldGroups(readGroups(bytes), readBatch(batch), options, step, config, eachRecord)), bytes, batch);
   const functions = {
     fold: (bytes, batch, eachRecord) => folded(add, bytes, batch, eachRecord),
     result: (bytes) => answered(bytes, rowOf),
@@ -127,9 +161,9 @@ export function aggregator(options) {
       fromVersion === (options.stateVersion ?? 0) ? accumulator : (options.migrate ?? unsupported)(fromVersion, accumulator, config)),
     // Those of the interface `aggregator-json`, which are about twice as fast.
     foldJson: (bytes, batch, eachRecord, accumulators, values) => run((config) =>
-      foldGroups(readGroups(bytes, accumulators), readBatch(batch, values), options, add, config, eachRecord).join('\n')),
+      foldGroups(readGroups(bytes, accumulators), readBatch(batch, values), options, add, config, eachRecord).join('\n'), bytes, batch),
     resultJson: (bytes, accumulators) =>
-      run((config) => answerGroups(readGroups(bytes, accumulators), rowOf, config).join('\n')),
+      run((config) => answerGroups(readGroups(bytes, accumulators), rowOf, config).join('\n'), bytes),
   };
   return { module, aggregator: functions, aggregatorJson: functions };
 }
@@ -147,7 +181,7 @@ export function stateful(options) {
     run((config) => {
       const call = { timeMs: Number(timeMs), seed: BigInt(seed) };
       return JSON.stringify(JSON.parse(json).map((event) => reaction(options.handle(event, config, call) ?? NO_CHANGE)));
-    });
+    }, String(seed), json);
   const migrate = (fromVersion, json) =>
     run((config) => {
       if (fromVersion === (options.stateVersion ?? 0)) return json;
@@ -157,7 +191,7 @@ export function stateful(options) {
         if (state === undefined || state === null) throw new Error(`migrate returned ${state}, but must return the new state`);
         return checkedState(state);
       }));
-    });
+    }, json);
   return { module, stateful: { handle, migrate } };
 }
 
@@ -220,11 +254,12 @@ function unsupported() {
 function transformModule(options, judge) {
   const { module, run } = createModule(options);
   const transformJson = (records, timeMs, seed) =>
-    run((config) => judge(JSON.parse(records), config, { timeMs: Number(timeMs), seed: BigInt(seed) }));
+    run((config) => judge(JSON.parse(records), config, { timeMs: Number(timeMs), seed: BigInt(seed) }), String(seed), records);
   return { module, transformJson: { transformJson } };
 }
 
 // Creates the interface `module`, and a function that runs the calls of the others. An exception becomes an error of the contract.
+// The further arguments of that function are texts and bytes, from which the random numbers of the call follow.
 function createModule(options) {
   const { fields = ['value'], configSchema, stateVersion = 0, init = (config) => config } = options;
   const waiting = Object.keys(options).find((name) => options[name]?.constructor?.name === 'AsyncFunction');
@@ -248,12 +283,15 @@ function createModule(options) {
       }
     },
   };
-  const run = (call) => {
+  const run = (call, ...inputs) => {
     if (!state) throw { tag: 'failed', val: 'the module is not initialised' };
+    generator = { inputs };
     try {
       return call(state.config);
     } catch (error) {
       throw error?.tag ? error : { tag: 'failed', val: failure(error) };
+    } finally {
+      generator = undefined;
     }
   };
   return { module, run };

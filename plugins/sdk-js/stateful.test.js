@@ -67,3 +67,14 @@ test('states are migrated from other versions', () => {
   assert.throws(() => migrate(module, 1, [1, 'lost']), failure(/^migrate returned undefined/));
   assert.throws(() => migrate(started({ stateVersion: 2 }), 1, []), { tag: 'unsupported' });
 });
+
+test('Math.random follows from the seed and the input of a call, and not from earlier calls', () => {
+  const module = started({ handle: () => ({ state: Array.from({ length: 100 }, Math.random) }) });
+  const numbers = (seed, key) => handle(module, [{ key, time: 1 }], { seed })[0].state;
+  const all = Array.from({ length: 100 }, (_, seed) => [...numbers(seed, 'a'), ...numbers(seed, 'b')]).flat();
+  assert.deepEqual(numbers(0, 'a'), all.slice(0, 100));
+  assert.equal(new Set(all).size, all.length);
+  for (let tenth = 0; tenth < 10; tenth++) {
+    assert.ok(Math.abs(all.filter((number) => Math.floor(10 * number) === tenth).length - 2000) < 200, `tenth ${tenth}`);
+  }
+});

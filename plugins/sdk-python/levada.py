@@ -170,7 +170,7 @@ def partitioner(place, fields=("key",), **options):
         def partition(self, keys, partition_count):
             try:
                 records, call = _read_keys(keys)
-                return run(lambda config: [place(record, partition_count, config, call) for record in records])
+                return run(lambda config: [place(record, partition_count, config, call) for record in records], keys)
             except Exception as error:
                 # This function of the contract has no error result. So the call traps, and the last logged error is the reason.
                 error = error.__cause__ or error
@@ -230,32 +230,32 @@ def aggregator(zero, add, value, merge=None, remove=None, migrate=None, state_ve
 
     class Aggregator:
         def fold(self, groups, batch, each_record):
-            return run(lambda config: _write_answers(folded(add, groups, batch, each_record, config)))
+            return run(lambda config: _write_answers(folded(add, groups, batch, each_record, config)), groups, batch)
 
         def result(self, groups):
-            return run(lambda config: _write_answers(rows(groups, config)))
+            return run(lambda config: _write_answers(rows(groups, config)), groups)
 
         def fold_json(self, groups: bytes, batch: bytes, each_record: bool, accumulators: str, values: str) -> str:
-            return run(lambda config: "\n".join(folded(add, groups, batch, each_record, config, accumulators, values)))
+            return run(lambda config: "\n".join(folded(add, groups, batch, each_record, config, accumulators, values)), groups, batch)
 
         def result_json(self, groups: bytes, accumulators: str) -> str:
-            return run(lambda config: "\n".join(rows(groups, config, accumulators)))
+            return run(lambda config: "\n".join(rows(groups, config, accumulators)), groups)
 
         def merge(self, groups):
             def merged(states, config):
                 return functools.reduce(lambda state, later: merge(state, later, config), states)
 
             # With a call without groups, the broker asks whether the module can merge.
-            return run(lambda config: converted(groups, lambda states: merged(states, config), _offered(merge)))
+            return run(lambda config: converted(groups, lambda states: merged(states, config), _offered(merge)), groups)
 
         def subtract(self, groups, batch):
-            return run(lambda config: _write_answers(folded(remove or _unsupported, groups, batch, False, config)))
+            return run(lambda config: _write_answers(folded(remove or _unsupported, groups, batch, False, config)), groups, batch)
 
         def migrate(self, from_version, groups):
             def migrated(state, config):
                 return state if from_version == state_version else _offered(migrate)(from_version, state, config)
 
-            return run(lambda config: converted(groups, lambda states: migrated(states[0], config), migrate))
+            return run(lambda config: converted(groups, lambda states: migrated(states[0], config), migrate), groups)
 
     # The faster world `aggregator-json-module` looks for a third export. Adding it here lets one file build for both worlds.
     sys._getframe(1).f_globals.setdefault("AggregatorJson", Aggregator)
@@ -303,10 +303,10 @@ def stateful(
 
     class Stateful:
         def handle(self, events: str, time_ms: int, seed: int) -> str:
-            return run(lambda config: handled(events, config, Call(time_ms, seed)))
+            return run(lambda config: handled(events, config, Call(time_ms, seed)), str(seed), events)
 
         def migrate(self, from_version: int, states: str) -> str:
-            return run(lambda config: migrated(from_version, states, config))
+            return run(lambda config: migrated(from_version, states, config), states)
 
     return Module, Stateful
 
@@ -348,7 +348,7 @@ def _transform_module(judge, **options):
         def transform_json(self, records, time_ms, seed):
             from wit_world.exports import transform_json as verdicts
 
-            return run(lambda config: judge(verdicts, json.loads(records), config, Call(time_ms, seed)))
+            return run(lambda config: judge(verdicts, json.loads(records), config, Call(time_ms, seed)), str(seed), records)
 
     return Module, TransformJson
 
@@ -377,7 +377,8 @@ def _create_module(fields=("value",), config_schema=None, state_version=0, init=
 
                 raise Err(_failure(error)) from error
 
-    def run(call):
+    def run(call: Callable[[Any], Any], *inputs: str | bytes) -> Any:
+        _seed_random(inputs)
         try:
             if not state:
                 raise ValueError("the module is not initialised")
@@ -390,6 +391,14 @@ def _create_module(fields=("value",), config_schema=None, state_version=0, init=
             raise Err(fault) from error
 
     return Module, run
+
+
+def _seed_random(inputs: Iterable[str | bytes]) -> None:
+    """The state of `random` is a part of the built module, so each instance would return the same numbers. The parts of a batch have the
+    same seed, so a sample of their input tells them apart. A layout has the seed in its head."""
+    if random := sys.modules.get("random"):
+        sample = repr([(len(data), data[:64], data[:: (len(data) >> 8) + 1]) for data in inputs])
+        random.seed(int.from_bytes(sample.encode(), "little"))
 
 
 def _said(error):

@@ -3,6 +3,7 @@
 import json
 import math
 import pathlib
+import random
 import re
 import subprocess
 import sys
@@ -259,6 +260,12 @@ class StatefulTest(unittest.TestCase):
         ended = {"state": None, "timer": None, "emit": [{"to": "other", "value": "\u00e4"}]}
         expected = [{"state": [record, 7, 2**63], "timer": 6}, {}, ended]
         self.assertEqual(json.loads(started(handle).handle(json.dumps(events), 7, 2**63)), expected)
+
+    def test_random_follows_from_the_seed_and_the_input_and_not_from_earlier_calls(self) -> None:
+        module = started(lambda event, config, call: {"state": random.random()})
+        calls = [(json.dumps([{"key": key, "time": 1}]), 7, seed) for seed in range(50) for key in "ab"]
+        results = [module.handle(*call) for call in calls]
+        self.assertEqual((len(set(results)), module.handle(*calls[0])), (100, results[0]))
 
     def test_an_invalid_result_names_the_fault_and_the_function(self):
         def handle(event, config, call):
