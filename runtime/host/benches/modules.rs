@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use levada_extension::{
-    CallBatch, CallSection, KeyRecord, Keys, ModuleHost, ModuleVersion, ModuleWork, Moment, Murmur2, Partitioner,
-    Verdicts,
+    CallBatch, CallSection, KeyRecord, Keys, ModuleCaller, ModuleHost, ModuleVersion, ModuleWork, Moment, Murmur2,
+    Partitioner, Verdicts,
 };
 use levada_fixtures::{BYTE_FILTER, ENDLESS, EVERYTHING, JSON_FILTER, KEYS};
 use levada_host::{Compiler, Host, HostOptions};
@@ -91,11 +91,16 @@ fn keeps_byte(value: &[u8]) -> bool {
     value.get(10).is_some_and(|byte| byte % 2 == 0)
 }
 
+fn caller() -> ModuleCaller {
+    ModuleCaller { who: levada_model::Principal::operator(), use_id: 0 }
+}
+
 /// Runs on one of the host's threads, and waits.
 fn on_the_hosts_thread(module: &Arc<dyn ModuleVersion>, job: impl FnOnce() + Send + 'static) {
     let (sender, done) = channel();
     let run = module.run(
         ModuleWork::Read,
+        caller(),
         Box::new(move || {
             job();
             sender.send(()).expect("the bench waits");
@@ -196,7 +201,7 @@ fn endless_neighbour(host: &Host) {
     for _ in 0..64 {
         let (looping, batch) = (Arc::clone(&looping), self::batch(1));
         // The queue may become full.
-        let _ = endless.run(ModuleWork::Read, Box::new(move || drop(looping.transform(&batch))));
+        let _ = endless.run(ModuleWork::Read, caller(), Box::new(move || drop(looping.transform(&batch))));
     }
     show("beside an endless module", latencies(5_000, || drop(transform.transform(&batch))));
 }

@@ -36,6 +36,9 @@ const WORLDS: [(&str, ModuleWorld); 6] = [
 /// The result of a module's function that may fail.
 pub(crate) type GuestResult<T> = Result<T, Fault>;
 type Flat = Vec<u8>;
+/// Parameters are borrowed, so that a call can be repeated. A function accepts any shorter lifetime.
+type Layout = &'static [u8];
+type Text = &'static str;
 type Assigned = Vec<Vec<AssignedPartition>>;
 /// A function with one result, like all functions of the contract.
 type Func<P, R> = TypedFunc<P, (R,)>;
@@ -44,34 +47,34 @@ type Func<P, R> = TypedFunc<P, (R,)>;
 pub(crate) struct Exports {
     pub(crate) describe: Func<(), Description>,
     pub(crate) init: Func<(String,), Result<(), String>>,
-    pub(crate) partition: Option<Func<(Flat, u32), Vec<u32>>>,
-    pub(crate) assign: Option<Func<(AssignInput,), GuestResult<Assigned>>>,
-    pub(crate) transform: Option<Func<(Flat,), GuestResult<Verdicts>>>,
-    pub(crate) transform_json: Option<Func<(String, i64, u64), GuestResult<JsonVerdicts>>>,
+    pub(crate) partition: Option<Func<(Layout, u32), Vec<u32>>>,
+    pub(crate) assign: Option<Func<(&'static AssignInput,), GuestResult<Assigned>>>,
+    pub(crate) transform: Option<Func<(Layout,), GuestResult<Verdicts>>>,
+    pub(crate) transform_json: Option<Func<(Text, i64, u64), GuestResult<JsonVerdicts>>>,
     pub(crate) aggregator: Option<AggregatorExports>,
     pub(crate) stateful: Option<StatefulExports>,
 }
 
 /// The functions of an aggregator.
 pub(crate) struct AggregatorExports {
-    pub(crate) fold: Func<(Flat, Flat, bool), GuestResult<Flat>>,
-    pub(crate) result: Func<(Flat,), GuestResult<Flat>>,
-    pub(crate) merge: Func<(Flat,), GuestResult<Flat>>,
-    pub(crate) subtract: Func<(Flat, Flat), GuestResult<Flat>>,
-    pub(crate) migrate: Func<(u32, Flat), GuestResult<Flat>>,
+    pub(crate) fold: Func<(Layout, Layout, bool), GuestResult<Flat>>,
+    pub(crate) result: Func<(Layout,), GuestResult<Flat>>,
+    pub(crate) merge: Func<(Layout,), GuestResult<Flat>>,
+    pub(crate) subtract: Func<(Layout, Layout), GuestResult<Flat>>,
+    pub(crate) migrate: Func<(u32, Layout), GuestResult<Flat>>,
     pub(crate) json: Option<AggregatorJsonExports>,
 }
 
 /// The faster functions of an aggregator in a script language.
 pub(crate) struct AggregatorJsonExports {
-    pub(crate) fold: Func<(Flat, Flat, bool, String, String), GuestResult<String>>,
-    pub(crate) result: Func<(Flat, String), GuestResult<String>>,
+    pub(crate) fold: Func<(Layout, Layout, bool, Text, Text), GuestResult<String>>,
+    pub(crate) result: Func<(Layout, Text), GuestResult<String>>,
 }
 
 /// The functions of a stateful module.
 pub(crate) struct StatefulExports {
-    pub(crate) handle: Func<(String, i64, u64), GuestResult<String>>,
-    pub(crate) migrate: Func<(u32, String), GuestResult<String>>,
+    pub(crate) handle: Func<(Text, i64, u64), GuestResult<String>>,
+    pub(crate) migrate: Func<(u32, Text), GuestResult<String>>,
 }
 
 /// `module.description`.
@@ -192,6 +195,48 @@ pub(crate) struct AssignTopic {
 pub(crate) struct AssignInput {
     pub(crate) members: Vec<AssignMember>,
     pub(crate) topics: Vec<AssignTopic>,
+}
+
+/// A result of a module's function.
+pub(crate) trait ResultSize {
+    /// About its number of bytes.
+    fn size_bytes(&self) -> usize;
+}
+
+impl<T: ResultSize> ResultSize for GuestResult<T> {
+    fn size_bytes(&self) -> usize {
+        self.as_ref().map_or(0, T::size_bytes)
+    }
+}
+
+impl<T> ResultSize for Vec<T> {
+    fn size_bytes(&self) -> usize {
+        size_of_val(self.as_slice())
+    }
+}
+
+impl ResultSize for String {
+    fn size_bytes(&self) -> usize {
+        self.len()
+    }
+}
+
+impl ResultSize for Verdicts {
+    fn size_bytes(&self) -> usize {
+        match self {
+            Self::Keep(indexes) => indexes.size_bytes(),
+            Self::Each(bytes) => bytes.len(),
+        }
+    }
+}
+
+impl ResultSize for JsonVerdicts {
+    fn size_bytes(&self) -> usize {
+        match self {
+            Self::Keep(indexes) => indexes.size_bytes(),
+            Self::Each(text) => text.len(),
+        }
+    }
 }
 
 impl From<DeclaredFields> for Fields {

@@ -50,11 +50,11 @@ impl CallTimer {
         Self { started: Instant::now(), cpu_max, first_tick: None, expired: false }
     }
 
-    /// Checks the deadline at a tick. Returns whether the call has to stop.
-    pub(crate) fn tick(&mut self) -> bool {
+    /// Checks the deadline at a tick. Returns whether the call has to stop. It may exceed its limit by `extra`.
+    pub(crate) fn tick(&mut self, extra: Duration) -> bool {
         let before = self.started.elapsed().min(TICK);
         let (before, at) = *self.first_tick.get_or_insert_with(|| (before, thread_cpu()));
-        self.expired = before + thread_cpu().saturating_sub(at) >= self.cpu_max;
+        self.expired = before + thread_cpu().saturating_sub(at) >= self.cpu_max.saturating_add(extra);
         self.expired
     }
 

@@ -12,7 +12,8 @@ use std::thread;
 
 use bytes::Bytes;
 use levada_extension::{
-    Fields, HostUsage, LAYOUT_VERSION, ModuleDescription, ModuleDigest, ModuleHost, ModuleLoadError, ModuleVersion,
+    Fields, HostUsage, LAYOUT_VERSION, ModuleDescription, ModuleDigest, ModuleHost, ModuleLoadError, ModuleTimeLimits,
+    ModuleVersion,
 };
 use levada_model::Clock;
 use levada_model::limits::{
@@ -29,12 +30,13 @@ use crate::contract::Description;
 use crate::engine::{Engines, Meter};
 use crate::imports::link;
 use crate::inspect::{Form, inspect};
-use crate::instance::{CallError, CallLimits, Instance, InstanceTemplate, StartError};
+use crate::instance::{CallError, Instance, InstanceTemplate, StartError, TOO_LONG};
 use crate::pool::{Budget, IdleInstances};
 use crate::schema::{Schema, check_uploaded};
 use crate::state::State;
 use crate::telemetry::Telemetry;
-use crate::threads::{ModuleQueues, ThreadPools};
+use crate::threads::ThreadPools;
+use crate::time_limits::TimeRules;
 use crate::version::Version;
 
 /// Deeply nested modules need much stack.
@@ -56,6 +58,8 @@ pub struct HostOptions {
     pub instance_memory_bytes_max: usize,
     /// Most instances.
     pub instances_max: usize,
+    /// The largest time limits of a module.
+    pub time_limits_max: ModuleTimeLimits,
     /// Whether all calls have the limits of a dry run. Then a module with a dry run is compiled once, and not twice.
     pub is_for_dry_runs: bool,
 }
@@ -80,8 +84,7 @@ pub enum HostError {
 pub(crate) struct Inner {
     pub(crate) engines: Engines,
     pub(crate) threads: ThreadPools,
-    /// The queues of all dry runs, so that they do not delay the modules in use.
-    pub(crate) dry_run_queues: Arc<ModuleQueues>,
+    pub(crate) time_limits_max: ModuleTimeLimits,
     pub(crate) budget: Arc<Budget>,
     pub(crate) idle: Arc<IdleInstances>,
     pub(crate) clock: Arc<dyn Clock>,
@@ -108,6 +111,7 @@ impl HostOptions {
             memory_bytes_max: MODULES_MEMORY_BYTES_MAX,
             instance_memory_bytes_max: MODULE_MEMORY_BYTES_MAX,
             instances_max: MODULES_INSTANCES_MAX,
+            time_limits_max: ModuleTimeLimits::DEFAULT_MAX,
             is_for_dry_runs: false,
         }
     }
@@ -121,13 +125,12 @@ impl Host {
     pub fn open(options: HostOptions) -> Result<Self, HostError> {
         let artifacts = Artifacts::open(&options.directory)?;
         let engines = Engines::new().map_err(|error| HostError::Engine(format!("{error:#}")))?;
-        let threads = ThreadPools::new();
         let instances_max = options.instances_max.min(engines.instances_max());
         let (least, most) = (*MODULE_MEMORY_BYTES.start(), *MODULE_MEMORY_BYTES.end());
         let inner = Inner {
             engines,
-            dry_run_queues: Arc::new(threads.add_queues()),
-            threads,
+            threads: ThreadPools::new(),
+            time_limits_max: options.time_limits_max,
             budget: Arc::new(Budget::new(options.memory_bytes_max, instances_max)),
             instance_memory_bytes_max: options.instance_memory_bytes_max.clamp(least, most),
             meter: if options.is_for_dry_runs { Meter::Instructions } else { Meter::Time },
@@ -181,6 +184,10 @@ impl ModuleHost for Host {
         if let Err(error) = self.inner.artifacts.delete_except(known) {
             tracing::warn!(%error, "cannot delete the compiled files of deleted modules");
         }
+    }
+
+    fn time_limits_max(&self) -> ModuleTimeLimits {
+        self.inner.time_limits_max
     }
 
     fn usage(&self) -> HostUsage {
@@ -311,8 +318,8 @@ impl Inner {
             return version;
         }
         let template = self.template(pre, self.meter);
-        let queues = Arc::new(self.threads.add_queues());
-        let version = Version::new(Arc::clone(self), description, Arc::new(schema), template, queues);
+        let version =
+            Version::new(Arc::clone(self), description, Arc::new(schema), template, ModuleTimeLimits::DEFAULT);
         versions.insert(digest, Arc::downgrade(&version));
         version
     }
@@ -335,11 +342,12 @@ fn describe(
     digest: ModuleDigest,
     size_bytes: usize,
 ) -> Result<ModuleDescription, ModuleLoadError> {
-    let (mut instance, _) = Instance::start(template).map_err(|error| match error {
+    let limits = TimeRules { limits: ModuleTimeLimits::DEFAULT, meter: template.meter }.of_start();
+    let (mut instance, _) = Instance::start(template, limits).map_err(|error| match error {
         StartError::Call(error, _) => refusal("started", error),
         StartError::Refused(refusal) => refusal,
     })?;
-    let (result, ..) = instance.call(CallLimits::start(), |store, exports| exports.describe.call(store, ()));
+    let (result, ..) = instance.call(limits, |store, exports| exports.describe.call(store, ()));
     let (Description { layout_version, fields, config_schema, state_version },) =
         result.map_err(|error| refusal("described itself", error))?;
     if layout_version != u32::from(LAYOUT_VERSION) {
@@ -357,7 +365,10 @@ fn describe(
 }
 
 fn refusal(during: &'static str, error: CallError) -> ModuleLoadError {
-    match error {
+    let start_ms = ModuleTimeLimits::DEFAULT.start_ms;
+    match error.explain_deadline(|| {
+        format!("{TOO_LONG}: the limit in an upload is {start_ms} ms of CPU time; do long work when the module gets its config")
+    }) {
         CallError::Stopped { cause, reason } => ModuleLoadError::Stopped { during, cause, reason },
         CallError::Busy(busy) => ModuleLoadError::Host { reason: busy.reason },
     }

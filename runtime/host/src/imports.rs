@@ -62,7 +62,9 @@ fn link_host(linker: &mut Linker<State>) -> wasmtime::Result<()> {
         // One byte more than allowed, so that a name that is too long is rejected and not cut to a valid one.
         let (name, bytes) = text(&mut store, &name, MODULE_COUNTER_NAME_BYTES_MAX + 1)?;
         charge(&mut store, bytes)?;
-        store.data().telemetry.add_to_counter(&name, delta);
+        if !store.data().is_repeated {
+            store.data().telemetry.add_to_counter(&name, delta);
+        }
         Ok(())
     })
 }

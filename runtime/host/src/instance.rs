@@ -4,11 +4,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_extension::{ModuleBusy, ModuleCallError, ModuleLoadError, Moment, StopCause};
-use levada_model::Timestamp;
-use levada_model::limits::{
-    MODULE_ANSWER_BYTES_MAX, MODULE_DRY_RUN_CPU_MS_MAX, MODULE_DRY_RUN_INSTRUCTIONS_MAX, MODULE_INIT_MS_MAX,
-    MODULE_REASON_BYTES_MAX,
-};
+use levada_model::limits::{MODULE_ANSWER_BYTES_MAX, MODULE_REASON_BYTES_MAX, MODULE_STOPPED_INSTRUCTIONS};
+use levada_model::{Offset, Timestamp};
 use wasmtime::component::InstancePre;
 use wasmtime::{FrameInfo, Store, Trap, UpdateDeadline, WasmBacktrace};
 
@@ -21,6 +18,10 @@ use crate::telemetry::{CallEnd, Telemetry};
 
 /// The clock and seed while an instance starts. They are the same for all, so that every instance starts in the same state.
 const START: Moment = Moment { time: Timestamp(0), seed: 0 };
+/// The beginning of the reason of each call that reaches its deadline.
+pub(crate) const TOO_LONG: &str = "it took too long";
+/// More instructions than any call can have in its time.
+const ANY_INSTRUCTIONS: u64 = 1 << 60;
 /// Most bytes that a module may pass to the host at once, measured in the host's memory. More is a trap, before any copy.
 const PASSED_BYTES_MAX: usize = MODULE_ANSWER_BYTES_MAX + (1 << 20);
 
@@ -52,7 +53,13 @@ pub(crate) struct Instance {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CallLimits {
     pub(crate) cpu: Duration,
+    /// Only a dry run counts them.
+    pub(crate) instructions: Option<u64>,
     pub(crate) moment: Moment,
+    /// The offset of its first record. The parts of a batch have the same seed, but must not get the same random bytes from WASI.
+    pub(crate) first_offset: Offset,
+    /// Whether it only repeats a call, to measure its time.
+    pub(crate) is_repeated: bool,
 }
 
 /// What a call has used.
@@ -81,6 +88,14 @@ pub(crate) enum StartError {
 }
 
 impl CallError {
+    /// Replaces the reason if the call has reached its deadline.
+    pub(crate) fn explain_deadline(self, reason: impl FnOnce() -> String) -> Self {
+        match self {
+            Self::Stopped { cause: cause @ StopCause::Deadline, .. } => Self::Stopped { cause, reason: reason() },
+            other => other,
+        }
+    }
+
     pub(crate) fn end(&self) -> CallEnd {
         match self {
             Self::Busy(_) => CallEnd::Returned,
@@ -92,13 +107,13 @@ impl CallError {
 
 impl CallLimits {
     /// For the start of an instance, and for its `describe` and `init`.
-    pub(crate) fn start() -> Self {
-        Self { cpu: Duration::from_millis(MODULE_INIT_MS_MAX), moment: START }
+    pub(crate) fn start(cpu: Duration) -> Self {
+        Self { cpu, instructions: None, moment: START, first_offset: Offset(0), is_repeated: false }
     }
 }
 
 impl Instance {
-    pub(crate) fn start(template: &InstanceTemplate) -> Result<(Self, CallUsage), StartError> {
+    pub(crate) fn start(template: &InstanceTemplate, limits: CallLimits) -> Result<(Self, CallUsage), StartError> {
         let Some(slot) = reserve_slot(template) else {
             let reason = "the maximum number of module instances is running; try again".to_owned();
             return Err(StartError::Call(CallError::Busy(ModuleBusy { reason }), CallUsage::default()));
@@ -107,12 +122,12 @@ impl Instance {
         let mut store = Store::new(pre.engine(), State::new(template, START));
         store.limiter(|state| &mut state.memory);
         store.set_hostcall_fuel(PASSED_BYTES_MAX);
-        store.epoch_deadline_callback(|mut store| match store.data_mut().timer.tick() {
+        store.epoch_deadline_callback(|mut store| match store.data_mut().check_deadline() {
             false => Ok(UpdateDeadline::Continue(1)),
-            true => Err(wasmtime::Error::msg("it took too long")),
+            true => Err(wasmtime::Error::msg(TOO_LONG)),
         });
-        let run = Run::begin(&mut store, *meter, ticker, CallLimits::start());
-        let instance = pre.instantiate(&mut store).map_err(|error| run.error(&mut store, &error));
+        let run = Run::begin(&mut store, *meter, ticker, limits);
+        let instance = pre.instantiate(&mut store).map_err(|error| convert_error(&mut store, &error));
         let usage = run.end(&mut store);
         template.telemetry.add_lines(store.data_mut().take_lines());
         let instance = instance.map_err(|error| StartError::Call(error, usage))?;
@@ -128,7 +143,7 @@ impl Instance {
     ) -> (Result<R, CallError>, CallUsage, LogLines) {
         let run = Run::begin(&mut self.store, self.meter, &self.ticker, limits);
         let result = call(&mut self.store, &self.exports);
-        let result = result.map_err(|error| run.error(&mut self.store, &error));
+        let result = result.map_err(|error| convert_error(&mut self.store, &error));
         let usage = run.end(&mut self.store);
         (result, usage, self.store.data_mut().take_lines())
     }
@@ -157,77 +172,60 @@ fn reserve_slot(template: &InstanceTemplate) -> Option<InstanceSlot> {
 
 /// A running call.
 struct Run {
-    meter: Meter,
+    /// The instructions that it may use, if they are counted.
+    instructions: Option<u64>,
     _running: RunningCall,
 }
 
 impl Run {
     fn begin(store: &mut Store<State>, meter: Meter, ticker: &EpochTicker, limits: CallLimits) -> Self {
-        let cpu = match meter {
-            Meter::Time => limits.cpu,
-            Meter::Instructions => {
-                store.set_fuel(MODULE_DRY_RUN_INSTRUCTIONS_MAX).expect("this engine counts instructions");
-                Duration::from_millis(MODULE_DRY_RUN_CPU_MS_MAX)
-            }
-        };
-        store.data_mut().begin_call(limits.moment, cpu);
+        let instructions = (meter == Meter::Instructions).then(|| limits.instructions.unwrap_or(ANY_INSTRUCTIONS));
+        if let Some(instructions) = instructions {
+            store.set_fuel(instructions).expect("this engine counts instructions");
+        }
+        store.data_mut().begin_call(limits);
         store.set_epoch_deadline(1);
-        Self { meter, _running: ticker.start_call() }
+        Self { instructions, _running: ticker.start_call() }
     }
 
     fn end(self, store: &mut Store<State>) -> CallUsage {
         store.data_mut().end_call();
-        let instructions = match self.meter {
-            Meter::Time => None,
-            Meter::Instructions => {
-                let left = store.get_fuel().expect("this engine counts instructions");
-                Some(MODULE_DRY_RUN_INSTRUCTIONS_MAX - left)
-            }
-        };
+        let instructions = self.instructions.map(|all| match store.data().timer.expired {
+            // Code that is interrupted does not store its count.
+            true => MODULE_STOPPED_INSTRUCTIONS,
+            false => all - store.get_fuel().expect("this engine counts instructions"),
+        });
         let State { timer, memory, .. } = store.data();
         CallUsage { cpu: timer.used(), instructions, memory_bytes: memory.bytes() as u64 }
     }
+}
 
-    /// Converts an error of wasmtime.
-    fn error(&self, store: &mut Store<State>, error: &wasmtime::Error) -> CallError {
-        let state = store.data_mut();
-        let trap = error.downcast_ref::<Trap>();
-        let late = state.timer.expired || trap == Some(&Trap::OutOfFuel);
-        // If memory is denied while an instance starts, this is an error without a trap. Later `memory.grow` fails, and a module
-        // that cannot continue executes `unreachable`. Any other trap has another cause.
-        let gave_up = trap.is_none_or(|trap| *trap == Trap::UnreachableCodeReached);
-        let (cause, reason) = match (late, state.memory.denied.filter(|_| gave_up)) {
-            (true, _) => (StopCause::Deadline, self.too_long(trap)),
-            (false, Some(MemoryDenied::Shared)) => {
-                return CallError::Busy(ModuleBusy {
-                    reason: "modules use all the memory that they may; try again".to_owned(),
-                });
-            }
-            (false, Some(MemoryDenied::Instance)) => {
-                let max = state.memory.bytes_max();
-                (StopCause::Memory, format!("it needs more than {max} bytes of memory"))
-            }
-            (false, None) => {
-                state.end_call();
-                let message = if gave_up { state.take_last_error() } else { None };
-                (StopCause::Trap, message.unwrap_or_else(|| trapped(error)))
-            }
-        };
-        CallError::Stopped { cause, reason: truncated(reason, MODULE_REASON_BYTES_MAX) }
-    }
-
-    fn too_long(&self, trap: Option<&Trap>) -> String {
-        match (self.meter, trap) {
-            (Meter::Time, _) => "it took too long".to_owned(),
-            (Meter::Instructions, Some(Trap::OutOfFuel)) => {
-                format!("it took more than {MODULE_DRY_RUN_INSTRUCTIONS_MAX} instructions")
-            }
-            // The only end of a dry run that may differ between machines.
-            (Meter::Instructions, _) => {
-                format!("it took more than {MODULE_DRY_RUN_CPU_MS_MAX} ms of CPU time for few instructions")
-            }
+/// Converts an error of wasmtime.
+fn convert_error(store: &mut Store<State>, error: &wasmtime::Error) -> CallError {
+    let state = store.data_mut();
+    let trap = error.downcast_ref::<Trap>();
+    let late = state.timer.expired || trap == Some(&Trap::OutOfFuel);
+    // If memory is denied while an instance starts, this is an error without a trap. Later `memory.grow` fails, and a module
+    // that cannot continue executes `unreachable`. Any other trap has another cause.
+    let gave_up = trap.is_none_or(|trap| *trap == Trap::UnreachableCodeReached);
+    let (cause, reason) = match (late, state.memory.denied.filter(|_| gave_up)) {
+        (true, _) => (StopCause::Deadline, TOO_LONG.to_owned()),
+        (false, Some(MemoryDenied::Shared)) => {
+            return CallError::Busy(ModuleBusy {
+                reason: "modules use all the memory that they may; try again".to_owned(),
+            });
         }
-    }
+        (false, Some(MemoryDenied::Instance)) => {
+            let max = state.memory.bytes_max();
+            (StopCause::Memory, format!("it needs more than {max} bytes of memory"))
+        }
+        (false, None) => {
+            state.end_call();
+            let message = if gave_up { state.take_last_error() } else { None };
+            (StopCause::Trap, message.unwrap_or_else(|| trapped(error)))
+        }
+    };
+    CallError::Stopped { cause, reason: truncated(reason, MODULE_REASON_BYTES_MAX) }
 }
 
 /// Describes a trap without a message of the module: its kind and, if the module has names, the function.

@@ -3,7 +3,7 @@
 //!
 //! - Time: a call has a limit of CPU time, which a thread of the operating system checks every few milliseconds.
 //! - Memory: each instance has a limit, and so have all instances together.
-//! - Threads: modules run on threads of the host, where each module has a bounded queue.
+//! - Threads: modules run on threads of the host, where each use of a module has a bounded queue.
 //! - Permissions: a module may write to its log and change its counters. WASI has no files and no network.
 //! - Trust: an instance that trapped is never used again, and every result is checked (in `levada-extension`).
 //!
@@ -24,8 +24,10 @@ mod schema;
 mod state;
 mod telemetry;
 mod threads;
+mod time_limits;
 mod version;
 mod wasi;
 
 pub use compiler::{Compiler, CompilerPriority, run_compiler};
 pub use host::{Host, HostError, HostOptions};
+pub use levada_extension::ModuleTimeLimits;

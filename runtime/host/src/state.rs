@@ -4,12 +4,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_extension::{LogLevel, Moment};
-use levada_model::limits::{MODULE_LOG_CALL_LINES_MAX, MODULE_LOG_LINE_BYTES_MAX};
+use levada_model::limits::{MODULE_GROWTH_MIB_MS, MODULE_LOG_CALL_LINES_MAX, MODULE_LOG_LINE_BYTES_MAX};
 use wasmtime::ResourceLimiter;
 
 use crate::deadline::CallTimer;
 use crate::engine::Meter;
-use crate::instance::InstanceTemplate;
+use crate::instance::{CallLimits, InstanceTemplate};
 use crate::pool::{Budget, IdleInstances};
 use crate::telemetry::Telemetry;
 
@@ -24,9 +24,13 @@ pub(crate) struct State {
     /// Clock and seed of the call.
     pub(crate) moment: Moment,
     pub(crate) timer: CallTimer,
+    /// Whether the call only repeats one that has counted already.
+    pub(crate) is_repeated: bool,
+    /// The memory before the call.
+    bytes_before: usize,
     /// The log lines of the call so far.
     lines: LogLines,
-    /// How many random numbers the call has used.
+    /// The number of the last random number.
     random_count: u64,
     /// Text without a newline yet, for each of [`OutputStream`].
     outputs: [Vec<u8>; 2],
@@ -82,15 +86,27 @@ impl State {
             telemetry: Arc::clone(&template.telemetry),
             moment,
             timer: CallTimer::start(Duration::MAX),
+            is_repeated: false,
+            bytes_before: 0,
             lines: LogLines::default(),
             random_count: 0,
             outputs: [Vec::new(), Vec::new()],
         }
     }
 
-    pub(crate) fn begin_call(&mut self, moment: Moment, cpu: Duration) {
-        (self.moment, self.timer) = (moment, CallTimer::start(cpu));
-        (self.random_count, self.memory.denied) = (0, None);
+    pub(crate) fn begin_call(&mut self, limits: CallLimits) {
+        self.moment = limits.moment;
+        self.timer = CallTimer::start(limits.cpu);
+        self.random_count = limits.first_offset.0 << 32;
+        self.is_repeated = limits.is_repeated;
+        self.bytes_before = self.memory.bytes;
+        self.memory.denied = None;
+    }
+
+    /// Whether the call has to stop. New memory gives it more time, since the system needs long for the first write to a page.
+    pub(crate) fn check_deadline(&mut self) -> bool {
+        let grown_mib = self.memory.bytes.saturating_sub(self.bytes_before) >> 20;
+        self.timer.tick(Duration::from_millis(grown_mib as u64 * MODULE_GROWTH_MIB_MS))
     }
 
     /// Adds text without a newline at its end to the log.
@@ -146,7 +162,7 @@ impl State {
 
     /// The next random number of the call (SplitMix64; Steele, Lea and Flood, 2014).
     pub(crate) fn next_random(&mut self) -> u64 {
-        self.random_count += 1;
+        self.random_count = self.random_count.wrapping_add(1);
         let mut z = self.moment.seed.wrapping_add(self.random_count.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

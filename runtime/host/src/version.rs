@@ -6,30 +6,33 @@ mod partitioner;
 mod stateful;
 mod transform;
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_extension::{
-    Aggregator, Assignor, CallBatch, LogLevel, LogPage, ModuleBusy, ModuleCallError, ModuleConfigError,
-    ModuleDescription, ModuleJob, ModuleLoadError, ModuleStats, ModuleVersion, ModuleWork, ModuleWorld, Moment,
-    Partitioner, Stateful, StopCause, Transform,
+    Aggregator, Assignor, CallBatch, LogLevel, LogPage, ModuleBusy, ModuleCallError, ModuleCaller, ModuleConfigError,
+    ModuleDescription, ModuleJob, ModuleLoadError, ModuleStats, ModuleTimeLimits, ModuleVersion, ModuleWork,
+    ModuleWorld, Partitioner, Stateful, StopCause, Transform,
 };
+use levada_model::Principal;
 use levada_model::limits::{
-    MODULE_CALL_BYTES_MAX, MODULE_CALL_MS_MAX, MODULE_CALL_RECORD_US_MAX, MODULE_CALL_RECORDS_MS_MAX,
-    MODULE_REASON_BYTES_MAX,
+    MODULE_CALL_BYTES_MAX, MODULE_REASON_BYTES_MAX, MODULE_SLICE_MS, MODULE_SLICE_RECORDS_FIRST,
 };
 use wasmtime::Store;
 
-use crate::contract::{Exports, TRANSFORM, TRANSFORM_JSON, exports, truncated};
+use crate::contract::{Exports, ResultSize, TRANSFORM, TRANSFORM_JSON, exports, truncated};
 use crate::deadline::thread_cpu;
 use crate::engine::Meter;
 use crate::host::Inner;
-use crate::instance::{CallError, CallLimits, CallUsage, Instance, InstanceTemplate, StartError};
+use crate::instance::{CallError, CallUsage, Instance, InstanceTemplate, StartError};
 use crate::pool::InstanceKey;
 use crate::schema::Schema;
 use crate::state::{LogLines, State};
 use crate::telemetry::CallEnd;
-use crate::threads::{ModuleQueues, is_host_thread};
+use crate::threads::{QueueKey, is_host_thread, note_missed_deadline};
+use crate::time_limits::{Call, TimeRules, near_limit_warning};
 
 /// A module version.
 pub(crate) struct Version {
@@ -39,8 +42,11 @@ pub(crate) struct Version {
     description: ModuleDescription,
     schema: Arc<Schema>,
     template: InstanceTemplate,
-    queues: Arc<ModuleQueues>,
     transforms: TransformExports,
+    record_ms: AtomicU64,
+    start_ms: AtomicU64,
+    /// How many records of the last call fit a time slice, up to those of a first call.
+    first_records: AtomicUsize,
 }
 
 /// The interfaces for transforms that a module exports.
@@ -57,29 +63,29 @@ struct Extension {
     key: InstanceKey,
 }
 
-/// The size and the limits of one call.
-#[derive(Clone, Copy, Debug)]
-struct Call {
-    moment: Moment,
-    records: u64,
-    cpu: Duration,
-}
-
 impl Version {
     pub(crate) fn new(
         host: Arc<Inner>,
         description: ModuleDescription,
         schema: Arc<Schema>,
         template: InstanceTemplate,
-        queues: Arc<ModuleQueues>,
+        limits: ModuleTimeLimits,
     ) -> Arc<Self> {
         let number = host.next_version_number();
         let component = template.pre.component();
         let transforms =
             TransformExports { flat: exports(component, TRANSFORM), json: exports(component, TRANSFORM_JSON) };
-        Arc::new_cyclic(|this| {
-            let this = this.clone();
-            Self { this, host, number, description, schema, template, queues, transforms }
+        Arc::new_cyclic(|this| Self {
+            this: this.clone(),
+            host,
+            number,
+            description,
+            schema,
+            template,
+            transforms,
+            record_ms: limits.record_ms.into(),
+            start_ms: limits.start_ms.into(),
+            first_records: MODULE_SLICE_RECORDS_FIRST.into(),
         })
     }
 
@@ -92,16 +98,19 @@ impl Version {
         let extension = Extension { version, key: InstanceKey { version: self.number, config: config.into() } };
         let first = extension.clone();
         // The schema is untrusted too, so its check runs on the module's threads.
-        self.queues.call(move || {
-            let checked = first.version.schema.check(&first.version.host, &first.key.config);
-            if let Err(ModuleConfigError::Stopped { cause: StopCause::Deadline, .. }) = checked {
-                first.version.report_deadline(false);
-            }
-            checked?;
-            let instance = first.instance()?;
-            first.version.host.idle.insert(first.key, instance);
-            Ok::<_, ModuleConfigError>(())
-        })??;
+        self.host.threads.call(
+            || extension.queue_key(),
+            move || {
+                let checked = first.version.schema.check(&first.version.host, &first.key.config);
+                if let Err(ModuleConfigError::Stopped { cause: StopCause::Deadline, .. }) = checked {
+                    note_missed_deadline();
+                }
+                checked?;
+                let instance = first.instance()?;
+                first.version.host.idle.insert(first.key, instance);
+                Ok::<_, ModuleConfigError>(())
+            },
+        )??;
         Ok(extension)
     }
 
@@ -110,18 +119,42 @@ impl Version {
         self.template.meter == Meter::Instructions
     }
 
-    /// Reports whether a call met its deadline. Dry runs are ignored: all of them share their queues.
-    fn report_deadline(&self, met: bool) {
-        if !self.is_dry_run() {
-            self.queues.report_deadline(met);
-        }
+    fn with_template(&self, template: InstanceTemplate) -> Arc<Self> {
+        let schema = Arc::clone(&self.schema);
+        Self::new(Arc::clone(&self.host), self.description.clone(), schema, template, self.time_rules().limits)
+    }
+
+    fn time_rules(&self) -> TimeRules {
+        let limits = ModuleTimeLimits {
+            record_ms: self.record_ms.load(Ordering::Relaxed),
+            start_ms: self.start_ms.load(Ordering::Relaxed),
+        };
+        TimeRules { limits: limits.at_most(self.host.time_limits_max), meter: self.template.meter }
     }
 
     /// Counts the start of an instance, or its `init`. A missed deadline there has the same effect as in a call.
     fn count_start(&self, end: CallEnd, usage: CallUsage) {
         self.template.telemetry.count_start(end, usage);
-        if end == CallEnd::TimedOut {
-            self.report_deadline(false);
+        match end {
+            CallEnd::TimedOut => note_missed_deadline(),
+            CallEnd::Returned => self.warn_if_near("a start", usage.cpu, self.time_rules().start(), "start_ms"),
+            CallEnd::Trapped => (),
+        }
+    }
+
+    /// A dry run gives a module more time, so it says what may be too slow in real use.
+    fn warn_if_near(&self, what: &str, used: Duration, limit: Duration, setting: &str) {
+        if self.is_dry_run() && self.time_rules().is_critical(used, limit) {
+            self.template.telemetry.add_line(LogLevel::Warn, near_limit_warning(what, used, limit, setting));
+        }
+    }
+
+    /// Notes the time of a call. The sizes of the calls of a dry run do not depend on time.
+    fn note_pace(&self, records: u64, used: Duration) {
+        let fitting = u128::from(MODULE_SLICE_MS * 1_000 * records.max(1)) / used.as_micros().max(1);
+        let fitting = fitting.clamp(1, MODULE_SLICE_RECORDS_FIRST as u128) as usize;
+        if !self.is_dry_run() && self.first_records.load(Ordering::Relaxed) != fitting {
+            self.first_records.store(fitting, Ordering::Relaxed);
         }
     }
 }
@@ -131,8 +164,17 @@ impl ModuleVersion for Version {
         &self.description
     }
 
-    fn run(&self, work: ModuleWork, job: ModuleJob) -> Result<(), ModuleBusy> {
-        self.queues.run(work, job)
+    fn run(&self, work: ModuleWork, caller: ModuleCaller, job: ModuleJob) -> Result<(), ModuleBusy> {
+        self.host.threads.run(work, QueueKey { version: self.number, caller }, job)
+    }
+
+    fn copy(&self) -> Arc<dyn ModuleVersion> {
+        self.with_template(self.host.template(self.template.pre.clone(), self.template.meter))
+    }
+
+    fn set_time_limits(&self, limits: ModuleTimeLimits) {
+        set_if_other(&self.record_ms, limits.record_ms);
+        set_if_other(&self.start_ms, limits.start_ms);
     }
 
     fn thread_cpu(&self) -> Duration {
@@ -164,9 +206,7 @@ impl ModuleVersion for Version {
 
     fn dry_run(&self) -> Result<Arc<dyn ModuleVersion>, ModuleLoadError> {
         let pre = self.host.load_metered(self.description.digest)?;
-        let template = self.host.template(pre, Meter::Instructions);
-        let (schema, queues) = (Arc::clone(&self.schema), Arc::clone(&self.host.dry_run_queues));
-        Ok(Self::new(Arc::clone(&self.host), self.description.clone(), schema, template, queues))
+        Ok(self.with_template(self.host.template(pre, Meter::Instructions)))
     }
 
     fn logs(&self, from: u64, lines_max: usize) -> LogPage {
@@ -188,11 +228,11 @@ impl Extension {
     /// Calls the module on one of the host's threads, waits, and decodes the result. A call that fails is counted, and written
     /// to the module's log with its `subject`. The subject is none if the caller will repeat the call with fewer records. Then
     /// the log lines of the call are dropped too, since the module will write them again.
-    fn call<A: Send + 'static, R>(
+    fn call<A: ResultSize + Send + 'static, R>(
         &self,
         call: Call,
         subject: impl FnOnce() -> Option<String>,
-        function: impl FnOnce(&mut Store<State>, &Exports) -> wasmtime::Result<A> + Send + 'static,
+        function: impl Fn(&mut Store<State>, &Exports) -> wasmtime::Result<(A,)> + Send + 'static,
         decode: impl FnOnce(A) -> Result<R, ModuleCallError>,
     ) -> Result<R, ModuleCallError> {
         // Without the clone if possible: all threads that call this version share its reference counts.
@@ -200,7 +240,7 @@ impl Extension {
             self.call_here(call, function)
         } else {
             let extension = self.clone();
-            self.version.queues.call(move || extension.call_here(call, function))?
+            self.version.host.threads.call(|| self.queue_key(), move || extension.call_here(call, function))?
         };
         let telemetry = &self.version.template.telemetry;
         let result = result.and_then(|result| decode(result).inspect_err(|fault| telemetry.count_error(fault)));
@@ -208,6 +248,8 @@ impl Extension {
             Ok(_) | Err(ModuleCallError::Unsupported | ModuleCallError::Busy(_) | ModuleCallError::TooLarge { .. }) => {
                 telemetry.add_lines(lines);
             }
+            // Its caller divides it.
+            Err(fault) if fault.is_deadline() && call.is_divisible => (),
             Err(fault) => {
                 if let Some(subject) = subject() {
                     telemetry.add_lines(lines);
@@ -221,23 +263,58 @@ impl Extension {
         result
     }
 
+    /// The queue for a call that is made outside of a job.
+    fn queue_key(&self) -> QueueKey {
+        let use_id = BuildHasherDefault::<DefaultHasher>::default().hash_one(&self.key.config);
+        QueueKey { version: self.key.version, caller: ModuleCaller { who: Principal::broker(), use_id } }
+    }
+
     /// Calls the module on this thread. Also returns the lines for its log.
-    fn call_here<A>(
+    fn call_here<A: ResultSize>(
         &self,
         call: Call,
-        function: impl FnOnce(&mut Store<State>, &Exports) -> wasmtime::Result<A>,
+        function: impl Fn(&mut Store<State>, &Exports) -> wasmtime::Result<(A,)>,
     ) -> (Result<A, ModuleCallError>, LogLines) {
         let mut instance = match self.instance() {
             Ok(instance) => instance,
             Err(error) => return (Err(error.into()), LogLines::default()),
         };
-        let (result, usage, lines) = instance.call(CallLimits { cpu: call.cpu, moment: call.moment }, function);
+        let version = &self.version;
+        let rules = version.time_rules();
+        let (result, mut usage, lines) = instance.call(rules.of_call(&call), &function);
+        let mut result = result.map(|(result,)| result).map_err(|error| error.explain_deadline(|| rules.stop_reason()));
+        // A stopped instance is never used again.
+        let mut is_usable = result.is_ok();
+        let mut steady_cpu = usage.cpu;
+        if let Ok(allowed) = result.as_ref().map(|result| rules.allowed(&call, result.size_bytes()))
+            && rules.is_critical(usage.cpu, allowed)
+        {
+            let (repeated, again, _) = instance.call(rules.of_repetition(&call, allowed), &function);
+            is_usable = repeated.is_ok();
+            match repeated {
+                Err(error) if error.end() == CallEnd::TimedOut => {
+                    result = Err(error.explain_deadline(|| rules.slow_call_reason(usage.cpu)));
+                }
+                // Another error says nothing about the time, such as a lack of memory for a second large result.
+                _ => {
+                    version.warn_if_near("a first use", usage.cpu, rules.stop(&call), "start_ms");
+                    version.warn_if_near("a call", again.cpu, allowed, "record_ms");
+                    steady_cpu = again.cpu;
+                }
+            }
+            usage.cpu += again.cpu;
+        }
         let end = result.as_ref().map_or_else(CallError::end, |_| CallEnd::Returned);
-        self.version.template.telemetry.count_call(call.records, end, usage);
-        self.version.report_deadline(end != CallEnd::TimedOut);
-        // A stopped instance is never used again, and a full one would fail soon.
-        if result.is_ok() && !instance.is_full() {
-            self.version.host.idle.insert(self.key.clone(), instance);
+        if end == CallEnd::TimedOut {
+            note_missed_deadline();
+            // The smaller calls of a dry run count the same instructions again.
+            usage.instructions.take_if(|_| call.is_divisible);
+        }
+        version.template.telemetry.count_call(call.records, end, usage);
+        version.note_pace(call.records, steady_cpu);
+        // A full instance would fail soon.
+        if is_usable && !instance.is_full() {
+            version.host.idle.insert(self.key.clone(), instance);
         }
         (result.map_err(ModuleCallError::from), lines)
     }
@@ -248,14 +325,15 @@ impl Extension {
         if let Some(instance) = host.idle.take(&self.key) {
             return Ok(instance);
         }
-        let mut instance = match Instance::start(template) {
+        let rules = self.version.time_rules();
+        let mut instance = match Instance::start(template, rules.of_start()) {
             Ok((instance, usage)) => {
                 self.version.count_start(CallEnd::Returned, usage);
                 instance
             }
             Err(StartError::Call(error, usage)) => {
                 self.version.count_start(error.end(), usage);
-                return Err(error.into());
+                return Err(error.explain_deadline(|| rules.slow_start_reason()).into());
             }
             // Unexpected: its exports were checked after the compilation.
             Err(StartError::Refused(refusal)) => {
@@ -264,7 +342,7 @@ impl Extension {
         };
         let config = self.key.config.to_string();
         let (result, usage, lines) =
-            instance.call(CallLimits::start(), |store, exports| exports.init.call(store, (config,)));
+            instance.call(rules.of_start(), |store, exports| exports.init.call(store, (config,)));
         template.telemetry.add_lines(lines);
         template.telemetry.count_instance();
         self.version.count_start(result.as_ref().map_or_else(CallError::end, |_| CallEnd::Returned), usage);
@@ -273,7 +351,7 @@ impl Extension {
             Ok((Err(reason),)) => {
                 Err(ModuleConfigError::Refused { reason: truncated(reason, MODULE_REASON_BYTES_MAX) })
             }
-            Err(error) => Err(error.into()),
+            Err(error) => Err(error.explain_deadline(|| rules.slow_start_reason()).into()),
         }
     }
 
@@ -282,17 +360,15 @@ impl Extension {
         check_size(batch.sections.iter().map(|section| section.records.len()).sum())?;
         let bytes = batch.encode(self.version.description.fields)?;
         check_size(bytes.len())?;
-        Ok((bytes, Call::for_records(batch.moment, batch.record_count())))
+        let call = Call::of_batch(batch, bytes.len());
+        Ok((bytes, call))
     }
 }
 
-impl Call {
-    /// Creates a call whose time limit grows with its records.
-    fn for_records(moment: Moment, records: usize) -> Self {
-        let records = records as u64;
-        let for_records = Duration::from_micros(records.saturating_mul(MODULE_CALL_RECORD_US_MAX));
-        let for_records = for_records.min(Duration::from_millis(MODULE_CALL_RECORDS_MS_MAX));
-        Self { moment, records, cpu: Duration::from_millis(MODULE_CALL_MS_MAX) + for_records }
+/// All threads that call a version read its limits, so a needless write would slow them down.
+fn set_if_other(limit: &AtomicU64, ms: u64) {
+    if limit.load(Ordering::Relaxed) != ms {
+        limit.store(ms, Ordering::Relaxed);
     }
 }
 

@@ -1,10 +1,11 @@
 //! Calls an aggregator for any number of groups, in calls whose size a module accepts.
 
 use std::ops::ControlFlow::{Break, Continue};
+use std::time::Duration;
 
 use bytes::Bytes;
 use levada_extension::{Aggregator, Entries, EntryAggregator, EntrySet, Group, Groups, ModuleCallError, Moment};
-use levada_model::limits::WINDOW_PLAN_BYTES_MAX;
+use levada_model::limits::{MODULE_SLICE_MS, MODULE_SLICE_RECORDS_FIRST, WINDOW_PLAN_BYTES_MAX};
 
 use crate::types::ProcessError;
 
@@ -147,7 +148,8 @@ impl EntryCalls<'_> {
     }
 }
 
-/// The size of the next batch in a search for the item that fails. It halves at a failure, and doubles again after it.
+/// The size of the next batch in a search for the item that fails. It halves at a failure, and doubles again after it, as far
+/// as the time of the last batch allows.
 pub(crate) struct BatchSize {
     pub(crate) max: usize,
     /// The remaining items of the last batch that failed.
@@ -169,6 +171,23 @@ impl BatchSize {
         self.suspects = self.suspects.saturating_sub(count);
         if self.suspects == 0 {
             self.max = self.max.saturating_mul(2);
+        }
+    }
+
+    /// Begins a batch of a module at this CPU time, which is zero if it is not measured. The first batch is small, because the
+    /// module may be slow.
+    pub(crate) fn begin(&mut self, cpu: Duration) -> Duration {
+        if self.max == usize::MAX && !cpu.is_zero() {
+            self.max = MODULE_SLICE_RECORDS_FIRST;
+        }
+        cpu
+    }
+
+    /// Makes the next batch fit a time slice, if so many items have taken `time`.
+    pub(crate) fn fit(&mut self, count: usize, time: Duration) {
+        let slice_us = u128::from(MODULE_SLICE_MS) * 1_000;
+        if let Some(fitting) = (slice_us * count.max(1) as u128).checked_div(time.as_micros()) {
+            self.max = fitting.clamp(1, self.max as u128) as usize;
         }
     }
 }

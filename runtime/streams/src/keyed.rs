@@ -42,14 +42,18 @@ impl KeyedRun<'_> {
         let mut wave = Wave::new(self.calls, self.module, self.records);
         let (mut events, mut bytes) = (0, 0);
         while events < self.events_max && bytes < WINDOW_PLAN_BYTES_MAX && self.outcome.used < MODULE_CALL_RECORDS_MAX {
+            let began = self.steps.begin(self.module.module.thread_cpu());
             let steps_max = self.steps.max.min(self.events_max - events).min(STATEFUL_CALL_EVENTS_MAX);
             if !self.fill(&mut wave, steps_max) {
                 break;
             }
-            match wave.execute() {
+            let executed = wave.execute();
+            let time = self.module.module.thread_cpu().saturating_sub(began);
+            match executed {
                 Ok(()) => self.store_wave(&mut wave, true),
                 Err(stop) if wave.steps > 1 && !stop.is_unavailable() => {
                     self.steps.fail(wave.steps);
+                    self.steps.fit(wave.steps, time);
                     // A module that loops uses a whole deadline for each half. Queries and a pause must not wait for all of them.
                     if self.module.module.thread_cpu() >= until_cpu {
                         break;
@@ -59,6 +63,7 @@ impl KeyedRun<'_> {
                 Err(stop) => return self.end_at(stop, &mut wave, events > 0),
             }
             self.steps.succeed(wave.steps);
+            self.steps.fit(wave.steps, time);
             events += wave.events.max(wave.steps).max(1);
             bytes += wave.bytes;
             if self.store.loaded_bytes() >= WINDOW_PLAN_BYTES_MAX || self.module.module.thread_cpu() >= until_cpu {

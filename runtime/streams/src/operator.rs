@@ -153,12 +153,15 @@ impl Operator {
             return self.check_file().map(|()| outcome);
         }
         loop {
+            let began = self.steps.begin(calls.aggregator.thread_cpu());
             let (steps, result) =
                 if self.kind.is_ordered() { self.run_ordered(calls, records) } else { self.run_plan(calls, records) };
+            let time = calls.aggregator.thread_cpu().saturating_sub(began);
             self.check_file()?;
             let error = match result {
                 Ok(outcome) => {
                     self.steps.succeed(steps);
+                    self.steps.fit(steps, time);
                     return Ok(outcome);
                 }
                 Err(error) => ProcessError::from(error),
@@ -168,6 +171,7 @@ impl Operator {
                 ProcessError::Record(_) if steps > 1 => self.steps.fail(steps),
                 error => return Err(error),
             }
+            self.steps.fit(steps, time);
         }
     }
 

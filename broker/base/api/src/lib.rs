@@ -65,10 +65,10 @@ pub use login::{
     LoginWarningCode, RotateToken, SecretText, Token, TokenList, Whoami,
 };
 pub use modules::{
-    DryRunDifference, DryRunFault, DryRunGroup, DryRunMember, DryRunModule, DryRunOutput, DryRunSide, DryRunTopic,
-    DryRunVerdict, Module, ModuleDryRun, ModuleList, ModuleLog, ModuleLogLevel, ModuleLogLine, ModuleStats,
-    ModuleTemplate, ModuleTemplateList, ModuleTrial, ModuleUse, ModuleUseKind, ModuleVersion, PutModule, TrialState,
-    VerdictWord, WitFile, WitPackage, WorldWord,
+    AlterModule, DryRunDifference, DryRunFault, DryRunGroup, DryRunMember, DryRunModule, DryRunOutput, DryRunSide,
+    DryRunTopic, DryRunVerdict, Module, ModuleDryRun, ModuleList, ModuleLog, ModuleLogLevel, ModuleLogLine,
+    ModuleStats, ModuleTemplate, ModuleTemplateList, ModuleTimeLimits, ModuleTrial, ModuleUse, ModuleUseKind,
+    ModuleVersion, PutModule, TrialState, VerdictWord, WitFile, WitPackage, WorldWord,
 };
 pub use problem::{FieldError, Members, Problem, echo};
 pub use processors::{

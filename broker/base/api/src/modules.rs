@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
+use crate::strict::whole_if_there;
+
 pub use dry_run::{
     DryRunDifference, DryRunFault, DryRunGroup, DryRunMember, DryRunModule, DryRunOutput, DryRunSide, DryRunTopic,
     DryRunVerdict, ModuleDryRun, VerdictWord,
@@ -79,6 +81,37 @@ pub struct Module {
     /// The trial of the last activation; null if that had none.
     #[serde(default)]
     pub trial: Option<ModuleTrial>,
+    /// The CPU time of all its versions; absent at a broker of an older version.
+    #[serde(default)]
+    pub time_limits: Option<ModuleTimeLimits>,
+}
+
+/// The limits of a module's CPU time, in milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ModuleTimeLimits {
+    /// For each record, and for each MiB of input and output.
+    pub record_ms: u64,
+    /// For the start of an instance, and for work that an instance does only once.
+    pub start_ms: u64,
+    /// The largest `record_ms` that the operator allows.
+    pub record_ms_max: u64,
+    /// The largest `start_ms` that the operator allows.
+    pub start_ms_max: u64,
+}
+
+/// A change of a module's time limits. Absent fields do not change.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"record_ms": 500}))]
+pub struct AlterModule {
+    /// The CPU time for each record, in milliseconds. A new module has 100.
+    #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 10, nullable = false)]
+    pub record_ms: Option<u64>,
+    /// The CPU time for the start of an instance, and for work that an instance does only once. A new module has 1000.
+    #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 10, nullable = false)]
+    pub start_ms: Option<u64>,
 }
 
 /// An activation on trial: a call that fails is repeated with the previous version, which becomes active again if it succeeds.

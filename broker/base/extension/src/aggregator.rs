@@ -5,6 +5,8 @@ mod native;
 mod ordered;
 mod ranges;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use levada_model::Timestamp;
 
@@ -24,6 +26,11 @@ pub use ranges::{RangeFold, merge_into_ranges};
 pub trait Aggregator: Send + Sync {
     /// The version of the accumulators.
     fn state_version(&self) -> u32;
+
+    /// As [`ModuleVersion::thread_cpu`](crate::ModuleVersion::thread_cpu). It decides the size of the next call.
+    fn thread_cpu(&self) -> Duration {
+        Duration::ZERO
+    }
 
     /// The accumulators after the groups' records, whose indexes refer to `batch`. A group has one accumulator, or none if it
     /// is new.

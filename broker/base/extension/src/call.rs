@@ -116,7 +116,24 @@ pub enum StopCause {
     Memory,
 }
 
+impl ModuleCallError {
+    /// Whether the call has reached its time limit. One with fewer records may succeed.
+    #[must_use]
+    pub fn is_deadline(&self) -> bool {
+        matches!(self, Self::Stopped { cause: StopCause::Deadline, .. })
+    }
+}
+
 impl CallBatch {
+    /// Whether its caller can divide it. The records that an earlier step has made of one record have its offset, and always come in
+    /// one call.
+    #[must_use]
+    pub fn has_several_inputs(&self) -> bool {
+        let mut places = self.records().flatten().map(|record| (record.topic, record.partition, record.offset));
+        let first = places.next();
+        places.any(|place| Some(place) != first)
+    }
+
     /// The number of records.
     #[must_use]
     pub fn record_count(&self) -> usize {

@@ -33,8 +33,9 @@ pub use layout::{
 };
 pub use levada_model::json::{JsonPointer, JsonPointerError, JsonPointers};
 pub use module::{
-    HostUsage, LogLevel, LogLine, LogPage, ModuleBusy, ModuleConfigError, ModuleDescription, ModuleDigest,
-    ModuleDigestError, ModuleHost, ModuleJob, ModuleLoadError, ModuleStats, ModuleVersion, ModuleWork, ModuleWorld,
+    HostUsage, LogLevel, LogLine, LogPage, ModuleBusy, ModuleCaller, ModuleConfigError, ModuleDescription,
+    ModuleDigest, ModuleDigestError, ModuleHost, ModuleJob, ModuleLoadError, ModuleStats, ModuleTimeLimits,
+    ModuleVersion, ModuleWork, ModuleWorld,
 };
 pub use partitioner::{Murmur2, Partitioner, PartitionerError, check_partitions, murmur2, partition_of_key};
 pub use stateful::{

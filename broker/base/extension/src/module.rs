@@ -20,6 +20,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use levada_model::Principal;
+use levada_model::limits::{MODULE_RECORD_MS, MODULE_RECORD_MS_MAX, MODULE_START_MS, MODULE_START_MS_MAX};
 
 pub use description::ModuleDescription;
 pub use levada_model::{ModuleDigest, ModuleDigestError, ModuleWorld};
@@ -40,6 +42,37 @@ pub enum ModuleWork {
     Process,
     /// Filters of reads, and dry runs.
     Read,
+}
+
+/// For whom a job runs. Principals take turns on the threads, and so do the uses of one principal.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct ModuleCaller {
+    /// The principal.
+    pub who: Principal,
+    /// Tells the uses of a module apart, such as two processors.
+    pub use_id: u64,
+}
+
+/// The limits of a module's CPU time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ModuleTimeLimits {
+    /// For each record.
+    pub record_ms: u64,
+    /// For the start of an instance, and for work that an instance does only once.
+    pub start_ms: u64,
+}
+
+impl ModuleTimeLimits {
+    /// Those of a module that has no others.
+    pub const DEFAULT: Self = Self { record_ms: MODULE_RECORD_MS, start_ms: MODULE_START_MS };
+    /// The largest ones, unless the operator sets others.
+    pub const DEFAULT_MAX: Self = Self { record_ms: MODULE_RECORD_MS_MAX, start_ms: MODULE_START_MS_MAX };
+
+    /// Lowers each limit to its maximum.
+    #[must_use]
+    pub fn at_most(self, max: Self) -> Self {
+        Self { record_ms: self.record_ms.min(max.record_ms), start_ms: self.start_ms.min(max.start_ms) }
+    }
 }
 
 /// Runs modules.
@@ -74,6 +107,11 @@ pub trait ModuleHost: Send + Sync {
 
     /// The resources that all modules together use now.
     fn usage(&self) -> HostUsage;
+
+    /// The largest time limits that the operator allows.
+    fn time_limits_max(&self) -> ModuleTimeLimits {
+        ModuleTimeLimits::DEFAULT_MAX
+    }
 }
 
 /// A compiled module. Its extensions may live longer, and share its log and its statistics.
@@ -84,14 +122,20 @@ pub trait ModuleVersion: Send + Sync {
     /// The module's description of itself.
     fn describe(&self) -> &ModuleDescription;
 
-    /// Runs `job` on one of the host's threads for this kind of work, and returns at once. Each module has few threads and a
-    /// limited queue for each kind of work, and modules take turns between jobs. So a job should use no more than 50 ms of CPU
+    /// Runs `job` on one of the host's threads for this kind of work, and returns at once. Each caller has few threads and a
+    /// limited queue for each kind of work, and callers take turns between jobs. So a job should use no more than 50 ms of CPU
     /// time ([`thread_cpu`](Self::thread_cpu)). On the thread, calls of any extension of this host run directly. If the host
     /// stops, it drops waiting jobs; the receiver of such a job's channel sees that it is closed.
     ///
     /// # Errors
-    /// If too many jobs of this module are waiting; the job was not queued.
-    fn run(&self, work: ModuleWork, job: ModuleJob) -> Result<(), ModuleBusy>;
+    /// If too many jobs of this caller are waiting; the job was not queued.
+    fn run(&self, work: ModuleWork, caller: ModuleCaller, job: ModuleJob) -> Result<(), ModuleBusy>;
+
+    /// A copy with the same code, and with its own instances, log, statistics and time limits. Modules with equal bytes each have one.
+    fn copy(&self) -> Arc<dyn ModuleVersion>;
+
+    /// Sets the limits of the next calls, also for extensions that exist.
+    fn set_time_limits(&self, limits: ModuleTimeLimits);
 
     /// The CPU time that the calling thread has used. It must be one of the host's threads. Always zero in a dry run, whose
     /// result must not depend on time.
@@ -128,8 +172,9 @@ pub trait ModuleVersion: Send + Sync {
     /// If the module is not stateful, or rejects the config.
     fn stateful(&self, config: &str) -> Result<Arc<dyn Stateful>, ModuleConfigError>;
 
-    /// A copy of the module for one dry run. It has its own new instances, log and statistics, and limits instructions instead
-    /// of time. The same calls in the same order have the same results, logs and statistics on every machine. Drop it after the
+    /// A copy of the module for one dry run. It has its own new instances, log and statistics, and counts instructions. A call
+    /// that can be divided fails with [`Deadline`](crate::StopCause::Deadline) if it has so many that one record may be too slow. The
+    /// same calls have the same results, logs and instructions on every machine, unless they are near a time limit. Drop it after the
     /// dry run. The first call compiles the module a second time and blocks.
     ///
     /// # Errors

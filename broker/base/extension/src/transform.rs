@@ -27,6 +27,11 @@ pub trait Transform: Send + Sync {
     /// # Errors
     /// If the batch has no result. One record may be the cause; smaller batches find it.
     fn transform(&self, batch: &CallBatch) -> Result<Verdicts, ModuleCallError>;
+
+    /// Most records for the first call of a job. A module that was slow in its last call takes fewer.
+    fn first_call_records(&self) -> usize {
+        levada_model::limits::MODULE_SLICE_RECORDS_FIRST
+    }
 }
 
 /// The verdicts for a batch.

@@ -254,7 +254,7 @@ pub const MODULE_CALL_RECORDS_MAX: usize = 10_000;
 /// CPU time after which a job of a module ends and leaves the remaining records to the next job. Other modules run between the
 /// two.
 pub const MODULE_SLICE_MS: u64 = 30;
-/// Records in the first call of a job, when the time for each record is not known yet.
+/// Most records in the first call of a job. A module that was slow in its last call gets fewer.
 pub const MODULE_SLICE_RECORDS_FIRST: usize = 64;
 /// Most records of a dry run.
 pub const DRY_RUN_RECORDS_MAX: usize = 10_000;
@@ -278,31 +278,37 @@ pub const DRY_RUN_EVENTS_MAX: u64 = 100_000;
 pub const DRY_RUN_STATE_BYTES_MAX: usize = 64 << 20;
 /// Most records that the explanation of a window lists.
 pub const EXPLAINED_RECORDS_MAX: usize = 1_000;
-/// Most waiting jobs of one module; more are rejected.
+/// Most waiting jobs of one use of a module; more are rejected.
 pub const MODULE_QUEUE_JOBS_MAX: usize = 256;
 /// How long a produce request, a read or a group waits for a module: until it is loaded, and until it returns. A read waits as
 /// long again for memory.
 pub const MODULE_WAIT_MS_MAX: u64 = 30_000;
 /// Most reads with the same module as filter at once; the others wait.
 pub const FILTERED_READS_AT_ONCE_MAX: usize = 16;
-/// CPU time of a call of a transform or an aggregator, without the time for its records.
-pub const MODULE_CALL_MS_MAX: u64 = 100;
-/// Additional CPU time for each record, in microseconds.
+/// Default CPU time of a module for each record, and for each MiB of its input and output.
+pub const MODULE_RECORD_MS: u64 = 100;
+/// Default of the largest CPU time for a record that a module can get.
+pub const MODULE_RECORD_MS_MAX: u64 = 5_000;
+/// Default CPU time for the start of an instance, for its config, and for work that it does only once.
+pub const MODULE_START_MS: u64 = 1_000;
+/// Default of the largest CPU time for a start that a module can get.
+pub const MODULE_START_MS_MAX: u64 = 10_000;
+/// Allowed time limits of a module, in milliseconds.
+pub const MODULE_TIME_LIMIT_MS: RangeInclusive<u64> = 10..=60_000;
+/// A call is stopped after the time of one record and of a start. Each of its records adds so many microseconds.
 pub const MODULE_CALL_RECORD_US_MAX: u64 = 1_000;
-/// Largest additional CPU time for all records.
+/// Most that all records of a call add.
 pub const MODULE_CALL_RECORDS_MS_MAX: u64 = 10_000;
-/// CPU time of a call of a partitioner.
-pub const MODULE_PARTITION_MS_MAX: u64 = 50;
-/// CPU time of a call of an assignor.
-pub const MODULE_ASSIGN_MS_MAX: u64 = 500;
-/// CPU time for the start of an instance, and for its config.
-pub const MODULE_INIT_MS_MAX: u64 = 1_000;
-/// Most instructions of one call in a dry run.
-pub const MODULE_DRY_RUN_INSTRUCTIONS_MAX: u64 = 2_000_000_000;
-/// Instructions after which a dry run stops searching for records that reach this limit. It finds one among 10,000 before.
-pub const DRY_RUN_INSTRUCTIONS_MAX: u64 = 16 * MODULE_DRY_RUN_INSTRUCTIONS_MAX;
-/// Largest CPU time of one call in a dry run, for instructions that take unusually long.
-pub const MODULE_DRY_RUN_CPU_MS_MAX: u64 = 10_000;
+/// CPU time that each MiB of new memory adds.
+pub const MODULE_GROWTH_MIB_MS: u64 = 20;
+/// A call of an assignor has the CPU time of so many records.
+pub const MODULE_ASSIGN_RECORDS: u32 = 5;
+/// Instructions for each millisecond of the limit for a record, after which a dry run divides a call with several records.
+pub const MODULE_DRY_RUN_INSTRUCTIONS_PER_MS: u64 = 500_000;
+/// Instructions that a call counts as in a dry run if its time limit stops it.
+pub const MODULE_STOPPED_INSTRUCTIONS: u64 = 2_000_000_000;
+/// Instructions after which a dry run makes no further calls.
+pub const DRY_RUN_INSTRUCTIONS_MAX: u64 = 16 * MODULE_STOPPED_INSTRUCTIONS;
 /// Instructions that a module's call of the host counts as in a dry run; each byte of its arguments is one more.
 pub const MODULE_IMPORT_INSTRUCTIONS: u64 = 200;
 /// Most lines of a module's log.
@@ -361,8 +367,11 @@ pub const PROCESSOR_COMMIT_INTERVAL_MS_DEFAULT: u64 = 100;
 pub const PROCESSOR_COMMIT_INTERVAL_MS_MAX: u64 = 60_000;
 /// Time-out of a processor's transactions.
 pub const PROCESSOR_TRANSACTION_TIMEOUT_MS: u64 = 5 * 60 * 1000;
-/// Most batches that all processors together work on at once; the others wait.
+/// Most batches that all processors without modules work on at once; the others wait. Those with modules have as many, besides
+/// their first batches.
 pub const PROCESSOR_BATCHES_AT_ONCE_MAX: usize = 16;
+/// Most processors with modules that work on a batch at once without a wait for the batches of others.
+pub const PROCESSOR_FIRST_BATCHES_MAX: usize = 64;
 /// Most batches that one processor works on at once, so that a processor with many partitions does not block others.
 pub const PROCESSOR_BATCHES_EACH_MAX: usize = 8;
 /// Most commits that all processors together make at once; the others wait.

@@ -68,6 +68,13 @@ impl Image {
                 self.try_module(name, TrialImage { version, previous, ends_at, rollback: None })
             }
             Command::RollBackModule { name, trial, at, cause } => Ok(self.roll_back(name, trial, *at, cause)),
+            Command::LimitModule { name, record_ms, start_ms } => {
+                let mut module = ModuleImage::clone(&*self.module(name)?);
+                module.record_ms = record_ms.or(module.record_ms);
+                module.start_ms = start_ms.or(module.start_ms);
+                self.modules.insert(name.clone(), Arc::new(module));
+                Ok(Applied::Done)
+            }
             Command::DeleteModule { name } => {
                 self.module(name)?;
                 if module_uses(self).any(|(used, _)| used.name == *name) {
@@ -273,7 +280,14 @@ impl Image {
         let mut module = match self.modules.get(name) {
             Some(module) => ModuleImage::clone(module),
             None if self.modules.len() >= limits::MODULES_MAX => return Err(Refusal::TooManyModules),
-            None => ModuleImage { owner: owner.without_login(), active: 1, versions: Vec::new(), trial: None },
+            None => ModuleImage {
+                owner: owner.without_login(),
+                active: 1,
+                versions: Vec::new(),
+                trial: None,
+                record_ms: None,
+                start_ms: None,
+            },
         };
         let number = match module.number_of(version.digest) {
             Some(number) if version.chunks.is_empty() => number,

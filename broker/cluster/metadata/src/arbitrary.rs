@@ -100,6 +100,11 @@ impl Draw<'_> {
                     self.pick(&[Rollback::Activation, failure])
                 },
             },
+            1 => LimitModule {
+                name: self.module(),
+                record_ms: self.one_in(2).then_some(300),
+                start_ms: self.one_in(2).then_some(4_000),
+            },
             2 => DeleteModule { name: self.module() },
             1 => SweepModules,
             6 => PutProcessor {

@@ -119,6 +119,15 @@ pub enum Command {
         /// Why.
         cause: Rollback,
     },
+    /// Sets the time limits of a module. A limit that is none stays as it is.
+    LimitModule {
+        /// The module.
+        name: ModuleName,
+        /// The CPU time for a record.
+        record_ms: Option<u64>,
+        /// The CPU time for a start.
+        start_ms: Option<u64>,
+    },
     /// Deletes a module that is not in use, with all its versions.
     DeleteModule {
         /// The module.

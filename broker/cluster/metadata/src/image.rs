@@ -110,6 +110,12 @@ pub struct ModuleImage {
     /// The trial of the last activation, also after its end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trial: Option<TrialImage>,
+    /// The CPU time for a record; none is the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub record_ms: Option<u64>,
+    /// The CPU time for a start; none is the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_ms: Option<u64>,
 }
 
 /// A version of a module in the metadata.

@@ -112,6 +112,7 @@ impl Command {
             | Self::RollBackModule { cause: Rollback::Failure { by: ModuleUse::Webhook(_), .. }, .. } => {
                 WEBHOOKS_FORMAT
             }
+            Self::LimitModule { .. } => LEVEL_15_FORMAT,
             Self::ChangeRegistry(_) => SCHEMAS_FORMAT,
             Self::Declare { declaration: Some(text), .. } if has_schemas(text) => SCHEMAS_FORMAT,
             Self::PutProcessor { spec, .. } if spec.sql.schema_field.is_some() => SCHEMAS_FORMAT,

@@ -95,6 +95,8 @@ pub const QUEUES_LEVEL: u32 = 14;
 
 /// From this level on, the metadata may have views, and documents may have the SQL that came with them.
 pub const VIEWS_LEVEL: u32 = 15;
+/// From this level on, a module has time limits, and nodes ask for logs and statistics by the name of a module.
+pub const MODULE_LIMITS_LEVEL: u32 = 15;
 
 /// From this level on, topics may have the setting `wire.format`, and its default for a new topic is `confluent`.
 pub const WIRE_FORMAT_LEVEL: u32 = 15;

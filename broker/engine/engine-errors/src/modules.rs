@@ -101,6 +101,18 @@ pub enum ModuleError {
         /// Why, and what to do.
         reason: String,
     },
+    /// A time limit is outside of what the operator allows.
+    #[error("invalid value {ms} for {field}: expected {min} to {max}; the operator sets the maximum with --module-{}-max", field.replace('_', "-"))]
+    TimeLimit {
+        /// Which limit.
+        field: &'static str,
+        /// Its value.
+        ms: u64,
+        /// The smallest value.
+        min: u64,
+        /// The largest value.
+        max: u64,
+    },
     /// The host has no room now; try again.
     #[error("{0}")]
     Busy(String),

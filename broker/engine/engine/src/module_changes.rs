@@ -12,14 +12,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_engine_errors::{GroupError, ModuleError};
-use levada_extension::{ModuleDescription, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWorld};
+use levada_extension::{
+    ModuleDescription, ModuleDigest, ModuleLoadError, ModuleTimeLimits, ModuleVersion, ModuleWork, ModuleWorld,
+};
 use levada_membership::MetadataError;
 use levada_metadata::{Command, Image, ModuleImage, ModuleUse, ModuleVersionImage, Refusal};
-use levada_model::limits::MODULES_MAX;
+use levada_model::limits::{MODULE_TIME_LIMIT_MS, MODULES_MAX};
 use levada_model::{ModuleName, ModuleRef, Principal, Resource, ShareUse, ShareUsed, Timestamp, check_share};
 use levada_module_registry::{ModuleSource, config_error, host_error};
 use levada_partition::FenceError;
-use levada_replication::STATEFUL_LEVEL;
+use levada_replication::{MODULE_LIMITS_LEVEL, STATEFUL_LEVEL};
 use levada_threads::run_blocking;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -48,6 +50,10 @@ pub struct ModuleInfo {
     pub used_by: Vec<ModuleUse>,
     /// The trial of the last activation.
     pub trial: Option<TrialInfo>,
+    /// Its time limits on this node.
+    pub time_limits: ModuleTimeLimits,
+    /// The largest ones that this node allows.
+    pub time_limits_max: ModuleTimeLimits,
 }
 
 /// One version of a module.
@@ -151,6 +157,27 @@ impl ModuleChanges {
         Ok(self.info(&self.available_votes().await, &name, &module))
     }
 
+    /// Sets the time limits that are given.
+    pub(crate) async fn limit(
+        &self,
+        who: Principal,
+        name: ModuleName,
+        record_ms: Option<u64>,
+        start_ms: Option<u64>,
+    ) -> Result<ModuleInfo, ModuleError> {
+        let max = self.context.modules.time_limits_max();
+        check_time_limit("record_ms", record_ms, max.record_ms)?;
+        check_time_limit("start_ms", start_ms, max.start_ms)?;
+        if record_ms.or(start_ms).is_some() {
+            if let Some(node) = self.context.metadata.image().nodes.first_below(MODULE_LIMITS_LEVEL) {
+                return Err(ModuleError::OlderNode { node, feature: "time limits of modules" });
+            }
+            self.propose(&who, Command::LimitModule { name: name.clone(), record_ms, start_ms }, |_| true).await?;
+            self.announce().await;
+        }
+        self.get(&name).await
+    }
+
     /// Deletes a module that is not in use.
     pub(crate) async fn delete(self: &Arc<Self>, who: Principal, name: ModuleName) -> Result<(), ModuleError> {
         let no_joins = self.context.modules.joins.clone().write_owned().await;
@@ -234,7 +261,7 @@ impl ModuleChanges {
             name: name.clone(),
             version: Arc::new(new),
             number,
-            active: activate.then_some(version),
+            active: activate.then(|| self.context.modules.copy_for(&name, &*version)),
             wasm: Some(wasm),
             upload: None,
             trial_ms: None,
@@ -267,7 +294,7 @@ impl ModuleChanges {
     /// Checks the uses that follow the active version, and makes a change if they are still the same; otherwise returns none.
     async fn try_change(&self, change: &mut Change) -> Result<Option<Arc<Image>>, ModuleError> {
         let checked = match &change.active {
-            Some(active) => self.check_followers(&change.name, (active.clone(), change.number)).await?,
+            Some(active) => self.check_followers(&change.who, &change.name, (active.clone(), change.number)).await?,
             None => BTreeSet::new(),
         };
         // First, because the nodes that have the state test the version.
@@ -345,18 +372,21 @@ impl ModuleChanges {
     /// Returns them.
     async fn check_followers(
         &self,
+        who: &Principal,
         name: &ModuleName,
         (version, number): (Arc<dyn ModuleVersion>, u32),
     ) -> Result<BTreeSet<Follower>, ModuleError> {
         let followers = followers(&self.context.metadata.image(), &self.votes().await?, name);
         let module = ModuleRef { name: name.clone(), version: Some(number) };
-        run_blocking(move || {
-            for follower in &followers {
-                check_follower(follower, &*version).map_err(|error| config_error(module.clone(), error))?;
-            }
-            Ok(followers)
-        })
-        .await
+        let user = self.context.modules.user(who, Arc::default());
+        let versions = [version];
+        for follower in &followers {
+            let follower = follower.clone();
+            let version = versions[0].clone();
+            let checked = user.run(&versions, ModuleWork::Process, move || check_follower(&follower, &*version)).await;
+            checked.unwrap_or_else(|busy| Err(busy.into())).map_err(|error| config_error(module.clone(), error))?;
+        }
+        Ok(followers)
     }
 
     /// The votes for a description, which does not fail or wait long because of a coordinator.
@@ -394,6 +424,8 @@ impl ModuleChanges {
             versions: versions.collect(),
             used_by: used_by(&self.context.metadata.image(), votes, name),
             trial: module.trial.as_ref().map(|trial| TrialInfo::new(trial, self.context.directory.now())),
+            time_limits: self.context.modules.time_limits(module),
+            time_limits_max: self.context.modules.time_limits_max(),
         }
     }
 
@@ -442,4 +474,12 @@ fn check_module_share(image: &Image, who: &Principal, name: &ModuleName) -> Resu
     let own = image.modules.values().filter(|module| module.owner == *who).count();
     let new = usize::from(!image.modules.contains_key(name));
     check_share(who, "modules", MODULES_MAX, ShareUse { all: image.modules.len(), own, new })
+}
+
+fn check_time_limit(field: &'static str, ms: Option<u64>, max: u64) -> Result<(), ModuleError> {
+    let min = *MODULE_TIME_LIMIT_MS.start();
+    match ms {
+        Some(ms) if !(min..=max).contains(&ms) => Err(ModuleError::TimeLimit { field, ms, min, max }),
+        _ => Ok(()),
+    }
 }

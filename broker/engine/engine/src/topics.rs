@@ -214,7 +214,7 @@ impl TopicChanges {
         let create =
             Command::CreateTopic { name: name.clone(), id, partitions, config: set, follows_confluent, assignments };
         let opened = loop {
-            let checked = self.context.modules.check_topic_settings(&config).await?;
+            let checked = self.context.modules.check_topic_settings(&who, &config).await?;
             let _change = self.begin_change().await?;
             if self.propose(&who, create.clone(), |_| self.context.modules.are_active(checked.digests())).await? {
                 break self.reconcile(&name).await;
@@ -276,7 +276,7 @@ impl TopicChanges {
     ) -> Result<Arc<Topic>, TopicError> {
         let checked_ends = self.check_keys(name, change).await?;
         loop {
-            let checked = self.check_altered_modules(name, change).await?;
+            let checked = self.check_altered_modules(who, name, change).await?;
             let _changes =
                 if change.is_only_retention() { self.begin_removal().await? } else { self.begin_change().await? };
             let topic = self.context.catalog.get(name).ok_or_else(|| TopicError::NotFound(name.clone()))?;
@@ -304,11 +304,11 @@ impl TopicChanges {
     }
 
     /// Checks whether a topic could be created now.
-    pub(crate) async fn check_new_topic(&self, new: CreateTopic) -> Result<(), TopicError> {
+    pub(crate) async fn check_new_topic(&self, who: &Principal, new: CreateTopic) -> Result<(), TopicError> {
         self.context.catch_up().await?;
         let CreateTopic { name, partitions, mut config } = new;
         self.context.add_default_tier(&name, &mut config);
-        self.context.modules.check_topic_settings(&self.context.check_settings(None, &config)?).await?;
+        self.context.modules.check_topic_settings(who, &self.context.check_settings(None, &config)?).await?;
         self.check_command(&Command::CreateTopic {
             name,
             id: TopicId(random_id()),
@@ -322,13 +322,14 @@ impl TopicChanges {
     /// Checks whether a topic could be changed now.
     pub(crate) async fn check_change(
         self: &Arc<Self>,
+        who: &Principal,
         name: &TopicName,
         change: &AlterTopic,
     ) -> Result<(), TopicError> {
         self.context.catch_up().await?;
         let topic = self.context.catalog.get(name).ok_or_else(|| TopicError::NotFound(name.clone()))?;
         changed(&self.context, &topic.state(), change)?;
-        self.check_altered_modules(name, change).await?;
+        self.check_altered_modules(who, name, change).await?;
         self.check_keys(name, change).await?;
         self.check_command(&alter_command(name, change))
     }
@@ -340,6 +341,7 @@ impl TopicChanges {
     /// Checks the modules of a change that names one or its config.
     async fn check_altered_modules(
         &self,
+        who: &Principal,
         name: &TopicName,
         change: &AlterTopic,
     ) -> Result<Option<CheckedSettings>, TopicError> {
@@ -348,7 +350,7 @@ impl TopicChanges {
         match self.context.catalog.get(name) {
             Some(topic) if names_module => {
                 let config = changed(&self.context, &topic.state(), change)?;
-                self.context.modules.check_topic_settings(&config).await.map(Some)
+                self.context.modules.check_topic_settings(who, &config).await.map(Some)
             }
             _ => Ok(None),
         }

@@ -12,12 +12,11 @@ use levada_extension::{
 use levada_model::{ModuleRef, Principal, limits};
 use levada_threads::boxed;
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::registry::Modules;
 use crate::trial::{Emits, OnTrial, Trial};
-use crate::user::ModuleUser;
+use crate::user::{ModuleUser, hash};
 use crate::verdicts::{JudgedFront, judge_front};
 
 /// An extension point that a module can have.
@@ -73,15 +72,19 @@ impl FromModule for dyn Assignor {
 pub struct Extension<E: ?Sized> {
     module: ModuleRef,
     config: Arc<str>,
+    config_hash: u64,
     emits: Emits,
     /// The last one that was created, and from which version.
-    created: Mutex<Option<(ModuleDigest, Arc<E>)>>,
+    created: Mutex<Option<(VersionId, Arc<E>)>>,
 }
+
+/// The digest and the address of a version. One that is loaded again has another address, and only that one gets new limits.
+type VersionId = (ModuleDigest, usize);
 
 impl<E: FromModule + ?Sized> Extension<E> {
     /// Loads nothing: the first call does.
     pub fn new(module: ModuleRef, config: &str) -> Self {
-        Self { module, config: config.into(), emits: Emits::Any, created: Mutex::default() }
+        Self { module, config: config.into(), config_hash: hash(config), emits: Emits::Any, created: Mutex::default() }
     }
 
     /// The same for a transform whose caller takes fewer records. A trial must know which results are failures.
@@ -101,16 +104,19 @@ impl<E: FromModule + ?Sized> Extension<E> {
     pub async fn check(
         self: &Arc<Self>,
         modules: &Arc<Modules>,
+        who: &Principal,
         work: ModuleWork,
     ) -> Result<ModuleDigest, ModuleError> {
         let version = modules.version(&self.module).await?;
         let digest = version.describe().digest;
+        let user = modules.user(who, Arc::default()).of_config(self.config_hash);
         let trial = match work {
             ModuleWork::Read => None,
-            _ => modules.user(&Principal::broker(), Arc::default()).trial(&self.module, &*version).await?,
+            _ => user.trial(&self.module, &*version).await?,
         };
-        let (this, host) = (self.clone(), version.clone());
-        let created = run_on_host(&host, work, move || {
+        let this = self.clone();
+        let versions = [version.clone()];
+        let created = user.run(&versions, work, move || {
             this.create(&*version)?;
             trial.map_or(Ok(()), |it| it.check_previous(|old| E::create(old, &this.module, &this.config).map(drop)))
         });
@@ -144,6 +150,7 @@ impl<E: FromModule + ?Sized> Extension<E> {
         let version = user.modules.version(&this.module).await.map_err(not_loaded)?;
         let trial = user.trial(&this.module, &*version).await.map_err(not_loaded)?;
         let versions = [Arc::clone(&version)];
+        let user = user.of_config(self.config_hash);
         user.run(&versions, work, move || call(&*this.create_on_trial(&*version, trial.as_ref())?, &*version)).await?
     }
 
@@ -160,19 +167,24 @@ impl<E: FromModule + ?Sized> Extension<E> {
 
     /// Creates the extension from a version. Blocks, so it runs on a thread of the host.
     pub fn create(&self, version: &dyn ModuleVersion) -> Result<Arc<E>, ModuleConfigError> {
-        let digest = version.describe().digest;
+        let id = (version.describe().digest, std::ptr::from_ref(version).addr());
         if let Some((of, created)) = &*self.created.lock()
-            && *of == digest
+            && *of == id
         {
             return Ok(created.clone());
         }
         let created = E::create(version, &self.module, &self.config)?;
-        *self.created.lock() = Some((digest, created.clone()));
+        *self.created.lock() = Some((id, created.clone()));
         Ok(created)
     }
 }
 
 impl Extension<dyn Transform> {
+    /// As [`Transform::first_call_records`], for the version that it has called last.
+    pub fn first_call_records(&self) -> usize {
+        self.created.lock().as_ref().map_or(limits::MODULE_SLICE_RECORDS_FIRST, |(_, it)| it.first_call_records())
+    }
+
     /// Judges the records of a produce request, up to the first on which the module fails, in as many jobs as needed: other
     /// modules run between them. The batch is built in the first. After a job in which the module emits records there is no
     /// other: a validator must not emit any, and they need memory.
@@ -226,24 +238,6 @@ async fn within_wait<R>(result: impl Future<Output = Result<R, ModuleCallError>>
         Ok(result) => result,
         Err(_) => Err(ModuleBusy { reason: format!("it was not done after {} ms", wait.as_millis()) }.into()),
     }
-}
-
-/// Runs a job on a thread of the host, and waits for its result. If the future is dropped before the job begins, it does not run.
-pub(crate) async fn run_on_host<R: Send + 'static>(
-    version: &Arc<dyn ModuleVersion>,
-    work: ModuleWork,
-    job: impl FnOnce() -> R + Send + 'static,
-) -> Result<R, ModuleBusy> {
-    let (sender, result) = oneshot::channel();
-    version.run(
-        work,
-        Box::new(move || {
-            if !sender.is_closed() {
-                drop(sender.send(job()));
-            }
-        }),
-    )?;
-    result.await.map_err(|_| ModuleBusy { reason: "the host stopped before the call".to_owned() })
 }
 
 /// The error for a version that does not have the extension point, or rejects the config.

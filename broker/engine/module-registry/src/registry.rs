@@ -15,10 +15,10 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use levada_access_control::{Access, Places, PlacesByKey};
 use levada_engine_errors::ModuleError;
-use levada_extension::{HostUsage, ModuleDigest, ModuleHost, ModuleLoadError, ModuleVersion, Moment};
+use levada_extension::{HostUsage, ModuleDigest, ModuleHost, ModuleLoadError, ModuleTimeLimits, ModuleVersion, Moment};
 use levada_log::StorageError;
 use levada_membership::Metadata;
-use levada_metadata::{Image, ModuleVersionImage, Rollback, Topics, TrialImage, topic_modules};
+use levada_metadata::{Image, ModuleImage, ModuleVersionImage, Rollback, Topics, TrialImage, topic_modules};
 use levada_model::{ByteBudget, ModuleName, ModuleRef, Tick, Timestamp, limits};
 use levada_partition::LogDirectory;
 use levada_threads::{WatchedValue, boxed, random_id, run_blocking};
@@ -58,8 +58,6 @@ pub struct Modules {
     pub uploads: Places,
     /// For the filtered reads of each module that run at the same time, so that a slow module delays only its own readers.
     pub filtered_reads: PlacesByKey<ModuleName>,
-    /// For the jobs in each queue of the host: that of a version, for one kind of work.
-    pub(crate) jobs: PlacesByKey<(ModuleDigest, usize)>,
     /// Held by members that join with a module as assignor, and by changes of what the modules' names mean.
     pub joins: Arc<tokio::sync::RwLock<()>>,
     /// The trials that calls of this node have failed, until the metadata have their rollbacks.
@@ -69,7 +67,10 @@ pub struct Modules {
 /// A version, loaded or not.
 #[derive(Default)]
 struct VersionSlot {
+    /// It is never called.
     version: RwLock<Option<Arc<dyn ModuleVersion>>>,
+    /// One for each module with these bytes, so that modules share no instances, logs, statistics or limits.
+    copies: Mutex<HashMap<ModuleName, Arc<dyn ModuleVersion>>>,
     /// Held during a load. Why the last load failed, and when.
     failed: Mutex<Option<(ModuleLoadError, Tick)>>,
     /// Held by one async caller during a load, so that the others do not block threads.
@@ -104,7 +105,6 @@ impl Modules {
             uploading: Mutex::default(),
             uploads: Places::new(limits::MODULE_UPLOADS_MAX, "uploads of this node"),
             filtered_reads: PlacesByKey::new(limits::FILTERED_READS_AT_ONCE_MAX, "reads of the module"),
-            jobs: PlacesByKey::new(limits::MODULE_QUEUE_JOBS_MAX, "waiting calls of the module"),
             joins: Arc::default(),
             rollbacks: WatchedValue::default(),
         }
@@ -153,8 +153,12 @@ impl Modules {
     pub fn remove_unknown(&self) {
         let _changing = self.changing_files.lock();
         let mut known: BTreeSet<_> = self.uploading.lock().iter().copied().collect();
-        known.extend(self.metadata.image().module_versions().map(|version| version.digest));
-        self.versions.lock().retain(|digest, _| known.contains(digest));
+        let image = self.metadata.image();
+        known.extend(image.module_versions().map(|version| version.digest));
+        self.versions.lock().retain(|digest, slot| {
+            slot.copies.lock().retain(|name, _| image.modules.contains_key(name));
+            known.contains(digest)
+        });
         match self.files().remove_unknown(&known) {
             Ok(removed) => {
                 for digest in removed {
@@ -198,7 +202,41 @@ impl Modules {
     /// The CPU time of each loaded version since it was loaded.
     pub fn cpu_times(&self) -> Vec<(ModuleDigest, Duration)> {
         let slots = self.versions.lock().clone().into_iter();
-        slots.filter_map(|(digest, slot)| Some((digest, slot.version.read().as_ref()?.stats().cpu))).collect()
+        slots.map(|(digest, slot)| (digest, slot.copies.lock().values().map(|copy| copy.stats().cpu).sum())).collect()
+    }
+
+    /// The largest time limits of a module on this node.
+    pub fn time_limits_max(&self) -> ModuleTimeLimits {
+        self.host.as_ref().map_or(ModuleTimeLimits::DEFAULT_MAX, |host| host.time_limits_max())
+    }
+
+    /// The time limits that a module has on this node.
+    pub fn time_limits(&self, module: &ModuleImage) -> ModuleTimeLimits {
+        let limits = ModuleTimeLimits {
+            record_ms: module.record_ms.unwrap_or(limits::MODULE_RECORD_MS),
+            start_ms: module.start_ms.unwrap_or(limits::MODULE_START_MS),
+        };
+        limits.at_most(self.time_limits_max())
+    }
+
+    /// The copy of a loaded version that a module calls, with the present time limits of the module.
+    pub fn copy_for(&self, name: &ModuleName, version: &dyn ModuleVersion) -> Arc<dyn ModuleVersion> {
+        let slot = self.slot(version.describe().digest);
+        let copy = slot.copies.lock().entry(name.clone()).or_insert_with(|| version.copy()).clone();
+        if let Some(module) = self.metadata.image().modules.get(name) {
+            copy.set_time_limits(self.time_limits(module));
+        }
+        copy
+    }
+
+    /// The copy that a module has used, if it is loaded. An older node asks without a name, and gets the copy with the most calls.
+    pub fn loaded_copy(&self, name: Option<&ModuleName>, digest: ModuleDigest) -> Option<Arc<dyn ModuleVersion>> {
+        let slot = self.versions.lock().get(&digest)?.clone();
+        let copies = slot.copies.lock();
+        match name {
+            Some(name) => copies.get(name).cloned(),
+            None => copies.values().max_by_key(|copy| copy.stats().calls).cloned(),
+        }
     }
 
     /// The host, or [`ModuleError::NoHost`] if this broker runs no modules.
@@ -239,14 +277,15 @@ impl Modules {
     #[boxed]
     pub async fn version(self: &Arc<Self>, module: &ModuleRef) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
         if let Some(version) = self.resolve(module).ok().and_then(|(_, version)| self.loaded(version.digest)) {
-            return Ok(version);
+            return Ok(self.copy_for(&module.name, &*version));
         }
         let loaded = self.load_version(&self.find(module).await?.1).await;
+        let loaded = loaded.map(|version| self.copy_for(&module.name, &*version));
         // The module may have been deleted meanwhile, with its bytes.
         loaded.map_err(|error| self.resolve(module).err().unwrap_or(error))
     }
 
-    /// Loads a version, if it is not loaded. The metadata need not name it yet.
+    /// Loads a version, if it is not loaded. The metadata need not name it yet. Calls need a [copy](Self::copy_for).
     #[boxed]
     pub async fn load_version(
         self: &Arc<Self>,
@@ -367,7 +406,7 @@ impl Modules {
     }
 
     /// A version, if it is loaded.
-    pub fn loaded(&self, digest: ModuleDigest) -> Option<Arc<dyn ModuleVersion>> {
+    fn loaded(&self, digest: ModuleDigest) -> Option<Arc<dyn ModuleVersion>> {
         let versions = self.versions.lock();
         let slot = versions.get(&digest)?;
         slot.last_use.store(self.uses.fetch_add(1, Ordering::Relaxed), Ordering::Relaxed);

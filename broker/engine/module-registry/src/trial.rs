@@ -8,7 +8,7 @@ use bytes::Bytes;
 use levada_engine_errors::ModuleError;
 use levada_extension::{
     CallBatch, Events, ModuleCallError, ModuleConfigError, ModuleResultError, ModuleVersion, Moment, Reaction,
-    Stateful, StopCause, Transform, Verdict, Verdicts, check_outputs,
+    Stateful, Transform, Verdict, Verdicts, check_outputs,
 };
 use levada_metadata::{ModuleUse, Rollback, TrialImage};
 use levada_model::{ModuleName, ModuleRef, Operation, Principal, Resource, TopicName, limits};
@@ -165,27 +165,18 @@ impl<E: FromModule + ?Sized> OnTrial<E> {
         call: impl Fn(&E) -> Result<R, ModuleCallError>,
     ) -> Result<R, ModuleCallError> {
         let Trial { module, previous, user, .. } = &self.trial;
-        let began = previous.thread_cpu();
         let fault = match self.tried.as_deref().map_err(Clone::clone).and_then(&call) {
             Err(fault) if !matches!(fault, ModuleCallError::Busy(_)) => fault,
             result => return result,
         };
-        if is_too_large(&fault) && is_divisible() {
+        if self.tried.is_ok() && (is_too_large(&fault) || fault.is_deadline()) && is_divisible() {
             return Err(fault);
         }
         let _trace = user.trace(previous);
-        let tried_time = previous.thread_cpu() - began;
         let extension = E::create(&**previous, module, &self.config);
-        let began = previous.thread_cpu();
         match extension.map_err(Into::into).and_then(|extension| call(&extension)) {
             Ok(result) => {
-                // Near the deadline, chance decides which of two equally slow versions is stopped.
-                let is_slow_in_both = matches!(fault, ModuleCallError::Stopped { cause: StopCause::Deadline, .. })
-                    && previous.thread_cpu() - began > tried_time / 2
-                    && is_divisible();
-                if !is_slow_in_both {
-                    self.trial.report(&fault);
-                }
+                self.trial.report(&fault);
                 Ok(result)
             }
             Err(own) if matches!(own, ModuleCallError::Busy(_)) || self.tried.is_err() => Err(own),
@@ -195,9 +186,13 @@ impl<E: FromModule + ?Sized> OnTrial<E> {
 }
 
 impl Transform for OnTrial<dyn Transform> {
+    fn first_call_records(&self) -> usize {
+        self.tried.as_ref().map_or(limits::MODULE_SLICE_RECORDS_FIRST, |tried| tried.first_call_records())
+    }
+
     fn transform(&self, batch: &CallBatch) -> Result<Verdicts, ModuleCallError> {
         self.call(
-            || has_several_inputs(batch),
+            || batch.has_several_inputs(),
             |transform| {
                 let verdicts = judge(transform, batch)?;
                 if verdicts.iter().any(|verdict| matches!(verdict, Verdict::Emit(_))) {
@@ -237,11 +232,4 @@ fn is_too_large(fault: &ModuleCallError) -> bool {
         ModuleCallError::InvalidResult(ModuleResultError::TooMany { part, .. }) => part.ends_with("in all"),
         _ => false,
     }
-}
-
-/// The records that an earlier step has made of one record have its offset, and always come in one call.
-fn has_several_inputs(batch: &CallBatch) -> bool {
-    let mut places = batch.records().flatten().map(|record| (record.topic, record.partition, record.offset));
-    let first = places.next();
-    places.any(|place| Some(place) != first)
 }

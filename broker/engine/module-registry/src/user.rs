@@ -4,18 +4,19 @@
 //! it was written. The host knows no topics, so this compares the end of the log before and after each job.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use levada_access::{Quota, QuotaExceeded};
-use levada_extension::{ModuleBusy, ModuleVersion, ModuleWork};
+use levada_extension::{ModuleBusy, ModuleCaller, ModuleVersion, ModuleWork};
 use levada_metadata::ModuleUse;
-use levada_model::{Principal, TopicName, leaves_reserve, limits};
-use levada_threads::boxed;
+use levada_model::{Principal, TopicName, limits};
+use levada_threads::{WorkKind, boxed, count_work};
 use parking_lot::Mutex;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
-use crate::extension::run_on_host;
 use crate::registry::Modules;
 
 /// A principal that runs modules on the records of some topics.
@@ -27,6 +28,8 @@ pub struct ModuleUser {
     pub(crate) topics: Option<Arc<[TopicName]>>,
     /// The processor or validator, whose failed calls may end a trial.
     pub(crate) by: Option<ModuleUse>,
+    /// Uses with different ids take turns on the host's threads.
+    use_id: u64,
 }
 
 /// Until this is dropped, the new lines in the log of a version belong to the topics of a [`ModuleUser`].
@@ -52,12 +55,13 @@ struct LogTopics {
 impl Modules {
     /// A principal that runs modules on the records of these topics.
     pub fn user(self: &Arc<Self>, who: &Principal, topics: Arc<[TopicName]>) -> ModuleUser {
-        ModuleUser { modules: self.clone(), who: who.clone(), topics: Some(topics), by: None }
+        let use_id = hash(&topics);
+        ModuleUser { modules: self.clone(), who: who.clone(), topics: Some(topics), by: None, use_id }
     }
 
     /// A principal that runs the versions from [`dry_run_version`](Self::dry_run_version).
     pub fn dry_run_user(self: &Arc<Self>, who: &Principal) -> ModuleUser {
-        ModuleUser { modules: self.clone(), who: who.clone(), topics: None, by: None }
+        ModuleUser { modules: self.clone(), who: who.clone(), topics: None, by: None, use_id: 0 }
     }
 
     /// The topics whose records a line of a version's log may contain; none if they are not known any more.
@@ -76,7 +80,12 @@ impl ModuleUser {
     /// The same for a processor or a validator. Only their failed calls can end a trial.
     #[must_use]
     pub fn of_use(self, by: ModuleUse) -> Self {
-        Self { by: Some(by), ..self }
+        Self { use_id: hash(by.to_string()), by: Some(by), ..self }
+    }
+
+    /// The same for one config, whose jobs then do not wait for those of other configs.
+    pub(crate) fn of_config(&self, config_hash: u64) -> Self {
+        Self { use_id: self.use_id ^ config_hash, ..self.clone() }
     }
 
     /// The principal.
@@ -113,28 +122,26 @@ impl ModuleUser {
         job: impl FnOnce() -> R + Send + 'static,
     ) -> Result<R, ModuleBusy> {
         let (user, all) = (self.clone(), versions.to_vec());
-        // The host has the limit itself, but knows no principals.
-        let queue = leaves_reserve(&self.who).then(|| self.modules.jobs.of((all[0].describe().digest, work as usize)));
-        let place = queue.map(|queue| queue.try_take(&self.who)).transpose();
-        let place = place.map_err(|error| ModuleBusy { reason: format!("{error}; try again") })?;
-        run_on_host(&versions[0], work, move || {
-            let _place = place;
-            let _traces: Vec<_> = all.iter().filter_map(|version| user.trace(version)).collect();
-            let meter = user.modules.access.meter(&user.who);
-            let began = meter.is_counting().then(|| (all[0].thread_cpu(), Instant::now()));
-            let result = job();
-            if let Some((cpu, time)) = began {
-                // The version of a dry run reports no CPU time.
-                let is_dry_run = user.topics.is_none();
-                meter.charge_module_time(if is_dry_run {
-                    time.elapsed()
-                } else {
-                    all[0].thread_cpu().saturating_sub(cpu)
-                });
+        let caller = ModuleCaller { who: self.who.without_login(), use_id: self.use_id };
+        let (sender, receiver) = oneshot::channel();
+        let job = Box::new(move || {
+            if sender.is_closed() {
+                return;
             }
-            result
-        })
-        .await
+            let traces: Vec<_> = all.iter().filter_map(|version| user.trace(version)).collect();
+            let cpu = all[0].thread_cpu();
+            let began = Instant::now();
+            let result = job();
+            // The version of a dry run reports no CPU time.
+            let is_dry_run = user.topics.is_none();
+            let time = if is_dry_run { began.elapsed() } else { all[0].thread_cpu().saturating_sub(cpu) };
+            count_work(&user.who, WorkKind::Module, time);
+            user.modules.access.meter(&user.who).charge_module_time(time);
+            drop(traces);
+            drop(sender.send(result));
+        });
+        versions[0].run(work, caller, job)?;
+        receiver.await.map_err(|_| ModuleBusy { reason: "the host stopped before the call".to_owned() })
     }
 
     /// For a job that also calls a version that [`run`](Self::run) does not know.
@@ -190,4 +197,8 @@ impl LogTopics {
         }
         self.spans.push_back((start..last.number + 1, topics.into_iter().collect()));
     }
+}
+
+pub(crate) fn hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
 }

@@ -10,10 +10,7 @@ use std::time::Duration;
 use levada_extension::{
     CallBatch, EmittedRecord, MalformedRecord, ModuleCallError, ModuleResultLimits, Transform, Verdict, check_verdicts,
 };
-use levada_model::limits::{
-    MODULE_CALL_BYTES_MAX, MODULE_CALL_RECORDS_MAX, MODULE_OUTPUT_BYTES_MAX, MODULE_SLICE_MS,
-    MODULE_SLICE_RECORDS_FIRST,
-};
+use levada_model::limits::{MODULE_CALL_BYTES_MAX, MODULE_CALL_RECORDS_MAX, MODULE_OUTPUT_BYTES_MAX, MODULE_SLICE_MS};
 
 const SLICE: Duration = Duration::from_millis(MODULE_SLICE_MS);
 /// A slice ends here: the rest of it is too short for another call.
@@ -63,7 +60,7 @@ pub struct JudgedFront {
 /// As [`judge`], for as many of the first records as a time slice and the memory for outputs allow. If a call fails, the parts
 /// become smaller, down to the record on which the module fails, or until there is no room for a further call.
 pub fn judge_front(transform: &dyn Transform, cpu: &dyn Fn() -> Duration, batch: CallBatch) -> JudgedFront {
-    let (mut slice, mut verdicts) = (TimeSlice::new(cpu, batch), Vec::new());
+    let (mut slice, mut verdicts) = (TimeSlice::new(cpu, batch, transform.first_call_records()), Vec::new());
     let mut emitted_bytes = 0;
     loop {
         let part = match slice.next_call() {
@@ -135,14 +132,16 @@ pub struct TimeSlice<'a> {
     cpu: &'a dyn Fn() -> Duration,
     /// The CPU time at the beginning; none until it is needed.
     began: Option<Duration>,
+    /// The records of the first call.
+    first_records: usize,
     judged: usize,
     rest: Option<CallBatch>,
 }
 
 impl<'a> TimeSlice<'a> {
-    /// `cpu` returns the CPU time of this thread.
-    pub fn new(cpu: &'a dyn Fn() -> Duration, batch: CallBatch) -> Self {
-        Self { cpu, began: None, judged: 0, rest: Some(batch) }
+    /// `cpu` returns the CPU time of this thread. The first call has at most `first_records`.
+    pub fn new(cpu: &'a dyn Fn() -> Duration, batch: CallBatch, first_records: usize) -> Self {
+        Self { cpu, began: None, first_records, judged: 0, rest: Some(batch) }
     }
 
     /// The records of the next call; none if no records are left, or the slice is over.
@@ -160,7 +159,7 @@ impl<'a> TimeSlice<'a> {
                 }
                 records_within(SLICE - used, self.judged, used)
             }
-            None => MODULE_SLICE_RECORDS_FIRST,
+            None => self.first_records,
         };
         let count = rest.record_count();
         if count <= records_max {
@@ -283,7 +282,7 @@ mod tests {
         let (mut rest, mut jobs) = (Some(batch(records)), Vec::new());
         while let Some(batch) = rest {
             let clock = || cpu.get();
-            let mut slice = TimeSlice::new(&clock, batch);
+            let mut slice = TimeSlice::new(&clock, batch, levada_model::limits::MODULE_SLICE_RECORDS_FIRST);
             let mut calls = Vec::new();
             while let Some(part) = slice.next_call().expect("sound records") {
                 cpu.set(cpu.get() + each * u32::try_from(part.record_count()).expect("few"));

@@ -134,6 +134,14 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_MODULES_MEMORY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     modules_memory_bytes: Option<usize>,
+    /// Most CPU time for a record that the owner of a module can give it, in milliseconds. [default: 5000]
+    #[arg(long, env = "LEVADA_MODULE_RECORD_MS_MAX", value_name = "MS")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    module_record_ms_max: Option<u64>,
+    /// Most CPU time for a start that the owner of a module can give it, in milliseconds. [default: 10000]
+    #[arg(long, env = "LEVADA_MODULE_START_MS_MAX", value_name = "MS")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    module_start_ms_max: Option<u64>,
     /// Most open connections, for HTTP and for Kafka each. Streams leave a tenth of them to other requests. [default: as many as
     /// memory and open files allow]
     #[arg(long, env = "LEVADA_MAX_CONNECTIONS", value_name = "COUNT")]
@@ -404,6 +412,8 @@ pub(crate) struct ServeConfig {
     pub(crate) modules: bool,
     pub(crate) module_memory_bytes: usize,
     pub(crate) modules_memory_bytes: usize,
+    pub(crate) module_record_ms_max: u64,
+    pub(crate) module_start_ms_max: u64,
     pub(crate) max_connections: usize,
     pub(crate) max_headers: usize,
     pub(crate) max_header_bytes: usize,
@@ -486,6 +496,8 @@ impl Default for ServeConfig {
             modules: true,
             module_memory_bytes: Limits::default().instance_memory_bytes,
             modules_memory_bytes: Limits::default().memory_bytes,
+            module_record_ms_max: Limits::default().time_max.record_ms,
+            module_start_ms_max: Limits::default().time_max.start_ms,
             max_connections: server.max_connections,
             max_headers: server.max_headers,
             max_header_bytes: server.max_header_bytes,

@@ -6,9 +6,11 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::Args;
-use levada_host::{Compiler, CompilerPriority, Host, HostOptions};
+use levada_host::{Compiler, CompilerPriority, Host, HostOptions, ModuleTimeLimits};
 use levada_model::SystemClock;
-use levada_model::limits::{MODULE_MEMORY_BYTES, MODULE_MEMORY_BYTES_MAX, MODULES_MEMORY_BYTES_MAX};
+use levada_model::limits::{
+    MODULE_MEMORY_BYTES, MODULE_MEMORY_BYTES_MAX, MODULE_TIME_LIMIT_MS, MODULES_MEMORY_BYTES_MAX,
+};
 use levada_node::ModuleHost;
 
 use crate::failure::Usage;
@@ -19,6 +21,9 @@ pub(crate) const COMPILE_COMMAND: &str = "compile-module";
 const FOLDER: &str = "compiled-modules";
 /// On Linux this leads to the running program, also after an upgrade has replaced its file.
 const RUNNING_PROGRAM: &str = "/proc/self/exe";
+/// The largest time limits that an operator can allow.
+pub(crate) const ANY_TIME: ModuleTimeLimits =
+    ModuleTimeLimits { record_ms: *MODULE_TIME_LIMIT_MS.end(), start_ms: *MODULE_TIME_LIMIT_MS.end() };
 
 #[derive(Debug, Args)]
 pub(crate) struct CompileCommand {
@@ -34,6 +39,8 @@ pub(crate) struct Limits {
     pub(crate) memory_bytes: usize,
     /// Most memory for one instance, in bytes.
     pub(crate) instance_memory_bytes: usize,
+    /// The largest time limits of a module.
+    pub(crate) time_max: ModuleTimeLimits,
     /// Whether all calls have the limits of a dry run.
     pub(crate) is_for_dry_runs: bool,
 }
@@ -49,6 +56,7 @@ impl Default for Limits {
         Self {
             memory_bytes: MODULES_MEMORY_BYTES_MAX,
             instance_memory_bytes: MODULE_MEMORY_BYTES_MAX,
+            time_max: ModuleTimeLimits::DEFAULT_MAX,
             is_for_dry_runs: false,
         }
     }
@@ -60,6 +68,12 @@ impl Limits {
     /// # Errors
     /// [`Usage`] with the name of the setting.
     pub(crate) fn check(&self) -> Result<(), Usage> {
+        for (flag, ms) in [("record", self.time_max.record_ms), ("start", self.time_max.start_ms)] {
+            if !MODULE_TIME_LIMIT_MS.contains(&ms) {
+                let (min, max) = MODULE_TIME_LIMIT_MS.into_inner();
+                return Err(Usage(format!("invalid value {ms} for --module-{flag}-ms-max: expected {min} to {max}")));
+            }
+        }
         let (bytes, min, max) = (self.instance_memory_bytes, MODULE_MEMORY_BYTES.start(), MODULE_MEMORY_BYTES.end());
         if MODULE_MEMORY_BYTES.contains(&bytes) {
             return Ok(());
@@ -84,6 +98,7 @@ pub(crate) fn open(data_dir: &Path, limits: &Limits) -> Result<Arc<dyn ModuleHos
     let options = HostOptions {
         memory_bytes_max: limits.memory_bytes,
         instance_memory_bytes_max: limits.instance_memory_bytes,
+        time_limits_max: limits.time_max,
         is_for_dry_runs: limits.is_for_dry_runs,
         ..options
     };

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use levada_api::{Module, ModuleLogLine, ModuleStats, ModuleTrial, PutModule, TrialState, WorldWord};
+use levada_api::{AlterModule, Module, ModuleLogLine, ModuleStats, ModuleTrial, PutModule, TrialState, WorldWord};
 use levada_client::Client;
 use levada_model::{ModuleName, NameError, limits};
 use levada_templates::{Language, World, write_project};
@@ -37,6 +37,8 @@ pub(crate) enum ModuleCommand {
     Describe(ModuleArg),
     /// Activate a version. It can be older than the active one.
     Activate(Activate),
+    /// Change the CPU time that a module has for a record and for a start.
+    Alter(Alter),
     /// Print the log of a module.
     Logs(Logs),
     /// Test a local module file with local records. This needs no broker.
@@ -82,6 +84,25 @@ pub(crate) struct Activate {
 }
 
 #[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("change").required(true).multiple(true).args(["record_ms", "start_ms"]))]
+pub(crate) struct Alter {
+    /// Name of the module.
+    name: String,
+    #[command(flatten)]
+    limits: TimeLimitArgs,
+}
+
+#[derive(Clone, Copy, Debug, Args)]
+struct TimeLimitArgs {
+    /// CPU time for each record, in milliseconds. A new module has 100.
+    #[arg(long, value_name = "MS")]
+    record_ms: Option<u64>,
+    /// CPU time for the start of an instance, and for work that it does only once, in milliseconds. A new module has 1000.
+    #[arg(long, value_name = "MS")]
+    start_ms: Option<u64>,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct Logs {
     /// Name of the module.
     name: String,
@@ -110,6 +131,12 @@ pub(crate) struct New {
     dir: Option<PathBuf>,
 }
 
+impl TimeLimitArgs {
+    async fn apply(self, client: &Client, name: &str) -> anyhow::Result<Module> {
+        Ok(client.alter_module(name, &AlterModule { record_ms: self.record_ms, start_ms: self.start_ms }).await?)
+    }
+}
+
 pub(crate) async fn run(
     command: ModuleCommand,
     connection: &Connection,
@@ -129,6 +156,10 @@ pub(crate) async fn run(
                 None => client.activate_module(&name, number).await?,
             };
             printer.result(&module, format!("version {number} of {name} is active{}", trial_line(&module)))?;
+        }
+        ModuleCommand::Alter(Alter { name, limits }) => {
+            let module = limits.apply(&connection.client().await?, &name).await?;
+            printer.result(&module, format!("changed module {name}{}", limits_line(&module)))?;
         }
         ModuleCommand::Logs(command) => logs(command, &connection.client().await?, &mut printer).await?,
         ModuleCommand::Test(command) => return dry_run::test(command, &mut printer).await,
@@ -209,6 +240,12 @@ fn trial_line(module: &Module) -> String {
     format!("\ntrial of version {version}: {state}")
 }
 
+/// A further line about the time limits of a module.
+fn limits_line(module: &Module) -> String {
+    let Some(limits) = module.time_limits else { return String::new() };
+    format!("\nCPU time: {} ms for a record, {} ms for a start", limits.record_ms, limits.start_ms)
+}
+
 fn trial_ms(text: &str) -> Result<u64, String> {
     let ms = duration_ms(text).ok().filter(|ms| (1..=limits::MODULE_TRIAL_MS_MAX).contains(ms));
     ms.ok_or_else(|| "expected a duration of at most a day, such as 30s, 10m or 1d".to_owned())
@@ -260,7 +297,7 @@ fn text(module: &Module, stats: Option<&ModuleStats>) -> String {
         ]
     });
     let table = table(["VERSION", "WORLDS", "BYTES", "UPLOADED", "DIGEST"], rows);
-    let mut text = format!("{table}\n\nused by: {}{}", users_text(module), trial_line(module));
+    let mut text = format!("{table}\n\nused by: {}{}{}", users_text(module), trial_line(module), limits_line(module));
     if let Some(stats) = stats {
         text.push_str(&format!(
             "\nversion {}: {} calls, {} records, {} ms CPU time, 99% of calls within {} us, at most {} bytes of memory, {} traps, \

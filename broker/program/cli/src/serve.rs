@@ -77,6 +77,10 @@ pub(crate) async fn run(command: ServeCommand, mut printer: Printer) -> anyhow::
     let limits = Limits {
         memory_bytes: config.modules_memory_bytes,
         instance_memory_bytes: config.module_memory_bytes,
+        time_max: levada_host::ModuleTimeLimits {
+            record_ms: config.module_record_ms_max,
+            start_ms: config.module_start_ms_max,
+        },
         ..Limits::default()
     };
     limits.check()?;

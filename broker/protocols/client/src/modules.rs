@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use levada_api::media::WASM;
-use levada_api::{DryRunModule, Module, ModuleDryRun, ModuleList, ModuleLog, ModuleStats, PutModule};
+use levada_api::{AlterModule, DryRunModule, Module, ModuleDryRun, ModuleList, ModuleLog, ModuleStats, PutModule};
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Method, StatusCode};
 
@@ -32,6 +32,14 @@ impl Client {
     /// One module.
     pub async fn module(&self, name: &str) -> Result<Module, ClientError> {
         self.send_for_json(self.request(Method::GET, &["v1", MODULES, name])?).await
+    }
+
+    /// Changes the time limits of a module.
+    ///
+    /// # Errors
+    /// See [`ClientError`]; `invalid-field` for a limit above the maximum of the operator.
+    pub async fn alter_module(&self, name: &str, change: &AlterModule) -> Result<Module, ClientError> {
+        self.send_for_json(self.request(Method::PATCH, &["v1", MODULES, name])?.json(change)).await
     }
 
     /// Activates a version. It may be older than the active one.

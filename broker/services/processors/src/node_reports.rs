@@ -8,9 +8,12 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use levada_engine::{ANSWER_WAIT_MAX, EngineHandle};
-use levada_extension::{LogPage, ModuleStats};
-use levada_model::{ClusterError, ModuleDigest, NodeId, Operation, Principal, ProcessorName, Resource, limits};
+use levada_extension::{LogPage, ModuleStats, ModuleVersion};
+use levada_model::{
+    ClusterError, ModuleDigest, ModuleName, NodeId, Operation, Principal, ProcessorName, Resource, limits,
+};
 use levada_peers::PeerCall;
+use levada_replication::MODULE_LIMITS_LEVEL;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -23,8 +26,17 @@ const MERGED_LOGS_MAX: usize = 64;
 /// Whose log it is.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) enum LogName {
-    Module(ModuleDigest),
+    Module(VersionName),
     Processor(ProcessorName),
+}
+
+/// A version of a module.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum VersionName {
+    Named(ModuleName, ModuleDigest),
+    /// The form that older nodes know.
+    Unnamed(ModuleDigest),
 }
 
 /// Reads lines of a log.
@@ -44,7 +56,7 @@ impl PeerCall for ReadLog {
 
 /// Reads a node's statistics of a version; none if it is not loaded there.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct ReadModuleStats(ModuleDigest);
+pub(crate) struct ReadModuleStats(VersionName);
 
 impl PeerCall for ReadModuleStats {
     const NAME: &'static str = "module-stats";
@@ -100,6 +112,10 @@ impl NodeReports {
 
     /// The lines of a node that does not answer come with a later page.
     async fn all_lines(&self, name: LogName, from: u64, lines_max: usize) -> Result<TracedPage, ClusterError> {
+        let name = match name {
+            LogName::Module(version) => LogName::Module(self.for_all_nodes(version)),
+            name @ LogName::Processor(_) => name,
+        };
         let call = ReadLog { name, from, lines_max, is_merged: !self.engine.image().was_always_alone() };
         match self.engine.other_nodes().first().filter(|lowest| **lowest < self.engine.node()) {
             Some(lowest) => self.engine.ask(*lowest, &call, 2 * ANSWER_WAIT_MAX).await,
@@ -108,15 +124,31 @@ impl NodeReports {
     }
 
     /// The statistics of a version on the nodes that answer.
-    pub(crate) async fn module_stats(&self, digest: ModuleDigest) -> ModuleStats {
-        let call = ReadModuleStats(digest);
+    pub(crate) async fn module_stats(&self, version: VersionName) -> ModuleStats {
+        let call = ReadModuleStats(self.for_all_nodes(version));
         let others = self.engine.ask_others(&call, ANSWER_WAIT_MAX).await;
         let others = others.into_iter().filter_map(|(_, stats)| stats.ok()?);
         others.fold(self.serve_stats(&call).unwrap_or_default(), add_stats)
     }
 
-    pub(crate) fn serve_stats(&self, ReadModuleStats(digest): &ReadModuleStats) -> Option<ModuleStats> {
-        self.engine.loaded_version(*digest).map(|version| version.stats())
+    pub(crate) fn serve_stats(&self, ReadModuleStats(version): &ReadModuleStats) -> Option<ModuleStats> {
+        self.loaded(version).map(|version| version.stats())
+    }
+
+    fn for_all_nodes(&self, version: VersionName) -> VersionName {
+        match version {
+            VersionName::Named(_, digest) if self.engine.image().nodes.first_below(MODULE_LIMITS_LEVEL).is_some() => {
+                VersionName::Unnamed(digest)
+            }
+            version => version,
+        }
+    }
+
+    fn loaded(&self, version: &VersionName) -> Option<Arc<dyn ModuleVersion>> {
+        match version {
+            VersionName::Named(name, digest) => self.engine.loaded_version(Some(name), *digest),
+            VersionName::Unnamed(digest) => self.engine.loaded_version(None, *digest),
+        }
     }
 
     pub(crate) async fn serve_log(&self, call: ReadLog) -> TracedPage {
@@ -161,10 +193,9 @@ impl NodeReports {
 
     fn own_lines(&self, &ReadLog { ref name, from, lines_max, .. }: &ReadLog) -> TracedPage {
         let page = match name {
-            LogName::Module(digest) => self
-                .engine
-                .loaded_version(*digest)
-                .map(|version| TracedPage::of_module(&self.engine, &version, from, lines_max)),
+            LogName::Module(version) => {
+                self.loaded(version).map(|version| TracedPage::of_module(&self.engine, &version, from, lines_max))
+            }
             LogName::Processor(name) => self.processors.own_lines(name, from, lines_max),
         };
         page.unwrap_or_default()

@@ -7,7 +7,7 @@ use levada_extension::{CallBatch, CallSection, ModuleDigest};
 use levada_log::RecordRef;
 use levada_metadata::{Guarantee, OnError, ProcessorSpec, ProcessorStep, SourceSpec, SqlSpec, StartPosition, Then};
 use levada_model::limits::{MODULE_OUTPUT_BYTES_MAX, PROCESSOR_ATTEMPTS_DEFAULT, PROCESSOR_COMMIT_INTERVAL_MS_DEFAULT};
-use levada_model::{ModuleRef, PartitionIndex, TopicName};
+use levada_model::{ModuleRef, PartitionIndex, Principal, TopicName};
 use levada_threads::{boxed, run_blocking};
 
 use crate::changes::check::check_steps;
@@ -40,11 +40,12 @@ impl RecordSteps {
     #[boxed]
     pub async fn check(
         engine: &EngineHandle,
+        who: &Principal,
         topic: &TopicName,
         steps: &[ProcessorStep],
         text: &str,
     ) -> Result<Vec<(ModuleRef, ModuleDigest)>, ProcessorError> {
-        check_steps(engine, &ProcessorSpec { document: text.to_owned(), ..spec_of(topic, steps.to_vec()) }).await
+        check_steps(engine, who, &ProcessorSpec { document: text.to_owned(), ..spec_of(topic, steps.to_vec()) }).await
     }
 
     /// Prepares steps that were checked.

@@ -52,7 +52,7 @@ impl WebhookService {
                 .map_err(|reason| WebhookError::Document(vec![(String::new(), reason)]))?;
             check_url(&self.senders.allowed, &url).map_err(WebhookError::AddressNotAllowed)?;
             check_count(&image, who, queue)?;
-            let modules = RecordSteps::check(engine, &webhook.topic, &webhook.steps, &webhook.steps_text).await?;
+            let modules = RecordSteps::check(engine, who, &webhook.topic, &webhook.steps, &webhook.steps_text).await?;
             let webhook = Arc::new(webhook);
             let command = Command::PutWebhook { queue: queue.clone(), webhook: webhook.clone() };
             let change = engine

@@ -14,10 +14,10 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use levada_extension::{
     Aggregator, Assignment, Assignor, AssignorError, AssignorInput, CallBatch, EmittedRecord, Fields, Groups,
-    HostUsage, Keys, LogLevel, LogLine, LogPage, ModuleBusy, ModuleCallError, ModuleConfigError, ModuleDescription,
-    ModuleDigest, ModuleHost, ModuleJob, ModuleLoadError, ModuleStats, ModuleVersion, ModuleWork, ModuleWorld,
-    NativeAggregator, Part, Partitioner, RangeAssignor, Stateful, StopCause, TopicPartition, Transform, Verdict,
-    Verdicts,
+    HostUsage, Keys, LogLevel, LogLine, LogPage, ModuleBusy, ModuleCallError, ModuleCaller, ModuleConfigError,
+    ModuleDescription, ModuleDigest, ModuleHost, ModuleJob, ModuleLoadError, ModuleStats, ModuleTimeLimits,
+    ModuleVersion, ModuleWork, ModuleWorld, NativeAggregator, Part, Partitioner, RangeAssignor, Stateful, StopCause,
+    TopicPartition, Transform, Verdict, Verdicts,
 };
 use levada_model::{PartitionIndex, Timestamp};
 use parking_lot::{Condvar, Mutex};
@@ -50,6 +50,8 @@ pub struct Host {
     pub calls: Mutex<Vec<usize>>,
     /// The purpose of each job, in the order of arrival.
     pub jobs: Mutex<Vec<ModuleWork>>,
+    /// The time limits that a version has got last.
+    pub time_limits: Mutex<Option<ModuleTimeLimits>>,
     /// How many more times a record with `flaky` traps before it succeeds.
     pub trips: AtomicUsize,
     /// Whether modules with `gated` wait in their calls, and those with `gated_init` during their setup.
@@ -164,6 +166,15 @@ impl ModuleHost for HostHandle {
 }
 
 impl Version {
+    fn with_journal(&self, journal: Journal) -> Arc<Self> {
+        Arc::new(Self {
+            host: self.host.clone(),
+            document: self.document.clone(),
+            description: self.description.clone(),
+            journal: Arc::new(Mutex::new(journal)),
+        })
+    }
+
     fn configured(&self, world: ModuleWorld, config: &str) -> Result<Configured, ModuleConfigError> {
         if !self.description.worlds.contains(&world) {
             return Err(ModuleConfigError::World { world });
@@ -194,7 +205,15 @@ impl ModuleVersion for Version {
         &self.description
     }
 
-    fn run(&self, work: ModuleWork, job: ModuleJob) -> Result<(), ModuleBusy> {
+    fn copy(&self) -> Arc<dyn ModuleVersion> {
+        self.with_journal(Journal::default())
+    }
+
+    fn set_time_limits(&self, limits: ModuleTimeLimits) {
+        *self.host.0.time_limits.lock() = Some(limits);
+    }
+
+    fn run(&self, work: ModuleWork, _: ModuleCaller, job: ModuleJob) -> Result<(), ModuleBusy> {
         if self.host.0.busy.load(Ordering::SeqCst) {
             return Err(ModuleBusy { reason: "the test made it busy".to_owned() });
         }
@@ -236,10 +255,8 @@ impl ModuleVersion for Version {
         if !self.host.0.artifacts.lock().contains(&self.description.digest) {
             return Err(ModuleLoadError::Host { reason: "the compiled module was deleted".to_owned() });
         }
-        let journal = Arc::new(Mutex::new(Journal::default()));
-        journal.lock().stats.instructions = Some(0);
-        let (host, document, description) = (self.host.clone(), self.document.clone(), self.description.clone());
-        Ok(Arc::new(Self { host, document, description, journal }))
+        let stats = ModuleStats { instructions: Some(0), ..ModuleStats::default() };
+        Ok(self.with_journal(Journal { stats, lines: Vec::new() }))
     }
 
     fn logs(&self, from: u64, lines_max: usize) -> LogPage {
@@ -274,6 +291,13 @@ impl Configured {
         if self.document["gated"] == json!(true) {
             self.host.pass_gate();
         }
+    }
+
+    fn check_deadline(&self, records: usize) -> Result<(), ModuleCallError> {
+        if self.document["deadline_above"].as_u64().is_some_and(|max| records as u64 > max) {
+            return Err(stopped(StopCause::Deadline, "it took too long"));
+        }
+        Ok(())
     }
 
     fn judge(&self, value: &str) -> Result<Verdict, ModuleCallError> {
@@ -333,9 +357,7 @@ impl Transform for Configured {
         {
             return Err(ModuleCallError::TooLarge { bytes: batch.record_count(), bytes_max: 1 });
         }
-        if self.document["deadline_above"].as_u64().is_some_and(|max| batch.record_count() as u64 > max) {
-            return Err(stopped(StopCause::Deadline, "it took too long"));
-        }
+        self.check_deadline(batch.record_count())?;
         let mut verdicts = Vec::new();
         for record in batch.records() {
             let record = record?;
@@ -361,6 +383,7 @@ impl Partitioner for Configured {
 
     fn place(&self, keys: &Keys<'_>, partition_count: u32) -> Result<Vec<PartitionIndex>, ModuleCallError> {
         self.called(keys.records.len());
+        self.check_deadline(keys.records.len())?;
         if keys.records.iter().any(|record| record.key == Some(b"trap")) {
             return Err(stopped(StopCause::Trap, "it trapped"));
         }

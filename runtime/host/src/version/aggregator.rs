@@ -3,10 +3,12 @@
 mod json;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use levada_extension::{
-    Aggregator, CallBatch, Fields, Groups, ModuleCallError, ModuleResultLimits, decode_accumulators, decode_values,
+    Aggregator, CallBatch, Fields, Groups, ModuleCallError, ModuleResultLimits, ModuleVersion, decode_accumulators,
+    decode_values,
 };
 use levada_model::limits::MODULE_CALL_BYTES_MAX;
 use wasmtime::Store;
@@ -38,20 +40,31 @@ impl Aggregator for ModuleAggregator {
         self.extension.version.description.fields.contains(Fields::PLACE)
     }
 
+    fn thread_cpu(&self) -> Duration {
+        self.extension.version.thread_cpu()
+    }
+
     fn fold(&self, groups: &Groups, batch: &CallBatch, each_record: bool) -> Result<Vec<Bytes>, ModuleCallError> {
         let ((groups_bytes, _), (bytes, call)) = (encode(groups)?, self.extension.encode(batch)?);
         // A record takes time in each of its windows.
-        let call = Call { cpu: call.cpu.max(Call::for_records(call.moment, groups.fold_answers(true)).cpu), ..call };
+        let call = Call {
+            units: call.units.max(groups.fold_answers(true)),
+            input_bytes: bytes.len() + groups_bytes.len(),
+            ..call
+        };
         let expected = groups.fold_answers(each_record);
         if let Some(accumulators) = self.json_accumulators(groups, groups_bytes.len() + bytes.len())
             && let Some(values) = json::values(batch, self.extension.version.description.fields)
         {
-            let parameters = (groups_bytes, bytes, each_record, accumulators, values);
             return self.extension.call(
                 call,
                 || subject(groups),
-                move |store, exports| json_exports(exports).fold.call(store, parameters),
-                |(lines,)| {
+                move |store, exports| {
+                    json_exports(exports)
+                        .fold
+                        .call(store, (&groups_bytes[..], &bytes[..], each_record, &*accumulators, &*values))
+                },
+                |lines| {
                     Ok(decode_accumulators(
                         json::answers(&lines?, expected)?,
                         expected,
@@ -61,7 +74,7 @@ impl Aggregator for ModuleAggregator {
             );
         }
         self.accumulators(call, groups, expected, move |store, exports| {
-            exports.fold.call(store, (groups_bytes, bytes, each_record))
+            exports.fold.call(store, (&groups_bytes[..], &bytes[..], each_record))
         })
     }
 
@@ -73,14 +86,14 @@ impl Aggregator for ModuleAggregator {
             Some(accumulators) => self.extension.call(
                 call,
                 || subject(groups),
-                move |store, exports| json_exports(exports).result.call(store, (bytes, accumulators)),
-                |(lines,)| decode(json::answers(&lines?, expected)?),
+                move |store, exports| json_exports(exports).result.call(store, (&bytes[..], &*accumulators)),
+                |lines| decode(json::answers(&lines?, expected)?),
             ),
             None => self.extension.call(
                 call,
                 || subject(groups),
-                move |store, exports| aggregator_exports(exports).result.call(store, (bytes,)),
-                |(result,)| decode(result?.into()),
+                move |store, exports| aggregator_exports(exports).result.call(store, (&bytes[..],)),
+                |result| decode(result?.into()),
             ),
         }
     }
@@ -88,21 +101,23 @@ impl Aggregator for ModuleAggregator {
     fn merge(&self, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
         let (bytes, call) = encode(groups)?;
         let accumulators = groups.groups.iter().map(|group| group.accumulators.len()).sum();
-        let call = Call { cpu: Call::for_records(call.moment, accumulators).cpu, ..call };
-        self.accumulators(call, groups, groups.groups.len(), move |store, exports| exports.merge.call(store, (bytes,)))
+        let call = Call { units: accumulators, ..call };
+        self.accumulators(call, groups, groups.groups.len(), move |store, exports| {
+            exports.merge.call(store, (&bytes[..],))
+        })
     }
 
     fn subtract(&self, groups: &Groups, batch: &CallBatch) -> Result<Vec<Bytes>, ModuleCallError> {
         let ((groups_bytes, _), (bytes, call)) = (encode(groups)?, self.extension.encode(batch)?);
         self.accumulators(call, groups, groups.groups.len(), move |store, exports| {
-            exports.subtract.call(store, (groups_bytes, bytes))
+            exports.subtract.call(store, (&groups_bytes[..], &bytes[..]))
         })
     }
 
     fn migrate(&self, from_version: u32, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
         let (bytes, call) = encode(groups)?;
         self.accumulators(call, groups, groups.groups.len(), move |store, exports| {
-            exports.migrate.call(store, (from_version, bytes))
+            exports.migrate.call(store, (from_version, &bytes[..]))
         })
     }
 }
@@ -119,13 +134,13 @@ impl ModuleAggregator {
         call: Call,
         groups: &Groups,
         expected: usize,
-        function: impl FnOnce(&mut Store<State>, &AggregatorExports) -> CallResult + Send + 'static,
+        function: impl Fn(&mut Store<State>, &AggregatorExports) -> CallResult + Send + 'static,
     ) -> Result<Vec<Bytes>, ModuleCallError> {
         self.extension.call(
             call,
             || subject(groups),
             move |store, exports| function(store, aggregator_exports(exports)),
-            |(result,)| Ok(decode_accumulators(result?.into(), expected, &ModuleResultLimits::default())?),
+            |result| Ok(decode_accumulators(result?.into(), expected, &ModuleResultLimits::default())?),
         )
     }
 }
@@ -142,7 +157,8 @@ fn subject(groups: &Groups) -> Option<String> {
 fn encode(groups: &Groups) -> Result<(Vec<u8>, Call), ModuleCallError> {
     let bytes = groups.encode();
     check_size(bytes.len())?;
-    Ok((bytes, Call::for_records(groups.moment, groups.groups.len())))
+    let call = Call::new(groups.moment, groups.groups.len(), bytes.len());
+    Ok((bytes, call))
 }
 
 fn aggregator_exports(exports: &Exports) -> &AggregatorExports {

@@ -2,12 +2,11 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use levada_extension::{
     Assignment, Assignor, AssignorError, AssignorInput, AssignorMember, AssignorTopic, Moment, read_assignment,
 };
-use levada_model::limits::{MODULE_ASSIGN_MS_MAX, MODULE_CALL_BYTES_MAX};
+use levada_model::limits::{MODULE_ASSIGN_RECORDS, MODULE_CALL_BYTES_MAX};
 use levada_model::{Timestamp, TopicId};
 
 use super::{Call, Extension};
@@ -40,23 +39,21 @@ impl ModuleAssignor {
     fn call(&self, input: &AssignorInput) -> Result<Assignment, AssignorError> {
         let partitions: usize = input.topics.iter().map(|topic| topic.partitions.len()).sum();
         let converted = convert_input(input);
-        if size_bytes(&converted) > MODULE_CALL_BYTES_MAX {
+        let input_bytes = size_bytes(&converted);
+        if input_bytes > MODULE_CALL_BYTES_MAX {
             return Err(fault("the group is too large for a call of a module"));
         }
-        let call = Call {
-            // Equal inputs must have equal results, so every call has the same time and seed.
-            moment: Moment { time: Timestamp(0), seed: 0 },
-            records: partitions as u64,
-            cpu: Duration::from_millis(MODULE_ASSIGN_MS_MAX),
-        };
+        // Equal inputs must have equal results, so every call has the same time and seed.
+        let moment = Moment { time: Timestamp(0), seed: 0 };
+        let call = Call { units: 0, units_min: MODULE_ASSIGN_RECORDS, ..Call::new(moment, partitions, input_bytes) };
         self.extension
             .call(
                 call,
                 || Some(format!("the assignment of {partitions} partitions to {} members", input.members.len())),
-                |store, exports| {
-                    exports.assign.as_ref().expect("every instance has the same exports").call(store, (converted,))
+                move |store, exports| {
+                    exports.assign.as_ref().expect("every instance has the same exports").call(store, (&converted,))
                 },
-                |(lists,)| {
+                |lists| {
                     let lists = lists?.into_iter();
                     let lists = lists.map(|list| list.into_iter().map(|assigned| (assigned.topic, assigned.partition)));
                     Ok(read_assignment(input, lists)?)

@@ -1,10 +1,8 @@
 //! A module as partitioner.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use levada_extension::{KeyRecord, Keys, ModuleCallError, Moment, Murmur2, Partitioner, check_partitions};
-use levada_model::limits::MODULE_PARTITION_MS_MAX;
 use levada_model::{PartitionIndex, Timestamp, TopicName};
 
 use super::{Call, Extension, check_size};
@@ -33,8 +31,7 @@ impl Partitioner for ModulePartitioner {
 
     fn place(&self, keys: &Keys<'_>, partition_count: u32) -> Result<Vec<PartitionIndex>, ModuleCallError> {
         let partitions = self.call(keys, partition_count);
-        // After the two errors here the caller repeats the call.
-        if !matches!(partitions, Ok(_) | Err(ModuleCallError::Busy(_) | ModuleCallError::TooLarge { .. })) {
+        if partitions.as_ref().is_err_and(|error| !is_repeated(error, keys)) {
             self.extension.version.template.telemetry.count_fallback();
         }
         partitions
@@ -45,21 +42,27 @@ impl ModulePartitioner {
     fn call(&self, keys: &Keys<'_>, partition_count: u32) -> Result<Vec<PartitionIndex>, ModuleCallError> {
         let bytes = keys.encode(self.extension.version.description.fields);
         check_size(bytes.len())?;
-        let (records, cpu) = (keys.records.len(), Duration::from_millis(MODULE_PARTITION_MS_MAX));
-        // A dry run searches for the record that fails. A produce request does not wait for that.
-        let is_repeated = self.extension.version.is_dry_run() && records > 1;
+        let records = keys.records.len();
+        // A dry run searches for each record that fails. A produce request does so only after a deadline.
+        let is_searched = self.extension.version.is_dry_run() && records > 1;
         self.extension.call(
-            Call { moment: keys.moment, records: records as u64, cpu },
-            || (!is_repeated).then(|| format!("the partitions of {records} new records for {}", keys.topic)),
+            Call { is_divisible: records > 1, ..Call::new(keys.moment, records, bytes.len()) },
+            || (!is_searched).then(|| format!("the partitions of {records} new records for {}", keys.topic)),
             move |store, exports| {
                 let partition = exports.partition.as_ref().expect("every instance has the same exports");
-                partition.call(store, (bytes, partition_count))
+                partition.call(store, (&bytes[..], partition_count))
             },
-            |(partitions,)| {
+            |partitions| {
                 let partitions: Vec<_> = partitions.into_iter().map(PartitionIndex).collect();
                 check_partitions(&partitions, records, partition_count)?;
                 Ok(partitions)
             },
         )
     }
+}
+
+/// Whether the caller repeats the call after this error.
+fn is_repeated(error: &ModuleCallError, keys: &Keys<'_>) -> bool {
+    matches!(error, ModuleCallError::Busy(_) | ModuleCallError::TooLarge { .. })
+        || (error.is_deadline() && keys.records.len() > 1)
 }

@@ -30,10 +30,10 @@ impl Stateful for StatefulModule {
         check_size(text.len())?;
         let moment = events.moment;
         self.extension.call(
-            Call::for_records(moment, events.events.len()),
+            Call { is_divisible: events.events.len() > 1, ..Call::new(moment, events.events.len(), text.len()) },
             || only_event(events),
-            move |store, exports| stateful_exports(exports).handle.call(store, (text, moment.time.0, moment.seed)),
-            |(result,)| Ok(decode_reactions(result?, events)?),
+            move |store, exports| stateful_exports(exports).handle.call(store, (&*text, moment.time.0, moment.seed)),
+            |result| Ok(decode_reactions(result?, events)?),
         )
     }
 
@@ -41,10 +41,10 @@ impl Stateful for StatefulModule {
         let text = encode_states(states);
         check_size(text.len())?;
         self.extension.call(
-            Call::for_records(moment, states.len()),
+            Call::new(moment, states.len(), text.len()),
             || (states.len() == 1).then(|| format!("a state of version {from_version}")),
-            move |store, exports| stateful_exports(exports).migrate.call(store, (from_version, text)),
-            |(result,)| Ok(decode_states(result?, states.len())?),
+            move |store, exports| stateful_exports(exports).migrate.call(store, (from_version, &*text)),
+            |result| Ok(decode_states(result?, states.len())?),
         )
     }
 

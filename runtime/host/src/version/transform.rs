@@ -2,6 +2,7 @@
 //! `transform`.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use levada_extension::{
@@ -21,6 +22,10 @@ pub(super) fn transform(extension: Extension) -> Arc<dyn Transform> {
 }
 
 impl Transform for ModuleTransform {
+    fn first_call_records(&self) -> usize {
+        self.extension.version.first_records.load(Ordering::Relaxed)
+    }
+
     fn transform(&self, batch: &CallBatch) -> Result<Verdicts, ModuleCallError> {
         let exports = self.extension.version.transforms;
         if exports.json {
@@ -36,10 +41,10 @@ impl Transform for ModuleTransform {
         self.extension.call(
             call,
             || only_record(batch),
-            |store, exports| {
-                exports.transform.as_ref().expect("every instance has the same exports").call(store, (bytes,))
+            move |store, exports| {
+                exports.transform.as_ref().expect("every instance has the same exports").call(store, (&bytes[..],))
             },
-            |(verdicts,)| match verdicts? {
+            |verdicts| match verdicts? {
                 contract::Verdicts::Keep(indexes) => check_kept(indexes, count),
                 contract::Verdicts::Each(bytes) => {
                     Ok(Verdicts::Each(decode_verdicts(Bytes::from(bytes), count, &ModuleResultLimits::default())?))
@@ -54,13 +59,13 @@ impl ModuleTransform {
         check_size(records.len())?;
         let (count, moment) = (batch.record_count(), batch.moment);
         self.extension.call(
-            Call::for_records(moment, count),
+            Call::of_batch(batch, records.len()),
             || only_record(batch),
             move |store, exports| {
                 let transform = exports.transform_json.as_ref().expect("every instance has the same exports");
-                transform.call(store, (records, moment.time.0, moment.seed))
+                transform.call(store, (&*records, moment.time.0, moment.seed))
             },
-            |(verdicts,)| match verdicts? {
+            |verdicts| match verdicts? {
                 contract::JsonVerdicts::Keep(indexes) => check_kept(indexes, count),
                 contract::JsonVerdicts::Each(text) => {
                     Ok(Verdicts::Each(decode_json_verdicts(&text, count, &ModuleResultLimits::default())?))

@@ -8,4 +8,5 @@ mod published;
 mod script;
 mod stateful;
 mod support;
+mod time_limits;
 mod volume;

@@ -114,6 +114,7 @@ fn a_module_of_the_sdk_gets_every_part_of_its_events_and_its_reactions_arrive() 
 fn an_event_that_loops_traps_or_returns_too_much_fails_and_the_log_names_its_key() {
     let bench = Bench::new();
     let version = bench.module(SCRIPTED);
+    version.set_time_limits(levada_extension::ModuleTimeLimits { record_ms: 100, start_ms: 200 });
     let module = stateful(&version);
     for (script, cause) in [
         (r#"{"does":"loop"}"#, "it took too long"),

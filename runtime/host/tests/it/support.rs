@@ -3,10 +3,15 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use levada_extension::{CallBatch, CallSection, ModuleHost, ModuleLoadError, ModuleVersion, Moment};
+use levada_extension::{
+    CallBatch, CallSection, ModuleCaller, ModuleHost, ModuleLoadError, ModuleTimeLimits, ModuleVersion, Moment,
+};
 use levada_host::{Compiler, Host, HostOptions};
-use levada_model::{ManualClock, PartitionIndex, Record, Timestamp, TopicName};
+use levada_model::{ManualClock, PartitionIndex, Principal, Record, Timestamp, TopicName};
 use tempfile::TempDir;
+
+/// With these limits an endless call ends soon.
+pub(crate) const SHORT: ModuleTimeLimits = ModuleTimeLimits { record_ms: 10, start_ms: 100 };
 
 /// A host and its directory.
 pub(crate) struct Bench {
@@ -33,6 +38,10 @@ impl Bench {
     pub(crate) fn compile(&self, wasm: impl AsRef<[u8]>) -> Result<Arc<dyn ModuleVersion>, ModuleLoadError> {
         self.host.compile(&Bytes::copy_from_slice(wasm.as_ref()))
     }
+}
+
+pub(crate) fn caller() -> ModuleCaller {
+    ModuleCaller { who: Principal::operator(), use_id: 0 }
 }
 
 pub(crate) fn clock() -> Arc<ManualClock> {

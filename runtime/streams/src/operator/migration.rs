@@ -129,26 +129,31 @@ impl Portion {
     }
 
     fn convert(&mut self, calls: Calls<'_>, from_version: u32) -> Result<(), ModuleCallError> {
-        let converted = call_migrate(&self.parts, calls, from_version).map_err(|error| match error.into() {
-            ProcessError::Record(error @ ModuleCallError::Unsupported) | ProcessError::Unavailable(error) => error,
-            ProcessError::Record(error) => self.find_failing_key(calls, from_version).unwrap_or(error),
-        })?;
+        let converted = convert_parts(&self.parts, calls, from_version)?;
         for ((_, part), bytes) in self.parts.iter_mut().zip(converted) {
             part.accumulator = Some(bytes[..].into());
         }
         Ok(())
     }
+}
 
-    /// The error for the first part that fails alone.
-    fn find_failing_key(&self, calls: Calls<'_>, from_version: u32) -> Option<ModuleCallError> {
-        let mut parts = &self.parts[..];
-        while parts.len() > 1 {
-            let (front, back) = parts.split_at(parts.len() / 2);
-            parts = if call_migrate(front, calls, from_version).is_err() { front } else { back };
+/// Repeats a call that fails or is too slow for each half. An error names the first part that fails alone.
+fn convert_parts(
+    parts: &[(GroupKey, Part)],
+    calls: Calls<'_>,
+    from_version: u32,
+) -> Result<Vec<Bytes>, ModuleCallError> {
+    match (call_migrate(parts, calls, from_version).map_err(ProcessError::from), parts) {
+        (Ok(converted), _) => Ok(converted),
+        (Err(ProcessError::Record(error @ ModuleCallError::Unsupported) | ProcessError::Unavailable(error)), _) => {
+            Err(error)
         }
-        match call_migrate(parts, calls, from_version).err()?.into() {
-            ProcessError::Record(error) => Some(with_key(&parts.first()?.0, &error)),
-            ProcessError::Unavailable(_) => None,
+        (Err(ProcessError::Record(error)), [(key, _)]) => Err(with_key(key, &error)),
+        (Err(ProcessError::Record(_)), _) => {
+            let (front, back) = parts.split_at(parts.len() / 2);
+            let mut converted = convert_parts(front, calls, from_version)?;
+            converted.extend(convert_parts(back, calls, from_version)?);
+            Ok(converted)
         }
     }
 }

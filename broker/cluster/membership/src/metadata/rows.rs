@@ -43,6 +43,8 @@ const JOURNAL_IDENTITY_FORMAT: u32 = 2;
 const PARTITION_FORMAT: u32 = 2;
 /// The format of modules with a trial. The others keep format 1.
 const TRIAL_FORMAT: u32 = 2;
+/// The format of modules with time limits.
+const MODULE_LIMITS_FORMAT: u32 = 3;
 
 /// The key of the one row about the cluster as a whole.
 pub(crate) const CLUSTER_KEY: &[u8] = b"cluster";
@@ -92,6 +94,10 @@ struct ModuleRow {
     active_version: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     trial: Option<TrialImage>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    record_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    start_ms: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -201,22 +207,29 @@ pub(crate) fn decode_deletion(key: &[u8], value: &[u8]) -> Result<(TopicId, Topi
     Ok((decode_topic_id(key)?, decode(FORMAT, value)?))
 }
 
-/// A module: name → owner, active version, trial. Its versions have rows of their own.
+/// A module: name → owner, active version, trial, time limits. Its versions have rows of their own.
 pub(crate) fn encode_module(name: &ModuleName, module: &ModuleImage) -> (Vec<u8>, Vec<u8>) {
     let row = ModuleRow {
         owner: module.owner.as_str().to_owned(),
         active_version: module.active,
         trial: module.trial.clone(),
+        record_ms: module.record_ms,
+        start_ms: module.start_ms,
     };
-    (name.as_str().as_bytes().to_vec(), encode(if row.trial.is_some() { TRIAL_FORMAT } else { FORMAT }, row))
+    let format = match (row.record_ms.or(row.start_ms), &row.trial) {
+        (Some(_), _) => MODULE_LIMITS_FORMAT,
+        (None, Some(_)) => TRIAL_FORMAT,
+        (None, None) => FORMAT,
+    };
+    (name.as_str().as_bytes().to_vec(), encode(format, row))
 }
 
 /// Reads a module's row. The module has no versions yet.
 pub(crate) fn decode_module(key: &[u8], value: &[u8]) -> Result<(ModuleName, ModuleImage), String> {
-    let ModuleRow { owner, active_version: active, trial } = decode(TRIAL_FORMAT, value)?;
+    let ModuleRow { owner, active_version: active, trial, record_ms, start_ms } = decode(MODULE_LIMITS_FORMAT, value)?;
     Ok((
         name(key, ModuleName::new)?,
-        ModuleImage { owner: Principal::named(&owner), active, versions: Vec::new(), trial },
+        ModuleImage { owner: Principal::named(&owner), active, versions: Vec::new(), trial, record_ms, start_ms },
     ))
 }
 

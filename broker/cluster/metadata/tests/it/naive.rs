@@ -107,6 +107,7 @@ impl Naive {
             | Command::ActivateModule { .. }
             | Command::TryModule { .. }
             | Command::RollBackModule { .. }
+            | Command::LimitModule { .. }
             | Command::DeleteModule { .. } => self.change_modules(command),
             Command::PutProcessor { .. }
             | Command::PauseProcessor { .. }

@@ -101,6 +101,24 @@ impl Engine {
         self.activate(who, name, version, Some(trial_ms.min(limits::MODULE_TRIAL_MS_MAX))).await
     }
 
+    /// Sets the CPU time that all versions of a module have for a record, and for a start. A limit that is none stays as it is.
+    ///
+    /// # Errors
+    /// Also [`ModuleError::TimeLimit`] and [`ModuleError::OlderNode`].
+    #[boxed]
+    pub async fn limit_module(
+        &self,
+        who: &Principal,
+        name: &ModuleName,
+        record_ms: Option<u64>,
+        start_ms: Option<u64>,
+    ) -> Result<ModuleInfo, ModuleError> {
+        self.authorize(who, Operation::Alter, Resource::Module(name))?;
+        let (changes, by, name) = (self.parts.module_changes.clone(), who.clone(), name.clone());
+        let module = run_to_completion(async move { changes.limit(by, name, record_ms, start_ms).await }).await?;
+        Ok(self.as_seen_by(who, module))
+    }
+
     /// Deletes a module that is not in use, with all its versions.
     #[boxed]
     pub async fn delete_module(&self, who: &Principal, name: &ModuleName) -> Result<(), ModuleError> {

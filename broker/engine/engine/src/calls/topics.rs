@@ -42,7 +42,7 @@ impl Engine {
     #[boxed]
     pub async fn check_new_topic(&self, who: &Principal, new: CreateTopic) -> Result<(), TopicError> {
         self.authorize_creation(who, &new)?;
-        self.parts.topics.check_new_topic(new).await
+        self.parts.topics.check_new_topic(who, new).await
     }
 
     /// Describes a topic. A missing one is created first, if the first produce would create it.
@@ -163,7 +163,7 @@ impl Engine {
         change: AlterTopic,
     ) -> Result<(), TopicError> {
         self.authorize_change(who, name, &change)?;
-        self.parts.topics.check_change(name, &change).await
+        self.parts.topics.check_change(who, name, &change).await
     }
 
     /// Deletes a topic with all its records.

@@ -59,6 +59,7 @@ fn actions(command: &Command, image: &Image) -> Vec<(&'static str, String)> {
                 ("roll back module", format!("{name}@{}: version {} failed in {by}", trial.previous, trial.version))
             }
         },
+        Command::LimitModule { name, .. } => ("alter module", name.to_string()),
         Command::DeleteModule { name } => ("delete module", name.to_string()),
         Command::PutProcessor { name, .. } => ("put processor", name.to_string()),
         Command::ResetPositions { with: Some(command), .. } => return actions(command, image),

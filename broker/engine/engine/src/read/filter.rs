@@ -58,7 +58,7 @@ impl RecordFilter {
         config: &str,
     ) -> Result<Self, ModuleError> {
         let extension = Arc::new(Extension::new(module.clone(), config));
-        extension.check(modules, ModuleWork::Read).await?;
+        extension.check(modules, who, ModuleWork::Read).await?;
         let permits = modules.filtered_reads.of(module.name.clone());
         Ok(Self { module: module.clone(), extension, modules: modules.clone(), who: who.clone(), permits })
     }

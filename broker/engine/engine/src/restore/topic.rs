@@ -57,7 +57,7 @@ impl EngineHandle {
             *factor = nodes.into();
         }
         loop {
-            match self.context.modules.check_topic_settings(&TopicConfig::new(set)?).await {
+            match self.context.modules.check_topic_settings(&Principal::broker(), &TopicConfig::new(set)?).await {
                 Err(TopicError::Module { setting, error }) if is_unusable(&error) => {
                     set.remove(setting);
                     set.remove(&format!("{setting}.config"));

@@ -16,7 +16,7 @@ use levada_node::{NodeOptions, ServerOptions};
 use serde::Deserialize;
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::{read, upload};
+use super::{TimeLimitArgs, read, upload};
 use crate::failure::Usage;
 use crate::host;
 use crate::input::{RecordArgs, json_argument, parse_json, position, read_text, time};
@@ -45,6 +45,8 @@ pub(crate) struct Test {
     module: PathBuf,
     #[command(flatten)]
     input: InputArgs,
+    #[command(flatten)]
+    limits: TimeLimitArgs,
     /// Also run this `.wasm` file on the same records, and compare the outputs.
     #[arg(long, value_name = "FILE")]
     compare: Option<PathBuf>,
@@ -124,6 +126,7 @@ pub(super) async fn test(command: Test, printer: &mut Printer) -> anyhow::Result
         if put.worlds == [WorldWord::Stateful] {
             return Err(Usage(NEEDS_PROCESSOR.to_owned()).into());
         }
+        command.limits.apply(client, NAME).await?;
         let version = Some(put.version);
         Ok(client.dry_run_module(NAME, &DryRunModule { version, compare_with, ..request }).await?)
     });
@@ -138,7 +141,7 @@ async fn in_temporary_broker<T>(requests: impl AsyncFnOnce(&Client) -> anyhow::R
     let mut options = NodeOptions { data_dir: dir.path().to_owned(), server, ..NodeOptions::default() };
     // This broker stores only the samples, and has no flags with which its user could lower a watermark.
     options.engine.watermarks = levada_node::Watermarks::OFF;
-    let limits = host::Limits { is_for_dry_runs: true, ..host::Limits::default() };
+    let limits = host::Limits { is_for_dry_runs: true, time_max: host::ANY_TIME, ..host::Limits::default() };
     let mut server = levada_node::start_with_modules(options, move |data_dir| host::open(data_dir, &limits)).await?;
     let result = async {
         server.opened().await?;

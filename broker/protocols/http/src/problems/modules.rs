@@ -38,6 +38,9 @@ pub(crate) fn problem(error: ModuleError) -> Problem {
             Problem::new(ErrorCode::ModulesFull, detail).with(|m| m.limit_value = Some(used.own as u64))
         }
         ModuleError::DryRun(_) => Problem::new(ErrorCode::InvalidField, detail),
+        ModuleError::TimeLimit { field, .. } => {
+            Problem::new(ErrorCode::InvalidField, &detail).at(format!("/{field}"), detail)
+        }
         ModuleError::Fetch(error) => fetch::problem(&error),
         ModuleError::Busy(_) => Problem::new(ErrorCode::Overloaded, detail),
         ModuleError::StateConflict { .. } => Problem::new(ErrorCode::ProcessorStateConflict, detail),

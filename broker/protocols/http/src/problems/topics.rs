@@ -37,6 +37,7 @@ fn is_invalid_setting(error: &ModuleError) -> bool {
         | ModuleError::Fetch(_)
         | ModuleError::Busy(_)
         | ModuleError::NoTrial { .. }
+        | ModuleError::TimeLimit { .. }
         | ModuleError::OlderNode { .. }
         | ModuleError::NoHost
         | ModuleError::Closing

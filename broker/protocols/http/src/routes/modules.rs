@@ -20,6 +20,7 @@ pub(super) fn routes() -> ApiRouter {
         .route(operation!(handlers::list))
         .route(operation!(handlers::put))
         .route(operation!(handlers::describe))
+        .route(operation!(handlers::alter))
         .route(operation!(handlers::delete))
         .route(operation!(handlers::activate))
         .route(operation!(logs::stats))

@@ -1,12 +1,12 @@
 //! Modules: their logs, statistics and dry runs. Not here: uploads and activations (the engine).
 
 use levada_engine::ModuleError;
-use levada_extension::{LogPage, ModuleDigest, ModuleStats};
+use levada_extension::{LogPage, ModuleStats};
 use levada_model::{ModuleName, ModuleRef, Operation, Principal, Resource};
 use levada_threads::boxed;
 
 use crate::dry_runs::{DryRun, DryRunInput, DryRunReport, dry_run_module};
-use crate::node_reports::LogName;
+use crate::node_reports::{LogName, VersionName};
 use crate::service::ProcessorService;
 
 impl ProcessorService {
@@ -47,7 +47,7 @@ impl ProcessorService {
         dry_run_module(&self.engine, &self.dry_runs, who, name, request).await
     }
 
-    async fn load_version(&self, module: &ModuleRef) -> Result<ModuleDigest, ModuleError> {
-        Ok(self.engine.load_module(module).await?.describe().digest)
+    async fn load_version(&self, module: &ModuleRef) -> Result<VersionName, ModuleError> {
+        Ok(VersionName::Named(module.name.clone(), self.engine.load_module(module).await?.describe().digest))
     }
 }

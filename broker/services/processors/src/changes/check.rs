@@ -84,13 +84,14 @@ pub(crate) async fn check(
     }
     check_topics(engine, who, spec, new_topic, &mut wrong);
     sql::check_sink_schemas(engine, who, spec, &mut wrong).await;
-    let checked = check_modules(engine, spec, &mut wrong).await?;
+    let checked = check_modules(engine, who, spec, &mut wrong).await?;
     if wrong.is_empty() { Ok(checked) } else { Err(ProcessorError::Document(wrong)) }
 }
 
 /// The same for a document of which only the steps are used.
 pub(crate) async fn check_steps(
     engine: &EngineHandle,
+    who: &Principal,
     spec: &ProcessorSpec,
 ) -> Result<Vec<(ModuleRef, ModuleDigest)>, ProcessorError> {
     let mut wrong = check_values(spec);
@@ -98,7 +99,7 @@ pub(crate) async fn check_steps(
         let spec = spec.clone();
         wrong.extend(run_blocking(move || Pipeline::check(&spec)).await.err());
     }
-    let checked = check_modules(engine, spec, &mut wrong).await?;
+    let checked = check_modules(engine, who, spec, &mut wrong).await?;
     if wrong.is_empty() { Ok(checked) } else { Err(ProcessorError::Document(wrong)) }
 }
 
@@ -170,6 +171,7 @@ fn unusable_output(
 
 async fn check_modules(
     engine: &EngineHandle,
+    who: &Principal,
     spec: &ProcessorSpec,
     wrong: &mut WrongFields,
 ) -> Result<Vec<(ModuleRef, ModuleDigest)>, ProcessorError> {
@@ -177,11 +179,11 @@ async fn check_modules(
     for (at, step) in all_steps(spec) {
         let Some((module, config)) = step.module() else { continue };
         let at = format!("{at}/{}", if matches!(step, ProcessorStep::Call { .. }) { "call" } else { "transform" });
-        let usable = check_module::<dyn Transform>(engine, module, config, &at, wrong).await?;
+        let usable = check_module::<dyn Transform>(engine, who, module, config, &at, wrong).await?;
         checked.extend(usable.map(|(_, digest)| (module.clone(), digest)));
     }
     if let Some(StatefulSpec { module, config, .. }) = spec.stateful() {
-        let usable = check_module::<dyn Stateful>(engine, module, config, "/stateful", wrong).await?;
+        let usable = check_module::<dyn Stateful>(engine, who, module, config, "/stateful", wrong).await?;
         checked.extend(usable.map(|(_, digest)| (module.clone(), digest)));
         return Ok(checked);
     }
@@ -189,11 +191,11 @@ async fn check_modules(
     let is_sql = matches!(aggregation.aggregate, AggregateSpec::Sql { .. });
     let at = if is_sql { "/aggregate/sql/module" } else { "/aggregate" };
     if let Some((module, config)) = aggregation.aggregate.module()
-        && let Some((aggregator, digest)) = check_module(engine, module, config, at, wrong).await?
+        && let Some((aggregator, digest)) = check_module(engine, who, module, config, at, wrong).await?
     {
         checked.push((module.clone(), digest));
         if aggregation.window.is_some_and(|window| matches!(window.shape, WindowShape::Session { .. })) {
-            check_merge(engine, &aggregator, at, wrong).await?;
+            check_merge(engine, who, &aggregator, at, wrong).await?;
         }
     }
     Ok(checked)
@@ -223,6 +225,7 @@ fn all_steps(spec: &ProcessorSpec) -> Vec<(String, &ProcessorStep)> {
 /// Checks that a module has the extension point and accepts the config. Returns none if it adds an error below `at`.
 async fn check_module<E: FromModule + ?Sized>(
     engine: &EngineHandle,
+    who: &Principal,
     module: &ModuleRef,
     config: &str,
     at: &str,
@@ -233,7 +236,7 @@ async fn check_module<E: FromModule + ?Sized>(
         return Ok(None);
     }
     let extension = Arc::new(Extension::new(module.clone(), config));
-    let (field, detail) = match engine.check_module(&extension, ModuleWork::Process).await {
+    let (field, detail) = match engine.check_module(who, &extension, ModuleWork::Process).await {
         Ok(digest) => return Ok(Some((extension, digest))),
         Err(ModuleError::Closing) => return Err(ProcessorError::Closing),
         Err(ModuleError::Storage(error)) => return Err(ProcessorError::Storage(error)),
@@ -253,12 +256,13 @@ async fn check_module<E: FromModule + ?Sized>(
 /// Checks that an aggregator can join two sessions.
 async fn check_merge(
     engine: &EngineHandle,
+    who: &Principal,
     aggregator: &Arc<Extension<dyn Aggregator>>,
     at: &str,
     wrong: &mut WrongFields,
 ) -> Result<(), ProcessorError> {
     let moment = engine.moment(None);
-    let merges = engine.call_module(aggregator, ModuleWork::Process, move |it, _| supports_merge(it, moment));
+    let merges = engine.call_module(who, aggregator, ModuleWork::Process, move |it, _| supports_merge(it, moment));
     let detail = match merges.await {
         Ok(true) => return Ok(()),
         Ok(false) => "session windows need a module that implements merge".to_owned(),

@@ -54,8 +54,8 @@ impl Processors {
         version: &Arc<ModuleVersionImage>,
         new_config: Option<&str>,
     ) -> Result<(), ProcessorError> {
-        let Some((_, config)) = aggregation.spec.aggregate.module() else { return Ok(()) };
-        let version = self.engine.load_version(version).await.map_err(ProcessorError::busy)?;
+        let Some((module, config)) = aggregation.spec.aggregate.module() else { return Ok(()) };
+        let version = self.engine.load_version(&module.name, version).await.map_err(ProcessorError::busy)?;
         for store in stores {
             let (version, config) = (version.clone(), new_config.unwrap_or(config).to_owned());
             let (user, source) = (aggregation.user.clone(), aggregation.aggregator.clone());

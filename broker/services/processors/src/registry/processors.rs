@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use levada_access::AccessImage;
-use levada_engine::{EngineHandle, Places};
+use levada_engine::EngineHandle;
 use levada_model::{ProcessorName, limits};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, Semaphore};
 use tokio::task::JoinHandle;
 
+use super::batch_places::BatchPlaces;
 use super::control::Control;
 use super::holds::Holds;
 use super::recent_findings::RecentFindings;
@@ -30,7 +31,7 @@ pub(crate) struct Processors {
     pub(crate) query_turns: levada_threads::Turns,
     pub(crate) registry: Mutex<Registry>,
     /// For the batches that are processed at the same time.
-    pub(crate) permits: Places,
+    pub(crate) batch_places: BatchPlaces,
     /// For the commits that run at the same time.
     pub(crate) commits: Semaphore,
     /// For the change logs that are read at the same time: one for each core.
@@ -79,7 +80,7 @@ impl Processors {
             counters: Counters::default(),
             query_turns: query_turns(),
             registry: Mutex::default(),
-            permits: Places::new(limits::PROCESSOR_BATCHES_AT_ONCE_MAX, "batches of processors"),
+            batch_places: BatchPlaces::default(),
             commits: Semaphore::new(limits::PROCESSOR_COMMITS_AT_ONCE_MAX),
             restores: Semaphore::new(cores),
             standby_reads: Semaphore::new(cores.div_ceil(2)),

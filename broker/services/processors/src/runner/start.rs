@@ -7,11 +7,11 @@ use levada_api::SinkRow;
 use levada_engine::{Encoding, ModuleUser, Topic};
 use levada_extension::LogLevel;
 use levada_metadata::{Command, ModuleUse, ProcessorImage, ProcessorSpec, StateImage, StateLayout};
-use levada_model::{GroupName, Offset, PartitionIndex, TopicId, TopicName, limits};
+use levada_model::{GroupName, Offset, PartitionIndex, TopicId, TopicName};
 use levada_partition::{Isolation, PartitionKey};
 use levada_threads::random_id;
 use parking_lot::Mutex;
-use tokio::sync::{OnceCell, Semaphore};
+use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
 
 use super::Runner;
@@ -19,6 +19,7 @@ use crate::aggregation::Aggregation;
 use crate::definition::{Definition, TaskId};
 use crate::document::from_text;
 use crate::document::permissions::module_user;
+use crate::registry::batch_places::BatchPermits;
 use crate::registry::processors::Processors;
 use crate::state::memory::MemoryShare;
 use crate::state::window_stores::{NodeParts, Stores};
@@ -253,7 +254,7 @@ impl Runner {
             encoding: sink_encoding(&image.spec),
             outputs,
             late: image.spec.late_topic().map(|late| self.watch_topic(processors, "late", late)).transpose()?,
-            permits: Arc::new(Semaphore::new(limits::PROCESSOR_BATCHES_EACH_MAX)),
+            permits: BatchPermits::new(processors.engine.owner(&image.owner)),
             control: self.control.clone(),
             processors: self.processors.clone(),
             stop: self.stop.clone(),

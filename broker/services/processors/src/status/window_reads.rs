@@ -152,8 +152,10 @@ impl Processors {
         let (control, engine) = (self.control(name)?, &self.engine);
         for module in self.image(name).ok()?.spec.modules() {
             // A module that is not loaded has no lines.
-            if let Some(version) =
-                engine.resolve_module(module).ok().and_then(|(_, version)| engine.loaded_version(version.digest))
+            if let Some(version) = engine
+                .resolve_module(module)
+                .ok()
+                .and_then(|(_, version)| engine.loaded_version(Some(&module.name), version.digest))
             {
                 control.log.copy_from(engine, &module.name, &version);
             }

@@ -278,7 +278,9 @@ impl Pipeline {
 
     fn judge_slice(&self, versions: &Versions, batch: CallBatch) -> StepResult {
         let cpu = || versions.steps.first().map_or(Duration::ZERO, |version| version.thread_cpu());
-        let (all, mut slice) = (batch.record_count(), TimeSlice::new(&cpu, batch));
+        let all = batch.record_count();
+        let first_records = self.modules().map(|step| step.extension.first_call_records()).min().unwrap_or(all);
+        let mut slice = TimeSlice::new(&cpu, batch, first_records);
         let (mut done, mut records) = (BatchOutcome::new(self.step_count()), 0);
         loop {
             let (part_records, judged) = match slice.next_call() {

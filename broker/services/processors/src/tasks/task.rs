@@ -17,7 +17,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_access::QuotaExceeded;
-use levada_engine::{Committed, Encoding, ExpectedCommit, ModuleUser, Place, Topic, refresh_marks};
+use levada_engine::{Committed, Encoding, ExpectedCommit, ModuleUser, Topic, refresh_marks};
 use levada_extension::{LogLevel, TopicPartition};
 use levada_metadata::ProcessorSpec;
 use levada_model::{Backoff, GroupName, Offset, Principal, TopicId, limits};
@@ -25,12 +25,13 @@ use levada_partition::Isolation;
 use levada_replication::STREAM_TIME_LEVEL;
 use levada_threads::WatchedValue;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::definition::Definition;
 use crate::document::permissions::source_topics;
 use crate::document::wording::in_words_of;
+use crate::registry::batch_places::{BatchPermit, BatchPermits};
 use crate::registry::control::Control;
 use crate::registry::processors::Processors;
 use crate::state::positions::{Position, committed_counts};
@@ -66,7 +67,7 @@ pub(crate) struct Plan {
     /// The topic for late records.
     pub(crate) late: Option<Arc<Topic>>,
     /// For the batches of this processor that are processed at the same time.
-    pub(crate) permits: Arc<Semaphore>,
+    pub(crate) permits: BatchPermits,
     pub(crate) control: Arc<Control>,
     pub(crate) processors: Weak<Processors>,
     /// True when the tasks must stop after their current batch.
@@ -222,13 +223,12 @@ impl Task {
 
     /// Waits for the permits to process a batch: first one of this processor, then one of all processors. None if the task must
     /// stop or commit before that. It first waits for records that come from the store, so that no other task waits for them.
-    pub(crate) async fn permits(&self, processors: &Processors) -> Option<(OwnedSemaphorePermit, Place)> {
+    pub(crate) async fn permits(&self, processors: &Processors) -> Option<BatchPermit> {
         let permits = async {
             for source in &self.sources {
                 source.partition.wait_for_load(source.position.next).await;
             }
-            let own = self.plan.permits.clone().acquire_owned().await.expect("it is never closed");
-            (own, processors.permits.take(self.plan.user.who()).await)
+            self.plan.permits.take(&processors.batch_places, self.plan.has_modules()).await
         };
         tokio::select! {
             biased;
@@ -431,7 +431,7 @@ impl Task {
 
     /// Checks that the owner has module time left, if a turn may need some.
     fn check_quota(&self) -> Result<(), Halt> {
-        if self.plan.spec.modules().next().is_none() && !self.plan.sink.state().has_modules() {
+        if !self.plan.has_modules() {
             return Ok(());
         }
         // Without the wait, which differs each time: each new reason is a line of the log.
@@ -474,6 +474,11 @@ impl Plan {
     /// The sink and the outputs.
     pub(crate) fn sinks(&self) -> impl Iterator<Item = &Arc<Topic>> {
         std::iter::once(&self.sink).chain(&self.outputs)
+    }
+
+    /// Whether a turn may call a module: one of the document, or of a topic that it writes.
+    fn has_modules(&self) -> bool {
+        self.spec.modules().next().is_some() || self.sinks().chain(&self.late).any(|topic| topic.state().has_modules())
     }
 
     /// Returns when the tasks must stop.

@@ -394,8 +394,12 @@ impl WindowTask {
             Ok((output, results, work_clock() - began))
         });
         let module = self.aggregation.module().cloned();
-        // Only the work of SQL can be interrupted.
-        let output = if self.aggregation.is_sql() { task.plan.unless_too_slow(output).await? } else { output.await };
+        // The work of SQL can be interrupted, and a job that waits for a module can be dropped.
+        let output = if self.aggregation.is_sql() || module.is_some() {
+            task.plan.unless_too_slow(output).await?
+        } else {
+            output.await
+        };
         let (output, results, time) = match output.map_err(Halt::Backoff)? {
             Ok(output) => output,
             Err(ProcessError::Unavailable(error)) => return Err(Halt::Backoff(error.to_string())),

@@ -9,6 +9,7 @@ mod moving;
 mod neighbours;
 mod once;
 mod steps;
+mod time_limits;
 mod trials;
 mod windows;
 

@@ -13,12 +13,12 @@ use super::*;
 /// More partitions than batches may run at once.
 const MANY: u32 = 20;
 
-/// From topic `other` to topic `beside`, without steps.
-async fn put_beside(engine: &Node, commit_interval_ms: u64) {
+/// From topic `other` to topic `beside`.
+async fn put_beside(engine: &Node, commit_interval_ms: u64, steps: Vec<ProcessorStep>) {
     create(engine, "other", 1, &[]).await;
     create(engine, "beside", 1, &[]).await;
     let sources = vec![from("other", StartPosition::Earliest)];
-    let beside = ProcessorSpec { sources, sink: name("beside"), commit_interval_ms, ..spec(vec![]) };
+    let beside = ProcessorSpec { sources, sink: name("beside"), commit_interval_ms, ..spec(steps) };
     engine.processors.put_processor(&me(), &called("q"), beside).await.expect("taken");
 }
 
@@ -47,7 +47,7 @@ async fn poisoned_tasks_report_their_record_and_block_no_others() {
     let waiting = reported.tasks[7].waiting.clone().expect("it waits");
     assert_eq!((&*waiting.reason, waiting.offset), ("it trapped", Some(0)));
     assert!(waiting.attempts.is_some_and(|attempts| (1..100).contains(&attempts)), "{waiting:?}");
-    put_beside(&engine, 2).await;
+    put_beside(&engine, 2, vec![]).await;
     produce(&engine, "other", vec![record("k", "a")]).await;
     caught_up_as(&engine, "q").await;
     assert_eq!(out(&engine, "beside", 0).await, ["a"]);
@@ -58,16 +58,24 @@ async fn poisoned_tasks_report_their_record_and_block_no_others() {
 #[tokio::test]
 async fn at_the_limit_of_batches_finished_work_is_committed_and_a_pause_works() {
     let (engine, host) = many("slow", json!({"gated": true})).await;
-    put_beside(&engine, 1_000).await;
+    modules::put(&engine, "quick", module(&["transform"], json!({}))).await;
+    put_beside(&engine, 1_000, vec![transform("quick")]).await;
+    create(&engine, "two", 2, &[]).await;
+    produce(&engine, "two", vec![to(0, "slow"), to(1, "slow")]).await;
     produce(&engine, "other", vec![record("k", "a")]).await;
     until("it is stored", async || {
         engine.describe_topic(&me(), &name("beside")).expect("there").partitions[0].high_watermark.0 >= 1
     })
     .await;
     host.hold(true);
-    put(&engine, spec(vec![transform("f")])).await;
-    put_as(&engine, "r", spec(vec![transform("f")])).await;
-    until("there is no room", async || host.0.calls.lock().len() == limits::PROCESSOR_BATCHES_AT_ONCE_MAX).await;
+    host.0.calls.lock().clear();
+    let slow = ProcessorSpec { sources: vec![from("two", StartPosition::Earliest)], ..spec(vec![transform("f")]) };
+    put(&engine, slow.clone()).await;
+    for number in 1..limits::PROCESSOR_FIRST_BATCHES_MAX {
+        put_as(&engine, &format!("r{number}"), slow.clone()).await;
+    }
+    let places = limits::PROCESSOR_FIRST_BATCHES_MAX + limits::PROCESSOR_BATCHES_AT_ONCE_MAX;
+    until("there is no room", async || host.0.calls.lock().len() == places).await;
     produce(&engine, "other", vec![record("k", "b")]).await;
     until("what is done is committed", async || out(&engine, "beside", 0).await == ["a"]).await;
     let paused = engine.processors.pause_processor(&me(), &called("q"), true).await.expect("there");
@@ -82,7 +90,7 @@ async fn a_slow_processor_of_many_partitions_blocks_no_other_and_is_deleted_at_o
     host.hold(true);
     put(&engine, spec(vec![transform("f")])).await;
     until("it has its part", async || host.0.calls.lock().len() == limits::PROCESSOR_BATCHES_EACH_MAX).await;
-    put_beside(&engine, 2).await;
+    put_beside(&engine, 2, vec![]).await;
     produce(&engine, "other", vec![record("k", "a")]).await;
     caught_up_as(&engine, "q").await;
     assert_eq!(out(&engine, "beside", 0).await, ["a"]);
@@ -90,6 +98,27 @@ async fn a_slow_processor_of_many_partitions_blocks_no_other_and_is_deleted_at_o
     // No call of the module has returned yet.
     engine.processors.delete_processor(&me(), &called(P), false).await.expect("deleted");
     host.hold(false);
+}
+
+#[tokio::test]
+async fn processors_whose_module_hangs_delay_no_processor_with_or_without_a_module() {
+    for steps in [vec![], vec![transform("quick")]] {
+        let (engine, host) = many("slow", json!({"gated": true})).await;
+        modules::put(&engine, "quick", module(&["transform"], json!({}))).await;
+        host.hold(true);
+        for name in ["a", "b", "c"] {
+            put_as(&engine, name, spec(vec![transform("f")])).await;
+        }
+        until("they have all they can get", async || {
+            host.0.calls.lock().len() == 3 + limits::PROCESSOR_BATCHES_AT_ONCE_MAX
+        })
+        .await;
+        put_beside(&engine, 2, steps).await;
+        produce(&engine, "other", vec![record("k", "a")]).await;
+        caught_up_as(&engine, "q").await;
+        assert_eq!(out(&engine, "beside", 0).await, ["a"]);
+        host.hold(false);
+    }
 }
 
 #[tokio::test]

@@ -168,7 +168,7 @@ impl Attempt<'_> {
         let settings = settings.chain(new.replicas.map(|count| ("replication.factor", count.into())));
         let config = settings.map(|(setting, value)| (setting.to_owned(), value)).collect();
         let topic = CreateTopic { name: name.clone(), partitions: new.partitions, config };
-        self.service.engine.check_new_topic(topic.clone()).await?;
+        self.service.engine.check_new_topic(self.who, topic.clone()).await?;
         Ok(Some(topic))
     }
 }

@@ -65,6 +65,6 @@ impl Attempt<'_> {
             return Err(ModuleError::ConfigTooLong { limit: MODULE_CONFIG_BYTES_MAX });
         }
         let extension = Arc::new(Extension::<E>::new(module, config));
-        self.service.engine.check_module(&extension, ModuleWork::Process).await.map(drop)
+        self.service.engine.check_module(self.who, &extension, ModuleWork::Process).await.map(drop)
     }
 }

@@ -92,6 +92,7 @@ impl Stateful for Checked {
         encode_events(events, Fields::KEY | Fields::VALUE)
             .map_err(|error| ModuleCallError::Failed { reason: error.to_string() })?;
         self.configured.called(events.events.len());
+        self.configured.check_deadline(events.events.len())?;
         let reactions = self.native.handle(events)?;
         check_reactions(events, &reactions)?;
         Ok(reactions)

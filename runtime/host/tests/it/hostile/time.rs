@@ -10,10 +10,10 @@ use levada_extension::{
     Fields, ModuleCallError, ModuleConfigError, ModuleHost, ModuleLoadError, ModuleVersion, ModuleWork, StopCause,
     Transform, Verdicts,
 };
-use levada_model::limits::MODULE_INIT_MS_MAX;
+use levada_model::limits::MODULE_START_MS;
 
 use super::guest::Guest;
-use crate::support::{Bench, batch};
+use crate::support::{Bench, SHORT, batch, caller};
 
 const FOREVER: &str = "(loop $forever (br $forever))";
 
@@ -47,7 +47,11 @@ fn an_endless_call_stops_at_its_deadline_and_the_next_call_gets_a_new_instance()
     let guest = format!("(if (i32.ge_u (local.get $length) (i32.const {length})) (then {FOREVER}))");
     let module = bench.module(Guest::transform(&guest).build());
     let transform = module.transform("{}").expect("a transform");
-    assert_eq!(stopped(transform.transform(&two)), (StopCause::Deadline, "it took too long".to_owned()));
+    let (cause, reason) = stopped(transform.transform(&two));
+    assert_eq!(cause, StopCause::Deadline);
+    assert!(
+        reason.starts_with("it took too long: the limits are 100 ms of CPU time for a record (record_ms), and 1000 ms")
+    );
     assert_eq!(transform.transform(&batch(&["a"])), Ok(Verdicts::Keep(vec![0])));
     let stats = module.stats();
     assert_eq!((stats.deadlines, stats.traps, stats.instances), (1, 0, 2));
@@ -75,7 +79,7 @@ fn an_endless_init_is_an_error_of_the_config() {
     assert!(matches!(error, Some(ModuleConfigError::Stopped { cause: StopCause::Deadline, .. })), "{error:?}");
     let stats = module.stats();
     assert_eq!((stats.deadlines, stats.calls), (1, 0));
-    assert!(stats.cpu >= Duration::from_millis(MODULE_INIT_MS_MAX), "{stats:?}");
+    assert!(stats.cpu >= Duration::from_millis(MODULE_START_MS), "{stats:?}");
 }
 
 #[test]
@@ -133,9 +137,10 @@ fn a_module_that_fails_only_after_its_dry_run_does_not_affect_later_calls() {
 }
 
 #[test]
-fn a_dry_run_counts_and_limits_instructions() {
+fn a_dry_run_counts_instructions_and_limits_those_of_several_records() {
     let bench = Bench::new();
     let module = bench.module(Guest::transform(FOREVER).build());
+    module.set_time_limits(SHORT);
     let dry_run = module.dry_run().expect("a dry run");
     let (cause, _) = stopped(dry_run.transform("{}").expect("a transform").transform(&batch(&["a"])));
     assert_eq!(cause, StopCause::Deadline);
@@ -145,15 +150,15 @@ fn a_dry_run_counts_and_limits_instructions() {
     let guest = "(loop $forever (call $counter (i32.const 8192) (i32.const 16777216) (i64.const 1)) (br $forever))";
     let module = bench.module(Guest { memory: "300", ..Guest::transform(guest) }.build());
     let dry_run = module.dry_run().expect("a dry run");
-    let (cause, reason) = stopped(dry_run.transform("{}").expect("a transform").transform(&batch(&["a"])));
-    assert_eq!((cause, reason), (StopCause::Deadline, "it took more than 2000000000 instructions".to_owned()));
-    assert_eq!(dry_run.stats().counters_dropped, 2_000_000_000 / (16 << 20));
+    let (cause, _) = stopped(dry_run.transform("{}").expect("a transform").transform(&batch(&["a", "b"])));
+    assert_eq!((cause, dry_run.stats().counters_dropped), (StopCause::Deadline, 50_000_000 / (16 << 20)));
 }
 
 #[test]
 fn an_endless_dry_run_does_not_reduce_the_threads_of_the_module() {
     let bench = Bench::new();
     let module = bench.module(Guest::transform(FOREVER).build());
+    module.set_time_limits(SHORT);
     let dry_run = module.dry_run().expect("a dry run");
     assert_eq!(stopped(dry_run.transform("{}").expect("a transform").transform(&batch(&["a"]))).0, StopCause::Deadline);
     let gate = Arc::new(Mutex::new(()));
@@ -163,7 +168,7 @@ fn an_endless_dry_run_does_not_reduce_the_threads_of_the_module() {
     for _ in 0..width {
         let (gate, sender) = (Arc::clone(&gate), sender.clone());
         module
-            .run(ModuleWork::Process, Box::new(move || drop((sender.send(()), gate.lock()))))
+            .run(ModuleWork::Process, caller(), Box::new(move || drop((sender.send(()), gate.lock()))))
             .expect("the queue has space");
     }
     (0..width).for_each(|_| started.recv_timeout(Duration::from_secs(60)).expect("all run at once"));
@@ -174,6 +179,7 @@ fn an_endless_dry_run_does_not_reduce_the_threads_of_the_module() {
 fn an_endless_module_does_not_delay_other_modules() {
     let bench = Bench::new();
     let endless = bench.module(Guest::transform(FOREVER).build());
+    endless.set_time_limits(SHORT);
     let good = bench.module(Guest::new().build());
     let (looping, keeping) =
         (endless.transform("{}").expect("a transform"), good.transform("{}").expect("a transform"));
@@ -182,6 +188,7 @@ fn an_endless_module_does_not_delay_other_modules() {
         let (looping, sender) = (Arc::clone(&looping), sender.clone());
         let run = endless.run(
             ModuleWork::Process,
+            caller(),
             Box::new(move || {
                 sender.send(("looped", looping.transform(&batch(&["a"])).is_err())).expect("the test receives");
             }),
@@ -192,6 +199,7 @@ fn an_endless_module_does_not_delay_other_modules() {
         let (keeping, sender) = (Arc::clone(&keeping), sender.clone());
         let run = good.run(
             ModuleWork::Process,
+            caller(),
             Box::new(move || {
                 sender.send(("kept", keeping.transform(&batch(&["a"])).is_ok())).expect("the test receives");
             }),
@@ -215,7 +223,7 @@ fn one_module_never_uses_all_threads() {
     let (sender, started) = channel();
     for _ in 0..200 {
         let (gate, sender) = (Arc::clone(&gate), sender.clone());
-        busy.run(ModuleWork::Process, Box::new(move || drop((sender.send(()), gate.lock()))))
+        busy.run(ModuleWork::Process, caller(), Box::new(move || drop((sender.send(()), gate.lock()))))
             .expect("the queue has space");
     }
     let width = available_parallelism().map_or(1, NonZeroUsize::get).max(2);
@@ -235,7 +243,8 @@ fn jobs_are_rejected_at_once_when_the_queue_is_full() {
     let mut refused = 0;
     for _ in 0..400 {
         let transform = Arc::clone(&transform);
-        let run = module.run(ModuleWork::Process, Box::new(move || drop(transform.transform(&batch(&["a"])))));
+        let run =
+            module.run(ModuleWork::Process, caller(), Box::new(move || drop(transform.transform(&batch(&["a"])))));
         refused += usize::from(run.is_err());
     }
     assert!(refused >= 100, "{refused}");
@@ -249,6 +258,7 @@ fn a_panic_in_a_job_does_not_affect_other_jobs() {
         let (sender, receiver) = channel::<()>();
         let run = module.run(
             ModuleWork::Process,
+            caller(),
             Box::new(move || {
                 let _closes = sender;
                 panic!("a bug in the job");
@@ -268,8 +278,11 @@ fn waiting_jobs_are_dropped_when_the_host_stops() {
     let (sender, receiver) = channel();
     for _ in 0..100 {
         let (sender, transform) = (sender.clone(), Arc::clone(&transform));
-        let run = module
-            .run(ModuleWork::Process, Box::new(move || drop((transform.transform(&batch(&["a"])), sender.send(())))));
+        let run = module.run(
+            ModuleWork::Process,
+            caller(),
+            Box::new(move || drop((transform.transform(&batch(&["a"])), sender.send(())))),
+        );
         run.expect("the queue has space");
     }
     drop((sender, bench));
@@ -288,6 +301,7 @@ fn calls_inside_a_job_run_on_the_same_thread() {
     module
         .run(
             ModuleWork::Process,
+            caller(),
             Box::new(move || {
                 // Another extension and its calls, on the same thread.
                 let other = nested.transform("{\"a\":1}").expect("a transform");

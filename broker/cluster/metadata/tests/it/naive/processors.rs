@@ -79,6 +79,7 @@ impl Naive {
                 }
                 _ => false,
             },
+            Command::LimitModule { name, .. } => self.modules.contains_key(name.as_str()),
             Command::DeleteModule { name } => {
                 let is_used = self.topics.values().any(|topic: &NaiveTopic| {
                     let named = topic.config.get("partitioner").and_then(Value::as_str);

@@ -78,6 +78,7 @@ pub(super) fn votes_of(machine: &Coordinator) -> Vec<AssignorVote> {
 /// If the module cannot be called now, the member may join: the built-in assignor replaces the module until it can.
 pub(super) async fn check(
     modules: &Arc<Modules>,
+    who: &Principal,
     assignor: &AssignorName,
 ) -> Result<Option<(ModuleRef, ModuleDigest)>, GroupError> {
     let AssignorName::Module { module, config } = assignor else { return Ok(None) };
@@ -86,7 +87,7 @@ pub(super) async fn check(
         _ => GroupError::NoAssignor(module.clone()),
     })?;
     let extension = Extension::<dyn Assignor>::new(module.clone(), config.as_deref().unwrap_or(NO_CONFIG));
-    let digest = match Arc::new(extension).check(modules, ModuleWork::Process).await {
+    let digest = match Arc::new(extension).check(modules, who, ModuleWork::Process).await {
         Ok(checked) => checked,
         Err(
             ModuleError::NotFound(_)

@@ -29,7 +29,7 @@ impl Groups {
         // Until the member has joined, its assignor is neither deleted nor replaced by another version.
         let modules = &self.context.modules;
         let _unchanged = loop {
-            let checked = assignors::check(modules, &join.assignor).await?;
+            let checked = assignors::check(modules, who, &join.assignor).await?;
             let Some(checked) = checked else { break None };
             let unchanged = modules.joins.read().await;
             if modules.are_active(&[checked]) {

@@ -99,8 +99,8 @@ impl EngineHandle {
 
     /// Checks whether a topic could be created now, as part of a command.
     #[boxed]
-    pub async fn check_new_topic(&self, new: CreateTopic) -> Result<(), TopicError> {
-        self.topics.check_new_topic(new).await
+    pub async fn check_new_topic(&self, who: &Principal, new: CreateTopic) -> Result<(), TopicError> {
+        self.topics.check_new_topic(who, new).await
     }
 
     /// Deletes a topic with all its records, if `who` may.

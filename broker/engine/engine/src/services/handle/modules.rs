@@ -6,7 +6,7 @@ use bytes::Bytes;
 use levada_engine_errors::ModuleError;
 use levada_extension::{ModuleCallError, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, Moment};
 use levada_metadata::ModuleVersionImage;
-use levada_model::{ModuleRef, Principal, TopicName};
+use levada_model::{ModuleName, ModuleRef, Principal, TopicName};
 use levada_module_registry::{Extension, FromModule, ModuleUser};
 use levada_threads::boxed;
 
@@ -45,14 +45,19 @@ impl EngineHandle {
 
     /// The same for a version that the metadata need not name yet.
     #[boxed]
-    pub async fn load_version(&self, version: &Arc<ModuleVersionImage>) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
-        self.context.modules.load_version(version).await
+    pub async fn load_version(
+        &self,
+        name: &ModuleName,
+        version: &Arc<ModuleVersionImage>,
+    ) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
+        let modules = &self.context.modules;
+        Ok(modules.copy_for(name, &*modules.load_version(version).await?))
     }
 
-    /// A version, if it is loaded.
+    /// A version of a module, if it is loaded. Only an older node asks without a name.
     #[must_use]
-    pub fn loaded_version(&self, digest: ModuleDigest) -> Option<Arc<dyn ModuleVersion>> {
-        self.context.modules.loaded(digest)
+    pub fn loaded_version(&self, name: Option<&ModuleName>, digest: ModuleDigest) -> Option<Arc<dyn ModuleVersion>> {
+        self.context.modules.loaded_copy(name, digest)
     }
 
     /// A separate instance of a version for one dry run. Blocks.
@@ -69,20 +74,22 @@ impl EngineHandle {
     /// Checks whether a module has this extension point and accepts the config. Returns the digest of its version.
     pub async fn check_module<E: FromModule + ?Sized>(
         &self,
+        who: &Principal,
         extension: &Arc<Extension<E>>,
         work: ModuleWork,
     ) -> Result<ModuleDigest, ModuleError> {
-        extension.check(&self.context.modules, work).await
+        extension.check(&self.context.modules, who, work).await
     }
 
     /// Calls a module without records, in one job on a thread of the host. Waits for `MODULE_WAIT_MS_MAX` at most.
     pub async fn call_module<E: FromModule + ?Sized, R: Send + 'static>(
         &self,
+        who: &Principal,
         extension: &Arc<Extension<E>>,
         work: ModuleWork,
         call: impl FnOnce(&E, &dyn ModuleVersion) -> Result<R, ModuleCallError> + Send + 'static,
     ) -> Result<R, ModuleCallError> {
-        extension.call(&self.module_user(&Principal::broker(), Arc::default()), work, call).await
+        extension.call(&self.module_user(who, Arc::default()), work, call).await
     }
 
     /// A principal that runs modules on the records of these topics.

@@ -4,10 +4,11 @@
 //! stored. Not here: where an earlier attempt of the request stored its records (`repeats`).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use levada_engine_errors::{ProduceError, RecordFault};
 use levada_extension::{
-    CallBatch, CallSection, KeyRecord, Keys, ModuleCallError, ModuleWork, Murmur2, Partitioner, Verdict,
+    CallBatch, CallSection, KeyRecord, Keys, ModuleBusy, ModuleCallError, ModuleWork, Murmur2, Partitioner, Verdict,
     check_partitions,
 };
 use levada_log::{BatchBuf, RecordsError};
@@ -15,6 +16,7 @@ use levada_metadata::ModuleUse;
 use levada_model::{Offset, PartitionIndex, Principal, Timestamp, TopicName, limits};
 use levada_module_registry::{Emits, JudgedFront, ModuleUser};
 use levada_topic_catalog::{Topic, TopicState};
+use tokio::time::Instant;
 
 use super::append::by_partition;
 use super::repeats::StoredParts;
@@ -244,7 +246,7 @@ async fn choose_by_module(
     Ok((ProduceRequest { records: Arc::unwrap_or_clone(records), ..request }, chosen))
 }
 
-/// Calls a partitioner; with halves of the keys if they are too large for one call.
+/// Calls a partitioner; with halves of the keys if they are too large for one call, and with each key alone if they are too slow.
 pub fn choose_partitions(
     module: &dyn Partitioner,
     keys: &Keys<'_>,
@@ -255,6 +257,19 @@ pub fn choose_partitions(
             let (front, back) = keys.records.split_at(keys.records.len() / 2);
             let mut chosen = choose_partitions(module, &Keys { records: front, ..*keys }, partition_count)?;
             chosen.extend(choose_partitions(module, &Keys { records: back, ..*keys }, partition_count)?);
+            Ok(chosen)
+        }
+        Err(fault) if fault.is_deadline() && keys.records.len() > 1 => {
+            let given_up = Instant::now() + Duration::from_millis(limits::MODULE_WAIT_MS_MAX);
+            let mut chosen = Vec::with_capacity(keys.records.len());
+            for records in keys.records.chunks(1) {
+                if Instant::now() >= given_up {
+                    return Err(
+                        ModuleBusy { reason: "it is too slow for so many records; send fewer".to_owned() }.into()
+                    );
+                }
+                chosen.extend(choose_partitions(module, &Keys { records, ..*keys }, partition_count)?);
+            }
             Ok(chosen)
         }
         result => {

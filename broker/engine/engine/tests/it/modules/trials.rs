@@ -97,7 +97,7 @@ fn what_is_not_the_fault_of_the_new_version_rolls_nothing_back() {
         let poison = send(&engine, &["a", "trap"]).await;
         assert!(matches!(poison, Err(ProduceError::Validator { record: Some(1), .. })), "{poison:?}");
         assert!(matches!(send(&engine, &["reject"]).await, Err(ProduceError::Records(_))));
-        send(&engine, &["a"; 5]).await.expect("both versions are about as slow");
+        send(&engine, &["a"; 5]).await.expect("a slow batch is divided");
         host.0.busy.store(true, Ordering::SeqCst);
         assert!(send(&engine, &["b"]).await.is_err());
         host.0.busy.store(false, Ordering::SeqCst);
@@ -220,7 +220,7 @@ fn failures_at_all_nodes_cause_one_rollback_which_a_restarted_node_has_too() {
 }
 
 #[test]
-fn a_trial_waits_for_the_upgrade_of_all_nodes() {
+fn trials_and_time_limits_wait_for_the_upgrade_of_all_nodes() {
     simulate(1, async {
         let cluster = Cluster::start_with(3, |node, options| {
             let host = HostHandle::default();
@@ -234,5 +234,7 @@ fn a_trial_waits_for_the_upgrade_of_all_nodes() {
         let refused = try_version(&engine, upload(&engine, &["transform"], json!({ "n": 2 })).await).await;
         assert!(matches!(refused, Err(ModuleError::OlderNode { .. })), "{refused:?}");
         assert_eq!(state(&engine).await, (1, None));
+        let refused = engine.limit_module(&me(), &named("m"), Some(300), None).await;
+        assert!(matches!(refused, Err(ModuleError::OlderNode { .. })), "{refused:?}");
     });
 }

@@ -55,6 +55,7 @@ pub(super) async fn test(command: &Test, path: &Path, printer: &mut Printer) -> 
         for (name, file, wasm) in files {
             let uploaded = upload(client, name, wasm, true).await;
             uploaded.with_context(|| format!("cannot use {} as the module {name}", file.display()))?;
+            command.limits.apply(client, name).await?;
         }
         let report = client.dry_run_processor("test", serde_json::to_string(&as_request(document, command))?).await;
         report.with_context(|| path.display().to_string())

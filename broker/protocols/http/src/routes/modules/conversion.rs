@@ -1,6 +1,6 @@
 //! Converts the engine's types of modules for responses.
 
-use levada_api::{Module, ModuleLogLine, ModuleTrial, ModuleVersion, TrialState, WorldWord};
+use levada_api::{Module, ModuleLogLine, ModuleTimeLimits, ModuleTrial, ModuleVersion, TrialState, WorldWord};
 use levada_engine::{ModuleInfo, ModuleVersionInfo, TrialInfo};
 use levada_extension::{LogLine, ModuleWorld};
 use serde_json::Value;
@@ -16,6 +16,12 @@ pub(super) fn module(info: ModuleInfo) -> Module {
         versions: info.versions.into_iter().map(version).collect(),
         used_by: info.used_by.into_iter().map(module_use).collect(),
         trial: info.trial.map(trial),
+        time_limits: Some(ModuleTimeLimits {
+            record_ms: info.time_limits.record_ms,
+            start_ms: info.time_limits.start_ms,
+            record_ms_max: info.time_limits_max.record_ms,
+            start_ms_max: info.time_limits_max.start_ms,
+        }),
     }
 }
 

@@ -4,14 +4,14 @@ use axum::extract::{FromRequest, Request, State};
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 use levada_api::media::WASM;
-use levada_api::{Module, ModuleList, PutModule};
+use levada_api::{AlterModule, Module, ModuleList, PutModule};
 use levada_model::ModuleName;
 use levada_model::limits::MODULE_TRIAL_MS_MAX;
 
 use super::conversion::{config_schema, module, worlds};
 use crate::openapi::Binary;
 use crate::problems::modules::problem;
-use crate::request::{ModuleBytes, ModulePath, NoParams, Page, PageParams, Params, VersionPath, digits};
+use crate::request::{JsonBody, ModuleBytes, ModulePath, NoParams, Page, PageParams, Params, VersionPath, digits};
 use crate::response::{Json, ProblemResponse, ResponseMemory};
 use crate::state::{AppState, Caller, OpenEngine};
 
@@ -89,6 +89,26 @@ pub(super) async fn describe(
     _: NoParams,
 ) -> Result<Json<Module>, ProblemResponse> {
     Ok(Json(module(engine.module(&who, &name).await.map_err(problem)?)))
+}
+
+/// Change the time limits of a module
+///
+/// They apply to all versions and uses of the module, from the next call on.
+#[utoipa::path(patch, path = "/v1/modules/{module}", operation_id = "alter_module", tag = "Modules", request_body = AlterModule,
+    params(("module" = String, Path, description = "The module's name")),
+    responses(
+        (status = 200, description = "The changed module", body = Module),
+        (status = 404, description = "`module-not-found`"),
+        (status = 422, description = "`invalid-field`: a limit is below 10, or above the maximum of the operator"),
+    ))]
+pub(super) async fn alter(
+    OpenEngine(engine): OpenEngine,
+    Caller(who): Caller,
+    ModulePath(name): ModulePath,
+    _: NoParams,
+    JsonBody(change): JsonBody<AlterModule>,
+) -> Result<Json<Module>, ProblemResponse> {
+    Ok(Json(module(engine.limit_module(&who, &name, change.record_ms, change.start_ms).await.map_err(problem)?)))
 }
 
 /// Make a version the active one

@@ -197,6 +197,7 @@ pub(super) const ROWS: &[Row] = &[
     (r#"PUT /v1/modules/new {"worlds": ["transform"]}"#, &["create module new"], Status(201)),
     (r#"PUT /v1/modules/new {"worlds": ["transform"], "upper": true}"#, &["alter module new"], Status(201)),
     ("POST /v1/modules/new/versions/1/activate", &["alter module new"], Status(200)),
+    (r#"PATCH /v1/modules/new {"record_ms": 200}"#, &["alter module new"], Status(200)),
     ("GET /v1/modules", &["describe module m"], Lists(r#""name":"m""#)),
     ("GET /v1/modules/m", &["describe module m"], Status(200)),
     ("GET /v1/modules/m/stats", &["describe module m"], Status(200)),

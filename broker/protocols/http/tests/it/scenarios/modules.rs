@@ -27,10 +27,20 @@ pub(crate) async fn run(harness: &Harness) {
     harness.send(harness.request(Method::POST, "/v1/modules/judge/versions/1/activate")).await.expect(200);
     let tried = harness.request(Method::POST, "/v1/modules/judge/versions/1/activate?trial_ms=1000");
     assert_eq!(harness.send(tried).await.expect(409).code(), "trial-not-possible");
+    time_limits(harness).await;
     contract(harness).await;
     unknown_ones(harness).await;
     of_those_in_use(harness).await;
     without_a_host(harness).await;
+}
+
+async fn time_limits(harness: &Harness) {
+    let changed = harness.json(Method::PATCH, "/v1/modules/judge", &json!({ "record_ms": 300 })).await.expect(200);
+    let limits = json!({ "record_ms": 300, "start_ms": 1_000, "record_ms_max": 5_000, "start_ms_max": 10_000 });
+    assert_eq!(changed.json()["time_limits"], limits);
+    let above = harness.json(Method::PATCH, "/v1/modules/judge", &json!({ "start_ms": 10_001 })).await.expect(422);
+    assert_eq!(above.code(), "invalid-field");
+    harness.json(Method::PATCH, "/v1/modules/none", &json!({ "record_ms": 300 })).await.expect(404);
 }
 
 async fn contract(harness: &Harness) {

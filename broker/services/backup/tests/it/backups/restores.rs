@@ -126,7 +126,7 @@ fn a_restored_registry_has_its_schemas_and_gives_no_lost_id_again() {
 }
 
 #[test]
-fn the_trial_of_a_module_continues_after_a_restore() {
+fn the_trial_and_the_time_limits_of_a_module_continue_after_a_restore() {
     on_site(1, async |site| {
         let (node, m) = (site.node(1), ModuleName::new("m").expect("a name"));
         for more in [json!({}), json!({ "traps_on": "0" })] {
@@ -134,12 +134,14 @@ fn the_trial_of_a_module_continues_after_a_restore() {
         }
         create(&node, "t", 1, &[("validator", json!("module:m"))]).await;
         let trial = node.try_module(&me(), &m, 2, 86_400_000).await.expect("it begins").trial;
+        node.limit_module(&me(), &m, Some(300), None).await.expect("it is allowed");
         site.back_up().await;
         site.lose_disk(1);
 
         let (new, _) = site.restore().await;
         let node = new.node(1);
-        assert_eq!(node.module(&me(), &m).await.expect("it is there").trial, trial);
+        let restored = node.module(&me(), &m).await.expect("it is there");
+        assert_eq!((restored.trial, restored.time_limits.record_ms), (trial, 300));
         write(&node, "t", 0..1).await;
         eventually("it is rolled back", async || node.image().modules[&m].active == 1).await;
     });

@@ -33,11 +33,9 @@ impl Task {
         if !source.partition.try_load(from).unwrap_or(false) {
             return true;
         }
-        let permits =
-            (self.plan.permits.clone().try_acquire_owned(), processors.permits.try_take(self.plan.user.who()));
-        if permits.0.is_err() || permits.1.is_err() {
+        let Some(permits) = self.plan.permits.try_take(&processors.batch_places, self.plan.has_modules()) else {
             return false;
-        }
+        };
         let (topic, partition, bytes) = (source.topic.clone(), source.partition.clone(), self.batch_bytes());
         let (engine, pipeline, user) = (processors.engine.clone(), source.pipeline.clone(), self.plan.user.clone());
         let mut job = JoinSet::new();

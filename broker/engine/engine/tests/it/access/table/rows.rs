@@ -198,6 +198,7 @@ fn modules() -> Vec<Row> {
         "create module new" => w.put_module(who, &named("new"), module(&["transform"], json!({})), true).await;
         "alter module old" => w.put_module(who, &named("old"), module(&["transform"], json!({"v": 2})), false).await;
         "alter module old" => w.activate_module(who, &named("old"), 2).await;
+        "alter module old" => w.limit_module(who, &named("old"), Some(200), None).await;
         "alter module old" => w.try_module(who, &named("old"), 1, 1).await;
         "describe module m, describe topic checked, describe processor p, describe group new" =>
             shows(w.modules(who).await, |all| all.len() == 1 && all[0].used_by.len() == 3);

@@ -1,0 +1,154 @@
+//! The CPU time that a call may use, and the words for a call that needs more. Not here: how it is measured (`deadline`).
+//!
+//! A call has two limits. It is *stopped* when it has used the time of a record and that of a start, so any call can do work that
+//! its instance needs only once. A call that returns after more than its *allowed* time is repeated in the same instance, and fails
+//! only if it is slow again. So the outcome does not depend on the earlier calls of the instance.
+
+use std::time::Duration;
+
+use levada_extension::{CallBatch, ModuleTimeLimits, Moment};
+use levada_model::Offset;
+use levada_model::limits::{MODULE_CALL_RECORD_US_MAX, MODULE_CALL_RECORDS_MS_MAX, MODULE_DRY_RUN_INSTRUCTIONS_PER_MS};
+
+use crate::engine::Meter;
+use crate::instance::{CallLimits, TOO_LONG};
+
+/// Code that counts its instructions gets so much of the time, because it is slower.
+const COUNTING_PERCENT: u32 = 150;
+const RAISE: &str = "raise the limit with `levada module alter`";
+
+/// The size of one call.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Call {
+    pub(crate) moment: Moment,
+    /// For the statistics.
+    pub(crate) records: u64,
+    /// It is allowed the time of so many records.
+    pub(crate) units: usize,
+    /// It is never stopped before the time of so many records.
+    pub(crate) units_min: u32,
+    pub(crate) input_bytes: usize,
+    pub(crate) first_offset: Offset,
+    /// Whether the caller repeats it with fewer records after a failure.
+    pub(crate) is_divisible: bool,
+}
+
+/// The limits of a module in one engine.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TimeRules {
+    pub(crate) limits: ModuleTimeLimits,
+    pub(crate) meter: Meter,
+}
+
+impl Call {
+    pub(crate) fn new(moment: Moment, records: usize, input_bytes: usize) -> Self {
+        Self {
+            moment,
+            records: records as u64,
+            units: records,
+            units_min: 1,
+            input_bytes,
+            first_offset: Offset(0),
+            is_divisible: false,
+        }
+    }
+
+    pub(crate) fn of_batch(batch: &CallBatch, input_bytes: usize) -> Self {
+        let first = batch.records().next().and_then(Result::ok);
+        Self {
+            first_offset: first.map_or(Offset(0), |record| record.offset),
+            is_divisible: batch.has_several_inputs(),
+            ..Self::new(batch.moment, batch.record_count(), input_bytes)
+        }
+    }
+}
+
+impl TimeRules {
+    /// The time of a start.
+    pub(crate) fn start(self) -> Duration {
+        Duration::from_millis(self.limits.start_ms)
+    }
+
+    /// The time at which a call is stopped. Further records add little, so that a loop in a large call ends soon.
+    pub(crate) fn stop(self, call: &Call) -> Duration {
+        let of_records = Duration::from_micros((call.units as u64).saturating_mul(MODULE_CALL_RECORD_US_MAX));
+        let of_records = of_records.min(Duration::from_millis(MODULE_CALL_RECORDS_MS_MAX));
+        self.time_of(call.units_min as usize, call.input_bytes) + of_records + self.start()
+    }
+
+    /// The time that a call may need each time.
+    pub(crate) fn allowed(self, call: &Call, output_bytes: usize) -> Duration {
+        self.time_of(call.units.max(call.units_min as usize), call.input_bytes + output_bytes)
+    }
+
+    /// Whether a call that took `used` could exceed `limit` outside of a dry run, or has exceeded it.
+    pub(crate) fn is_critical(self, used: Duration, limit: Duration) -> bool {
+        match self.meter {
+            Meter::Time => used > limit,
+            Meter::Instructions => used > limit * 3 / 4,
+        }
+    }
+
+    pub(crate) fn of_start(self) -> CallLimits {
+        CallLimits::start(self.in_engine(self.start()))
+    }
+
+    /// In a dry run, a call that can be divided gets few instructions, so that quick records do not hide a slow one.
+    pub(crate) fn of_call(self, call: &Call) -> CallLimits {
+        CallLimits {
+            cpu: self.in_engine(self.stop(call)),
+            instructions: call.is_divisible.then_some(self.limits.record_ms * MODULE_DRY_RUN_INSTRUCTIONS_PER_MS),
+            moment: call.moment,
+            first_offset: call.first_offset,
+            is_repeated: false,
+        }
+    }
+
+    pub(crate) fn of_repetition(self, call: &Call, allowed: Duration) -> CallLimits {
+        CallLimits { cpu: self.in_engine(allowed), instructions: None, is_repeated: true, ..self.of_call(call) }
+    }
+
+    pub(crate) fn slow_start_reason(self) -> String {
+        let start_ms = self.limits.start_ms;
+        format!("{TOO_LONG}: the limit for a start is {start_ms} ms of CPU time (start_ms); prepare less, or {RAISE}")
+    }
+
+    pub(crate) fn stop_reason(self) -> String {
+        let ModuleTimeLimits { record_ms, start_ms } = self.limits;
+        format!(
+            "{TOO_LONG}: the limits are {record_ms} ms of CPU time for a record (record_ms), and {start_ms} ms more for a first \
+             use (start_ms); look for an endless loop, or {RAISE}"
+        )
+    }
+
+    pub(crate) fn slow_call_reason(self, used: Duration) -> String {
+        format!(
+            "{TOO_LONG}: the limit for a record is {} ms of CPU time (record_ms); the call took {} ms, and was slow again when \
+             repeated, so it was no first use; make the module faster, or {RAISE}",
+            self.limits.record_ms,
+            used.as_millis()
+        )
+    }
+
+    /// Each MiB counts as one more record.
+    fn time_of(self, records: usize, bytes: usize) -> Duration {
+        Duration::from_millis(self.limits.record_ms).mul_f64(records as f64 + bytes as f64 / f64::from(1 << 20))
+    }
+
+    fn in_engine(self, time: Duration) -> Duration {
+        match self.meter {
+            Meter::Time => time,
+            Meter::Instructions => time * COUNTING_PERCENT / 100,
+        }
+    }
+}
+
+/// The warning of a dry run about `what`, which has passed only narrowly.
+pub(crate) fn near_limit_warning(what: &str, used: Duration, limit: Duration, setting: &str) -> String {
+    format!(
+        "{what} took {} ms of CPU time in this dry run, and may fail in real use, where its limit is {} ms ({setting}); make the \
+         module faster, or {RAISE}",
+        used.as_millis(),
+        limit.as_millis()
+    )
+}
