@@ -23,6 +23,11 @@ test('a module is uploaded, compared on history, activated, rolled back and dele
   await page.keyboard.press('Enter');
   await expect(page.locator('h1')).toHaveText(`Version 1 passes ${before.length} of 1,707 records`);
 
+  await page.getByRole('button', { name: 'Change the time limits' }).click();
+  await page.getByLabel('Milliseconds for a record').fill('250');
+  await page.getByRole('button', { name: 'Save' }).click();
+  await expect(page.getByText('250 ms for a record, 1,000 ms for a start')).toBeVisible();
+
   await drop.setInputFiles({ name: 'text.wasm', mimeType: 'application/wasm', buffer: Buffer.from('words') });
   await expect(page.getByText('Nothing was stored. Version 1 stays active.')).toBeVisible();
   await expect(page.getByRole('main').getByRole('alert')).toContainText('WebAssembly');

@@ -15,6 +15,7 @@
   import Columns from './Columns.svelte';
   import DryRunResult from './DryRunResult.svelte';
   import InputSentence from './InputSentence.svelte';
+  import TimeLimits from './TimeLimits.svelte';
   import Trial from './Trial.svelte';
   import TrialDialog from './TrialDialog.svelte';
   import Upload from './Upload.svelte';
@@ -150,6 +151,7 @@
   {#snippet side()}
     <Upload {module} onupload={onchange} />
     <Versions {module} {selected} />
+    {#if module.time_limits}<TimeLimits {name} limits={module.time_limits} {onchange} />{/if}
   {/snippet}
   <Problem error={activation.error} />
   {#if router.query('tab') === 'activity'}
