@@ -93,6 +93,8 @@ impl Image {
         if is_spread {
             placement.begin_topic(&topic.partitions);
         }
+        // A restore may have lost a partition with the number of a new one.
+        let reused_from = topic.partitions.iter().any(|row| row.reused_from.is_some()).then_some(LeaderEpoch(0));
         for index in active..count {
             let new = match (topic.partitions.get(index), assignments.get(index - active)) {
                 (Some(old), _) if old.stage == Stage::Retiring => PartitionImage::clone(old),
@@ -107,10 +109,11 @@ impl Image {
                         leader_epoch,
                         version,
                         start_at: old.start_at,
+                        reused_from: old.reused_from,
                         ..new
                     });
                 }
-                None => topic.partitions.push(Arc::new(new)),
+                None => topic.partitions.push(Arc::new(PartitionImage { reused_from, ..new })),
             }
         }
     }

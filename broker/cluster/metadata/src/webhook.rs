@@ -14,7 +14,7 @@ use crate::{Applied, Image, ProcessorStep, Refusal};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WebhookImage {
-    /// The user who stored it first; it reads with this user's permissions.
+    /// The user who has chosen its URL; it reads with this user's permissions.
     pub owner: Principal,
     /// The topic of its queue.
     pub topic: TopicName,

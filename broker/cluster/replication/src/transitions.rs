@@ -6,6 +6,7 @@ use levada_model::{Incarnation, LeaderEpoch, NodeId, Offset, PartitionIndex, Top
 use serde::{Deserialize, Serialize};
 
 use crate::faults::PlantedFault;
+use crate::nodes::{QUEUES_LEVEL, VIEWS_LEVEL};
 use crate::row::{EpochStart, PartitionImage, RowView};
 
 /// The image of a recovered node can be old. Its epochs rise by this much, to pass all that it has missed.
@@ -192,12 +193,15 @@ impl RowView<'_> {
     #[must_use]
     pub fn recover(&self, node: NodeId) -> PartitionImage {
         let leader_epoch = LeaderEpoch(self.row.leader_epoch.0 + RECOVERY_EPOCHS);
+        // Below this level no webhook has sent an id, and an older version can still open the result.
+        let has_ids = self.nodes.0.values().any(|it| it.details.feature_level >= QUEUES_LEVEL);
         PartitionImage {
             stage: self.row.stage,
             start_at: self.row.start_at,
             version: self.row.version + 1,
             leader_epoch,
             unclean: Some(leader_epoch),
+            reused_from: self.row.reused_from.or(has_ids.then_some(leader_epoch)),
             leader: Some(node),
             replicas: vec![node],
             isr: vec![node],
@@ -272,6 +276,9 @@ impl RowView<'_> {
         }
         self.make_leader(next, node);
         next.unclean = Some(next.leader_epoch);
+        if self.nodes.feature_level() >= VIEWS_LEVEL {
+            next.reused_from.get_or_insert(next.leader_epoch);
+        }
         next.last = None;
         next.epoch_start = None;
     }
