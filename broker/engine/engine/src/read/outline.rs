@@ -148,7 +148,10 @@ impl ReadOutline {
 
     fn due_of(&self, record: &Record) -> Due {
         let Some(name) = &self.form.delay_header else { return Due::Now };
-        let Some(header) = record.headers.iter().rfind(|header| header.name == *name) else { return Due::Now };
+        // HTTP has no case in the names of headers, so its producers store them in lower case.
+        let exact = record.headers.iter().rfind(|header| header.name == *name);
+        let header = exact.or_else(|| record.headers.iter().rfind(|header| header.name.eq_ignore_ascii_case(name)));
+        let Some(header) = header else { return Due::Now };
         let text = header.value.as_deref().and_then(|value| str::from_utf8(value).ok());
         text.and_then(plausible_time).map_or(Due::Unreadable, Due::At)
     }

@@ -84,3 +84,13 @@ fn a_record_that_waits_for_its_time_keeps_back_its_key() {
         assert_eq!(worker.finish_all().await, ["a1", "a2"]);
     });
 }
+
+#[test]
+fn the_case_of_the_header_counts_only_if_a_record_has_the_exact_name_too() {
+    with_queue(&[("delay.header", "Due")], async |_, worker| {
+        let mut both = due("2099-01-01", "", "exact");
+        both.record.headers.insert(0, Header { name: "Due".to_owned(), value: Some("0".into()) });
+        offsets(&produce(&worker.engine, "t", vec![due("2099-01-01", "", "later"), both]).await);
+        expect(&worker, "exact").await;
+    });
+}
