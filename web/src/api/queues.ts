@@ -5,14 +5,14 @@ import type { Queue } from './lists';
 
 /** Each check is a request, so only the webhooks with the highest lag are checked. */
 const CHECKED_WEBHOOKS_MAX = 10;
-/** After so many failures in a row, the broker sends only single requests. */
+/** So many failures in a row are worth a look. */
 const FAILURES_MIN = 5;
 
 export function readQueue(queue: string) {
   return unwrap(api.GET('/v1/queues/{queue}', { params: { path: { queue } } }));
 }
 
-/** Adds the failure of a webhook as the reason why its queue waits. The description of a queue does not have it. */
+/** Adds the failures of a webhook as the reason why its queue waits, where the broker names no backoff. */
 export function addWebhookFailures(queues: Queue[]): Promise<Queue[]> {
   const checked = queues
     .filter(({ has_webhook, lag, waiting }) => has_webhook && lag > 0 && !waiting)

@@ -105,7 +105,8 @@ impl HandshakeError {
     fn of_alert(alert: AlertDescription) -> Self {
         use AlertDescription as Alert;
         match alert {
-            Alert::BadCertificate
+            Alert::AccessDenied
+            | Alert::BadCertificate
             | Alert::CertificateExpired
             | Alert::CertificateRequired
             | Alert::CertificateRevoked

@@ -204,6 +204,7 @@ impl Queue {
             members: self.members.len(),
             counts: self.head.counts,
             partitions: self.positions.keys().filter_map(|partition| self.partition_view(*partition)).collect(),
+            first_delay_end: self.runs.first_delay_end(),
         })
     }
 

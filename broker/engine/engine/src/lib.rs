@@ -47,7 +47,7 @@ pub use cluster::{
 pub use coordinators::groups::{
     AssignorName, CommitWhat, CommittedOffset, Forecast, GroupActivity, GroupCursor, GroupDescription, GroupFetch,
     GroupFetched, GroupMember, GroupOffset, GroupOptions, GroupPart, GroupPosition, GroupSettingError, GroupStats,
-    GroupTopic, JoinGroup, KafkaGroupError, Lag, Loss, Membership, OffsetCommit, OffsetReset, RejectRecords,
+    GroupTopic, JoinGroup, KafkaGroupError, Lag, Loss, Membership, OffsetCommit, OffsetReset, OwnWorker, RejectRecords,
     TransactionOffset, TransactionOffsets, new_member_id,
 };
 pub use coordinators::pattern::{PatternError, select_by_pattern};
@@ -66,9 +66,9 @@ pub use levada_coordinator::{
     Acknowledgement, AssignmentEpoch, AssignorFallback, ClassicJoin, ClassicJoined, ClassicPeer, ClassicProtocol,
     Committed, ConsumerAction, ConsumerAssignment, ConsumerHeartbeat, Generation, GroupState, GroupSummary,
     KafkaCaller, KafkaCommit, KafkaGroup, KafkaMember, KafkaMemberError, KafkaOffsets, KafkaSubscription,
-    KafkaTransaction, MemberState, Producer, RangeAcknowledgements, Reading, ShareAssignment, ShareHeartbeat,
-    ShareMember, Start as GroupStart, TRANSACTION_TIMEOUT_MS_CEILING, TransactionHandle, TransactionOutcome,
-    TransactionState, TransactionView, TransactionalIdView,
+    KafkaTransaction, MemberState, Producer, QueueScope, RangeAcknowledgements, Reading, ShareAssignment,
+    ShareHeartbeat, ShareMember, Start as GroupStart, TRANSACTION_TIMEOUT_MS_CEILING, TransactionHandle,
+    TransactionOutcome, TransactionState, TransactionView, TransactionalIdView,
 };
 pub use levada_engine_errors::{
     AccessError, AdminError, CloseError, ClusterCause, ClusterError, ColdReadError, FetchError, FilteredAt,

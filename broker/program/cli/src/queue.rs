@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::failure::Usage;
 use crate::input::{confirm, start};
-use crate::output::{Printer, counted, note, one_line, plain, table};
+use crate::output::{Printer, counted, note, one_line, plain, table, time_text};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum QueueCommand {
@@ -179,6 +179,9 @@ fn describe(queue: &Queue, printer: &mut Printer) -> anyhow::Result<()> {
     }
     if queue.has_webhook {
         text += ", with a webhook";
+    }
+    if let Some(end) = queue.delayed_until {
+        text += &format!("\nthe first delayed record waits until {}", time_text(end));
     }
     if let Some(reason) = &queue.waiting {
         text += &format!("\n{}", one_line(reason.as_bytes()));

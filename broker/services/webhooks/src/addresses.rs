@@ -36,11 +36,31 @@ const SPECIAL_V6: [Network; 4] = [
 ];
 /// A gateway translates these to the IPv4 address in their last 32 bits (RFC 6052).
 const NAT64: Network = Network::v6([0x64, 0xff9b], 96);
-/// The metadata services that are not link-local: of AWS, Google and Alibaba.
-const CLOUD_SERVICES: [IpAddr; 3] = [
-    IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)),
-    IpAddr::V6(Ipv6Addr::new(0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254)),
-    IpAddr::V4(Ipv4Addr::new(100, 100, 100, 200)),
+/// Loopback and the unspecified address of IPv6, and its obsolete forms of IPv4 addresses (RFC 4291, RFC 2765).
+const LOW_V6: [Network; 2] = [
+    Network::v6([0, 0], 96),
+    Network { first: IpAddr::V6(Ipv6Addr::new(0, 0, 0, 0, 0xffff, 0, 0, 0)), prefix_bits: 96 },
+];
+/// A network can translate these in the same way, with a gateway of its own (RFC 8215).
+const LOCAL_NAT64: Network =
+    Network { first: IpAddr::V6(Ipv6Addr::new(0x64, 0xff9b, 1, 0, 0, 0, 0, 0)), prefix_bits: 48 };
+/// The services of clouds for their machines that are not link-local.
+const CLOUD_SERVICES: [Network; 8] = [
+    // AWS, with the credentials of EKS.
+    Network::v6([0xfd00, 0xec2], 32),
+    // Google.
+    Network::v6([0xfd20, 0xce], 64),
+    // Azure. Its address looks globally routable.
+    Network::v4([168, 63, 129, 16], 32),
+    // Alibaba.
+    Network::v4([100, 100, 100, 200], 32),
+    // Oracle.
+    Network::v4([192, 0, 0, 192], 32),
+    Network::v6([0xfd00, 0xc1], 64),
+    // Scaleway.
+    Network::v6([0xfd00, 0x42], 120),
+    // Akamai.
+    Network { first: IpAddr::V6(Ipv6Addr::new(0xfd00, 0xa9fe, 0xa9fe, 0, 0, 0, 0, 1)), prefix_bits: 128 },
 ];
 
 /// One value of `--webhook-allow`: `public`, or a name, an address or a network, each with an optional port.
@@ -62,6 +82,13 @@ pub struct AllowEntryError;
 #[derive(Clone, Debug)]
 pub(crate) struct AllowList(pub(crate) Arc<[AllowEntry]>);
 
+/// Whether an address belongs to a network interface of this machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Interface {
+    Own,
+    Other,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Hosts {
     Public,
@@ -77,12 +104,13 @@ struct Network {
 
 impl AllowList {
     /// Whether a request for this URL may go to this address.
-    pub(crate) fn allows(&self, url: &Url, address: IpAddr) -> bool {
+    pub(crate) fn allows(&self, url: &Url, address: IpAddr, interface: Interface) -> bool {
         let address = address.to_canonical();
         self.entries_for(url).any(|hosts| match hosts {
             Hosts::Public => is_global(address),
+            Hosts::Name(name) if name == "localhost" && address.is_loopback() => true,
             // Another party may control the name, and point it at what trusts this machine.
-            Hosts::Name(name) => !is_of_machine(address) || (name == "localhost" && address.is_loopback()),
+            Hosts::Name(_) => interface == Interface::Other && !is_of_machine(address),
             Hosts::Network(network) => network.contains(address),
         })
     }
@@ -90,7 +118,8 @@ impl AllowList {
     /// Whether any address of this URL can be allowed. For a URL with an address, which no resolver sees, that is the whole rule.
     pub(crate) fn can_allow(&self, url: &Url) -> bool {
         match url.host_str().and_then(|host| host.trim_matches(['[', ']']).parse().ok()) {
-            Some(address) => self.allows(url, address),
+            // No name fits such a URL, and only a name depends on the interface.
+            Some(address) => self.allows(url, address, Interface::Other),
             None => self.entries_for(url).next().is_some(),
         }
     }
@@ -139,6 +168,10 @@ impl fmt::Display for AllowEntry {
 }
 
 impl Network {
+    const fn v4([a, b, c, d]: [u8; 4], prefix_bits: u32) -> Self {
+        Self { first: IpAddr::V4(Ipv4Addr::new(a, b, c, d)), prefix_bits }
+    }
+
     const fn v6([first, second]: [u16; 2], prefix_bits: u32) -> Self {
         Self { first: IpAddr::V6(Ipv6Addr::new(first, second, 0, 0, 0, 0, 0, 0)), prefix_bits }
     }
@@ -170,7 +203,7 @@ fn bits_of(address: IpAddr) -> u128 {
 /// The address at which the packets arrive.
 fn translated(address: IpAddr) -> IpAddr {
     match address {
-        IpAddr::V6(inner) if NAT64.contains(address) => {
+        IpAddr::V6(inner) if NAT64.contains(address) || LOCAL_NAT64.contains(address) => {
             let [.., a, b, c, d] = inner.octets();
             Ipv4Addr::new(a, b, c, d).into()
         }
@@ -179,10 +212,13 @@ fn translated(address: IpAddr) -> IpAddr {
 }
 
 fn is_global(address: IpAddr) -> bool {
+    if LOCAL_NAT64.contains(address) {
+        return false;
+    }
     let address = translated(address);
     if address.is_ipv4() {
-        let mut special = SPECIAL_V4.iter().map(|&(first, prefix_bits)| Network { first: first.into(), prefix_bits });
-        return !special.any(|network| network.contains(address));
+        let special = SPECIAL_V4.map(|(first, prefix_bits)| Network::v4(first, prefix_bits));
+        return !special.iter().chain(&CLOUD_SERVICES).any(|network| network.contains(address));
     }
     GLOBAL_V6.contains(address) && !SPECIAL_V6.iter().any(|network| network.contains(address))
 }
@@ -190,11 +226,11 @@ fn is_global(address: IpAddr) -> bool {
 /// Whether the address means this machine, its link of the network, or the service that has its credentials in a cloud.
 fn is_of_machine(address: IpAddr) -> bool {
     let address = translated(address);
-    let is_link_local = match address {
-        IpAddr::V4(address) => address.is_link_local(),
+    let is_local = match address {
+        IpAddr::V4(address) => address.is_link_local() || address.is_loopback() || address.octets()[0] == 0,
         IpAddr::V6(address) => address.is_unicast_link_local(),
     };
-    is_link_local || address.is_loopback() || address.is_unspecified() || CLOUD_SERVICES.contains(&address)
+    is_local || CLOUD_SERVICES.iter().chain(&LOW_V6).any(|network| network.contains(address))
 }
 
 /// URLs read a host whose last label is a number as an address.
@@ -214,7 +250,7 @@ mod tests {
     }
 
     fn allows(entries: &str, url: &str, address: &str) -> bool {
-        list(entries).allows(&url.parse().expect(url), address.parse().expect(address))
+        list(entries).allows(&url.parse().expect(url), address.parse().expect(address), Interface::Other)
     }
 
     fn can_allow(entries: &str, url: &str) -> bool {
@@ -237,7 +273,7 @@ mod tests {
         }
         let special = "0.0.0.0 0.1.2.3 10.255.255.255 100.64.0.0 100.127.255.255 127.0.0.1 127.9.9.9 169.254.169.254 \
             172.16.0.0 172.31.255.255 192.0.0.192 192.0.2.1 192.88.99.1 192.168.0.1 198.19.255.255 198.51.100.1 203.0.113.1 \
-            224.0.0.1 240.0.0.1 255.255.255.255 :: ::1 fe80::1 fec0::1 fc00::1 fd00:ec2::254 ff02::1 100::1 2001:db8::1 3fff::1 \
+            224.0.0.1 240.0.0.1 255.255.255.255 168.63.129.16 64:ff9b::168.63.129.16 :: ::1 fe80::1 fec0::1 fc00::1 fd00:ec2::254 ff02::1 100::1 2001:db8::1 3fff::1 \
             ::ffff:127.0.0.1 ::ffff:169.254.169.254 ::10.0.0.1 ::ffff:0:10.0.0.1 64:ff9b::10.0.0.1 64:ff9b:1::1 2002:7f00:1:: \
             2001:0:4136:e378:8000:63bf:80ff:fffe";
         for address in special.split_whitespace() {
@@ -254,9 +290,18 @@ mod tests {
         }
         assert!(!allows("localhost", "http://localhost", "169.254.169.254"));
         let own = "169.254.169.254 ::ffff:169.254.169.254 64:ff9b::169.254.169.254 fe80::1 0.0.0.0 127.0.0.1 ::1 \
-            fd00:ec2::254 fd20:ce::254 100.100.100.200";
+            fd00:ec2::254 fd20:ce::254 100.100.100.200 168.63.129.16 ::ffff:168.63.129.16 fd00:ec2::23 192.0.0.192 \
+            fd00:c1::a9fe:a9fe fd00:42::42 fd00:a9fe:a9fe::1 0.1.2.3 :: ::127.0.0.1 ::ffff:0:127.0.0.1 64:ff9b:1::169.254.169.254";
         for address in own.split_whitespace() {
             assert!(!allows("a.example", "http://a.example", address), "{address}");
+        }
+    }
+
+    #[test]
+    fn only_its_network_or_public_allows_the_address_of_an_own_interface() {
+        let url = "https://a.example".parse().expect("a URL");
+        for (entry, expected) in [("a.example", false), ("93.184.216.0/24", true), ("public", true)] {
+            assert_eq!(list(entry).allows(&url, [93, 184, 216, 34].into(), Interface::Own), expected, "{entry}");
         }
     }
 

@@ -2,23 +2,25 @@
 //! Not here: what a request contains, and what its result means (`delivery`).
 
 use std::error::Error;
-use std::iter;
-use std::net::ToSocketAddrs;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{io, iter};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use levada_engine::Places;
 use levada_model::Principal;
 use levada_threads::run_blocking;
+use levada_tls::HandshakeError;
+use parking_lot::Mutex;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-use reqwest::header::{HeaderMap, HeaderValue, RETRY_AFTER, VIA};
+use reqwest::header::{CONTENT_LENGTH, HeaderMap, HeaderValue, RETRY_AFTER, VIA};
 use reqwest::redirect::Policy;
-use reqwest::{Client, Response, StatusCode, Url};
-use tokio::time::timeout;
+use reqwest::{Client, ClientBuilder, Response, StatusCode, Url};
+use tokio::time::{Instant, timeout};
 
-use crate::addresses::AllowList;
+use crate::addresses::{AllowList, Interface};
 use crate::document::origin_of;
 
 const USER_AGENT: &str = concat!("levada/", env!("CARGO_PKG_VERSION"));
@@ -27,6 +29,10 @@ const IDLE_MAX: Duration = Duration::from_secs(4);
 /// A connection can be used again if its response was read. That is not worth more than these bytes and this time.
 const BODY_BYTES_MAX: usize = 64 << 10;
 const BODY_WAIT_MAX: Duration = Duration::from_secs(1);
+/// How long a refusal in TLS explains a closed connection. It is longer than the backoff between two requests.
+const REFUSAL_KNOWN_FOR: Duration = Duration::from_mins(5);
+/// Most headers of a response. A response with more is a failure, whatever its status.
+const HEADERS_MAX: usize = 1_000;
 
 /// Where the requests of one webhook go. Simulated tests have their own.
 pub(crate) trait Endpoint: Send + Sync {
@@ -62,6 +68,8 @@ pub(crate) enum Reply {
 struct HttpEndpoint {
     client: Client,
     options: Arc<EndpointOptions>,
+    /// When the server has last refused this client in TLS, unless it has responded since.
+    refused_at: Mutex<Option<Instant>>,
 }
 
 /// Gives a new connection only the allowed addresses of a name.
@@ -69,13 +77,23 @@ struct Resolver(Arc<EndpointOptions>);
 
 /// The real [`OpenEndpoint`].
 pub(crate) fn open_http(options: EndpointOptions) -> Result<Box<dyn Endpoint>, String> {
+    open_with(Client::builder(), options)
+}
+
+/// The same with a builder that can have other certificates.
+pub(crate) fn open_with(builder: ClientBuilder, options: EndpointOptions) -> Result<Box<dyn Endpoint>, String> {
     check_url(&options.allowed, &options.url)?;
     let options = Arc::new(options);
-    let mut builder = Client::builder()
+    let mut builder = builder
         .no_proxy()
         .redirect(Policy::none())
         .dns_resolver(Resolver(options.clone()))
         .http1_only()
+        // Only the status matters, so a flaw in the headers must not repeat a request that has succeeded.
+        .http1_allow_obsolete_multiline_headers_in_responses(true)
+        .http1_allow_spaces_after_header_name_in_responses(true)
+        .http1_ignore_invalid_headers_in_responses(true)
+        .http1_max_headers(HEADERS_MAX)
         .user_agent(USER_AGENT)
         .pool_idle_timeout(IDLE_MAX)
         // It ends first, so that a server that is unreachable differs from one that is slow.
@@ -85,7 +103,7 @@ pub(crate) fn open_http(options: EndpointOptions) -> Result<Box<dyn Endpoint>, S
         builder = builder.tls_certs_only([]);
     }
     let client = builder.build().map_err(|error| format!("cannot prepare TLS: {}", cause_of(error)))?;
-    Ok(Box::new(HttpEndpoint { client, options }))
+    Ok(Box::new(HttpEndpoint { client, options, refused_at: Mutex::default() }))
 }
 
 /// Checks the part of the rule that needs no DNS.
@@ -97,21 +115,41 @@ pub(crate) fn check_url(allowed: &AllowList, url: &Url) -> Result<(), String> {
     Err(format!("the broker may not call {}; start all nodes with --webhook-allow {entry}", origin_of(url.as_str())))
 }
 
+impl HttpEndpoint {
+    /// In TLS 1.3 a server refuses a client only after the client has finished its handshake (RFC 8446, 4.4.2.4). The library then
+    /// reports a failed request, although the server has read none. While it writes a large body, it can even miss the server's alert.
+    fn reply_of(&self, error: reqwest::Error) -> Reply {
+        let handshake = HandshakeError::find(&error);
+        let mut refused_at = self.refused_at.lock();
+        if handshake == Some(HandshakeError::Rejected) {
+            *refused_at = Some(Instant::now());
+        } else if error.is_connect() || handshake == Some(HandshakeError::Incompatible) {
+            let advice = handshake.map(|it| format!("{it}; {}", it.remedy("the variable SSL_CERT_FILE", "the URL")));
+            return Reply::NotConnected(advice.unwrap_or_else(|| cause_of(error)));
+        } else if refused_at.is_none_or(|at| at.elapsed() > REFUSAL_KNOWN_FOR) {
+            return Reply::NoResponse(cause_of(error));
+        }
+        Reply::NotConnected("the server refuses the client in TLS; a webhook has no client certificate".to_owned())
+    }
+}
+
 impl Endpoint for HttpEndpoint {
     fn post(&self, mut headers: HeaderMap, body: Bytes) -> BoxFuture<'_, Reply> {
         // A node does not take a request with this header for that of a local node.
         headers.insert(VIA, HeaderValue::from_static("1.1 levada"));
+        // The library leaves it out for an empty body, and some servers then return 411 (RFC 9110, 8.6).
+        headers.insert(CONTENT_LENGTH, body.len().into());
         let request = self.client.post(self.options.url.clone()).headers(headers).body(body);
         Box::pin(async {
             match timeout(self.options.timeout, request.send()).await {
                 Ok(Ok(response)) => {
+                    *self.refused_at.lock() = None;
                     let (status, retry_after) = (response.status(), response.headers().get(RETRY_AFTER).cloned());
                     // The status decides, whatever follows it.
                     let _ = timeout(BODY_WAIT_MAX, discard_body(response)).await;
                     Reply::Status { status, retry_after }
                 }
-                Ok(Err(error)) if error.is_connect() => Reply::NotConnected(cause_of(error)),
-                Ok(Err(error)) => Reply::NoResponse(cause_of(error)),
+                Ok(Err(error)) => self.reply_of(error),
                 Err(_) => Reply::NoResponse(format!("{} ms have passed", self.options.timeout.as_millis())),
             }
         })
@@ -125,14 +163,32 @@ impl Resolve for Resolver {
             let (lookups, user) = &options.lookups;
             let place = lookups.take(user).await;
             // The thread keeps the place: a time-out does not end a lookup.
-            let (found, _place) = run_blocking(move || ((name.as_str(), 0).to_socket_addrs(), place)).await;
-            let allowed = Vec::from_iter(found?.filter(|address| options.allowed.allows(&options.url, address.ip())));
+            let (allowed, _place) = run_blocking(move || (allowed_addresses(&options, &name), place)).await;
+            let allowed = allowed?;
             if allowed.is_empty() {
                 return Err("--webhook-allow allows no address of this name".into());
             }
             Ok(Box::new(allowed.into_iter()) as Addrs)
         })
     }
+}
+
+/// It blocks.
+fn allowed_addresses(options: &EndpointOptions, name: &Name) -> io::Result<Vec<SocketAddr>> {
+    let found = (name.as_str(), 0).to_socket_addrs()?;
+    Ok(found.filter(|it| options.allowed.allows(&options.url, it.ip(), interface_of(it.ip()))).collect())
+}
+
+/// A socket can only be bound to an address of its machine. With `ip_nonlocal_bind` it can be bound to any address, such as one for
+/// documentation, and then the test says nothing. Binding sends no packet.
+fn interface_of(address: IpAddr) -> Interface {
+    let address = address.to_canonical();
+    let unused: IpAddr = match address {
+        IpAddr::V4(_) => Ipv4Addr::new(203, 0, 113, 213).into(),
+        IpAddr::V6(_) => Ipv6Addr::new(0x3fff, 0, 0, 0, 0, 0, 0, 0xd5).into(),
+    };
+    let is_own = UdpSocket::bind((address, 0)).is_ok() && UdpSocket::bind((unused, 0)).is_err();
+    if is_own { Interface::Own } else { Interface::Other }
 }
 
 async fn discard_body(mut response: Response) {

@@ -1,5 +1,5 @@
 //! The delivery of one locked record: its steps, a request for each output, and its acknowledgement. Not here: which records are
-//! received, and when (`sender`).
+//! received, and when (`intake`).
 
 use std::future::pending;
 use std::sync::Arc;
@@ -10,23 +10,27 @@ use levada_engine::{Acknowledge, EngineHandle, Places, QueueError};
 use levada_log::RecordRef;
 use levada_metadata::WebhookImage;
 use levada_model::limits::REJECT_REASON_CHARS_MAX;
-use levada_model::{Backoff, GroupName, HeldBytes, PartitionIndex, Principal, QueueReceipt, TopicId};
+use levada_model::{
+    Backoff, ByteBudget, GroupName, HeldBytes, LeaderEpoch, PartitionIndex, Principal, QueueReceipt, TopicId,
+};
 use levada_processors::{RecordSteps, StepsFailure};
 use levada_threads::{CpuWork, random_id, run_for};
-use parking_lot::Mutex;
 use serde_json::Value;
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 use crate::client::Endpoint;
-use crate::pace::Finding;
+use crate::event::{Event, fingerprint};
+use crate::pace::{Finding, Lane};
 use crate::permissions::check_owner;
 use crate::request::{Failure, FailureKind, RequestForm};
-use crate::signature::message_id;
-use crate::status::Status;
+use crate::status::SharedStatus;
 
 /// The duration of the sender's locks. After the crash of a node, its records wait so long for the next sender.
 pub(crate) const LOCK_MS: u64 = 15_000;
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(LOCK_MS / 3);
+/// The delay of a record that the endpoint has deferred. The backoff of the retries can make it longer.
+const DEFERRAL_MS: u64 = 1_000;
 /// The waits while the coordinator cannot store an acknowledgement.
 const ACKNOWLEDGE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
@@ -38,19 +42,29 @@ pub(crate) struct DeliveryContext {
     pub(crate) steps: RecordSteps,
     pub(crate) form: Arc<RequestForm>,
     pub(crate) endpoint: Box<dyn Endpoint>,
+    /// The `concurrency` of the webhook.
+    pub(crate) turns: Arc<Semaphore>,
+    /// Its share of the node's memory for webhooks.
+    pub(crate) memory: ByteBudget,
     /// The node's requests, and whose share of them the webhook uses.
     pub(crate) requests: (Places, Principal),
-    pub(crate) status: Arc<Mutex<Status>>,
+    pub(crate) status: Arc<SharedStatus>,
 }
 
 /// A record that the sender has received.
 pub(crate) struct LockedRecord {
     pub(crate) topic: TopicId,
-    pub(crate) partition: PartitionIndex,
     pub(crate) stored: RecordRef,
+    /// The epoch in which it was written.
+    pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) receipt: QueueReceipt,
-    /// The memory of its read, which counts until the record is delivered.
-    pub(crate) held: Option<Arc<HeldBytes>>,
+    pub(crate) memory: Arc<PartMemory>,
+}
+
+/// The memory of a read, or of the outputs of a record. It counts for reads and for webhooks, until its records are delivered.
+pub(crate) struct PartMemory {
+    of_reads: Option<Arc<HeldBytes>>,
+    of_webhooks: HeldBytes,
 }
 
 /// The end of a delivery.
@@ -65,13 +79,29 @@ enum Outcome {
     Returned,
 }
 
+impl PartMemory {
+    pub(crate) fn new(of_reads: Option<Arc<HeldBytes>>, webhooks: &ByteBudget) -> Self {
+        let mut of_webhooks = webhooks.join();
+        // Nothing is given back: beyond the budget, the lanes wait before their next receives.
+        _ = of_webhooks.set(of_reads.as_ref().map_or(0, |held| held.bytes()));
+        Self { of_reads, of_webhooks }
+    }
+
+    /// Further memory of the same user; none if the memory for reads is full.
+    fn take_more(&self, bytes: usize) -> Option<Self> {
+        let mut of_reads = self.of_reads.as_ref().map(|held| held.join());
+        let fits = of_reads.as_mut().is_none_or(|held| held.set(bytes));
+        fits.then(|| Self::new(of_reads.map(Arc::new), self.of_webhooks.budget()))
+    }
+}
+
 impl DeliveryContext {
     /// Delivers a record, and keeps its lock meanwhile.
-    pub(crate) async fn deliver(self: Arc<Self>, record: LockedRecord) {
+    pub(crate) async fn deliver(self: Arc<Self>, lane: Lane, record: LockedRecord) {
         let receipt = record.receipt;
         let outcome = tokio::select! {
             biased;
-            outcome = self.attempt(&record) => outcome,
+            outcome = self.attempt(lane, &record) => outcome,
             never = self.keep_lock(receipt) => never,
         };
         let mut request = Acknowledge::default();
@@ -81,7 +111,7 @@ impl DeliveryContext {
                 request.reject.push(receipt);
                 request.reason = Some(reason.chars().take(REJECT_REASON_CHARS_MAX).collect());
             }
-            Outcome::Failed(Failure { kind: FailureKind::Counted, reason, .. }) => {
+            Outcome::Failed(Failure { kind: FailureKind::Counted | FailureKind::Refused, reason, .. }) => {
                 // After a release, the dead letter would not have the reason.
                 if self.is_last_delivery(receipt).await {
                     request.reject.push(receipt);
@@ -93,10 +123,8 @@ impl DeliveryContext {
                 }
             }
             Outcome::Failed(Failure { kind: FailureKind::Deferred, .. }) => {
-                let delay = self.status.lock().pace.deferral(Instant::now());
-                let delay = delay.mul_f64(1.0 + f64::from(jitter_percent()) / 100.0);
                 request.release.push(receipt);
-                request.delay_ms = u64::try_from(delay.as_millis()).ok();
+                request.delay_ms = Some(DEFERRAL_MS * 100_u64.saturating_add_signed(jitter_percent().into()) / 100);
                 request.is_uncounted = true;
             }
             Outcome::Failed(_) | Outcome::Returned => {
@@ -108,22 +136,15 @@ impl DeliveryContext {
         acknowledge(&self.engine, &self.queue, request).await;
     }
 
-    async fn attempt(&self, record: &LockedRecord) -> Outcome {
+    async fn attempt(&self, lane: Lane, record: &LockedRecord) -> Outcome {
         let (requests, user) = &self.requests;
+        let _turn = self.turns.acquire().await;
         let _place = requests.take(user).await;
-        if !self.status.lock().pace.begin(Instant::now()) {
+        if !self.status.lock().pace.begin(lane, Instant::now()) {
             return Outcome::Returned;
         }
         let outcome = self.post_outputs(record).await;
-        let finding = match &outcome {
-            Outcome::Sent => Finding::Success,
-            Outcome::Failed(failure) => {
-                self.status.lock().note_error(&self.queue, failure.reason.clone(), self.engine.now());
-                Finding::Failure(failure.retry_after)
-            }
-            Outcome::Dropped | Outcome::Rejected(_) | Outcome::Returned => Finding::Nothing,
-        };
-        self.status.lock().pace.end(finding, Instant::now());
+        self.note_outcome(lane, &outcome);
         if matches!(outcome, Outcome::Failed(Failure { kind: FailureKind::Gone, .. })) {
             // If this fails, the next 410 tries again.
             let _ = self.engine.pause_queue(&Principal::broker(), &self.queue, true).await;
@@ -131,9 +152,55 @@ impl DeliveryContext {
         outcome
     }
 
+    fn note_outcome(&self, lane: Lane, outcome: &Outcome) {
+        let mut status = self.status.lock();
+        let finding = match outcome {
+            Outcome::Sent => {
+                status.failed_in_a_row = 0;
+                Finding::Works
+            }
+            Outcome::Failed(failure) => {
+                status.failed_in_a_row += 1;
+                status.note_error(&self.queue, failure.reason.clone(), self.engine.now());
+                if let Some(wait) = failure.retry_after {
+                    status.pace.retry_after(lane, wait, Instant::now());
+                }
+                match failure.kind {
+                    FailureKind::Refused => Finding::Works,
+                    FailureKind::Counted | FailureKind::Deferred => Finding::Doubtful,
+                    FailureKind::Unsent | FailureKind::Gone => Finding::Unreachable,
+                }
+            }
+            Outcome::Dropped | Outcome::Rejected(_) | Outcome::Returned => Finding::Nothing,
+        };
+        status.pace.end(lane, finding, Instant::now());
+        self.status.changed.notify_waiters();
+    }
+
+    /// None until this node knows the epoch of the record. Only then does it know whether an unclean election began that epoch.
+    async fn event_of(&self, record: &LockedRecord) -> Option<Event> {
+        let LockedRecord { topic, ref stored, leader_epoch, receipt: QueueReceipt { partition, .. }, .. } = *record;
+        let row = self.engine.image().topics.by_id(topic)?.1.partitions.get(partition.0 as usize)?.clone();
+        if row.leader_epoch < leader_epoch {
+            return None;
+        }
+        let mut event = Event { topic, partition, offset: stored.offset, fingerprint: None };
+        if row.reused_from.is_some_and(|first| leader_epoch >= first) {
+            let stored = stored.clone();
+            let work = run_for(&self.webhook.owner, CpuWork::Parse, stored.record.size_bytes(), move || {
+                fingerprint(leader_epoch, &stored)
+            });
+            event.fingerprint = Some(work.await);
+        }
+        Some(event)
+    }
+
     async fn post_outputs(&self, record: &LockedRecord) -> Outcome {
-        let LockedRecord { topic, partition, ref stored, .. } = *record;
-        let seed = message_id(&self.queue, topic, partition, stored.offset, 0);
+        let Some(event) = self.event_of(record).await else {
+            return Outcome::Failed(Failure::unsent("this node does not know the partition's leader yet".to_owned()));
+        };
+        let (partition, stored) = (event.partition, &record.stored);
+        let seed = event.message_id(&self.queue, 0);
         let outputs = match self.steps.run(partition, stored, seed.as_bytes()).await {
             Ok(outputs) if outputs.is_empty() => return Outcome::Dropped,
             Ok(outputs) => outputs,
@@ -141,15 +208,16 @@ impl DeliveryContext {
             Err(StepsFailure::Busy(reason)) => return Outcome::Failed(Failure::unsent(reason)),
         };
         let bytes = outputs.iter().map(|output| size_of_val(output) + output.record.size_bytes()).sum();
-        let mut memory = record.held.as_ref().map(|held| held.join());
-        if memory.as_mut().is_some_and(|memory| !memory.set(bytes)) {
-            return Outcome::Failed(Failure::unsent("the memory for reads is full".to_owned()));
-        }
+        let Some(_memory) = record.memory.take_more(bytes) else {
+            // Smaller records may fit.
+            let reason = "the memory for reads is full".to_owned();
+            return Outcome::Failed(Failure { reason, kind: FailureKind::Deferred, retry_after: None });
+        };
         for (number, output) in outputs.into_iter().enumerate() {
             if !self.may_send() {
                 return Outcome::Returned;
             }
-            let id = message_id(&self.queue, topic, partition, stored.offset, number);
+            let id = event.message_id(&self.queue, number);
             if let Some(failure) = self.post(id, partition, output).await {
                 return Outcome::Failed(failure);
             }

@@ -23,25 +23,24 @@ use crate::signature::{SECRET_RULE, key_of, new_secret};
 /// How long a secret still signs after a change.
 const OLD_SECRET_MS: i64 = 24 * 60 * 60 * 1000;
 /// The sender sets these headers, or they would change how the request is read.
-const OWN_HEADERS: [&str; 15] = [
+const OWN_HEADERS: [&str; 13] = [
     "connection",
     "content-encoding",
     "content-length",
-    "content-type",
     "expect",
     "host",
     "keep-alive",
     "te",
     "transfer-encoding",
     "upgrade",
-    "user-agent",
     "via",
     "webhook-id",
     "webhook-signature",
     "webhook-timestamp",
 ];
 
-/// The row for a document that replaces `old`, and its URL. `owner` is used for a new webhook.
+/// The row for a document that replaces `old`, and its URL. `owner` is the caller, who becomes the owner by choosing a URL.
+/// So the records stop going there when that principal is disabled.
 pub(crate) fn to_image(
     document: &PutWebhook,
     old: Option<&WebhookImage>,
@@ -75,7 +74,7 @@ pub(crate) fn to_image(
         _ => old.and_then(|old| old.old_secret.clone()),
     };
     let webhook = WebhookImage {
-        owner: old.map_or(owner, |old| old.owner.clone()),
+        owner: old.filter(|old| old.url.expose() == url.as_str()).map_or(owner, |old| old.owner.clone()),
         topic,
         url: Secret::new(url.to_string()),
         concurrency,
@@ -91,6 +90,11 @@ pub(crate) fn to_image(
         old_secret,
     };
     Ok((webhook, url))
+}
+
+/// Whether it replaces a header of the sender, which older nodes refuse.
+pub(crate) fn replaces_own_header(webhook: &WebhookImage) -> bool {
+    webhook.headers.keys().any(|name| ["content-type", "user-agent"].iter().any(|own| name.eq_ignore_ascii_case(own)))
 }
 
 /// The row as responses show it, without a secret and a last error.

@@ -20,7 +20,9 @@ pub(crate) fn check_reads(
 pub(crate) fn check_owner(engine: &EngineHandle, queue: &GroupName, webhook: &WebhookImage) -> Result<(), String> {
     let owner = engine.owner(&webhook.owner);
     if let Some(absence) = owner_absence(engine, &owner) {
-        return Err(format!("its owner {owner} {absence}; for another owner, delete the webhook and create it again"));
+        return Err(format!(
+            "its owner {owner} {absence}; for another owner, change its URL, or delete it and create it again"
+        ));
     }
     check_reads(queue, webhook, &|operation, resource| engine.check_access(&owner, operation, resource))
         .map_err(|denied| format!("its owner {denied}"))

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use aws_lc_rs::hmac;
 use bytes::Bytes;
+use jiff::civil::DateTime;
 use jiff::fmt::rfc2822::DateTimeParser;
+use jiff::tz::Offset;
 use levada_api::{RecordOut, Rendering};
 use levada_log::RecordRef;
 use levada_metadata::{WebhookBody, WebhookImage};
@@ -15,6 +17,9 @@ use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use crate::client::Reply;
 use crate::document::to_header_map;
 use crate::signature::{SECRET_RULE, key_of, sign};
+
+/// The two obsolete forms of a date, in UTC, which a recipient must accept (RFC 9110, 5.6.7).
+const OLD_DATE_FORMS: [&str; 2] = ["%A, %d-%b-%y %H:%M:%S GMT", "%a %b %e %H:%M:%S %Y"];
 
 /// What all requests of a webhook share.
 pub(crate) struct RequestForm {
@@ -33,9 +38,11 @@ pub(crate) struct Failure {
     pub(crate) retry_after: Option<Duration>,
 }
 
-/// What a failure says about its record. Only the first kind counts as a delivery.
+/// What a failure says about its record. Only the first two kinds count as a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FailureKind {
+    /// The endpoint works, and says that the record is wrong.
+    Refused,
     /// The record may be the cause.
     Counted,
     /// No request was sent, so any record would have failed.
@@ -76,13 +83,14 @@ impl RequestForm {
                 body.into()
             }
         };
-        let is_json = self.body == WebhookBody::Record || json::check(&body).is_ok();
-        let content_type = if is_json { "application/json" } else { "application/octet-stream" };
         let time_s = now.0.div_euclid(1000);
         let old_key = self.old_key.as_ref().filter(|(_, end)| now < *end).map(|(key, _)| key);
         let signature = sign([&self.key].into_iter().chain(old_key), id, time_s, &body);
         let mut headers = self.headers.clone();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+        headers.entry(CONTENT_TYPE).or_insert_with(|| {
+            let is_json = self.body == WebhookBody::Record || json::check(&body).is_ok();
+            HeaderValue::from_static(if is_json { "application/json" } else { "application/octet-stream" })
+        });
         headers.insert("webhook-id", HeaderValue::try_from(id).expect("it is Base64"));
         headers.insert("webhook-timestamp", time_s.into());
         headers.insert("webhook-signature", HeaderValue::try_from(signature).expect("it is Base64"));
@@ -110,6 +118,11 @@ impl Failure {
         let (kind, remark) = match status {
             StatusCode::GONE => (FailureKind::Gone, ", which pauses the queue; resume it to continue"),
             StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => (FailureKind::Deferred, ""),
+            StatusCode::BAD_REQUEST
+            | StatusCode::CONFLICT
+            | StatusCode::PAYLOAD_TOO_LARGE
+            | StatusCode::UNSUPPORTED_MEDIA_TYPE
+            | StatusCode::UNPROCESSABLE_ENTITY => (FailureKind::Refused, ""),
             _ if status.is_redirection() => {
                 (FailureKind::Counted, "; a webhook follows no redirect, so change its URL")
             }
@@ -126,6 +139,12 @@ fn read_retry_after(value: &HeaderValue, now: Timestamp) -> Option<Duration> {
     if let Ok(seconds) = text.parse() {
         return Some(Duration::from_secs(seconds));
     }
-    let at = DateTimeParser::new().parse_timestamp(text).ok()?;
-    u64::try_from(at.as_millisecond() - now.0).ok().map(Duration::from_millis)
+    let at = match DateTimeParser::new().parse_timestamp(text) {
+        Ok(at) => Timestamp(at.as_millisecond()),
+        Err(_) => {
+            let time = OLD_DATE_FORMS.iter().find_map(|form| DateTime::strptime(form, text).ok())?;
+            Timestamp::from_civil(time, Offset::UTC)
+        }
+    };
+    u64::try_from(at.0 - now.0).ok().map(Duration::from_millis)
 }

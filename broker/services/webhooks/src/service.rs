@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::addresses::{AllowEntry, AllowList};
 use crate::client::{OpenEndpoint, open_http};
 use crate::sender::Senders;
-use crate::status::{Status, WebhookStats};
+use crate::status::{SharedStatus, WebhookStats};
 
 /// How long a shutdown waits for open requests. The others are sent again by the next sender.
 const STOP_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -40,7 +40,7 @@ type Tasks = Mutex<Option<BTreeMap<GroupName, Task>>>;
 struct Task {
     /// None: the task ends after its open requests.
     wanted: watch::Sender<Option<Arc<WebhookImage>>>,
-    status: Arc<Mutex<Status>>,
+    status: Arc<SharedStatus>,
     handle: JoinHandle<()>,
 }
 
@@ -78,7 +78,8 @@ impl WebhookService {
 
     fn start(&self, runtime: &Handle, queue: &GroupName, webhook: &Arc<WebhookImage>) -> Task {
         let (wanted, mut changes) = watch::channel(Some(webhook.clone()));
-        let status = Arc::new(Mutex::new(Status::new()));
+        let status = Arc::new(SharedStatus::new(self.senders.engine.clone()));
+        self.senders.engine.add_own_worker(queue, Arc::<SharedStatus>::downgrade(&status));
         let (senders, tasks) = (self.senders.clone(), self.tasks.clone());
         let (queue, shared) = (queue.clone(), status.clone());
         let handle = runtime.spawn(async move {

@@ -1,12 +1,11 @@
-//! The secrets, ids and signatures of [Standard Webhooks](https://www.standardwebhooks.com/), version `v1`.
+//! The secrets and signatures of [Standard Webhooks](https://www.standardwebhooks.com/), version `v1`.
 
 use std::ops::RangeInclusive;
 
-use aws_lc_rs::{digest, hmac, rand};
+use aws_lc_rs::{hmac, rand};
 use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use base64::engine::general_purpose::STANDARD;
 use levada_access::Secret;
-use levada_model::{GroupName, Offset, PartitionIndex, TopicId};
 
 const SECRET_PREFIX: &str = "whsec_";
 const KEY_BYTES: RangeInclusive<usize> = 24..=64;
@@ -26,19 +25,6 @@ pub(crate) fn key_of(secret: &Secret) -> Option<hmac::Key> {
     KEY_BYTES.contains(&key.len()).then(|| hmac::Key::new(hmac::HMAC_SHA256, &key))
 }
 
-/// The id of one output of a record. Receivers find repeated requests by it, so it must be the same in all versions of the broker.
-pub(crate) fn message_id(
-    queue: &GroupName,
-    topic: TopicId,
-    partition: PartitionIndex,
-    offset: Offset,
-    output: usize,
-) -> String {
-    // Only the last part can have a space.
-    let text = format!("{} {} {} {output} {queue}", topic.0, partition.0, offset.0);
-    format!("msg_{}", URL_SAFE_NO_PAD.encode(&digest::digest(&digest::SHA256, text.as_bytes()).as_ref()[..18]))
-}
-
 /// The value of `webhook-signature`: one signature for each key.
 pub(crate) fn sign<'a>(keys: impl Iterator<Item = &'a hmac::Key>, id: &str, time_s: i64, body: &[u8]) -> String {
     let signatures = keys.map(|key| {
@@ -52,8 +38,6 @@ pub(crate) fn sign<'a>(keys: impl Iterator<Item = &'a hmac::Key>, id: &str, time
 
 #[cfg(test)]
 mod tests {
-    use uuid::Uuid;
-
     use super::*;
 
     /// The expected signature is that of the Python package `standardwebhooks`.
@@ -62,12 +46,5 @@ mod tests {
         let key = key_of(&Secret::new("whsec_AAECAwQFBgcICQoLDA0ODxAREhMUFRYX".to_owned())).expect("24 bytes");
         let signature = sign([&key].into_iter(), "msg_1", 1_700_000_000, br#"{"n":1}"#);
         assert_eq!(signature, "v1,352QjHs5qSgRbn+/Qoo4jcmGERFbP8faUsji48K3Ars=");
-    }
-
-    #[test]
-    fn the_id_of_an_output_never_changes() {
-        let queue = GroupName::new("jobs").expect("a name");
-        let id = message_id(&queue, TopicId(Uuid::nil()), PartitionIndex(1), Offset(2), 3);
-        assert_eq!(id, "msg_n8XkaqN4GDVqBHE1aph7v1bn");
     }
 }

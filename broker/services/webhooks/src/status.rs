@@ -1,9 +1,13 @@
-//! What a sender has seen since it started on this node, for `last_error` and the metrics.
+//! What a sender has seen since it started on this node, for `last_error`, the field `waiting` of its queue, and the metrics.
 
 use levada_api::WebhookFailure;
+use levada_engine::{EngineHandle, OwnWorker};
 use levada_model::{GroupName, Timestamp};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
+use tokio::time::Instant;
 
-use crate::pace::Pace;
+use crate::pace::{Lane, Pace, Wait};
 
 const LOG_INTERVAL_MS: u64 = 60_000;
 
@@ -20,20 +24,109 @@ pub struct WebhookStats {
     pub failures_in_a_row: u64,
 }
 
-/// The state that a sender shares with its deliveries.
+/// The status that a sender shares with its deliveries and its queue.
+pub(crate) struct SharedStatus {
+    engine: EngineHandle,
+    status: Mutex<Status>,
+    /// Notifies the lanes that their waits may have ended.
+    pub(crate) changed: Notify,
+}
+
 pub(crate) struct Status {
     pub(crate) pace: Pace,
     pub(crate) requests: u64,
     pub(crate) failures: u64,
+    /// The deliveries that have failed since the last success.
+    pub(crate) failed_in_a_row: u64,
     /// How often in a row the sender could not ask for records.
     pub(crate) stops_in_a_row: u64,
+    /// For each lane.
+    pub(crate) shortages: [Option<Shortage>; 2],
     last_error: Option<(Timestamp, String)>,
     logged_at: Option<Timestamp>,
 }
 
+/// What a lane lacks, although the endpoint would take requests.
+#[derive(Clone, Copy)]
+pub(crate) enum Shortage {
+    /// Until this time.
+    Quota(Instant),
+    Memory,
+}
+
+impl SharedStatus {
+    pub(crate) fn new(engine: EngineHandle) -> Self {
+        let status = Status {
+            pace: Pace::new(),
+            requests: 0,
+            failures: 0,
+            failed_in_a_row: 0,
+            stops_in_a_row: 0,
+            shortages: [None; 2],
+            last_error: None,
+            logged_at: None,
+        };
+        Self { engine, status: Mutex::new(status), changed: Notify::new() }
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Status> {
+        self.status.lock()
+    }
+
+    fn time_text(&self, at: Instant) -> String {
+        let left_ms = at.saturating_duration_since(Instant::now()).as_millis() as i64;
+        Timestamp(self.engine.now().0 + left_ms).to_iso()
+    }
+
+    fn wait_text(&self, lane: Lane, wait: Wait) -> String {
+        let what = match lane {
+            Lane::New => "sends no new record",
+            Lane::Retries => "sends new records, but repeats no failed one",
+        };
+        match wait {
+            Wait::RetryAfter(end) => format!("{what} before {}, as Retry-After asks", self.time_text(end)),
+            Wait::Backoff(end) => format!("{what} before {}, after many failures in a row", self.time_text(end)),
+            Wait::Response => format!("{what} before its open request has ended, after many failures in a row"),
+        }
+    }
+
+    fn shortage_text(&self, shortage: Shortage) -> String {
+        match shortage {
+            Shortage::Quota(end) => {
+                format!("the webhook waits until {} for its owner's quota of bytes out", self.time_text(end))
+            }
+            Shortage::Memory => {
+                "the webhook waits for an open request to end: the memory for webhooks is full".to_owned()
+            }
+        }
+    }
+}
+
+impl OwnWorker for SharedStatus {
+    fn waiting(&self) -> Option<String> {
+        let status = self.lock();
+        let reason = status.last_error.as_ref().map_or("", |(_, reason)| reason);
+        if status.stops_in_a_row > 0 {
+            return Some(format!("the webhook cannot run, and checks again every few seconds: {reason}"));
+        }
+        [Lane::New, Lane::Retries].into_iter().find_map(|lane| match status.pace.wait(lane, Instant::now()) {
+            Some(wait) => Some(format!("the webhook {}; the last failure: {reason}", self.wait_text(lane, wait))),
+            None => status.shortages[lane as usize].map(|shortage| self.shortage_text(shortage)),
+        })
+    }
+
+    fn resume(&self) {
+        self.lock().pace.reset();
+        self.changed.notify_waiters();
+    }
+}
+
 impl Status {
-    pub(crate) fn new() -> Self {
-        Self { pace: Pace::new(), requests: 0, failures: 0, stops_in_a_row: 0, last_error: None, logged_at: None }
+    /// For a new version of the webhook, which may have removed the cause of the failures.
+    pub(crate) fn restart(&mut self) {
+        self.pace = Pace::new();
+        self.failed_in_a_row = 0;
+        self.shortages = [None; 2];
     }
 
     /// An endpoint can fail for each record, so the log gets at most one line in [`LOG_INTERVAL_MS`].
@@ -56,6 +149,6 @@ impl Status {
     }
 
     fn failures_in_a_row(&self) -> u64 {
-        self.pace.failures_in_a_row() + self.stops_in_a_row
+        self.failed_in_a_row + self.stops_in_a_row
     }
 }

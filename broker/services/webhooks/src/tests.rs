@@ -1,10 +1,13 @@
 //! Whole engines with webhooks, in simulated time and with an endpoint in memory. Only `client` has sockets, on loopback.
 
+mod bad_records;
 mod calls;
 mod client;
 mod cluster;
 mod failures;
+mod ids;
 mod requests;
+mod waits;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -125,6 +128,10 @@ impl Node {
         self.describe_queue(&Principal::operator(), &jobs()).await.expect("the queue exists")
     }
 
+    async fn waiting(&self) -> String {
+        self.queue().await.waiting.unwrap_or_default()
+    }
+
     async fn last_error(&self) -> Option<WebhookFailure> {
         self.webhooks.webhook(&Principal::operator(), &jobs()).await.expect("the webhook exists").last_error
     }
@@ -164,6 +171,10 @@ impl Receiver {
 
     fn bodies(&self) -> Vec<String> {
         self.posts().into_iter().map(|post| post.body).collect()
+    }
+
+    fn count(&self, body: &str) -> usize {
+        self.0.lock().posts.iter().filter(|post| post.body == body).count()
     }
 
     fn ids(&self) -> BTreeSet<String> {

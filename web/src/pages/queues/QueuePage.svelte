@@ -7,6 +7,7 @@
   import PageTitle from '../../components/PageTitle.svelte';
   import State from '../../components/State.svelte';
   import Tabs from '../../components/Tabs.svelte';
+  import Time from '../../components/Time.svelte';
   import { formatCount, plural } from '../../format';
   import { href } from '../../links';
   import { Resource } from '../../state/resource.svelte';
@@ -37,7 +38,7 @@
 
 <PageTitle title={resource.value ? statusOf(resource.value).title : name}>
   {#if resource.value}
-    {const { topics, config, members } = $derived(resource.value)}
+    {const { topics, config, members, delayed_until } = $derived(resource.value)}
     {const letters = $derived(String(config[DEAD_LETTER_TOPIC] ?? ''))}
     <p class="wait" role="status">{whyWaiting(resource.value)}</p>
     <div class="facts">
@@ -46,6 +47,7 @@
       {/each}
       {#if config.order === 'key'}<span>in order by key</span>{/if}
       {#if members > 0}<span>{plural(members, 'Kafka member')}</span>{/if}
+      {#if delayed_until}<span>the first delay ends at <Time ms={delayed_until} /></span>{/if}
       <span>
         {#if letters}
           dead letters and redrive in <a class="link" href={href('dead-letters', letters)}>{letters}</a>

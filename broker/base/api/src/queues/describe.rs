@@ -76,6 +76,10 @@ pub struct Queue {
     pub locked: u64,
     /// Number of records that wait for their time.
     pub delayed: u64,
+    /// When the first of these records can be delivered, in milliseconds since 1970; null without such a record.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub delayed_until: Option<i64>,
     /// Number of dead letters that the queue has stored.
     pub dead_letters: u64,
     /// Number of dead records that were dropped, because the queue has no topic for dead letters.

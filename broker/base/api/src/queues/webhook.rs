@@ -31,8 +31,8 @@ pub struct PutWebhook {
     /// The body of each request; `value` if it is absent.
     #[serde(default)]
     pub body: WebhookBodyWord,
-    /// Further headers of each request, such as `{"Authorization":"Bearer …"}`. No response shows them. If this is absent, an
-    /// existing webhook keeps its headers, and then its URL must keep its origin. `{}` removes them.
+    /// Further headers of each request, such as `{"Authorization":"Bearer …"}` or a `Content-Type`. No response shows them. If
+    /// this is absent, an existing webhook keeps its headers, and then its URL must keep its origin. `{}` removes them.
     // The schema is no map, because Java clients send `{}` for an absent map.
     #[serde(default, deserialize_with = "headers", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
@@ -60,7 +60,7 @@ pub enum WebhookBodyWord {
 pub struct Webhook {
     /// Its queue.
     pub queue: String,
-    /// The principal with whose permissions it runs.
+    /// The principal that has chosen its URL, and with whose permissions it runs.
     pub owner: String,
     /// Its URL. A client without Alter on the queue sees only its origin.
     pub url: String,

@@ -232,6 +232,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levada-processors",
             "levada-replication",
             "levada-threads",
+            "levada-tls",
         ],
     ),
     ("levada-client", &["levada-api", "levada-boxed", "levada-model", "levada-tls"]),

@@ -83,7 +83,10 @@ impl Outlines {
 impl Queue {
     pub(crate) fn wanted_outlines(&self, scope: &QueueScope) -> Vec<OutlineRequest> {
         let partitions: Vec<_> = match scope {
-            QueueScope::Topic => self.own_topic_id().into_iter().flat_map(|topic| self.partitions(topic)).collect(),
+            QueueScope::Topic | QueueScope::Untried | QueueScope::Probe => {
+                self.own_topic_id().into_iter().flat_map(|topic| self.partitions(topic)).collect()
+            }
+            QueueScope::Retries => Vec::new(),
             QueueScope::Partitions(partitions) => partitions.iter().copied().collect(),
         };
         partitions.into_iter().filter_map(|partition| self.wanted_outline(partition)).collect()
@@ -163,7 +166,7 @@ impl Queue {
         let position = self.position(partition)?;
         let known_spans = self.outlines.known.get(&partition).map_or(0, |known| known.spans.len() as u64);
         let known_offsets = self.outlines.offset_count(partition);
-        let kept_max = self.room(partition).unwrap_or(0).min(limits::QUEUE_OUTLINE_ENTRIES_MAX);
+        let kept_max = self.room(partition).unwrap_or(0).min(self.even_part()).min(limits::QUEUE_OUTLINE_ENTRIES_MAX);
         let is_wanted = !self.head.is_paused && known_spans <= kept_max / 2 && known_offsets < READ_AHEAD_OFFSETS;
         Some(OutlineRequest {
             partition,

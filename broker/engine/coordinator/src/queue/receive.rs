@@ -1,6 +1,7 @@
 //! Which records a worker gets: first the open ones that are ready, then those of the outline, from the partitions in turn.
 //!
-//! Records of an outline that must wait are opened without a lock, so that the records after them can be delivered.
+//! Records of an outline that must wait are opened without a lock, so that the records after them can be delivered. So are
+//! the records that a probe passes.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -28,6 +29,8 @@ struct Filling {
     lock: LockId,
     lock_ms: u64,
     whole_batches: bool,
+    /// Whether it opens all records without a lock, to select one afterwards.
+    is_probe: bool,
     records_left: u64,
     bytes_left: u64,
     runs: Vec<DeliveredRun>,
@@ -81,16 +84,22 @@ impl Queue {
             lock,
             lock_ms,
             whole_batches,
+            is_probe: *scope == QueueScope::Probe,
             records_left: max_records,
             bytes_left: max_bytes,
             runs: Vec::new(),
         };
         for partition in self.partitions_in_turn(scope)? {
             let before = filling.runs.len();
-            self.deliver_ready(now, partition, &mut filling);
-            if self.runs.ready(partition).next().is_none() {
-                self.open_records(now, partition, &mut filling);
+            if filling.is_probe {
+                self.deliver_probe(now, partition, &mut filling);
+            } else {
+                self.deliver_ready(now, partition, scope, &mut filling);
+                if *scope != QueueScope::Retries && self.runs.ready(partition, scope).next().is_none() {
+                    self.open_records(now, partition, &mut filling);
+                }
             }
+            filling.runs[before..].sort_by_key(|run| run.offsets.start);
             if filling.runs.len() > before {
                 self.last_turn += 1;
                 self.turns.insert(partition, self.last_turn);
@@ -106,9 +115,9 @@ impl Queue {
         let mut count = 0;
         for partition in self.partitions_in_turn(scope)? {
             self.open_records(now, partition, &mut Filling::default());
-            let ready =
-                self.runs.ready(partition).zip(count..most).map(|((offsets, _), _)| offsets.end.0 - offsets.start.0);
-            let unopened = self.outlines.offset_count(partition).min(self.room(partition).unwrap_or(0));
+            let ready = self.runs.ready(partition, scope).zip(count..most);
+            let ready = ready.map(|((offsets, _), _)| offsets.end.0 - offsets.start.0);
+            let unopened = if *scope == QueueScope::Retries { 0 } else { self.openable(partition) };
             count += (ready.sum::<u64>() + unopened).min(self.free_locks(partition));
             if count >= most {
                 return Ok(most);
@@ -117,19 +126,26 @@ impl Queue {
         Ok(count)
     }
 
-    /// How many more records a partition may open.
+    /// How many more records a partition may open: what the others leave, and at least the rest of its even part. So a partition
+    /// that has taken all stops no other one.
     pub(super) fn room(&self, partition: TopicPartition) -> Result<u64, QueueLimit> {
         let open = self.runs.counts(partition).open;
-        let share = (limits::QUEUE_OPEN_RECORDS_MAX / self.positions.len() as u64).max(1);
-        if open >= share {
+        let unused = limits::QUEUE_OPEN_RECORDS_MAX.saturating_sub(self.runs.open_count());
+        let room = unused.max(self.even_part().saturating_sub(open));
+        if room == 0 {
             Err(QueueLimit::OpenRecords)
         } else if !self.memory.0.budget().is_exceeded() {
-            Ok(share - open)
+            Ok(room)
         } else if open == 0 {
-            Ok(share.min(limits::QUEUE_OPEN_RECORDS_FREE))
+            Ok(self.even_part().min(limits::QUEUE_OPEN_RECORDS_FREE))
         } else {
             Err(QueueLimit::Memory)
         }
+    }
+
+    /// The open records that each partition may have, whatever the others have.
+    pub(super) fn even_part(&self) -> u64 {
+        (limits::QUEUE_OPEN_RECORDS_MAX / self.positions.len() as u64).max(1)
     }
 
     /// How many more records of a partition may be locked.
@@ -139,7 +155,7 @@ impl Queue {
 
     /// The partitions of a scope that may have records to deliver. The one that has waited longest is the first.
     fn partitions_in_turn(&self, scope: &QueueScope) -> Result<Vec<TopicPartition>, QueueRefusal> {
-        if *scope == QueueScope::Topic {
+        if !matches!(scope, QueueScope::Partitions(_)) {
             self.own_topic()?;
         }
         if self.head.is_paused {
@@ -147,29 +163,70 @@ impl Queue {
         }
         let own_topic = self.own_topic_id();
         let in_scope = self.runs.ready_partitions().chain(self.outlines.partitions()).filter(|partition| match scope {
-            QueueScope::Topic => own_topic == Some(partition.topic),
             QueueScope::Partitions(partitions) => partitions.contains(partition),
+            _ => own_topic == Some(partition.topic),
         });
         let existing = in_scope.filter(|partition| self.position(*partition).is_some());
         let by_turn: BTreeSet<_> = existing.map(|partition| (self.turns.get(&partition), partition)).collect();
-        Ok(by_turn.into_iter().map(|(_, partition)| partition).collect())
+        let mut partitions: Vec<_> = by_turn.into_iter().map(|(_, partition)| partition).collect();
+        if *scope == QueueScope::Probe {
+            // A record that has just come differs most from those that have failed.
+            partitions.sort_by_key(|partition| self.openable(*partition) == 0);
+        }
+        Ok(partitions)
     }
 
-    /// Delivers the lowest ready records of a partition, until one does not fit.
-    fn deliver_ready(&mut self, now: Now, partition: TopicPartition, filling: &mut Filling) {
-        while let Some((offsets, is_alone)) = self.first_fitting(partition, filling) {
-            for place in self.runs.isolate(partition, &offsets) {
-                self.runs.change(place, |run| filling.deliver(now, run));
-            }
+    /// About how many records of its outline a partition can open.
+    fn openable(&self, partition: TopicPartition) -> u64 {
+        self.outlines.offset_count(partition).min(self.room(partition).unwrap_or(0))
+    }
+
+    /// Delivers one record that has never failed. Bad records often follow each other, so it is not the oldest: it is the newest if
+    /// the outline had records, and otherwise the newest or any other, by chance.
+    fn deliver_probe(&mut self, now: Now, partition: TopicPartition, filling: &mut Filling) {
+        let has_news = self.openable(partition) > 0;
+        self.open_records(now, partition, filling);
+        let Some((oldest, _)) = self.runs.ready(partition, &QueueScope::Probe).next() else { return };
+        let Some(newest) = self.runs.last_untried(partition, Offset(u64::MAX)) else { return };
+        // The id of a lock is random.
+        let chance = filling.lock.0;
+        let target = if has_news || chance.is_multiple_of(2) {
+            newest
+        } else {
+            oldest.start.advance(chance / 2 % (newest.0 - oldest.start.0 + 1))
+        };
+        if let Some(offset) = self.runs.last_untried(partition, target)
+            && self.free_locks(partition) > 0
+        {
+            self.deliver_range(now, partition, &(offset..offset.advance(1)), filling);
+            filling.records_left = 0;
+        }
+    }
+
+    fn deliver_range(&mut self, now: Now, partition: TopicPartition, offsets: &Range<Offset>, filling: &mut Filling) {
+        for place in self.runs.isolate(partition, offsets) {
+            self.runs.change(place, |run| filling.deliver(now, run));
+        }
+    }
+
+    /// Delivers the first ready records of a partition, until one does not fit.
+    fn deliver_ready(&mut self, now: Now, partition: TopicPartition, scope: &QueueScope, filling: &mut Filling) {
+        while let Some((offsets, is_alone)) = self.first_fitting(partition, scope, filling) {
+            self.deliver_range(now, partition, &offsets, filling);
             if is_alone {
                 filling.records_left = 0;
             }
         }
     }
 
-    /// The lowest ready records of one run that a delivery takes, and whether it then takes no others.
-    fn first_fitting(&self, partition: TopicPartition, filling: &Filling) -> Option<(Range<Offset>, bool)> {
-        let mut ready = self.runs.ready(partition);
+    /// The first ready records of one run that a delivery takes, and whether it then takes no others.
+    fn first_fitting(
+        &self,
+        partition: TopicPartition,
+        scope: &QueueScope,
+        filling: &Filling,
+    ) -> Option<(Range<Offset>, bool)> {
+        let mut ready = self.runs.ready(partition, scope);
         let (mut offsets, record) = ready.next()?;
         let mut most = filling.capacity(record.record_bytes).min(self.free_locks(partition));
         let is_alone = record.deliveries >= self.config().deliveries_max.max(ALONE_FROM_DELIVERY) - 1;
@@ -196,7 +253,11 @@ impl Queue {
             let mut count = span.offsets.end.0 - span.offsets.start.0;
             // The second record of a key waits for the first.
             let opened_max = if span.key.is_some() { 1 } else { room };
-            match self.fate(now, partition, &span) {
+            let fate = match self.fate(now, partition, &span) {
+                Fate::Delivered if filling.is_probe => Fate::Waiting(RunState::Ready),
+                fate => fate,
+            };
+            match fate {
                 Fate::Lost => self.head.counts.lost += count,
                 Fate::Discarded => self.head.counts.discarded += count,
                 Fate::Waiting(state) => {

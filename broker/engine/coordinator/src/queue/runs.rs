@@ -5,13 +5,17 @@
 //!
 //! Not here: which change is allowed, and what follows from it.
 
+mod ready;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 
 use levada_extension::TopicPartition;
-use levada_model::{LockId, Offset, ProducerId, Tick};
+use levada_model::{LockId, Offset, ProducerId, Tick, Timestamp};
 
+use crate::QueueScope;
 use crate::records::{RunRecord, RunState};
+use ready::ReadyIndex;
 
 /// Most records of a run with keys. A change of one record stores the keys of all others again.
 const KEYED_RUN_RECORDS_MAX: usize = 128;
@@ -29,6 +33,8 @@ pub(super) struct Run {
     pub(super) due: Option<Tick>,
     /// The open transaction that has accepted it. Then it is neither ready nor due.
     pub(super) accepted_by: Option<ProducerId>,
+    /// How often a worker has released it with a delay, also if the delivery did not count. It is not stored.
+    delayed_releases: u16,
     /// None if it has changed since it was stored.
     slot: Option<u32>,
 }
@@ -46,8 +52,9 @@ pub(super) struct OpenCounts {
 pub(super) struct Runs {
     runs: BTreeMap<Place, Run>,
     counts: BTreeMap<TopicPartition, OpenCounts>,
-    /// What can be delivered: runs without keys, and single records that are the first open ones of their keys.
-    ready: BTreeSet<Place>,
+    /// The open records of all partitions.
+    open_count: u64,
+    ready: ReadyIndex,
     /// All records with keys.
     by_key: BTreeSet<(TopicPartition, u64, Offset)>,
     by_due: BTreeSet<(Tick, Place)>,
@@ -65,7 +72,7 @@ pub(super) struct Runs {
 
 impl Run {
     pub(super) fn new(record: RunRecord, due: Option<Tick>) -> Self {
-        Self { record, due, accepted_by: None, slot: None }
+        Self { record, due, accepted_by: None, delayed_releases: 0, slot: None }
     }
 
     pub(super) fn place(&self) -> Place {
@@ -81,6 +88,11 @@ impl Run {
         matches!(self.record.state, RunState::Dead { .. })
     }
 
+    /// How often its delivery has failed, if it is ready. A worker that gives records back unused names no delay.
+    fn failures(&self) -> u16 {
+        self.record.deliveries.max(self.delayed_releases)
+    }
+
     fn is_ready(&self) -> bool {
         self.record.state == RunState::Ready && self.accepted_by.is_none()
     }
@@ -91,6 +103,7 @@ impl Run {
         self.slot.is_none()
             && (self.due, self.accepted_by) == (later.due, None)
             && (first.deliveries, first.holder, &first.state) == (second.deliveries, second.holder, &second.state)
+            && self.failures() == later.failures()
             && first.keys.is_empty() == second.keys.is_empty()
             && first.keys.len() < KEYED_RUN_RECORDS_MAX
     }
@@ -100,6 +113,10 @@ impl Run {
 impl Runs {
     pub(super) fn counts(&self, partition: TopicPartition) -> OpenCounts {
         self.counts.get(&partition).copied().unwrap_or_default()
+    }
+
+    pub(super) fn open_count(&self) -> u64 {
+        self.open_count
     }
 
     /// The partitions with open records.
@@ -131,14 +148,29 @@ impl Runs {
 
     /// The partitions with records that can be delivered.
     pub(super) fn ready_partitions(&self) -> impl Iterator<Item = TopicPartition> {
-        partitions_of(&self.ready)
+        self.ready.partitions()
     }
 
-    /// The records that can be delivered, in order, each range with its run. Records with keys come one by one.
-    pub(super) fn ready(&self, partition: TopicPartition) -> impl Iterator<Item = (Range<Offset>, &RunRecord)> {
-        self.ready.range(places_of(partition)).map(|&(partition, first)| {
-            let record = &self.containing((partition, first)).expect("the index has only open records").record;
-            (first..if record.keys.is_empty() { record.offsets.end } else { first.advance(1) }, record)
+    /// The records that a scope can get, in the order of their delivery, each range with its run. Records with keys come one by one.
+    pub(super) fn ready(
+        &self,
+        partition: TopicPartition,
+        scope: &QueueScope,
+    ) -> impl Iterator<Item = (Range<Offset>, &RunRecord)> + use<'_> {
+        self.ready.of(partition, scope).map(move |first| self.ready_from((partition, first)))
+    }
+
+    /// The last record up to an offset that can be delivered, and has never failed.
+    pub(super) fn last_untried(&self, partition: TopicPartition, last: Offset) -> Option<Offset> {
+        let (offsets, _) = self.ready_from((partition, self.ready.last_untried(partition, last)?));
+        Some(last.min(Offset(offsets.end.0 - 1)))
+    }
+
+    /// When the first delay ends.
+    pub(super) fn first_delay_end(&self) -> Option<Timestamp> {
+        self.by_due.iter().find_map(|(_, place)| match self.get(*place).record.state {
+            RunState::Delayed { until } => Some(until),
+            _ => None,
         })
     }
 
@@ -166,6 +198,12 @@ impl Runs {
 
     pub(super) fn memory_bytes(&self) -> usize {
         self.runs.len() * RUN_BYTES + self.by_key.len() * KEY_BYTES + self.reason_bytes
+    }
+
+    /// The records of an entry of the index.
+    fn ready_from(&self, place: Place) -> (Range<Offset>, &RunRecord) {
+        let record = &self.containing(place).expect("the index has only open records").record;
+        (place.1..if record.keys.is_empty() { record.offsets.end } else { place.1.advance(1) }, record)
     }
 
     fn first_of_key(&self, partition: TopicPartition, key: u64) -> Option<Offset> {
@@ -206,23 +244,29 @@ impl Runs {
     pub(super) fn change(&mut self, place: Place, change: impl FnOnce(&mut Run)) {
         let mut run = self.unlink(place);
         if run.is_ready() {
-            run.record.keyed().for_each(|(_, offset)| _ = self.ready.remove(&(place.0, offset)));
+            run.record.keyed().for_each(|(_, offset)| self.ready.remove((place.0, offset), run.failures()));
         }
+        let was_locked = run.lock().is_some();
         change(&mut run);
+        if was_locked && matches!(run.record.state, RunState::Delayed { .. }) {
+            run.delayed_releases = run.delayed_releases.saturating_add(1);
+        }
         self.mark_ready_keys(&run);
         self.link(run);
     }
 
     /// Removes a run, so that the next records of its keys can be delivered. Returns the number of its records.
     pub(super) fn finish(&mut self, place: Place) -> u64 {
-        let Run { record, .. } = self.unlink(place);
+        let run = self.unlink(place);
+        let record = &run.record;
         for (key, offset) in record.keyed() {
             self.by_key.remove(&(record.partition, key, offset));
-            self.ready.remove(&(record.partition, offset));
+            self.ready.remove((record.partition, offset), run.failures());
             if let Some(next) = self.first_of_key(record.partition, key)
-                && self.containing((record.partition, next)).is_some_and(Run::is_ready)
+                && let Some(waiting) = self.containing((record.partition, next)).filter(|it| it.is_ready())
             {
-                self.ready.insert((record.partition, next));
+                let failures = waiting.failures();
+                self.ready.insert((record.partition, next), failures);
             }
         }
         record.count()
@@ -256,7 +300,7 @@ impl Runs {
         }
         for (key, offset) in run.record.keyed() {
             if self.first_of_key(run.record.partition, key) == Some(offset) {
-                self.ready.insert((run.record.partition, offset));
+                self.ready.insert((run.record.partition, offset), run.failures());
             }
         }
     }
@@ -269,7 +313,7 @@ impl Runs {
             self.unstored.insert(place);
         }
         if run.is_ready() && run.record.keys.is_empty() {
-            self.ready.insert(place);
+            self.ready.insert(place, run.failures());
         }
         if run.accepted_by.is_none() {
             self.by_due.extend(run.due.map(|due| (due, place)));
@@ -293,7 +337,7 @@ impl Runs {
             None => _ = self.unstored.remove(&place),
         }
         if run.record.keys.is_empty() {
-            self.ready.remove(&place);
+            self.ready.remove(place, run.failures());
         }
         if let Some(due) = run.due {
             self.by_due.remove(&(due, place));
@@ -311,6 +355,7 @@ impl Runs {
     }
 
     fn count(&mut self, record: &RunRecord, apply: fn(u64, u64) -> u64) {
+        self.open_count = apply(self.open_count, record.count());
         let counts = self.counts.entry(record.partition).or_default();
         counts.open = apply(counts.open, record.count());
         match record.state {

@@ -45,13 +45,19 @@ pub struct QueueStart {
     pub offsets: Vec<(TopicPartition, Offset, LeaderEpoch)>,
 }
 
-/// The partitions that a worker reads.
+/// The records that a worker can get.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum QueueScope {
     /// All partitions of the queue's own topic.
     Topic,
     /// Those of a share session. Partitions that the queue does not read are ignored.
     Partitions(BTreeSet<TopicPartition>),
+    /// The records of the queue's own topic whose delivery has never failed. This scope and the next two need feature level 15.
+    Untried,
+    /// One of these records, which is seldom the oldest. It shows whether a worker fails only because of the oldest records.
+    Probe,
+    /// The records of that topic whose delivery has failed. Those with the fewest failures are the first.
+    Retries,
 }
 
 /// A request for records.
@@ -310,6 +316,8 @@ pub struct QueueView {
     pub counts: QueueCounts,
     /// By topic id and partition.
     pub partitions: Vec<QueuePartitionView>,
+    /// When the first of its delayed records can be delivered.
+    pub first_delay_end: Option<Timestamp>,
 }
 
 /// The records of a queue that were finished without an accept. The names of the fields are part of the format of backups.

@@ -3,13 +3,14 @@
 //! An offset has no record only if a read has passed it. The end of a replica proves nothing, because followers lag.
 
 use std::collections::VecDeque;
+use std::iter;
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_engine_errors::FetchError;
 use levada_log::{Batch, Damage, RecordRef};
-use levada_model::{HeldBytes, Offset, limits};
+use levada_model::{HeldBytes, LeaderEpoch, Offset, limits};
 use levada_threads::{CpuWork, run_for};
 
 use super::fetched::detach;
@@ -56,6 +57,8 @@ pub(crate) enum RangeForm {
 pub(crate) struct Spans {
     pub(crate) spans: Vec<Span>,
     pub(crate) memory: HeldBytes,
+    /// The first offset of each batch that was read, and the epoch in which it was written.
+    epochs: Vec<(Offset, LeaderEpoch)>,
 }
 
 /// What the last read of the log has returned.
@@ -96,6 +99,8 @@ impl PartitionReader<'_> {
         let mut memory = self.memory.join();
         let mut spans = self.find_spans(recent, ranges, record_bytes, max_bytes, &mut memory).await?;
         let large: Vec<_> = spans.iter().filter_map(Span::batch).filter(|part| part.is_large).cloned().collect();
+        let headers = spans.iter().filter_map(Span::batch).map(|part| part.batch.header());
+        let epochs = headers.map(|header| (header.base_offset, header.leader_epoch)).collect();
         if let RangeForm::Records = form {
             let work = spans.iter().filter_map(Span::batch).map(|part| part.unpacking_bytes());
             let work = work.fold(0, usize::saturating_add);
@@ -107,7 +112,7 @@ impl PartitionReader<'_> {
             }
         }
         large.iter().for_each(|part| recent.keep(self.partition, epoch, part));
-        Ok(Spans { spans, memory })
+        Ok(Spans { spans, memory, epochs })
     }
 
     /// None unless all batches of the range can be sent from their file.
@@ -119,7 +124,7 @@ impl PartitionReader<'_> {
         let mut memory = self.memory.join();
         let is_usable = mapped.next_offset >= offsets.end && memory.set(mapped.bytes.len());
         let span = Span { range: 0, offsets, content: Content::Mapped(mapped.bytes) };
-        is_usable.then(|| Spans { spans: vec![span], memory })
+        is_usable.then(|| Spans { spans: vec![span], memory, epochs: Vec::new() })
     }
 
     async fn find_spans(
@@ -188,6 +193,16 @@ impl PartitionReader<'_> {
 }
 
 impl Spans {
+    /// The epoch in which each record was written, if the read has returned [records](RangeForm::Records).
+    pub(crate) fn record_epochs(&self) -> Vec<LeaderEpoch> {
+        let found = self.spans.iter().filter(|span| matches!(span.content, Content::Records(_)));
+        let epochs = found.flat_map(|span| {
+            let batches = self.epochs.partition_point(|(first, _)| *first <= span.offsets.start);
+            iter::repeat_n(self.epochs[batches - 1].1, length(&span.offsets) as usize)
+        });
+        epochs.collect()
+    }
+
     /// The number of offsets that were found.
     pub(crate) fn record_count(&self) -> u64 {
         let is_found =

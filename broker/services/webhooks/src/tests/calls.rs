@@ -195,6 +195,10 @@ fn a_change_needs_each_permission_and_a_reader_sees_no_path_and_no_hidden_topic(
         node.try_put(&who, &jobs(), document).await.expect("it is allowed");
         let (changed, _) = node.try_put(&Principal::operator(), &jobs(), json!({})).await.expect("it is allowed");
         assert_eq!(changed.owner, "ada");
+        for (caller, url) in [(&Principal::operator(), "https://a.example/other"), (&who, URL)] {
+            let (changed, _) = node.try_put(caller, &jobs(), json!({ "url": url })).await.expect("it is allowed");
+            assert_eq!(changed.owner, caller.as_str(), "it has chosen the URL");
+        }
         assert_eq!(node.webhooks.webhook(&who, &jobs()).await.expect("it is allowed").url, URL);
 
         change(&node, AccessChange::Revoke(ada(), grant(NEEDED[0]))).await;
@@ -203,6 +207,9 @@ fn a_change_needs_each_permission_and_a_reader_sees_no_path_and_no_hidden_topic(
         until("the sender has stopped", async || node.last_error().await.is_some()).await;
         let error = node.webhooks.webhook(&who, &jobs()).await.expect("it is allowed").last_error;
         assert!(error.expect("it is stopped").reason.starts_with("to see the reason"));
+        add_as_operator(&node, "1").await;
+        let waiting = node.describe_queue(&who, &jobs()).await.expect("it is allowed").waiting;
+        assert!(waiting.expect("it is stopped").ends_with("you need describe on its topic"));
         assert!(matches!(node.webhooks.delete_webhook(&who, &jobs()).await, Err(WebhookError::Denied(_))));
         assert!(matches!(node.webhooks.webhook(&Principal::named("bob"), &jobs()).await, Err(WebhookError::Denied(_))));
     });
@@ -230,6 +237,7 @@ fn a_webhook_sends_nothing_while_its_owner_lacks_a_permission() {
             assert_eq!(receiver.posts().len(), sent);
             let error = node.last_error().await.expect("it is stopped");
             assert!(error.reason.starts_with("its owner ada ") && error.failures_in_a_row > 0, "{error:?}");
+            assert!(node.waiting().await.ends_with(&error.reason));
             change(&node, resume).await;
             node.until_finished().await;
             assert_eq!(receiver.posts().len(), sent + 1);
@@ -246,6 +254,8 @@ fn the_bodies_count_for_the_quota_of_the_owner() {
         let document = prepare_ada(&node).await;
         change(&node, AccessChange::SetQuota(ada(), Quota::BytesOut, NonZeroU64::new(1_000))).await;
         node.try_put(&Principal::named("ada"), &jobs(), document).await.expect("it is allowed");
+        pass(3 * SECOND).await;
+        assert!(node.waiting().await.ends_with("for its owner's quota of bytes out"));
         node.until_finished().await;
         assert!((7_000..=10_000).contains(&receiver.gaps_ms().iter().sum::<u128>()), "{:?}", receiver.gaps_ms());
     });

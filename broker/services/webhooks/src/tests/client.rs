@@ -1,15 +1,17 @@
 //! The real client, with servers of the test on loopback. The rule for addresses is tested only as a pure function.
 
+use std::fs;
 use std::net::SocketAddr;
 
 use levada_engine::Places;
 use levada_tls::testing::TestAuthority;
+use reqwest::{Certificate, Client, Identity};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::*;
 use crate::addresses::AllowList;
-use crate::client::open_http;
+use crate::client::{open_http, open_with};
 
 const BODY: &str = "the body";
 
@@ -19,14 +21,17 @@ async fn listen() -> (TcpListener, SocketAddr) {
     (listener, address)
 }
 
-async fn post(url: String) -> Reply {
-    let endpoint = open_http(EndpointOptions {
+fn options(url: &str) -> EndpointOptions {
+    EndpointOptions {
         url: url.parse().expect("a URL"),
         timeout: 60 * SECOND,
         allowed: AllowList(["127.0.0.1".parse().expect("an entry")].into()),
         lookups: (Places::new(1, "lookups"), me()),
-    });
-    endpoint.expect("it is allowed").post(HeaderMap::new(), BODY.into()).await
+    }
+}
+
+async fn post(url: String) -> Reply {
+    open_http(options(&url)).expect("it is allowed").post(HeaderMap::new(), BODY.into()).await
 }
 
 async fn read_request(listener: &TcpListener) -> (TcpStream, String) {
@@ -112,5 +117,53 @@ async fn a_port_without_a_listener_and_an_unknown_authority_are_failures_to_conn
     let (reply, ()) = tokio::join!(post(format!("https://{address}")), async {
         assert!(acceptor.accept(listener.accept().await.expect("a connection").0).await.is_err());
     });
-    assert!(matches!(&reply, Reply::NotConnected(cause) if cause.contains("certificate")), "{reply:?}");
+    assert!(
+        matches!(&reply, Reply::NotConnected(cause) if cause.ends_with("with the variable SSL_CERT_FILE")),
+        "{reply:?}"
+    );
+}
+
+#[tokio::test]
+async fn an_empty_body_has_a_length_and_a_user_agent_among_the_headers_replaces_the_own() {
+    let (listener, address) = listen().await;
+    let endpoint = open_http(options(&format!("http://{address}"))).expect("it is allowed");
+    let headers = HeaderMap::from_iter([(reqwest::header::USER_AGENT, HeaderValue::from_static("shop"))]);
+    let (_, request) = tokio::join!(endpoint.post(headers, Bytes::new()), async {
+        let (mut stream, _) = listener.accept().await.expect("a connection");
+        let mut request = Vec::new();
+        while !request.ends_with(b"\r\n\r\n") {
+            assert!(stream.read_buf(&mut request).await.expect("it is open") > 0);
+        }
+        String::from_utf8(request).expect("text")
+    });
+    assert!(request.contains("\r\ncontent-length: 0\r\n") && request.contains("\r\nuser-agent: shop\r\n"), "{request}");
+    assert!(!request.contains("levada/"), "{request}");
+}
+
+#[tokio::test]
+async fn a_success_with_odd_or_many_headers_is_a_success() {
+    let many = "X-Many: 1\r\n".repeat(500);
+    for headers in ["X-Folded: a\r\n b\r\n", "X-Space : a\r\n", "no colon\r\n", &many] {
+        let (listener, address) = listen().await;
+        let response = format!("HTTP/1.1 200 OK\r\n{headers}Content-Length: 0\r\n\r\n");
+        let (reply, _) = tokio::join!(post(format!("http://{address}")), respond(&listener, &response));
+        assert_eq!(reply, status(200), "{headers}");
+    }
+}
+
+#[tokio::test]
+async fn a_server_that_refuses_the_client_after_the_handshake_of_tls_13_is_not_connected() {
+    let folders = [(); 2].map(|()| tempfile::tempdir().expect("a folder"));
+    let [server, stranger] = folders.each_ref().map(|folder| TestAuthority::open(folder.path()));
+    let trusted = Certificate::from_pem(&fs::read(server.file()).expect("a file")).expect("a certificate");
+    let identity = Identity::from_pem(&fs::read(stranger.issue("client.pem", &["client"])).expect("a file"));
+    let builder = Client::builder().tls_certs_only([trusted]).identity(identity.expect("a key"));
+    let (acceptor, (listener, address)) = (server.acceptor(), listen().await);
+    let endpoint = open_with(builder, options(&format!("https://{address}"))).expect("it is allowed");
+    for body in [Bytes::from(BODY), vec![0; 900_000].into()] {
+        let (reply, ()) = tokio::join!(endpoint.post(HeaderMap::new(), body), async {
+            assert!(acceptor.accept(listener.accept().await.expect("a connection").0).await.is_err());
+        });
+        assert!(matches!(&reply, Reply::NotConnected(cause) if cause.contains("refuses the client")), "{reply:?}");
+    }
 }

@@ -31,16 +31,18 @@ fn a_record_that_fails_returns_after_the_backoff_of_its_queue_and_then_is_dead()
 
 #[test]
 fn a_stopped_endpoint_gets_single_requests_with_a_backoff_and_causes_no_dead_letters() {
-    for reply in [Reply::NotConnected("refused".to_owned()), status(429), status(503)] {
+    let refused = Reply::NotConnected("refused".to_owned());
+    // After a status, a new record is tried every five seconds, and a failed one at last every minute.
+    for (reply, requests) in [(refused, 16..=16), (status(429), 40..=55), (status(503), 40..=55)] {
         simulate(1, async {
             let (_cluster, node, receiver) = start(1, &[(LIMIT, json!(1)), (BACKOFF, json!(0))]).await;
             receiver.always(reply);
-            node.add(&["1"; 20]).await;
+            node.add(&["1"; 100]).await;
             node.put(json!({"concurrency": 1})).await;
             pass(170 * SECOND).await;
             let tenths = Vec::from_iter(receiver.gaps_ms().iter().map(|gap| gap / 100));
-            assert_eq!(tenths, [0, 0, 0, 0, 1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 600]);
-            assert_eq!(node.last_error().await.expect("it fails").failures_in_a_row, 16);
+            assert!(tenths.starts_with(&[0, 0, 0, 0, 1, 2, 4]) && requests.contains(&(tenths.len() + 1)), "{tenths:?}");
+            assert_eq!(node.last_error().await.expect("it fails").failures_in_a_row, tenths.len() as u64 + 1);
             receiver.always(status(200));
             pass(60 * SECOND).await;
             node.until_finished().await;
@@ -51,7 +53,7 @@ fn a_stopped_endpoint_gets_single_requests_with_a_backoff_and_causes_no_dead_let
 }
 
 #[test]
-fn requests_that_fail_together_are_followed_by_one_and_after_its_success_by_many() {
+fn requests_that_fail_together_are_followed_by_single_ones_and_after_a_success_by_many() {
     simulate(1, async {
         let (_cluster, node, receiver) = start(1, &[]).await;
         let began = Instant::now();
@@ -59,16 +61,20 @@ fn requests_that_fail_together_are_followed_by_one_and_after_its_success_by_many
         node.add(&["1"; 60]).await;
         node.put(json!({"concurrency": 20})).await;
         node.until_finished().await;
-        let posts = receiver.posts();
-        let waves = posts.chunk_by(|one, next| next.at - one.at < SECOND / 2).map(<[Post]>::len);
-        assert_eq!(Vec::from_iter(waves), [20, 1, 1, 1, 1, 20, 20, 19]);
+        let starts = Vec::from_iter(receiver.posts().iter().map(|post| (post.at - began).as_secs()));
+        let [first, failing, working] =
+            [0..1, 1..5, 5..8].map(|seconds| starts.iter().filter(|it| seconds.contains(*it)).count());
+        // One new record at a time, and one retry.
+        assert!(first == 20 && failing <= 8 && working >= 20, "{starts:?}");
+        assert_eq!(receiver.0.lock().open_max, 20);
     });
 }
 
 #[test]
 fn retry_after_stops_all_requests_until_its_time_or_a_change() {
     // The tests begin at 22:13:20.
-    for (value, wait_s) in [("20", 19..=20), ("Tue, 14 Nov 2023 22:14:00 GMT", 35..=40), ("soon", 0..=0)] {
+    let dates = ["Tue, 14 Nov 2023 22:14:00 GMT", "Tuesday, 14-Nov-23 22:14:00 GMT", "Tue Nov 14 22:14:00 2023"];
+    for (value, wait_s) in dates.map(|date| (date, 35..=40)).into_iter().chain([("20", 19..=20), ("soon", 0..=0)]) {
         simulate(1, async {
             let (_cluster, node, receiver) = start(1, &[]).await;
             receiver.always(retry_after(429, value));

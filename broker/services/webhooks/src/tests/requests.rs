@@ -135,3 +135,16 @@ fn webhooks_that_hang_leave_requests_to_another_one() {
         assert!((1_000..=WEBHOOK_REQUESTS_MAX).contains(&receiver.0.lock().open_max));
     });
 }
+
+#[test]
+fn a_content_type_among_the_headers_replaces_that_of_each_value() {
+    simulate(1, async {
+        let (_cluster, node, receiver) = start(1, &[]).await;
+        node.put(json!({"headers": {"Content-Type": "application/cloudevents+json"}})).await;
+        node.add(&["{}", "plain"]).await;
+        node.until_finished().await;
+        let posts = receiver.posts();
+        let types = Vec::from_iter(posts.iter().flat_map(|post| post.headers.get_all("content-type")));
+        assert_eq!(types, ["application/cloudevents+json"; 2]);
+    });
+}

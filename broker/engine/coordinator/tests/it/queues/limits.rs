@@ -17,12 +17,16 @@ fn with_memory(budget: &ByteBudget, partitions: u32, settings: &[(&str, &str)]) 
 }
 
 #[test]
-fn a_partition_with_its_part_of_the_open_records_opens_no_more() {
-    let mut world = World::new(2, &[]);
-    world.append_span(0, limits::QUEUE_OPEN_RECORDS_MAX / 2, None, Due::At(Timestamp(1)));
-    [0, 1].into_iter().for_each(|index| world.append(index, 1));
-    assert_eq!(world.receive(9).iter().map(|receipt| receipt.partition.0).collect::<Vec<_>>(), [1]);
+fn a_partition_uses_the_open_records_that_others_leave_and_these_keep_their_even_part() {
+    let mut world = World::new(50, &[]);
+    world.append_span(0, limits::QUEUE_OPEN_RECORDS_MAX - 1, None, Due::At(Timestamp(1)));
+    world.append(0, 2);
+    assert_eq!(world.receive_offsets(9), [limits::QUEUE_OPEN_RECORDS_MAX - 1]);
     assert_eq!(world.view().partitions[0].limit, Some(QueueLimit::OpenRecords));
+    world.append_span(1, limits::QUEUE_OPEN_RECORDS_MAX / 50 - 1, None, Due::At(Timestamp(2)));
+    world.append(1, 2);
+    assert_eq!(world.receive(9).iter().map(|receipt| receipt.partition.0).collect::<Vec<_>>(), [1]);
+    assert_eq!(world.view().first_delay_end, Some(Timestamp(1)));
     world.pass(1);
     assert_eq!(world.receive_offsets(2), [0, 1], "its open records are still delivered");
 }

@@ -1,7 +1,7 @@
 //! Which records a receive delivers, and what outlines change.
 
-use levada_coordinator::{Due, LockRefusal, MissingRecords, QueueLimit, QueueReceive, QueueScope};
-use levada_model::{LeaderEpoch, Offset, Timestamp};
+use levada_coordinator::{Acknowledgement, Due, LockRefusal, MissingRecords, QueueLimit, QueueReceive, QueueScope};
+use levada_model::{LeaderEpoch, Offset, QueueReceipt, Timestamp};
 
 use super::kit::{
     DEAD_LETTERS, DELIVERIES, LOCK_MS, ORDERED, RECORD_BYTES, RELEASE, World, offsets, range, reject, scope,
@@ -216,4 +216,43 @@ fn after_an_unclean_election_the_queue_reads_the_reused_offsets_once() {
     }
     assert_eq!(world.acknowledge(&old, RELEASE), [LockRefusal::Unknown; 4]);
     assert_eq!(world.view().counts.lost, 2);
+}
+
+fn receive_in(world: &mut World, scope: QueueScope, max_records: u64) -> Vec<QueueReceipt> {
+    let request = QueueReceive { scope, ..world.request(max_records) };
+    world.receive_with(&request)
+}
+
+#[test]
+fn untried_records_and_retries_are_received_apart_and_the_retries_with_fewest_failures_first() {
+    for has_keys in [false, true] {
+        let mut world = World::new(1, if has_keys { &[ORDERED] } else { &[] });
+        (0..6).for_each(|key| world.append_span(0, 1, has_keys.then_some(key), Due::Now));
+        assert_eq!(receive_in(&mut world, QueueScope::Retries, 9), []);
+        let receipts = receive_in(&mut world, QueueScope::Untried, 4);
+        world.acknowledge(&receipts[..1], Acknowledgement::ReleaseUncounted { delay_ms: 1 });
+        world.acknowledge(&receipts[1..3], RELEASE);
+        world.acknowledge(&receipts[3..], Acknowledgement::ReleaseUncounted { delay_ms: 0 });
+        world.pass(1);
+        assert_eq!(offsets(&receive_in(&mut world, QueueScope::Untried, 2)), [3, 4]);
+        let first = receive_in(&mut world, QueueScope::Retries, 1);
+        world.acknowledge(&first, Acknowledgement::ReleaseUncounted { delay_ms: 1 });
+        world.pass(1);
+        let second = receive_in(&mut world, QueueScope::Retries, 1);
+        assert_eq!((offsets(&first), offsets(&second)), (vec![0], vec![1]));
+        assert_eq!(offsets(&receive_in(&mut world, QueueScope::Retries, 9)), [0, 2]);
+        world.check_log();
+    }
+}
+
+#[test]
+fn a_probe_takes_the_newest_record_that_has_come_and_otherwise_any_untried_one() {
+    let mut world = World::with_records(100, &[]);
+    let mut probes = Vec::new();
+    for _ in 0..100 {
+        probes.extend(offsets(&receive_in(&mut world, QueueScope::Probe, 9)));
+    }
+    assert!(probes[0] == 99 && probes[1..10].iter().any(|offset| *offset < 50), "{probes:?}");
+    probes.sort_unstable();
+    assert_eq!(probes, Vec::from_iter(0..100));
 }

@@ -19,6 +19,7 @@ use super::assignors;
 use super::coordinator::GroupCall;
 use super::marks::refresh_soon;
 use super::outline_errors::OutlineErrors;
+use super::own_workers::OwnWorkers;
 use super::responses::WaitingRequests;
 use crate::coordinators::shards::{Entry, Kind, ShardContext, StepParts, Stored, outcome_of, transaction_end};
 
@@ -33,6 +34,7 @@ pub(crate) struct GroupKind {
     /// One request at a time reads the outlines of a queue.
     pub(super) outline_turns: PlacesByKey<GroupName>,
     pub(super) outline_errors: OutlineErrors,
+    pub(crate) own_workers: OwnWorkers,
     /// The queues that have dead records, until the writer of dead letters takes them out.
     pub(crate) queues_with_dead: WatchedValue<BTreeSet<GroupName>>,
     /// Why that writer has last failed, for each queue whose letters wait.
@@ -55,6 +57,7 @@ impl GroupKind {
             queue_memory,
             outline_turns: PlacesByKey::new(1, "reads of outlines"),
             outline_errors: OutlineErrors::default(),
+            own_workers: OwnWorkers::default(),
             queues_with_dead: WatchedValue::default(),
             letters_errors: Mutex::default(),
         }

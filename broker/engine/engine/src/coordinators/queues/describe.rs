@@ -86,12 +86,16 @@ impl Queues {
     }
 
     fn describe_report(&self, who: &Principal, report: QueueReport) -> Queue {
-        let QueueReport { mut view, mut letters_error, read_error } = report;
+        let QueueReport { mut view, mut letters_error, read_error, mut worker_wait } = report;
         // The sums include hidden topics. Otherwise a queue would seem to be finished.
         let lag = view.partitions.iter().map(|it| self.lag(&view.config, it)).sum();
         let locked = view.partitions.iter().map(|it| it.locked).sum();
         let delayed = view.partitions.iter().map(|it| it.delayed).sum();
         view.topic.take_if(|topic| !self.sees(who, topic));
+        if view.topic.is_none() {
+            worker_wait =
+                worker_wait.map(|_| "the webhook waits; to see why, you need describe on its topic".to_owned());
+        }
         view.partitions.retain(|partition| self.sees(who, &partition.topic));
         view.partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         let mut config = view.config.effective();
@@ -113,6 +117,10 @@ impl Queues {
             delayed: it.delayed,
         });
         let partitions: Vec<_> = partitions.collect();
+        let mut waiting = self.waiting(&view, letters_error, read_error);
+        if lag > 0 {
+            waiting = waiting.or(worker_wait);
+        }
         Queue {
             name: view.name.to_string(),
             topic: view.topic.as_ref().map(ToString::to_string),
@@ -128,10 +136,11 @@ impl Queues {
             lag,
             locked,
             delayed,
+            delayed_until: view.first_delay_end.map(|end| end.0),
             dead_letters: view.counts.dead_letters,
             discarded: view.counts.discarded,
             lost: view.counts.lost,
-            waiting: self.waiting(&view, letters_error, read_error),
+            waiting: waiting.or_else(|| limit_text(&view)),
             partitions,
         }
     }
@@ -157,14 +166,21 @@ impl Queues {
         {
             return Some(format!("partition {} of {} cannot be read: {error}", at.partition, failed.topic));
         }
-        let (stopped, limit) = view.partitions.iter().find_map(|it| Some((it, it.limit?)))?;
-        let reason = match limit {
-            QueueLimit::Locks => "has as many locked records as share.partition.max.record.locks allows",
-            QueueLimit::OpenRecords => "has as many open records as it may have; it continues when some are finished",
-            QueueLimit::Memory => "opens no more records, because the memory for queues is full",
-        };
-        Some(format!("partition {} of {} {reason}", stopped.partition.partition, stopped.topic))
+        None
     }
+}
+
+/// The limit that stops a partition.
+fn limit_text(view: &QueueView) -> Option<String> {
+    let (stopped, limit) = view.partitions.iter().find_map(|it| Some((it, it.limit?)))?;
+    let reason = match limit {
+        QueueLimit::Locks => "has as many locked records as share.partition.max.record.locks allows",
+        QueueLimit::OpenRecords => "has as many open records as it may have; it continues when some are finished",
+        QueueLimit::Memory => "opens no more records, because the memory for queues is full",
+    };
+    let delay_end = view.first_delay_end.filter(|_| limit != QueueLimit::Locks);
+    let delay = delay_end.map(|end| format!("; the first delay ends at {}", end.to_iso())).unwrap_or_default();
+    Some(format!("partition {} of {} {reason}{delay}", stopped.partition.partition, stopped.topic))
 }
 
 fn name_of(report: &QueueReport) -> &GroupName {

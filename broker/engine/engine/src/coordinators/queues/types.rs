@@ -7,7 +7,7 @@ use bytes::Bytes;
 use levada_coordinator::{Generation, RangeAcknowledgements, ShareMember, Start};
 use levada_engine_errors::{RefusedReceipt, SharePartitionError};
 use levada_extension::TopicPartition;
-use levada_model::{HeldBytes, LockId, Offset, QueueReceipt, TopicId, TopicName};
+use levada_model::{HeldBytes, LeaderEpoch, LockId, Offset, QueueReceipt, TopicId, TopicName};
 use serde_json::Value;
 
 use crate::read::Fetched;
@@ -63,6 +63,8 @@ pub struct ReceivedPart {
     pub fetched: Fetched,
     /// One for each of these records, in the same order.
     pub receipts: Vec<QueueReceipt>,
+    /// For each of these records, the epoch in which it was written.
+    pub leader_epochs: Vec<LeaderEpoch>,
 }
 
 /// What a worker says about received records. Each receipt occurs once, and there is at least one.

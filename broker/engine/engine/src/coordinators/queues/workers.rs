@@ -18,13 +18,23 @@ impl Queues {
         &self,
         who: &Principal,
         queue: &GroupName,
+        request: Receive,
+    ) -> Result<Received, QueueError> {
+        self.receive_in(who, queue, QueueScope::Topic, request).await
+    }
+
+    pub(crate) async fn receive_in(
+        &self,
+        who: &Principal,
+        queue: &GroupName,
+        scope: QueueScope,
         Receive { max_records, max_bytes, wait, lock_ms, lock, accept }: Receive,
     ) -> Result<Received, QueueError> {
         let topic = self.check_receipts(who, queue, &accept).await?;
         check_lock_ms(lock_ms)?;
         let lock = lock.unwrap_or_else(new_lock_id);
         let request = QueueReceive {
-            scope: QueueScope::Topic,
+            scope,
             lock,
             lock_ms,
             max_records: max_records.clamp(1, limits::QUEUE_RECEIPTS_MAX) as u64,
@@ -124,6 +134,7 @@ impl Queues {
         TakenPart { topic, partition, epoch, runs, read }: TakenPart,
         lock: LockId,
     ) -> ReceivedPart {
+        let leader_epochs = read.record_epochs();
         let (mut records, mut receipts) = (Vec::new(), Vec::new());
         for Span { range, content, .. } in read.spans {
             let Content::Records(found) = content else { continue };
@@ -139,7 +150,7 @@ impl Queues {
         }
         let reader = PartitionReader::new(&self.context, &topic, &partition, Isolation::ReadUncommitted);
         let fetched = reader.with_records(records, read.memory);
-        ReceivedPart { topic: topic.name().clone(), topic_id: topic.id(), fetched, receipts }
+        ReceivedPart { topic: topic.name().clone(), topic_id: topic.id(), fetched, receipts, leader_epochs }
     }
 }
 

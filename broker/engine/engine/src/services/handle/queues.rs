@@ -1,12 +1,15 @@
 //! Queues, for a service that is their worker. These calls check permissions as those of [`Engine`](crate::Engine) do.
 
+use std::sync::Weak;
+
 use levada_api::Queue;
+use levada_coordinator::QueueScope;
 use levada_engine_errors::{QueueError, RefusedReceipt};
 use levada_model::{GroupName, NodeId, Principal};
 use levada_threads::boxed;
 
 use super::EngineHandle;
-use crate::coordinators::groups::GroupKind;
+use crate::coordinators::groups::{GroupKind, OwnWorker};
 use crate::coordinators::queues::{Acknowledge, Receive, Received};
 use crate::coordinators::shards::{Kind, index_of};
 
@@ -30,10 +33,21 @@ impl EngineHandle {
         self.queues.pause(who, queue, is_paused).await
     }
 
-    /// As [`Engine::receive`](crate::Engine::receive).
+    /// Names the worker of a queue that this node coordinates, until the worker is dropped.
+    pub fn add_own_worker(&self, queue: &GroupName, worker: Weak<dyn OwnWorker>) {
+        self.groups.shards().kind().own_workers.add(queue, worker);
+    }
+
+    /// As [`Engine::receive`](crate::Engine::receive), for the records of a scope.
     #[boxed]
-    pub async fn receive(&self, who: &Principal, queue: &GroupName, receive: Receive) -> Result<Received, QueueError> {
-        self.queues.receive(who, queue, receive).await
+    pub async fn receive(
+        &self,
+        who: &Principal,
+        queue: &GroupName,
+        scope: QueueScope,
+        receive: Receive,
+    ) -> Result<Received, QueueError> {
+        self.queues.receive_in(who, queue, scope, receive).await
     }
 
     /// As [`Engine::acknowledge`](crate::Engine::acknowledge).

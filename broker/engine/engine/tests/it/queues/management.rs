@@ -120,7 +120,7 @@ fn the_limit_of_locks_counts_records_so_a_stuck_record_does_not_stop_its_partiti
 }
 
 #[test]
-fn a_partition_at_its_share_of_the_open_records_opens_no_more_and_others_continue() {
+fn a_partition_opens_more_than_its_even_part_and_the_queue_says_until_when_records_are_delayed() {
     with_queue(&[], async |_, other| {
         create(&other.engine, "wide", 50, &[]).await;
         let worker = Worker::create(&other.engine, "w", "wide", &[]).await;
@@ -128,12 +128,10 @@ fn a_partition_at_its_share_of_the_open_records_opens_no_more_and_others_continu
         produce(&worker.engine, "wide", records.collect()).await;
         let jobs = worker.receive(3_000).await;
         assert_eq!(jobs.len(), 2_000);
-        worker.release(&jobs[1..], Some(3_600_000)).await;
-        produce(&worker.engine, "wide", vec![to(1, "other")]).await;
-        expect(&worker, "other").await;
-        let waiting = worker.describe().await.waiting;
-        assert!(waiting.as_ref().is_some_and(|why| why.contains("open records")), "{waiting:?}");
-        worker.accept(&jobs[..1]).await;
+        worker.release(&jobs, Some(3_600_000)).await;
         expect(&worker, "x").await;
+        let queue = worker.describe().await;
+        let minutes = queue.delayed_until.map(|end| (end - levada_harness::START.0) / 60_000);
+        assert_eq!((queue.waiting, minutes), (None, Some(60)));
     });
 }

@@ -11,15 +11,23 @@ use crate::cluster::groups::set_offset;
 #[test]
 fn a_partition_at_its_limit_continues_when_retention_removes_its_open_records() {
     with_queue(&[], async |_, other| {
-        let (engine, open_max) = (&other.engine, limits::QUEUE_OPEN_RECORDS_MAX / 100);
-        create(engine, "wide", 100, &[]).await;
+        let (engine, open_max) = (&other.engine, limits::QUEUE_OPEN_RECORDS_MAX);
+        create(engine, "wide", 2, &[]).await;
         let worker = Worker::create(engine, "w", "wide", &[("delay.header", "at")]).await;
         let mut never = to(0, "never");
         never.record.headers.push(Header { name: "at".to_owned(), value: Some("2099-01-01".into()) });
-        offsets(&produce(engine, "wide", vec![never; open_max as usize]).await);
+        for _ in 0..10 {
+            offsets(&produce(engine, "wide", vec![never.clone(); open_max as usize / 10]).await);
+        }
         offsets(&produce(engine, "wide", vec![to(0, "now")]).await);
         expect(&worker, "").await;
-        assert!(worker.describe().await.waiting.is_some_and(|why| why.contains("open records")));
+        assert!(
+            worker
+                .describe()
+                .await
+                .waiting
+                .is_some_and(|why| why.contains("open records") && why.contains("2099-01-01"))
+        );
 
         engine.truncate_topic(&me(), &name("wide"), vec![(p(0), Offset(open_max))]).await.expect("it is truncated");
         expect(&worker, "now").await;

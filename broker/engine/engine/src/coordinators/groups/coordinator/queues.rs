@@ -22,12 +22,15 @@ pub(crate) struct QueueReport {
     pub(crate) letters_error: Option<String>,
     /// A partition that cannot be read, and why.
     pub(crate) read_error: Option<(TopicPartition, String)>,
+    /// Why its worker inside the broker waits.
+    pub(crate) worker_wait: Option<String>,
 }
 
 impl GroupKind {
     pub(crate) fn report(&self, view: QueueView) -> QueueReport {
         let letters_error = self.letters_errors.lock().get(&view.name).cloned();
-        QueueReport { letters_error, read_error: self.outline_errors.get(&view.name), view }
+        let worker_wait = self.own_workers.get(&view.name).and_then(|worker| worker.waiting());
+        QueueReport { letters_error, read_error: self.outline_errors.get(&view.name), worker_wait, view }
     }
 }
 
@@ -91,6 +94,9 @@ impl GroupCoordinator {
     }
 
     pub(super) async fn pause_queue(&self, queue: GroupName, is_paused: bool) -> Result<QueueResult<()>, GroupError> {
+        if !is_paused && let Some(worker) = self.set().kind().own_workers.get(&queue) {
+            worker.resume();
+        }
         Ok(self.step(|machine, now, _| machine.pause_queue(now, &queue, is_paused)).await?)
     }
 
