@@ -3,7 +3,6 @@
 //! Reading never guesses: `2.5` in a record is no `INT`. Only `CAST` cuts a fraction off.
 
 use std::borrow::Cow;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use base64::Engine;
@@ -13,13 +12,14 @@ use base64::prelude::BASE64_STANDARD;
 use jiff::civil::Time;
 use levada_model::json;
 use levada_model::json::Choice;
-use levada_model::{IntegerError, Number, TimeCause, Timestamp, parse_boolean, parse_integer, parse_time};
+use levada_model::{IntegerError, Number, Timestamp, parse_boolean, parse_integer};
 use rust_decimal::prelude::ToPrimitive;
 use rust_decimal::{Decimal, RoundingStrategy};
 
 use crate::calendar::DAY_MS;
 use crate::embedded::open_string;
 use crate::limits::SQL_RECORD_WORK_BYTES_MAX;
+use crate::time_units::read_time;
 use crate::types::Type;
 use crate::value::{Failure, Value, decimal_to_double, double_to_decimal, parse_number};
 
@@ -28,10 +28,6 @@ const ANY_PADDING: GeneralPurposeConfig =
 static BASE64_ALPHABETS: [GeneralPurpose; 2] =
     [GeneralPurpose::new(&STANDARD, ANY_PADDING), GeneralPurpose::new(&URL_SAFE, ANY_PADDING)];
 const NO_NUMBER: Failure = Failure::Invalid("expected a number");
-/// The days since 1970 up to the year 9999. Java and the formats of tables also have years before the first one.
-const DAYS: RangeInclusive<i64> = -4_371_587..=2_932_896;
-/// A `DATE` reads a number as milliseconds from this size on. A smaller one can be a date such as 20260131.
-const DATE_MS_MIN: u64 = 100_000_000;
 /// The failure for a decimal that has come without its schema.
 const UNREAD_DECIMAL: Failure = Failure::Invalid(
     "expected a number; for a decimal of Debezium, read payload from messages with their schema, or set the connector's \
@@ -92,10 +88,15 @@ impl<'a> Value<'a> {
                 Err(IntegerError::NotWhole) => None,
             },
             Type::Double => Number::parse(text).map(|number| Self::double(number.to_double())).transpose()?,
+            Type::Decimal { precision, scale }
+                if !text.contains('_')
+                    && let Ok(number) = Decimal::from_str_exact(text) =>
+            {
+                return fit_decimal(number, *precision, *scale);
+            }
             Type::Decimal { .. } => parse_number(text).map(|number| number.cast(ty)).transpose()?,
             Type::Bytes => decode_base64(text).map(|bytes| Self::Bytes(bytes.into())),
-            Type::Timestamp => Some(Self::Timestamp(parse_ms(text, ty)?)),
-            Type::Date => Some(parse_day(text)?),
+            Type::Timestamp | Type::Date => Some(read_time(text, ty)?),
             Type::Time => parse_time_of_day(text).map(Self::Time),
             Type::Json | Type::Array(_) | Type::Map(_) | Type::Struct(_) => {
                 let value = json::check(text.as_bytes()).ok().map(|json| Value::from_json(json, ty));
@@ -171,7 +172,7 @@ impl<'a> Value<'a> {
                 fit_decimal(double_to_decimal(number).ok_or(Failure::OVERFLOW)?, *precision, *scale)?
             }
             (Self::Boolean(truth), Type::Int | Type::BigInt) => Self::Int(truth.into()),
-            (Self::Int(number), Type::Date) => parse_day(&number.to_string())?,
+            (Self::Int(number), Type::Date) => read_time(&number.to_string(), to)?,
             (Self::Int(ms), Type::Timestamp) => Self::Timestamp(ms),
             (Self::Date(days), Type::Timestamp) => Self::Timestamp(i64::from(days) * DAY_MS),
             (Self::Timestamp(ms), Type::Date) => {
@@ -255,11 +256,6 @@ pub(crate) fn decode_base64(text: &str) -> Option<Vec<u8>> {
     BASE64_ALPHABETS.iter().find_map(|base64| base64.decode(text).ok())
 }
 
-/// The days since 1970, if the text is a number that a `DATE` reads as days.
-pub(crate) fn parse_day_number(text: &str) -> Option<i32> {
-    parse_integer(text).ok().filter(|days| DAYS.contains(days)).map(|days| days as i32)
-}
-
 /// The failure for a text that is not of this type.
 #[cold]
 fn misfit(text: &str, ty: &Type) -> Failure {
@@ -298,33 +294,6 @@ fn to_struct<'a>(
     values.collect::<Result<Arc<_>, _>>().map(Value::Struct)
 }
 
-/// The milliseconds of a number or a date. A date that has several meanings, or is too late, says so.
-fn parse_ms(text: &str, ty: &Type) -> Result<i64, Failure> {
-    parse_time(text).map(|time| time.0).map_err(|error| match error.cause {
-        TimeCause::DayOrMonth => {
-            Failure::Invalid("the order of day and month is not known; give it to PARSE_DATE or PARSE_TIMESTAMP")
-        }
-        TimeCause::Zone => Failure::Invalid("the time zone is not known; read it with PARSE_TIMESTAMP"),
-        TimeCause::Range => Failure::YEAR,
-        TimeCause::Spelling => expected(ty),
-    })
-}
-
-fn parse_day(text: &str) -> Result<Value<'static>, Failure> {
-    if let Some(days) = parse_day_number(text) {
-        return Ok(Value::Date(days));
-    }
-    let is_number = Number::parse(text).is_some();
-    // The day as it is written, also before a time with an offset.
-    let day = text.get(..10).filter(|day| !is_number && day.parse::<jiff::civil::Date>().is_ok());
-    let ms = parse_ms(day.unwrap_or(text), &Type::Date)?;
-    let days = ms.div_euclid(DAY_MS);
-    if !DAYS.contains(&days) || (is_number && ms.unsigned_abs() < DATE_MS_MIN) {
-        return Err(expected(&Type::Date));
-    }
-    Ok(Value::Date(days as i32))
-}
-
 fn parse_time_of_day(text: &str) -> Option<i32> {
     let ms = match text.parse::<i64>() {
         Ok(ms) => ms,
@@ -342,9 +311,11 @@ fn fit_int(number: i64, ty: &Type) -> Result<Value<'static>, Failure> {
     }
 }
 
-fn fit_decimal(number: Decimal, precision: u8, scale: u8) -> Result<Value<'static>, Failure> {
-    let mut number = number.round_dp_with_strategy(scale.into(), RoundingStrategy::MidpointAwayFromZero);
-    number.rescale(scale.into());
+fn fit_decimal(mut number: Decimal, precision: u8, scale: u8) -> Result<Value<'static>, Failure> {
+    if number.scale() != u32::from(scale) {
+        number = number.round_dp_with_strategy(scale.into(), RoundingStrategy::MidpointAwayFromZero);
+        number.rescale(scale.into());
+    }
     if number.is_zero() {
         number.set_sign_positive(true);
     }

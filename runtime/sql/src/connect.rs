@@ -6,11 +6,10 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use levada_model::TimeUnit;
 use levada_model::json::{self, Choice};
+use levada_model::{ConnectType, Counting, TimeReading, TimeUnit};
 
 use crate::cast::decode_base64;
-use crate::embedded::rewrite_parts;
 use crate::types::Type;
 use crate::value::Value;
 
@@ -30,13 +29,7 @@ pub(crate) struct StatedTimes(BTreeMap<(i64, bool), Value<'static>>);
 
 /// The parts of a schema whose JSON is not what it seems.
 enum Encoding<'a> {
-    /// With its scale.
-    Decimal(i16),
-    /// An object with `scale` and `value`.
-    VariableDecimal,
-    Date,
-    Time(TimeUnit),
-    Timestamp(TimeUnit),
+    Value(ConnectType),
     Struct(BTreeMap<Cow<'a, str>, Self>),
     /// An array or a map.
     List(Box<Self>),
@@ -88,16 +81,12 @@ impl<'a> Encoding<'a> {
     fn of(schema: &'a str) -> Option<Self> {
         levada_model::give_way();
         let name = member(schema, "name").and_then(json::string).unwrap_or_default();
-        Some(match &*name {
-            "org.apache.kafka.connect.data.Decimal" => {
-                Self::Decimal(member(member(schema, "parameters")?, "scale")?.trim_matches('"').parse().ok()?)
+        let scale = member(schema, "parameters").and_then(|parameters| member(parameters, "scale"));
+        Some(match ConnectType::named(&name, scale.map(|scale| scale.trim_matches('"'))) {
+            Some(ConnectType::Time(TimeUnit::Milliseconds) | ConnectType::Timestamp(TimeUnit::Milliseconds)) => {
+                return None;
             }
-            "io.debezium.data.VariableScaleDecimal" => Self::VariableDecimal,
-            "io.debezium.time.Date" | "org.apache.kafka.connect.data.Date" => Self::Date,
-            "io.debezium.time.MicroTime" => Self::Time(TimeUnit::Microseconds),
-            "io.debezium.time.NanoTime" => Self::Time(TimeUnit::Nanoseconds),
-            "io.debezium.time.MicroTimestamp" => Self::Timestamp(TimeUnit::Microseconds),
-            "io.debezium.time.NanoTimestamp" => Self::Timestamp(TimeUnit::Nanoseconds),
+            Some(kind) => Self::Value(kind),
             _ if let Some(fields) = member(schema, "fields") => {
                 let fields = json::elements(fields)
                     .filter_map(|field| Some((json::string(member(field, "field")?)?, Self::of(field)?)));
@@ -110,19 +99,23 @@ impl<'a> Encoding<'a> {
     /// A value stays as it is if it does not fit its schema, or if `ty` asks for its stored form.
     fn write(&self, value: &str, ty: &Type, times: &mut StatedTimes, out: &mut Vec<u8>) {
         if matches!(self, Self::Struct(_) | Self::List(_)) && value.starts_with(['{', '[']) {
-            return rewrite_parts(value, out, &mut |name, part, out| match (self.part(name), part_type(ty, name)) {
-                (Some(encoding), Some(ty)) => encoding.write(part, ty, times, out),
-                _ => out.extend_from_slice(part.as_bytes()),
-            });
+            return json::rewrite_parts(
+                value,
+                out,
+                &mut |name, part, out| match (self.part(name), part_type(ty, name)) {
+                    (Some(encoding), Some(ty)) => encoding.write(part, ty, times, out),
+                    _ => out.extend_from_slice(part.as_bytes()),
+                },
+            );
         }
         let takes_number = ty.is_number() || *ty == Type::Json;
         let decoded = match self {
-            Self::Decimal(scale) if takes_number => decimal(value, *scale),
-            Self::VariableDecimal if takes_number => variable_decimal(value),
+            Self::Value(ConnectType::Decimal(scale)) if takes_number => decimal(value, *scale),
+            Self::Value(ConnectType::VariableDecimal) if takes_number => variable_decimal(value),
             _ => match self.time(value) {
                 Some((_, time)) if ty.is_time() => time.cast(ty).ok().map(|time| time.to_json()),
                 Some((number, time)) => {
-                    times.0.insert((number, matches!(self, Self::Time(_))), time);
+                    times.0.insert((number, matches!(self, Self::Value(ConnectType::Time(_)))), time);
                     None
                 }
                 None => None,
@@ -142,10 +135,12 @@ impl<'a> Encoding<'a> {
     /// The number of a time, and that time.
     fn time(&self, value: &str) -> Option<(i64, Value<'static>)> {
         let number = value.parse::<i64>().ok()?;
-        let time = match self {
-            Self::Date => Value::Date(number.try_into().ok()?),
-            Self::Time(unit) => Value::from_text(unit.parse_number(value)?.0.to_string().into(), &Type::Time).ok()?,
-            Self::Timestamp(unit) => Value::Timestamp(unit.parse_number(value)?.0),
+        let time = match *self {
+            Self::Value(ConnectType::Date) => Value::Date(number.try_into().ok()?),
+            Self::Value(ConnectType::Time(unit)) => {
+                Value::from_text(milliseconds(value, unit)?.to_string().into(), &Type::Time).ok()?
+            }
+            Self::Value(ConnectType::Timestamp(unit)) => Value::Timestamp(milliseconds(value, unit)?),
             _ => return None,
         };
         Some((number, time))
@@ -175,6 +170,10 @@ fn part_type<'t>(ty: &'t Type, name: Option<&str>) -> Option<&'t Type> {
 
 fn member<'a>(object: &'a str, name: &str) -> Option<&'a str> {
     json::members(object).find(|member| member.0 == name).map(|member| member.1)
+}
+
+fn milliseconds(number: &str, unit: TimeUnit) -> Option<i64> {
+    Some(TimeReading::of(number, Counting::Written(unit)).ok()?.certain().ok()?.ms.0)
 }
 
 fn variable_decimal(object: &str) -> Option<String> {

@@ -2,9 +2,8 @@
 
 use std::borrow::Cow;
 
-use levada_model::Timestamp;
+use levada_model::{Counting, Timestamp};
 
-use crate::cast::parse_day_number;
 use crate::faults::Faults;
 use crate::time_order::has_iso_day;
 use crate::time_units::{as_written, check_units, has_unit, is_usual};
@@ -83,9 +82,7 @@ impl Conversion {
             return time.cast(ty);
         }
         let converted = self.apply(value.clone());
-        if let (Value::Json(text), Type::Timestamp) = (value, ty)
-            && looks_like_days(text)
-        {
+        if *ty == Type::Timestamp && looks_like_days(value) {
             let reason = "that is read as milliseconds, but looks like days: write CAST(… AS DATE) around it";
             faults.doubt(&format!("a time in {subject}"), reason, value);
         }
@@ -103,12 +100,17 @@ impl Conversion {
 
 /// The type of a number beside a day. Milliseconds that are small enough to be days would be in the first hour of 1970.
 pub(crate) fn type_beside_day(number: &str) -> Type {
-    if parse_day_number(number.trim_matches('"')).is_some() { Type::Date } else { Type::Timestamp }
+    if Counting::days_in(number.trim_matches('"')).is_some() { Type::Date } else { Type::Timestamp }
 }
 
-/// Whether JSON is a day from 2000 to 2099, as a `DATE` is written. A round number is more likely a small time that is meant.
-fn looks_like_days(json: &str) -> bool {
-    json.len() == 5 && json.parse().is_ok_and(|days: u32| (10_957..47_482).contains(&days) && !days.is_multiple_of(100))
+/// Whether a number is a day from 2000 to 2099, as a `DATE` is written. A round number is more likely a small time that is meant.
+fn looks_like_days(value: &Value<'_>) -> bool {
+    let days = match value {
+        Value::Int(days) => Some(*days),
+        Value::Json(text) if text.len() == 5 => text.parse().ok(),
+        _ => None,
+    };
+    days.is_some_and(|days| (10_957..47_482).contains(&days) && days % 100 != 0)
 }
 
 /// The type of JSON that is a number, or a time that does not begin like `2026-01-31`.

@@ -15,29 +15,6 @@ pub(crate) fn open_string(string: &str) -> Option<String> {
     Some(String::from_utf8(out).expect("JSON is UTF-8"))
 }
 
-/// Gets the name of a member, or none for an element, and its JSON. It writes the new value.
-type WritePart<'a> = dyn FnMut(Option<&str>, &str, &mut Vec<u8>) + 'a;
-
-/// Writes an object or an array again, with the values that `write` gives.
-pub(crate) fn rewrite_parts(nested: &str, out: &mut Vec<u8>, write: &mut WritePart<'_>) {
-    let is_object = nested.starts_with('{');
-    out.push(if is_object { b'{' } else { b'[' });
-    let start = out.len();
-    let members = json::members(nested).map(|(name, value)| (Some(name), value));
-    for (name, value) in members.chain(json::elements(nested).map(|element| (None, element))) {
-        levada_model::give_way();
-        if out.len() > start {
-            out.push(b',');
-        }
-        if let Some(name) = &name {
-            json::write_string(name, out);
-            out.push(b':');
-        }
-        write(name.as_deref(), value, out);
-    }
-    out.push(if is_object { b'}' } else { b']' });
-}
-
 fn write_unwrapped(value: &str, out: &mut Vec<u8>) {
     if !value.starts_with(['{', '[']) || !value.contains("\"$") {
         return out.extend_from_slice(value.as_bytes());
@@ -49,6 +26,6 @@ fn write_unwrapped(value: &str, out: &mut Vec<u8>) {
             let number = digits.ok().filter(|digits| digits.ends_with(|last: char| last.is_ascii_digit()));
             write_unwrapped(number.unwrap_or(inner), out);
         }
-        _ => rewrite_parts(value, out, &mut |_, part, out| write_unwrapped(part, out)),
+        _ => json::rewrite_parts(value, out, &mut |_, part, out| write_unwrapped(part, out)),
     }
 }

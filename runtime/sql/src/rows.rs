@@ -6,6 +6,7 @@
 mod calls;
 mod chain;
 mod ends;
+mod excess;
 mod fields;
 mod group_rows;
 mod joins;

@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 
 use levada_model::json;
-use levada_model::{Number, TimeCause, TimeUnit, Timestamp};
+use levada_model::{Number, TimeCause, Timestamp, parse_date_ns};
 
 use crate::faults::Faults;
 use crate::value::Value;
@@ -87,7 +87,7 @@ fn read(text: &str) -> Result<i128, TimeCause> {
     if !may_be_time(text) {
         return Err(TimeCause::Spelling);
     }
-    TimeUnit::Milliseconds.parse_nanoseconds(text).map_err(|error| error.cause)
+    parse_date_ns(text).map_err(|error| error.cause)
 }
 
 /// The reader tries many spellings before it rejects a text, so it gets only those with a year, and no ids.

@@ -1,11 +1,31 @@
-//! The check of the unit, wherever a number becomes a time. Not here: which numbers are doubtful ([`TimeDoubt`]).
+//! How a number becomes a time, and the check of its unit. Not here: which numbers are doubtful ([`TimeDoubt`]).
 
-use levada_model::{TimeDoubt, TimeUnit, Timestamp};
+use levada_model::{Counting, TimeCause, TimeDoubt, TimeReading, TimeUnit, Timestamp};
 
 use crate::calendar::DAY_MS;
+use crate::cast::expected;
 use crate::faults::Faults;
 use crate::types::Type;
 use crate::value::{Failure, Value};
+
+/// The `TIMESTAMP` or the `DATE` of a number or a date. A date that has several meanings, or is too late, says so.
+///
+/// Values are converted without their record, so a doubt cannot be counted here. It has an unusual result, for which the column or
+/// the expression calls [`check_units`].
+pub(crate) fn read_time(text: &str, ty: &Type) -> Result<Value<'static>, Failure> {
+    let is_date = *ty == Type::Date;
+    let reading = TimeReading::of(text, if is_date { Counting::DateColumn } else { Counting::Assumed });
+    let reading = reading.map_err(|error| match error.cause {
+        TimeCause::DayOrMonth => {
+            Failure::Invalid("the order of day and month is not known; give it to PARSE_DATE or PARSE_TIMESTAMP")
+        }
+        TimeCause::Zone => Failure::Invalid("the time zone is not known; read it with PARSE_TIMESTAMP"),
+        TimeCause::Range => Failure::YEAR,
+        TimeCause::Spelling => expected(ty),
+    })?;
+    let time = reading.or_warn(|_| ());
+    Ok(if is_date { Value::Date(time.days() as i32) } else { Value::Timestamp(time.ms.0) })
+}
 
 /// Whether a conversion to this type can turn a number into a date or a timestamp.
 pub(crate) fn has_unit(ty: &Type) -> bool {
@@ -41,8 +61,8 @@ pub(crate) fn as_written(ty: &Type) -> Type {
 pub(crate) fn check_units(subject: &str, written: &Value<'_>, ty: &Type, faults: &mut Faults) {
     match (written, ty) {
         (_, Type::Timestamp | Type::Date) => {
-            if let Some(doubt) = TimeDoubt::of(written.to_json().trim_matches('"'), None) {
-                warn_of_unit(subject, doubt, &remedy(doubt), written, faults);
+            if let Ok(reading) = TimeReading::of(written.to_json().trim_matches('"'), Counting::Assumed) {
+                reading.or_warn(|doubt| warn_of_unit(subject, doubt, &remedy(doubt), written, faults));
             }
         }
         (Value::Array(values), Type::Array(ty)) => {
@@ -72,6 +92,7 @@ fn remedy(doubt: TimeDoubt) -> String {
         TimeDoubt::Unit(TimeUnit::Milliseconds) => "FROM_UNIXTIME(n)",
         TimeDoubt::Unit(TimeUnit::Microseconds) => "FROM_UNIXTIME(CAST(n AS BIGINT) / 1000)",
         TimeDoubt::Unit(TimeUnit::Nanoseconds) => "FROM_UNIXTIME(CAST(n AS BIGINT) / 1000000)",
+        TimeDoubt::SpreadsheetDay => "CAST(n - 25569 AS DATE)",
         TimeDoubt::CompactDate => "PARSE_DATE(CAST(n AS STRING), 'yyyyMMdd')",
     };
     format!("read it as a number n, and write {conversion}")

@@ -8,13 +8,16 @@ mod encoder;
 mod logical;
 mod parser;
 mod shapes;
-mod time;
 mod types;
+
+use std::collections::HashMap;
+
+use levada_model::ConnectType;
 
 pub(crate) use absences::absences;
 pub(crate) use compatibility::conflicts;
-pub(crate) use decoder::decode;
-pub(crate) use encoder::encode;
+pub(crate) use decoder::{decode, is_bytes};
+pub(crate) use encoder::{Source, encode};
 pub(crate) use parser::parse;
 pub(crate) use shapes::{shape, text_for};
 use types::{Type, TypeId};
@@ -23,6 +26,8 @@ pub(crate) struct Avro {
     /// Also those of the referenced schemas.
     types: Vec<Type>,
     root: TypeId,
+    /// The types that Kafka Connect has named, each with the precision of a decimal.
+    connect_types: HashMap<TypeId, (ConnectType, Option<u32>)>,
     pub(crate) normal_form: Vec<u8>,
     pub(crate) size_bytes: usize,
     /// What the text has that is ignored, or that some libraries reject.

@@ -5,6 +5,7 @@
 //! which schema has which id (`levada_schema_registry`).
 
 mod avro;
+mod connect;
 mod error;
 mod frame;
 mod json_schema;
@@ -14,10 +15,12 @@ mod protobuf;
 mod scalars;
 mod schema;
 mod shape;
+mod time;
 mod types;
 
+pub use connect::Wanted;
 pub use error::{InvalidSchema, Mismatch};
 pub use frame::{SchemaKey, guid};
-pub use schema::Schema;
-pub use shape::Shape;
-pub use types::{Input, Message, Reference, Strictness};
+pub use schema::{Encoded, Schema};
+pub use shape::{ConnectShape, Shape};
+pub use types::{Input, Message, Origin, Reference, Strictness};

@@ -223,6 +223,16 @@ pub(crate) fn parse_decimal(number: &str, precision: u32, scale: i32) -> Result<
     Ok(bytes)
 }
 
+/// The scale that a JSON number has as it is written, as in Java's `BigDecimal`. None for other JSON.
+pub(crate) fn scale_of(json: &str) -> Option<i32> {
+    if !matches!(json.as_bytes().first(), Some(b'-' | b'0'..=b'9')) {
+        return None;
+    }
+    let (mantissa, exponent) = json.split_once(['e', 'E']).unwrap_or((json, "0"));
+    let places = mantissa.split_once('.').map_or(0, |(_, fraction)| fraction.len() as i64);
+    places.checked_sub(exponent.parse().ok()?)?.try_into().ok()
+}
+
 /// Whether the day with this number since 1970 is in the years 0 to 9999.
 #[inline]
 pub(crate) fn is_in_calendar(days: i64) -> bool {

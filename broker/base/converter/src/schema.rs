@@ -1,21 +1,24 @@
 //! A compiled schema of any language, and the rules that are the same for all languages.
 
 mod csv_fields;
+mod encoding;
 mod language;
+mod meanings;
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use levada_model::limits::SCHEMA_BYTES_MAX;
-use levada_model::{CompatibilityPolicy, SchemaId, SchemaType, Unmarked as _, json};
+use levada_model::{CompatibilityPolicy, SchemaType, Unmarked as _};
 
+pub use self::encoding::Encoded;
 use crate::avro::{self, Avro};
+use crate::connect::Places;
 use crate::error::{InvalidSchema, Mismatch, printable};
-use crate::frame;
 use crate::json_schema::{self, JsonSchema};
 use crate::protobuf::{self, Protobuf};
 use crate::shape::Shape;
-use crate::types::{Input, Message, Reference, Strictness};
+use crate::types::{Message, Reference, Strictness};
 
 /// Most warnings of one schema.
 pub(crate) const WARNINGS_MAX: usize = 20;
@@ -29,6 +32,8 @@ pub struct Schema {
     kind: SchemaType,
     text: Arc<str>,
     compiled: Compiled,
+    /// Where the first message has logical types of Kafka Connect.
+    places: OnceLock<Option<Places>>,
 }
 
 enum Compiled {
@@ -58,19 +63,32 @@ impl Schema {
             let doubt = language::doubt(kind, &text).map(|doubt| format!("{doubt}; as {kind} it is invalid: "));
             InvalidSchema(printable(doubt.unwrap_or_default() + &cause))
         })?;
-        Ok(Self { kind, text, compiled })
+        Ok(Self { kind, text, compiled, places: OnceLock::new() })
     }
 
     /// The text of a schema for values of this shape, in which every field may be null. `name` is the full name of its type.
-    /// The schema encodes all JSON that the shape describes.
+    /// The schema encodes all JSON that the shape describes, but JSON Schema has no NaN and no infinities.
     ///
     /// # Errors
     /// If the language cannot express a name or a type.
     pub fn text_for(kind: SchemaType, name: &str, shape: &Shape) -> Result<String, InvalidSchema> {
+        Self::text_after(None, kind, name, shape)
+    }
+
+    /// The same for the version after this text, whose form it keeps.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn text_after(
+        previous: Option<&str>,
+        kind: SchemaType,
+        name: &str,
+        shape: &Shape,
+    ) -> Result<String, InvalidSchema> {
         match kind {
             SchemaType::Avro => avro::text_for(name, shape),
             SchemaType::Protobuf => protobuf::text_for(name, shape),
-            SchemaType::Json => Ok(json_schema::text_for(name, shape)),
+            SchemaType::Json => Ok(json_schema::text_for(name, shape, previous)),
         }
     }
 
@@ -159,6 +177,10 @@ impl Schema {
     /// The type of the JSON that decoding gives.
     #[must_use]
     pub fn shape(&self, message: Message) -> Shape {
+        self.whole_shape(message).into_stored()
+    }
+
+    fn whole_shape(&self, message: Message) -> Shape {
         match &self.compiled {
             Compiled::Avro(avro) => avro::shape(avro),
             Compiled::Protobuf(protobuf) => protobuf.shape(message),
@@ -218,49 +240,6 @@ impl Schema {
             Compiled::Json(json) => json.check(payload, out),
             _ => self.decode(message, payload, out),
         }
-    }
-
-    /// Appends the frame with this id, and the payload for JSON text.
-    ///
-    /// # Errors
-    /// If the text is not JSON, or does not fit the schema.
-    pub fn encode(
-        &self,
-        id: SchemaId,
-        message: Message,
-        text: &[u8],
-        input: Input,
-        out: &mut Vec<u8>,
-    ) -> Result<(), Mismatch> {
-        let text = json::check(text).map_err(Mismatch::not_json)?;
-        frame::write(id, out);
-        match &self.compiled {
-            Compiled::Avro(avro) => avro::encode(avro, text, input, out),
-            Compiled::Protobuf(protobuf) => protobuf.encode(message, text, input, out),
-            Compiled::Json(json) => json.encode(text, input, out),
-        }
-    }
-
-    /// The same for a key, which may also be the bare text of a string.
-    ///
-    /// # Errors
-    /// If it fits in neither form.
-    pub fn encode_key(
-        &self,
-        id: SchemaId,
-        message: Message,
-        text: &[u8],
-        input: Input,
-        out: &mut Vec<u8>,
-    ) -> Result<(), Mismatch> {
-        let start = out.len();
-        let as_json = self.encode(id, message, text, input, out);
-        let (Err(_), Ok(bare)) = (&as_json, str::from_utf8(text)) else { return as_json };
-        let mut quoted = Vec::new();
-        json::write_string(bare, &mut quoted);
-        out.truncate(start);
-        let as_string = self.encode(id, message, &quoted, input, out);
-        if json::check(text).is_ok() { as_string.or(as_json) } else { as_string }
     }
 
     #[inline]

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use crate::schema::Schema;
+
 /// Another schema that a schema uses.
 #[derive(Clone, Debug)]
 pub struct Reference {
@@ -34,4 +36,18 @@ pub enum Input {
     WithSurplus,
     /// The input of REST Proxy. In Avro, bytes and decimals are strings with one character for each byte.
     RestProxy,
+    /// A row of SQL. A time loses the digits that its field lacks, and null is an absent field of Protobuf, whatever its type.
+    Row,
+}
+
+/// Where the JSON that is encoded comes from. Decoded JSON lacks some of what its bytes had, such as the branch of a union.
+#[derive(Clone, Copy, Debug, Default)]
+pub enum Origin<'a> {
+    /// A producer has written it. A union takes the first branch that fits.
+    #[default]
+    Producer,
+    /// It was made from this payload. What is unchanged keeps its bytes, and what has moved keeps its branch.
+    Payload(&'a Schema, Message, &'a [u8]),
+    /// It may be made from payloads that are not known. A value that fits several branches of a union is an error.
+    Unknown,
 }

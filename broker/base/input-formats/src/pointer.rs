@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use levada_model::json::{self, JsonPointer, differs_only_by_case};
-use levada_model::{TimeUnit, Timestamp, parse_date};
+use levada_model::{Counting, Number, TimeReading, TimeUnit, Timestamp};
 
 use crate::InputError;
 use crate::error::{Remedy, quoted};
@@ -17,16 +17,23 @@ pub(crate) fn text_at<'a>(pointer: &JsonPointer, value: &'a str) -> Result<Optio
 pub(crate) fn time_at(pointer: &JsonPointer, value: &str, unit: Option<TimeUnit>) -> Result<Timestamp, InputError> {
     let text = text_at(pointer, value)?;
     let text = text.ok_or_else(|| InputError::value(format!("{pointer} is null: expected a time")))?;
-    let time = match unit.or_else(|| TimeUnit::guess(text.trim())) {
-        Some(unit) => unit.parse_time(&text),
-        None if TimeUnit::Milliseconds.parse_number(text.trim()).is_some() => {
+    let unit = match unit.or_else(|| TimeUnit::guess(text.trim())) {
+        Some(unit) => unit,
+        None if Number::parse(text.trim()).is_some() => {
             let cause = format!("{pointer} is {}, which is in no unit a time from 1990 to 2099", quoted(&text));
             let remedy = Remedy { option: "time_unit", value: "s|ms|us|ns", effect: "states the unit" };
             return Err(InputError::value(cause).and("save a spreadsheet's days as dates").with(remedy));
         }
-        None => parse_date(&text),
+        None => TimeUnit::default(),
     };
-    let time = time.map_err(|error| InputError::value(format!("{pointer}: {error}")))?;
+    let reading = TimeReading::of(&text, Counting::Stated(unit));
+    let time = match reading.map_err(|error| InputError::value(format!("{pointer}: {error}")))?.certain() {
+        Ok(time) => time.ms,
+        Err(doubt) => {
+            let cause = format!("{pointer} is read as {}, but looks like {}", unit.name(), doubt.name());
+            return Err(InputError::value(cause).and("state that unit, or none"));
+        }
+    };
     if time.0 < 0 {
         let cause = format!("{pointer} is {} but the timestamp of a record cannot be before 1970", time.to_iso());
         return Err(InputError::value(cause).and("leave out the pointer, and the value keeps its time"));

@@ -3,6 +3,7 @@
 
 mod choice;
 mod pointer;
+mod rewrite;
 mod spelling;
 
 use std::borrow::Cow;
@@ -14,6 +15,7 @@ use crate::Unmarked as _;
 use crate::limits::JSON_DEPTH_MAX;
 pub use choice::{Choice, differs_only_by_case};
 pub use pointer::{JsonPointer, JsonPointerError, JsonPointers};
+pub use rewrite::rewrite_parts;
 pub use spelling::{in_one_line, is_same_json};
 
 // `Cursor::nested` has a bit for each level, and names the limit.

@@ -11,6 +11,7 @@ mod case_folding;
 mod clock;
 mod cluster_error;
 mod config;
+mod connect;
 pub mod csv;
 pub mod dead_letter;
 mod ids;
@@ -45,6 +46,7 @@ pub use config::{
     CleanupPolicy, Compression, ConfigError, ConfigKey, Durability, OffsetReset, QueueConfig, TableConfig, TierConfig,
     TimestampType, TopicConfig, TopicModule,
 };
+pub use connect::ConnectType;
 pub use ids::{
     BackupId, BackupIdError, ClusterId, DirectoryId, Incarnation, LeaderEpoch, LockId, NodeId, Offset, PartitionIndex,
     ProducerEpoch, ProducerId, QueueEpoch, RegistrationId, SchemaGuid, SchemaId, Sequence, StoreId, Tick, Timestamp,
@@ -71,6 +73,8 @@ pub use schema::{
 pub use shared_map::{SharedEntries, SharedMap};
 pub use table_schema::{ColumnType, SchemaError, TableColumn, TableSchema};
 pub use text::{BYTE_ORDER_MARK, Unmarked, is_blank};
-pub use time::{TimeCause, TimeDoubt, TimeError, TimeUnit, parse_date, parse_time, span_text};
+pub use time::{
+    Counting, ExactTime, TimeCause, TimeDoubt, TimeError, TimeReading, TimeUnit, parse_date, parse_date_ns, span_text,
+};
 pub use transaction::TransactionOutcome;
 pub use vital::Vital;

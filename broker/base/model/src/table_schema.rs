@@ -37,6 +37,8 @@ pub enum ColumnType {
     Boolean,
     /// `string` with the format `date-time`.
     DateTime,
+    /// `string` with the format `date`.
+    Date,
     /// Any value, as JSON text.
     Json,
 }
@@ -133,12 +135,21 @@ impl TableSchema {
         &self.columns
     }
 
+    /// The same with text for dates. Nodes below feature level 15 cannot read a table that has a column of dates.
+    #[must_use]
+    pub fn without_dates(&self) -> Self {
+        let mut columns = self.columns.clone();
+        columns.iter_mut().filter(|it| it.kind == ColumnType::Date).for_each(|it| it.kind = ColumnType::String);
+        Self { columns }
+    }
+
     /// A JSON Schema with these columns.
     pub fn to_json(&self) -> Value {
         let mut properties = Map::new();
         for TableColumn { name, kind } in &self.columns {
             let property = match kind {
                 ColumnType::DateTime => json!({"type": "string", "format": "date-time"}),
+                ColumnType::Date => json!({"type": "string", "format": "date"}),
                 ColumnType::Json => json!({}),
                 other => json!({"type": other.to_string()}),
             };
@@ -155,7 +166,9 @@ impl TableSchema {
         for column in &new.columns {
             self.check_name(&column.name)?;
             let Some(old) = self.column(&column.name) else { continue };
-            let change = if old.kind != column.kind {
+            // A column of text stays one if its property gets the format `date`.
+            let change = if old.kind != column.kind && (old.kind, column.kind) != (ColumnType::String, ColumnType::Date)
+            {
                 format!("has the type {} in the table, not {}", old.kind, column.kind)
             } else if old.name != column.name {
                 format!("is {:?} in the table", shorten(&old.name))
@@ -177,7 +190,7 @@ impl ColumnType {
         match (self, other) {
             _ if self == other => self,
             (Self::Integer | Self::Number, Self::Integer | Self::Number) => Self::Number,
-            (Self::DateTime | Self::String, Self::DateTime | Self::String) => Self::String,
+            (Self::DateTime | Self::Date | Self::String, Self::DateTime | Self::Date | Self::String) => Self::String,
             _ => Self::Json,
         }
     }
@@ -199,12 +212,19 @@ impl ColumnType {
         Ok(if let [kind] = kinds[..] { kind } else { Self::Json })
     }
 
+    fn of_string(property: &Value) -> Self {
+        match property["format"].as_str() {
+            Some("date-time") => Self::DateTime,
+            Some("date") => Self::Date,
+            _ => Self::String,
+        }
+    }
+
     /// One of the types of a property. None for `null`.
     fn named(name: &Value, property: &Value) -> Result<Option<Self>, String> {
         Ok(Some(match name.as_str() {
             Some("null") => return Ok(None),
-            Some("string") if property["format"] == "date-time" => Self::DateTime,
-            Some("string") => Self::String,
+            Some("string") => Self::of_string(property),
             Some("integer") => Self::Integer,
             Some("number") => Self::Number,
             Some("boolean") => Self::Boolean,
@@ -219,7 +239,7 @@ impl ColumnType {
 
 impl fmt::Display for ColumnType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(["string", "integer", "number", "boolean", "date-time", "JSON text"][*self as usize])
+        f.write_str(["string", "integer", "number", "boolean", "date-time", "date", "JSON text"][*self as usize])
     }
 }
 
@@ -262,6 +282,7 @@ mod tests {
             (json!({"anyOf": [{"type": "number"}, {"type": "null"}]}), ColumnType::Number),
             (json!({"oneOf": [{"type": "null"}, {"type": "boolean"}]}), ColumnType::Boolean),
             (json!({"type": "string", "format": "date-time"}), ColumnType::DateTime),
+            (json!({"type": "string", "format": "date"}), ColumnType::Date),
             (json!({"type": ["string", "integer"]}), ColumnType::Json),
             (json!({"type": "array"}), ColumnType::Json),
             (json!(true), ColumnType::Json),

@@ -2,6 +2,8 @@
 //!
 //! jiff's own timestamps end on 9999-12-30, and databases write 9999-12-31 for "no end". So this file uses only its civil times.
 
+mod reading;
+
 use std::fmt;
 use std::str::FromStr;
 
@@ -12,6 +14,7 @@ use jiff::fmt::temporal::Pieces;
 use jiff::tz::Offset;
 use serde::{Deserialize, Serialize};
 
+pub use self::reading::{Counting, ExactTime, TimeDoubt, TimeReading};
 use crate::Timestamp;
 use crate::scalar::Digits;
 
@@ -19,8 +22,6 @@ const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 const NS_PER_MS: i128 = 1_000_000;
 /// The milliseconds of the years 1 to 9999.
 const CALENDAR_MS: std::ops::Range<i64> = -62_135_596_800_000..253_402_300_800_000;
-/// The digits of a date such as 20260131. A usual time has more in each unit.
-const DATE_DIGITS: usize = 8;
 /// The seconds of the years 1990 to 2099. A number in the wrong unit is far outside of them.
 const USUAL_SECONDS: std::ops::Range<i64> = 631_152_000..4_102_444_800;
 /// Most characters of a text that an error repeats.
@@ -62,15 +63,6 @@ pub enum TimeUnit {
     Nanoseconds,
 }
 
-/// What a number looks like, if it is probably not in the unit in which it is read. It is only a doubt: small times can be meant.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TimeDoubt {
-    /// A time in this unit.
-    Unit(TimeUnit),
-    /// A date such as 20260131.
-    CompactDate,
-}
-
 /// A text that is no time.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid time {text:?}: {cause}")]
@@ -98,12 +90,18 @@ pub enum TimeCause {
     Spelling,
 }
 
+impl TimeError {
+    fn new(text: &str, cause: TimeCause) -> Self {
+        Self { text: text.chars().take(SHOWN_CHARS_MAX).collect(), cause }
+    }
+}
+
 impl TimeUnit {
     const ALL: [Self; 4] = [Self::Seconds, Self::Milliseconds, Self::Microseconds, Self::Nanoseconds];
 
     /// The time of a decimal number, which may have a fraction and an exponent. It is exact, and rounded down to a millisecond.
     /// None if the text is no number, or the time has more than 64 bits.
-    pub fn parse_number(self, text: &str) -> Option<Timestamp> {
+    fn parse_number(self, text: &str) -> Option<Timestamp> {
         if self == Self::Milliseconds
             && let Ok(ms) = text.parse()
         {
@@ -111,25 +109,6 @@ impl TimeUnit {
         }
         let (ms, _) = Digits::parse(text)?.scaled(self.exponent_of_ms())?;
         ms.try_into().ok().map(Timestamp)
-    }
-
-    /// The time of a number in this unit, or of a date.
-    ///
-    /// # Errors
-    /// If it is neither.
-    pub fn parse_time(self, text: &str) -> Result<Timestamp, TimeError> {
-        self.parse_number(text.trim()).map_or_else(|| parse_date(text), Ok)
-    }
-
-    /// The same in nanoseconds since 1970.
-    ///
-    /// # Errors
-    /// If it is neither.
-    pub fn parse_nanoseconds(self, text: &str) -> Result<i128, TimeError> {
-        match Digits::parse(text.trim()).and_then(|digits| digits.scaled(self.exponent_of_ms() + 6)) {
-            Some((ns, _)) => Ok(ns),
-            None => read_date(text),
-        }
     }
 
     /// The unit in which a number is a time from 1990 to 2099, if there is one.
@@ -168,42 +147,6 @@ impl FromStr for TimeUnit {
     }
 }
 
-impl TimeDoubt {
-    /// The doubt about a number that is read in the `stated` unit, or else as milliseconds. None for other text.
-    ///
-    /// A user who states a unit can mean times near 1970, so then only a finer unit is a doubt.
-    pub fn of(number: &str, stated: Option<TimeUnit>) -> Option<Self> {
-        let unit = stated.unwrap_or_default();
-        let time = unit.parse_number(number);
-        if time.is_some_and(Timestamp::is_usual) {
-            return None;
-        }
-        if number.len() <= DATE_DIGITS {
-            let is_date = stated.is_none() && number.len() == DATE_DIGITS && number.starts_with("20");
-            return (is_date && parse_date(number).is_ok()).then_some(Self::CompactDate);
-        }
-        let mut guess = TimeUnit::guess(number);
-        if guess.is_none() && !time.is_some_and(Timestamp::is_in_calendar) {
-            let mut units = TimeUnit::ALL.into_iter();
-            guess = units.find(|unit| unit.parse_number(number).is_some_and(Timestamp::is_in_calendar));
-        }
-        guess.filter(|guess| stated.is_none() || *guess > unit).map(Self::Unit)
-    }
-
-    /// The same for milliseconds. It is quick for a usual time.
-    pub fn of_ms(ms: i64) -> Option<Self> {
-        if Timestamp(ms).is_usual() { None } else { Self::of(&ms.to_string(), None) }
-    }
-
-    /// The words after "looks like".
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Unit(unit) => unit.name(),
-            Self::CompactDate => "a date",
-        }
-    }
-}
-
 impl Timestamp {
     /// The time at which clocks with this offset show a date and time, rounded down to a millisecond.
     pub fn from_civil(time: DateTime, offset: Offset) -> Self {
@@ -232,21 +175,13 @@ impl Timestamp {
     }
 }
 
-/// The time of a number of milliseconds since 1970, or of a [date](parse_date). It can be negative.
-///
-/// # Errors
-/// If the text is neither.
-pub fn parse_time(text: &str) -> Result<Timestamp, TimeError> {
-    TimeUnit::Milliseconds.parse_time(text)
-}
-
 /// The time of a date: ISO 8601, and what mail, web servers, databases, spreadsheets and the usual languages write. Without a zone
 /// it is UTC, and without a time of day it is midnight.
 ///
 /// # Errors
 /// If the text is no date, or could mean several.
 pub fn parse_date(text: &str) -> Result<Timestamp, TimeError> {
-    read_date(text).map(|ns| Timestamp(ns.div_euclid(NS_PER_MS) as i64))
+    parse_date_ns(text).map(|ns| Timestamp(ns.div_euclid(NS_PER_MS) as i64))
 }
 
 /// A span of time for a message, such as `840 ms`, `1.5 s` or `10 h 23 min`. From a minute on it has two units, and is rounded up.
@@ -265,8 +200,11 @@ pub fn span_text(ms: u64) -> String {
     if ms < 1_000 { format!("{ms} ms") } else { format!("{} s", ms as f64 / 1_000.0) }
 }
 
-/// The nanoseconds since 1970 of a date.
-fn read_date(text: &str) -> Result<i128, TimeError> {
+/// The nanoseconds since 1970 of a [date](parse_date).
+///
+/// # Errors
+/// If the text is no date, or could mean several.
+pub fn parse_date_ns(text: &str) -> Result<i128, TimeError> {
     let text = text.trim();
     let ns = match Pieces::parse(text) {
         Ok(pieces) => read_iso(&pieces),
@@ -274,7 +212,7 @@ fn read_date(text: &str) -> Result<i128, TimeError> {
     };
     let ns =
         ns.and_then(|ns| if ns < i128::from(CALENDAR_MS.end) * NS_PER_MS { Ok(ns) } else { Err(TimeCause::Range) });
-    ns.map_err(|cause| TimeError { text: text.chars().take(SHOWN_CHARS_MAX).collect(), cause })
+    ns.map_err(|cause| TimeError::new(text, cause))
 }
 
 fn read_iso(pieces: &Pieces<'_>) -> Result<i128, TimeCause> {
@@ -356,6 +294,10 @@ mod tests {
 
     /// 2026-01-01T00:00:05Z
     const TIME: i64 = 1_767_225_605_000;
+
+    fn parse_time(text: &str) -> Result<Timestamp, TimeError> {
+        TimeReading::of(text, Counting::Assumed).map(|time| time.certain().expect("no doubt").ms)
+    }
 
     #[test]
     fn each_spelling_of_a_date_gives_its_time() {
@@ -453,8 +395,10 @@ mod tests {
             assert_eq!(Timestamp(ms).to_iso(), iso);
         }
         assert_eq!(Timestamp(i64::MAX).to_iso(), i64::MAX.to_string());
-        assert_eq!(TimeUnit::Milliseconds.parse_nanoseconds("1969-12-31T23:59:59.9995Z"), Ok(-500_000));
-        assert_eq!(TimeUnit::Milliseconds.parse_nanoseconds("-0.5"), Ok(-500_000));
+        for text in ["1969-12-31T23:59:59.9995Z", "-0.5"] {
+            let time = TimeReading::of(text, Counting::Assumed).expect(text).certain();
+            assert_eq!(time.map(ExactTime::nanoseconds), Ok(-500_000));
+        }
     }
 
     #[test]

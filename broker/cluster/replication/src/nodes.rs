@@ -98,6 +98,9 @@ pub const VIEWS_LEVEL: u32 = 15;
 /// From this level on, a module has time limits, and nodes ask for logs and statistics by the name of a module.
 pub const MODULE_LIMITS_LEVEL: u32 = 15;
 
+/// From this feature level on, the logical types of Kafka Connect give columns their types, and a table may have columns of dates.
+pub const CONNECT_TYPES_LEVEL: u32 = 15;
+
 /// From this level on, topics may have the setting `wire.format`, and its default for a new topic is `confluent`.
 pub const WIRE_FORMAT_LEVEL: u32 = 15;
 

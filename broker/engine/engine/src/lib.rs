@@ -61,7 +61,7 @@ pub use levada_access_control::{
     AccessCheck, AccessOptions, CountedConnection, LoginMode, Meter, NoPlace, Place, Places, Presented, RecentLogin,
     new_operator_token,
 };
-pub use levada_converter::{Input, Message, Schema, SchemaKey, Shape, Strictness};
+pub use levada_converter::{Input, Message, Schema, SchemaKey, Shape, Strictness, Wanted};
 pub use levada_coordinator::{
     Acknowledgement, AssignmentEpoch, AssignorFallback, ClassicJoin, ClassicJoined, ClassicPeer, ClassicProtocol,
     Committed, ConsumerAction, ConsumerAssignment, ConsumerHeartbeat, Generation, GroupState, GroupSummary,
@@ -89,8 +89,8 @@ pub use levada_peers::{
 pub use levada_replicas::ReplicationStats;
 pub use levada_replication::{ClusterTiming, FEATURE_LEVEL, UPKEEP_LEVEL};
 pub use levada_schema_registry::{
-    Decoder, Encoding, NewSchema, PartEncoding, SchemaCause, SchemaFault, TableColumns, column_takes, keep_stored,
-    value_versions,
+    Decoder, Encoding, NewSchema, Origins, PartEncoding, SchemaCause, SchemaFault, TableColumns, column_takes,
+    keep_stored, value_versions, wanted_by,
 };
 pub use module_changes::{ModuleInfo, ModuleVersionInfo, PutModule, TrialInfo};
 pub use node::context::EngineStore;

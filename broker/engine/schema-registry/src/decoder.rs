@@ -6,9 +6,9 @@ use std::mem::discriminant;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use levada_converter::{Message, Schema, SchemaKey};
+use levada_converter::{Message, Schema, SchemaKey, Wanted};
 use levada_metadata::{RegistryImage, SubjectImage};
-use levada_model::{DecodedSchemas, Record, RecordPart, SchemaId, Subject, TopicName, give_way, json};
+use levada_model::{DecodedSchemas, Record, RecordPart, SchemaId, Subject, TopicName, WireFormat, give_way, json};
 
 use crate::fault::{SchemaCause, SchemaFault};
 use crate::schemas::Schemas;
@@ -28,6 +28,9 @@ pub struct Decoder {
     pub(crate) topic: TopicName,
     scopes: [Scope; 2],
     found: [Vec<Found>; 2],
+    pub(crate) wire_format: WireFormat,
+    /// The form of Connect's logical types in values; none for the stored one.
+    wanted: Option<Arc<Wanted>>,
     /// The bytes of text that it has written, also for parts that then failed.
     pub(crate) work_bytes: usize,
 }
@@ -102,8 +105,16 @@ impl Decoder {
                 Scope::Subjects(subjects.filter(|subject| !subject.versions.is_empty()).collect())
             }
         });
+        let wire_format = schemas.wire_format(topic);
         let (schemas, topic) = (schemas.clone(), topic.clone());
-        Self { schemas, registry, topic, scopes, found: Default::default(), work_bytes: 0 }
+        Self { schemas, registry, topic, scopes, found: Default::default(), wire_format, wanted: None, work_bytes: 0 }
+    }
+
+    /// The same for a reader that wants the logical types of Kafka Connect in this form. Keys keep their form, because states and
+    /// indexes have their text.
+    #[must_use]
+    pub fn with_wanted(self, wanted: Option<Arc<Wanted>>) -> Self {
+        Self { wanted, ..self }
     }
 
     /// The same for only these parts: the key and the value. None if it then decodes nothing.
@@ -137,6 +148,9 @@ impl Decoder {
     /// Whether the part may have the same schemas in the other decoder. Changes of other subjects do not count.
     #[must_use]
     pub fn has_schemas_of(&self, other: &Self, part: RecordPart) -> bool {
+        if self.wire_format != other.wire_format {
+            return false;
+        }
         match (&self.scopes[part as usize], &other.scopes[part as usize]) {
             (Scope::Subjects(own), Scope::Subjects(its)) => {
                 own.iter().map(|it| &it.versions).eq(its.iter().map(|it| &it.versions))
@@ -153,7 +167,9 @@ impl Decoder {
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
         let mut scopes = self.scopes.iter().zip(&other.scopes);
-        Arc::ptr_eq(&self.registry, &other.registry) && scopes.all(|(a, b)| discriminant(a) == discriminant(b))
+        Arc::ptr_eq(&self.registry, &other.registry)
+            && self.wire_format == other.wire_format
+            && scopes.all(|(a, b)| discriminant(a) == discriminant(b))
     }
 
     /// The bytes of text that it has written, also for parts that then failed. A few stored bytes can mean megabytes, so a caller
@@ -254,9 +270,15 @@ impl Decoder {
         let (start, mut rest) = (out.len(), framed.rest);
         let read = schema.read_message(&mut rest).and_then(|message| {
             let payload = framed.payload.unwrap_or(rest);
+            let with_length =
+                if self.wire_format == WireFormat::Confluent { schema.with_length(payload) } else { None };
+            let payload = with_length.as_deref().unwrap_or(payload);
             match rules {
                 Rules::Ignored => schema.decode(message, payload, out)?,
                 Rules::Applied => schema.check(message, payload, out)?,
+            }
+            if let (Some(wanted), RecordPart::Value) = (&self.wanted, part) {
+                schema.convert(message, wanted, start, out);
             }
             Ok(message)
         });
@@ -273,6 +295,14 @@ impl Decoder {
                 Err(SchemaCause::Mismatch { id: *id, mismatch })
             }
         }
+    }
+
+    /// The schema, the message and the payload of a part that has a frame.
+    pub(crate) fn open<'a>(&mut self, part: RecordPart, record: &'a Record) -> Option<(Found, Message, &'a [u8])> {
+        let Framed { key, mut rest, payload } = Framed::of(record.part(part)?, record.frame_header(part))?;
+        let found = self.schema(part, key).ok()?.clone();
+        let message = found.schema.read_message(&mut rest).ok()?;
+        Some((found, message, payload.unwrap_or(rest)))
     }
 
     /// The compiled schema, if the part may have it.

@@ -5,12 +5,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use levada_converter::{Input, SchemaKey};
+use levada_converter::{Input, Mismatch, Origin, SchemaKey};
 use levada_extension::CallSection;
 use levada_model::limits::CONVERTED_BYTES_MAX;
 use levada_model::{
     ClusterError, DecodedSchemas, Principal, Record, RecordPart, RequiredSchemas, SchemaChoice, Subject, TopicConfig,
-    TopicName, give_way, json,
+    TopicName, WireFormat, give_way, json,
 };
 use levada_threads::run_schema_work;
 
@@ -27,6 +27,20 @@ pub struct Encoding {
     pub records: BTreeMap<usize, [Option<PartEncoding>; 2]>,
     /// The kind of JSON.
     pub input: Input,
+    /// What that JSON was made from.
+    pub origins: Origins,
+}
+
+/// What the JSON of a request's records was made from. Decoded JSON lacks some of what its bytes had.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Origins {
+    /// A producer has written it.
+    #[default]
+    Producer,
+    /// For each record, the stored record from which a processor has made it.
+    Records(Vec<Option<Arc<Record>>>),
+    /// It comes from a processor's state, or from an earlier stage.
+    Unknown,
 }
 
 /// What a record says about its key or its value.
@@ -49,6 +63,8 @@ struct Encoder {
     any: Decoder,
     required: RequiredSchemas,
     buffer: Vec<u8>,
+    /// About the first part that was encoded in spite of a doubt.
+    doubt: Option<Mismatch>,
 }
 
 impl Schemas {
@@ -140,6 +156,7 @@ impl Encoder {
             decoder: Decoder::new(schemas, registry, topic, config.schema_decode),
             required: config.schema_required,
             buffer: Vec::new(),
+            doubt: None,
         }
     }
 
@@ -163,12 +180,15 @@ impl Encoder {
                 }
                 let id = choice.into_iter().chain(&encoding.all[part as usize]).find_map(|choice| choice.id);
                 let key = id.or(latest[part as usize]).map(SchemaKey::Id);
-                let encoded = self.encode(part, record, (choice, key), encoding.input);
+                let encoded = self.encode(part, record, (choice, key), encoding, index);
                 encoded.map_err(|cause| SchemaFault { part, cause })
             });
             if !self.note(index..count, encoded, &mut faults) {
                 break;
             }
+        }
+        if let Some(doubt) = self.doubt.take() {
+            tracing::warn!(topic = %self.decoder.topic, %doubt, "a record of REST Proxy probably has another meaning than intended");
         }
         faults
     }
@@ -227,7 +247,8 @@ impl Encoder {
         part: RecordPart,
         record: &mut Record,
         (choice, key): (Option<&SchemaChoice>, Option<SchemaKey>),
-        input: Input,
+        Encoding { input, origins, .. }: &Encoding,
+        index: usize,
     ) -> Result<(), SchemaCause> {
         let Some(text) = record.part(part) else { return Ok(()) };
         if let Some(framed) = Framed::of(text, record.frame_header(part)) {
@@ -238,16 +259,39 @@ impl Encoder {
             }
         }
         let key = key.ok_or_else(|| SchemaCause::NoVersion(self.decoder.subject(part)))?;
+        let is_bare = self.decoder.wire_format == WireFormat::Confluent;
         let Found { id, schema, .. } = self.decoder.schema(part, key)?;
-        let (id, out) = (*id, &mut self.buffer);
+        let id = *id;
+        let stored = match origins {
+            // A key can be made of the old value, which then knows its branches.
+            Origins::Records(all) => all
+                .get(index)
+                .and_then(Option::as_deref)
+                .and_then(|stored| self.any.open(part, stored).or_else(|| self.any.open(RecordPart::Value, stored))),
+            Origins::Producer | Origins::Unknown => None,
+        };
+        let origin = match &stored {
+            Some((writer, message, payload)) => {
+                Origin::Payload(if writer.id == id { schema } else { &writer.schema }, *message, payload)
+            }
+            None if *origins == Origins::Unknown => Origin::Unknown,
+            None => Origin::Producer,
+        };
+        let out = &mut self.buffer;
         out.clear();
         let message = schema.message(choice.and_then(|choice| choice.message.as_deref()));
         let encoded = message.and_then(|message| match part {
-            RecordPart::Key if input != Input::RestProxy => schema.encode_key(id, message, text, input, out),
-            _ => schema.encode(id, message, text, input, out),
+            RecordPart::Key if *input != Input::RestProxy => {
+                schema.encode_key_from(origin, id, message, text, *input, out)
+            }
+            _ => schema.encode_from(origin, id, message, text, *input, out),
         });
+        if is_bare && encoded.is_ok() {
+            schema.remove_length(out);
+        }
         self.decoder.work_bytes += out.len();
-        encoded.map_err(|mismatch| SchemaCause::Mismatch { id, mismatch })?;
+        let encoded = encoded.map_err(|mismatch| SchemaCause::Mismatch { id, mismatch })?;
+        self.doubt = self.doubt.take().or(encoded.doubt);
         *record.part_mut(part) = Some(Bytes::copy_from_slice(out));
         record.remove_frame_header(part);
         Ok(())

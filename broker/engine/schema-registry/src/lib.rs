@@ -13,8 +13,8 @@ mod table_columns;
 
 pub use candidate::{Candidate, NewSchema};
 pub use decoder::{Decoded, Decoder, keep_stored};
-pub use encoding::{Encoding, PartEncoding};
+pub use encoding::{Encoding, Origins, PartEncoding};
 pub use fault::{SchemaCause, SchemaFault};
 pub use schemas::Schemas;
 pub use sections::DecodedSection;
-pub use table_columns::{TableColumns, column_takes, value_versions};
+pub use table_columns::{TableColumns, column_takes, value_versions, wanted_by};

@@ -10,7 +10,7 @@ use levada_metadata::RegistryImage;
 use levada_model::limits::COMPILED_SCHEMAS_BYTES_MAX;
 use levada_model::{
     ClusterError, Principal, RecordPart, SchemaGuid, SchemaId, SchemaReference, Subject, TopicConfig, TopicName,
-    before_long_step,
+    WireFormat, before_long_step, dead_letter,
 };
 use levada_threads::{CpuWork, run_for};
 use parking_lot::Mutex;
@@ -128,6 +128,14 @@ impl Schemas {
 
     pub(crate) fn registry(&self) -> Arc<RegistryImage> {
         self.metadata.image().registry.clone()
+    }
+
+    /// Dead letters have the bytes of their source, so they have its format.
+    pub(crate) fn wire_format(&self, topic: &TopicName) -> WireFormat {
+        let image = self.metadata.image();
+        let source = topic.as_str().strip_suffix(dead_letter::SUFFIX).and_then(|source| TopicName::new(source).ok());
+        let found = source.iter().chain([topic]).find_map(|name| image.topics.get(name));
+        found.map(|topic| topic.wire_format()).unwrap_or_default()
     }
 
     /// Whether this node can lack a change that another node has made.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use levada_converter::{Message, Shape};
+use levada_converter::{Message, Shape, Wanted};
 use levada_metadata::RegistryImage;
 use levada_model::limits::{ECHO_CHARS_MAX, TABLE_COLUMNS_MAX};
-use levada_model::{ColumnType, RecordPart, SchemaId, Subject, TableColumn, TableSchema, TopicName};
+use levada_model::{ColumnType, ConnectType, RecordPart, SchemaId, Subject, TableColumn, TableSchema, TopicName};
 
 use crate::schemas::Schemas;
 
@@ -30,14 +30,21 @@ struct Columns<'a> {
 
 impl Schemas {
     /// Adds the top-level fields of all [versions](value_versions) to the columns of `iceberg.schema`. The first type of a name
-    /// decides. It may compile many schemas.
+    /// decides. It may compile many schemas. For an older node, Connect's logical types get the columns of their stored form.
     #[must_use]
-    pub fn table_columns(&self, registry: &RegistryImage, topic: &TopicName, setting: &TableSchema) -> TableColumns {
+    pub fn table_columns(
+        &self,
+        registry: &RegistryImage,
+        topic: &TopicName,
+        setting: &TableSchema,
+        has_older_node: bool,
+    ) -> TableColumns {
         let all = setting.columns().to_vec();
         let by_lowercase = all.iter().zip(0..).map(|(column, index)| (column.name.to_lowercase(), index)).collect();
         let (mut columns, mut warnings) = (Columns { setting, all, by_lowercase }, Vec::new());
         for id in value_versions(registry, topic) {
-            let causes = match self.compiled(registry, id).map(|schema| schema.shape(Message::default())) {
+            let shape = self.compiled(registry, id).map(|schema| schema.connect_shape(Message::default()));
+            let causes = match shape.map(|shape| if has_older_node { shape.into_stored() } else { shape }) {
                 Ok(Shape::Struct(fields)) => {
                     fields.iter().filter_map(|(name, shape)| columns.add(name, shape)).collect()
                 }
@@ -94,11 +101,23 @@ pub fn value_versions(registry: &RegistryImage, topic: &TopicName) -> Vec<Schema
 #[must_use]
 pub fn column_takes(column: ColumnType, shape: &Shape) -> bool {
     match (column, shape) {
+        (_, Shape::Connect(connect)) if column_takes(column, &connect.stored) => true,
         (ColumnType::String | ColumnType::Json, _)
+        | (ColumnType::Date, Shape::Int)
         | (ColumnType::Number, Shape::Int | Shape::Long | Shape::Decimal { .. })
         | (ColumnType::Integer, Shape::Decimal { precision: ..=18, scale: 0 })
         | (ColumnType::DateTime, Shape::Long | Shape::Date) => true,
         _ => column == column_type(shape),
+    }
+}
+
+/// The form in which a column of this type takes a logical type of Kafka Connect.
+#[must_use]
+pub fn wanted_by(column: ColumnType) -> Wanted {
+    match column {
+        ColumnType::DateTime | ColumnType::Date => Wanted::Time,
+        ColumnType::Number => Wanted::Number,
+        _ => Wanted::Stored,
     }
 }
 
@@ -108,8 +127,15 @@ fn column_type(shape: &Shape) -> ColumnType {
         Shape::Boolean => ColumnType::Boolean,
         Shape::Int | Shape::Long => ColumnType::Integer,
         Shape::Double | Shape::Decimal { precision: ..=f64::DIGITS, .. } => ColumnType::Number,
-        Shape::String | Shape::Bytes => ColumnType::String,
+        Shape::String | Shape::Bytes | Shape::Time => ColumnType::String,
         Shape::Timestamp => ColumnType::DateTime,
+        Shape::Date => ColumnType::Date,
+        Shape::Connect(connect) => match connect.kind {
+            // Its JSON text would be base64. A row whose double is not exact keeps its value.
+            ConnectType::Decimal(_) | ConnectType::VariableDecimal => ColumnType::Number,
+            ConnectType::Time(_) => ColumnType::Integer,
+            _ => column_type(&connect.column),
+        },
         _ => ColumnType::Json,
     }
 }

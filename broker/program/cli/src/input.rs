@@ -13,7 +13,7 @@ use bytes::Bytes;
 use jiff::{Span, SpanRelativeTo};
 use levada_api::GroupStart;
 use levada_input_formats::{explain_json, read_document};
-use levada_model::{Clock as _, SystemClock, TimeCause, Unmarked as _, parse_date, parse_time};
+use levada_model::{Clock as _, Counting, SystemClock, TimeCause, TimeReading, Unmarked as _, parse_date};
 use serde::de::DeserializeOwned;
 
 pub(crate) use records::{Item, LineRecord, RecordArgs};
@@ -92,7 +92,13 @@ fn signed_time(text: &str) -> Result<i64, String> {
         Ok(ago) if ago.is_negative() => {
             Ok(SystemClock.now().0.saturating_add(i64::try_from(ago.as_millis()).unwrap_or(i64::MIN)).max(0))
         }
-        _ => parse_time(text).map(|time| time.0).map_err(|error| error.to_string()),
+        _ => {
+            let reading = TimeReading::of(text, Counting::Assumed).map_err(|error| error.to_string())?;
+            let time = reading.or_warn(|doubt| {
+                note(format!("warning: the time {text} is read as milliseconds, but looks like {}", doubt.name()));
+            });
+            Ok(time.ms.0)
+        }
     }
 }
 

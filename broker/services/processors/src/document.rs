@@ -16,7 +16,7 @@ use levada_model::limits::{JSON_INTEGER_MAX, PROCESSOR_COMMIT_INTERVAL_MS_DEFAUL
 use aggregation::aggregation;
 use fields::{Errors, key_pointers};
 pub use sql::reads_stored;
-pub(crate) use sql::{from_text, has_sink_time, is_table, join_of};
+pub(crate) use sql::{from_text, has_sink_time, is_table, join_of, rows_of};
 
 /// The rule for a start.
 pub const START_RULE: &str = "expected earliest, latest, time:MS, time:DATE or tail:N";

@@ -51,6 +51,7 @@ fn type_within(shape: &Shape, levels: usize) -> Type {
         Shape::Struct(fields) if levels > 0 && fields.len() <= SQL_COLUMNS_MAX => {
             Type::Struct(fields.iter().map(|(name, shape)| (name.clone(), type_within(shape, levels - 1))).collect())
         }
+        Shape::Connect(connect) => type_within(&connect.column, levels),
         _ => Type::Json,
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_engine::{EngineHandle, TableColumns, Topic, value_versions};
+use levada_engine::{EngineHandle, TableColumns, Topic, Wanted, value_versions, wanted_by};
 use levada_iceberg::{Change, DataWriter, Layout, Table, VERSION_HINT, version_hint};
 use levada_metadata::{Applied, Command, TableCommit, TableRow, TopicImage};
 use levada_model::{
@@ -16,7 +16,7 @@ use levada_model::{
     TopicName,
 };
 use levada_object_store::{STORE_BACKOFF, names};
-use levada_replication::TABLE_FORMS_LEVEL;
+use levada_replication::{CONNECT_TYPES_LEVEL, TABLE_FORMS_LEVEL};
 use levada_threads::{boxed, random_id};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
@@ -214,8 +214,14 @@ impl Task {
 
     /// Gives the table the columns of the setting, and those of the subject if it follows one.
     async fn set_columns(&mut self, Turn { config, .. }: &Turn, table: &mut Table) {
+        // An older node can take the task over. It knows no column of dates, and would misread the numbers of Connect's types.
+        let has_older_node = self.engine.image().nodes.feature_level() < CONNECT_TYPES_LEVEL;
         if !config.follows_subject {
-            return table.set_schema(&config.schema);
+            return table.set_schema(&if has_older_node {
+                config.schema.without_dates()
+            } else {
+                config.schema.clone()
+            });
         }
         let registry = self.engine.image().registry.clone();
         let versions = value_versions(&registry, &self.name);
@@ -223,11 +229,11 @@ impl Task {
             Some((known, columns)) if known == versions => columns,
             _ => {
                 let (schemas, name, config) = (self.engine.schemas().clone(), self.name.clone(), config.clone());
-                compute(move || schemas.table_columns(&registry, &name, &config.schema)).await
+                compute(move || schemas.table_columns(&registry, &name, &config.schema, has_older_node)).await
             }
         };
         table.keep_columns();
-        table.set_schema(&columns.schema);
+        table.set_schema(&if has_older_node { columns.schema.without_dates() } else { columns.schema.clone() });
         self.columns = Some((versions, columns));
     }
 
@@ -256,6 +262,8 @@ impl Task {
             self.set_columns(turn, &mut table).await;
         }
         let decoder = self.engine.schemas().decoder(&self.name, self.decoded).and_then(|it| it.only([false, true]));
+        let wanted = Wanted::Fields(table.columns().map(|column| (column.name, wanted_by(column.kind))).collect());
+        let decoder = decoder.map(|decoder| decoder.with_wanted(Some(Arc::new(wanted))));
         let file = DataFile::begin(&table, positions, decoder, &self.memory, reads.offsets()).await;
         let DataFile { writer, positions, memory: _memory, full_in, .. } = file.fill(&mut reads).await?;
         self.read_error = reads.end().err().map(|error| error.to_string());

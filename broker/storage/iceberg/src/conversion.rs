@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::io::Write as _;
 
 use levada_model::json::{self, Member};
-use levada_model::{IntegerError, Number, TimeDoubt, TimeUnit, Timestamp, parse_boolean, parse_integer};
+use levada_model::{Counting, ExactTime, IntegerError, Number, TimeDoubt, TimeReading, parse_boolean, parse_integer};
 
 use crate::column::{Cell, Column};
 use crate::schema::{Field, FieldType};
@@ -25,13 +25,14 @@ pub(crate) fn scan_object<'a>(value: &'a [u8], visit: &mut dyn FnMut(Member<'a>)
 
 /// Adds the cell for a member that is not null, and returns whether it is exact. An error says what is wrong with the member; its
 /// cell is then null, unless it is a time that only looks wrong.
-pub(crate) fn push_member(field: &Field, member: &str, column: &mut Column) -> Result<bool, String> {
+pub(crate) fn push_member(field: &Field, member: &str, is_decoded: bool, column: &mut Column) -> Result<bool, String> {
     if field.is_json() {
         column.push(Cell::Bytes(member.as_bytes()));
         return Ok(true);
     }
     let text = text_of(member);
     let trimmed = text.trim();
+    let mut doubt = None;
     let converted = match field.kind {
         // Half of a surrogate pair has become U+FFFD.
         FieldType::String | FieldType::Binary => Ok((Cell::Bytes(text.as_bytes()), !has_replacement(&text))),
@@ -39,15 +40,14 @@ pub(crate) fn push_member(field: &Field, member: &str, column: &mut Column) -> R
             parse_boolean(trimmed).map(|it| (Cell::Boolean(it), true)).ok_or("expected true or false".into())
         }
         FieldType::Int | FieldType::Long => integer(trimmed).map(|it| (Cell::Integer(it), !is_padded(trimmed))),
+        // Only a schema makes these words numbers.
+        FieldType::Double if is_decoded && let Some(number) = non_finite(trimmed) => Ok((Cell::Double(number), true)),
         FieldType::Double => double(trimmed).map(|(it, is_exact)| (Cell::Double(it), is_exact && !is_padded(trimmed))),
-        FieldType::Timestamptz => time(trimmed).map(|(us, is_exact)| (Cell::Integer(us), is_exact)),
+        FieldType::Timestamptz => time(trimmed, &mut doubt).map(|(us, is_exact)| (Cell::Integer(us), is_exact)),
+        FieldType::Date => date(trimmed, &mut doubt).map(|(days, is_exact)| (Cell::Integer(days), is_exact)),
     };
     column.push(converted.as_ref().map_or(Cell::Null, |(cell, _)| *cell));
-    let is_usual = matches!(converted, Ok((Cell::Integer(us), _)) if Timestamp(us / 1_000).is_usual());
-    if field.kind == FieldType::Timestamptz
-        && !is_usual
-        && let Some(doubt) = TimeDoubt::of(trimmed, None)
-    {
+    if let Some(doubt) = doubt {
         return Err(format!(
             "it is read as milliseconds, but looks like {}; write milliseconds or an ISO date",
             doubt.name()
@@ -71,12 +71,24 @@ pub(crate) fn double(text: &str) -> Result<(f64, bool), String> {
 }
 
 /// The microseconds since 1970 of a date, or of a number of milliseconds.
-pub(crate) fn time(text: &str) -> Result<(i64, bool), String> {
-    let ns = TimeUnit::Milliseconds.parse_nanoseconds(text).map_err(|error| error.cause.to_string())?;
-    match i64::try_from(ns.div_euclid(1_000)) {
-        Ok(us) if Timestamp(us.div_euclid(1_000)).is_in_calendar() => Ok((us, ns % 1_000 == 0)),
-        _ => Err("expected a time in the years 1 to 9999".to_owned()),
-    }
+pub(crate) fn time(text: &str, doubt: &mut Option<TimeDoubt>) -> Result<(i64, bool), String> {
+    let ExactTime { ms, rest_ns } = read_time(text, Counting::Assumed, doubt)?;
+    Ok((ms.0 * 1_000 + i64::from(rest_ns / 1_000), rest_ns.is_multiple_of(1_000)))
+}
+
+/// The days since 1970. It is exact if the text has no time of day.
+fn date(text: &str, doubt: &mut Option<TimeDoubt>) -> Result<(i64, bool), String> {
+    Ok((read_time(text, Counting::DateColumn, doubt)?.days(), text.len() <= "2026-01-31".len()))
+}
+
+fn read_time(text: &str, counting: Counting, doubt: &mut Option<TimeDoubt>) -> Result<ExactTime, String> {
+    let reading = TimeReading::of(text, counting).map_err(|error| error.cause.to_string())?;
+    let time = reading.or_warn(|found| *doubt = Some(found));
+    if time.ms.is_in_calendar() { Ok(time) } else { Err("expected a time in the years 1 to 9999".to_owned()) }
+}
+
+fn non_finite(text: &str) -> Option<f64> {
+    if matches!(text, "NaN" | "Infinity" | "-Infinity") { text.parse().ok() } else { None }
 }
 
 fn integer(text: &str) -> Result<i64, String> {

@@ -127,7 +127,8 @@ impl FileBuilder {
     }
 }
 
-/// The rows of a data file, to check it without an engine. Bytes are given as lossy text, and times in microseconds.
+/// The rows of a data file, to check it without an engine. Bytes are given as lossy text, times in microseconds, dates in
+/// days, and NaN and the infinities as text.
 ///
 /// # Errors
 /// If the file is damaged.
@@ -150,7 +151,8 @@ fn read_row_group(group: &dyn RowGroupReader) -> Result<Vec<Map<String, Value>>>
                 Cell::Null => Value::Null,
                 Cell::Boolean(value) => value.into(),
                 Cell::Integer(value) => value.into(),
-                Cell::Double(value) => value.into(),
+                Cell::Double(value) if value.is_finite() => value.into(),
+                Cell::Double(value) => value.to_string().into(),
                 Cell::Bytes(value) => String::from_utf8_lossy(value).into(),
             };
             row.insert(chunk.column_descr().name().to_owned(), value);
@@ -160,7 +162,7 @@ fn read_row_group(group: &dyn RowGroupReader) -> Result<Vec<Map<String, Value>>>
 }
 
 /// The library gives each double a new order, and has no option for that. Polars up to 1.42 and DataFusion 50 then reject the whole
-/// file. The two orders differ in NaN, which JSON does not have, and in the sign of zero, which readers of `TYPE_ORDER` ignore.
+/// file. The two orders differ in NaN and in the sign of zero. Readers of `TYPE_ORDER` ignore both in the statistics.
 fn set_type_order(file: &mut [u8], columns: usize) -> Result<()> {
     let footer_end = file.len() - TRAILER_BYTES;
     for order in file[..footer_end].as_rchunks_mut().1.iter_mut().rev().take(columns) {

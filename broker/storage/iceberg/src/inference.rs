@@ -125,7 +125,7 @@ fn type_of(member: &str) -> Option<ColumnType> {
         ("null", _) => return None,
         ("true" | "false", _) => ColumnType::Boolean,
         // A date without a time of day stays text.
-        (_, Some(text)) if text.contains(':') && time(&text).is_ok() => ColumnType::DateTime,
+        (_, Some(text)) if text.contains(':') && time(&text, &mut None).is_ok() => ColumnType::DateTime,
         (_, Some(_)) => ColumnType::String,
         // `1.0` is a sign that other values have fractions.
         _ if member.parse::<i64>().is_ok() => ColumnType::Integer,

@@ -53,6 +53,7 @@ pub(crate) enum FieldType {
     Int,
     Long,
     Double,
+    Date,
     Timestamptz,
     String,
     Binary,
@@ -108,15 +109,32 @@ impl Field {
         self.doc.as_deref() == Some(JSON_DOC)
     }
 
-    /// JSON text takes each value, so such a column stays. Earlier releases gave it to more forms of a schema, such as `$ref`.
+    /// The type of the column for which it was made.
+    pub(crate) fn column_type(&self) -> ColumnType {
+        match self.kind {
+            _ if self.is_json() => ColumnType::Json,
+            FieldType::Boolean => ColumnType::Boolean,
+            FieldType::Int | FieldType::Long => ColumnType::Integer,
+            FieldType::Double => ColumnType::Number,
+            FieldType::Date => ColumnType::Date,
+            FieldType::Timestamptz => ColumnType::DateTime,
+            FieldType::String | FieldType::Binary => ColumnType::String,
+        }
+    }
+
+    /// JSON text takes each value, so such a column stays. Earlier releases gave it to more forms of a schema, such as `$ref`. They
+    /// gave text to a date, and that stays too.
     fn is_for(&self, column: &TableColumn) -> bool {
-        let has_its_type = column.kind != ColumnType::Json && self.kind == FieldType::of(column.kind);
-        self.name == column.name && (self.is_json() || has_its_type)
+        let own = self.column_type();
+        self.name == column.name
+            && (own == column.kind
+                || matches!((own, column.kind), (ColumnType::Json, _) | (ColumnType::String, ColumnType::Date)))
     }
 
     fn to_parquet(&self) -> Result<TypePtr> {
         let logical = match self.kind {
             FieldType::Timestamptz => Some(LogicalType::timestamp(true, TimeUnit::MICROS)),
+            FieldType::Date => Some(LogicalType::Date),
             FieldType::String => Some(LogicalType::String),
             _ => None,
         };
@@ -132,7 +150,7 @@ impl FieldType {
     pub(crate) fn physical(self) -> Physical {
         match self {
             Self::Boolean => Physical::BOOLEAN,
-            Self::Int => Physical::INT32,
+            Self::Int | Self::Date => Physical::INT32,
             Self::Long | Self::Timestamptz => Physical::INT64,
             Self::Double => Physical::DOUBLE,
             Self::String | Self::Binary => Physical::BYTE_ARRAY,
@@ -145,6 +163,7 @@ impl FieldType {
             ColumnType::Integer => Self::Long,
             ColumnType::Number => Self::Double,
             ColumnType::Boolean => Self::Boolean,
+            ColumnType::Date => Self::Date,
             ColumnType::DateTime => Self::Timestamptz,
         }
     }

@@ -8,13 +8,14 @@ use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use levada_model::{Offset, PartitionIndex, TableSchema, Timestamp};
+use levada_model::{Offset, PartitionIndex, TableColumn, TableSchema, Timestamp};
 use uuid::Uuid;
 
 use crate::data_file::FileBuilder;
 use crate::manifest::{self, Entry, FileStats, Manifest, SnapshotRef, Status, Totals};
 use crate::metadata::{KEEPS_COLUMNS, Metadata, Snapshot};
 use crate::paths::{FileKind, path_of};
+use crate::schema::RECORD_COLUMNS;
 use crate::{DataWriter, Files, Layout, TableError};
 
 /// A file below this size is small. Ten of them make at most a full file.
@@ -132,6 +133,12 @@ impl Table {
     /// If the file is damaged.
     pub fn location_in(metadata_path: &str, content: &[u8]) -> Result<String, TableError> {
         Ok(Metadata::read(metadata_path, content)?.location)
+    }
+
+    /// The columns that its next writer fills from the values.
+    pub fn columns(&self) -> impl Iterator<Item = TableColumn> {
+        let fields = self.metadata.schema().fields[RECORD_COLUMNS..].iter();
+        fields.map(|field| TableColumn { name: field.name.clone(), kind: field.column_type() })
     }
 
     /// Sets the columns of later writers and of the next commit. A column with a new type is a new column, unless it has

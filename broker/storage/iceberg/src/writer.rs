@@ -84,7 +84,9 @@ impl DataWriter {
         let (own, others) = self.file.columns.split_at_mut(RECORD_COLUMNS);
         let row = own[0].rows();
         let filled = text.and_then(|text| match text {
-            Some(text) if !others.is_empty() => self.properties.fill(text, others),
+            Some(text) if !others.is_empty() => {
+                self.properties.fill(text, record.value.as_deref() != Some(text), others)
+            }
             _ => Ok(false),
         });
         // The columns of a value that is no JSON object, and of a tombstone, are null.
@@ -134,7 +136,7 @@ impl Properties {
 
     /// Adds a cell to each column, unless the value is no JSON object. Returns whether they have all of the value, or what does not
     /// fit.
-    fn fill(&mut self, value: &[u8], columns: &mut [Column]) -> Result<bool, String> {
+    fn fill(&mut self, value: &[u8], is_decoded: bool, columns: &mut [Column]) -> Result<bool, String> {
         let mut members = vec![Choice::Missing; self.fields.len()];
         let (mut is_whole, mut position) = (true, 0);
         scan_object(value, &mut |member| {
@@ -159,7 +161,7 @@ impl Properties {
                 Ok(None | Some(&"null")) => column.push(Cell::Null),
                 Ok(Some(member)) => {
                     has_cell = true;
-                    match push_member(field, member, column) {
+                    match push_member(field, member, is_decoded, column) {
                         Ok(is_exact) => is_whole &= is_exact,
                         Err(cause) => errors.push(format!(
                             "invalid value {member:.ECHO_CHARS_MAX$} for {name:.ECHO_CHARS_MAX$}: {cause}"

@@ -56,6 +56,8 @@ pub struct SchemaFacts {
     pub message: Option<String>,
     /// The type of its values.
     pub sql_type: Type,
+    /// The same with the stored form of each logical type of Kafka Connect. Columns of both types can be written.
+    pub stored_type: Type,
 }
 
 /// What the properties of a declaration say about its schemas.

@@ -121,7 +121,7 @@ pub(super) fn written(
                 }
                 let full_name = named.full_name.unwrap_or_else(|| FULL_NAMES[part as usize].to_owned());
                 let new = NewSchema { kind, full_name, sql_type: sql_type.clone() };
-                (SchemaFacts { id: 0, kind, message: None, sql_type }, Some(new))
+                (SchemaFacts { id: 0, kind, message: None, stored_type: sql_type.clone(), sql_type }, Some(new))
             }
         };
         let written: Vec<_> = if is_record { columns.iter().collect() } else { own };
@@ -278,15 +278,21 @@ fn present_schema(
 
 /// Why a schema cannot take these columns, with the remedy.
 fn misfit(schema: &SchemaFacts, columns: &[&Column], is_record: bool) -> Option<String> {
-    columns.iter().filter(|_| schema.sql_type != Type::Json).find_map(|column| {
-        let name = Name::exact(&column.name);
-        let field = if is_record { schema.field(&column.name).map(|field| &field.1) } else { Some(&schema.sql_type) };
-        match field {
-            None => Some(format!("has no field for the column {name}: rename that column, or leave it out")),
-            Some(field) if is_written_as(&column.sql_type, field) => None,
-            Some(field) => Some(format!("needs {field} for the column {name}, which is {}: cast it", column.sql_type)),
-        }
-    })
+    let stored = SchemaFacts { sql_type: schema.stored_type.clone(), ..schema.clone() };
+    columns
+        .iter()
+        .find_map(|column| column_misfit(&stored, column, is_record).and(column_misfit(schema, column, is_record)))
+}
+
+fn column_misfit(schema: &SchemaFacts, column: &Column, is_record: bool) -> Option<String> {
+    let name = Name::exact(&column.name);
+    let field = if is_record { schema.field(&column.name).map(|field| &field.1) } else { Some(&schema.sql_type) };
+    match field {
+        _ if schema.sql_type == Type::Json => None,
+        None => Some(format!("has no field for the column {name}: rename that column, or leave it out")),
+        Some(field) if is_written_as(&column.sql_type, field) => None,
+        Some(field) => Some(format!("needs {field} for the column {name}, which is {}: cast it", column.sql_type)),
+    }
 }
 
 /// Whether the values of a column can be those of a field. Each number is checked when it is written.

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use levada_api::{KeyFormatWord, ProcessorRow, RowKindWord, SelectStep};
 
+use super::excess::may_have_excess;
 use super::fields::Fields;
 use super::program::{Column, Load, Operation, Place, Reader, Spread};
 use crate::binder::{Scope, bind, bind_as};
@@ -225,6 +226,21 @@ impl RowChain {
             let load = Load { is_passed: self.has_non_finite, ..self.load(&unread) };
             self.operations.push(Operation::Load(slot, load));
         }
+    }
+
+    /// The same for a sink with a schema. Returns a slot that also has what the record has beyond the column's type.
+    pub(super) fn pass_whole(&mut self, from: usize) -> usize {
+        self.pass(from);
+        let load = self.operations.iter().find_map(|operation| match operation {
+            Operation::Load(slot, load) if *slot == from && may_have_excess(&load.ty) => {
+                Some(load.with_type(load.ty.clone()))
+            }
+            _ => None,
+        });
+        let Some(load) = load.filter(|_| self.has_non_finite) else { return from };
+        let slot = self.new_slot();
+        self.operations.push(Operation::AddExcess { slot, from, load });
+        slot
     }
 
     fn new(is_table: bool, key: Option<KeyLayout>) -> Self {

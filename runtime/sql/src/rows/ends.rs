@@ -56,8 +56,8 @@ impl RowChain {
         let program = match ValueLayout::new(sink.format, (!self.columns().is_open).then_some(&types))? {
             layout if let Some(schema) = &sink.value_schema => {
                 let is_record = layout == ValueLayout::Object;
-                let columns = if is_record { self.fields_of(schema, &sink.key)? } else { columns };
-                columns.iter().for_each(|column| self.pass(column.slot));
+                let mut columns = if is_record { self.fields_of(schema, &sink.key)? } else { columns };
+                columns.iter_mut().for_each(|column| column.slot = self.pass_whole(column.slot));
                 self.into_program(
                     key,
                     ValueEnd::Encoded { columns, is_record, as_text: schema.as_text.clone() },

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use levada_model::json::{self, Choice, JsonError};
 
+use super::excess::read_rest;
 use crate::binder::Scope;
 use crate::cast::expected;
 use crate::error::SqlError;
@@ -120,8 +121,12 @@ impl RowDecoder {
             };
             let (name, ty) = &self.columns[index];
             row[index] = Value::from_json(member.value, ty).unwrap_or_else(|failure| {
-                faults.fail(name, failure, &Value::json(member.value));
-                Value::Null
+                let whole = Value::json(member.value);
+                let mut lost = None;
+                let rest = read_rest(whole.clone(), ty, false, &mut lost);
+                let (part, failure) = lost.filter(|_| rest.is_some()).unwrap_or((whole, failure));
+                faults.fail(name, failure, &part);
+                rest.unwrap_or_default()
             });
             next = index + 1;
         });

@@ -81,6 +81,12 @@ pub(super) enum Place {
 pub(super) enum Operation {
     Load(usize, Load),
     Compute(usize, Bound),
+    /// Copies the column that `load` has read into `from`, with what its JSON has beyond its type.
+    AddExcess {
+        slot: usize,
+        from: usize,
+        load: Load,
+    },
     /// Finds a name among the fields that `*` and `e->*` have passed.
     Find {
         slot: usize,

@@ -10,6 +10,7 @@ use levada_extension::{CallBatch, CallHeader, CallRecord, MalformedRecord};
 use levada_model::json::{self, Choice};
 use levada_model::{Offset, TimeDoubt, Timestamp};
 
+use super::excess::{read_rest, with_excess};
 use super::fields::Found;
 use super::group_rows::GroupRow;
 use super::outcome::{Draft, Outputs, RowOutcome, RowRejection};
@@ -221,12 +222,13 @@ impl<'a> Run<'a> {
         for (index, operation) in operations.iter().enumerate() {
             match operation {
                 Operation::Load(slot, load) => {
-                    self.slots[*slot] = self.load_column(load).unwrap_or_else(|failure| {
-                        self.load_non_finite(load).unwrap_or_else(|| {
-                            self.faults.fail(&load.label, failure, &self.example(load));
-                            Value::Null
-                        })
-                    });
+                    self.slots[*slot] = self.load_column(load).unwrap_or_else(|failure| self.load_rest(load, failure));
+                }
+                Operation::AddExcess { slot, from, load } => {
+                    self.slots[*slot] = match self.example(load) {
+                        Value::Json(Cow::Borrowed(written)) => with_excess(&self.slots[*from], &load.ty, written),
+                        _ => self.slots[*from].clone(),
+                    };
                 }
                 Operation::Compute(slot, bound) => self.slots[*slot] = bound.evaluate(&self.slots, &mut self.faults),
                 Operation::Find { slot, name, is_exact, among } => {
@@ -278,6 +280,7 @@ impl<'a> Run<'a> {
             Place::Headers => Value::Array(self.headers.iter().map(header_struct).collect()).convert(ty),
             Place::Header(name) => {
                 let last = self.headers.iter().rfind(|header| header.0 == name);
+                let last = last.or_else(|| self.headers.iter().rfind(|header| header.0.eq_ignore_ascii_case(name)));
                 match last.and_then(|header| header.1).ok_or(Failure::Null)? {
                     bytes if *ty == Type::Bytes => Ok(Value::Bytes(bytes.into())),
                     bytes => Value::from_text(str::from_utf8(bytes).map_err(|_| expected(&Type::String))?.into(), ty),
@@ -302,14 +305,23 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// A column that is only passed on, with its doubles as JSON, if one of them is NaN or infinite.
+    /// A column that has failed. A part that only exceeds its type is NULL alone, and stays if it is a NaN that is only passed on.
     #[cold]
-    fn load_non_finite(&mut self, load: &Load) -> Option<Value<'a>> {
-        let Value::Json(text) = self.example(load) else { return None };
-        if !load.is_passed || !(text.contains(r#""NaN""#) || text.contains(r#"Infinity""#)) {
-            return None;
+    fn load_rest(&mut self, load: &Load, failure: Failure) -> Value<'a> {
+        let payload = self.decode_payload(load);
+        let example = self.example(load);
+        let json = payload.map_or_else(|| example.clone(), |payload| Value::Json(payload.into()));
+        let mut lost = None;
+        let is_json = matches!((&json, failure), (Value::Json(_), Failure::Invalid(_)));
+        let rest = if is_json { read_rest(json, &load.ty, load.is_passed, &mut lost) } else { None };
+        let Some(rest) = rest.filter(|rest| self.faults.spend(rest.size_bytes()).is_ok()) else {
+            self.faults.fail(&load.label, failure, &example);
+            return Value::Null;
+        };
+        if let Some((part, failure)) = lost {
+            self.faults.fail(&load.label, failure, &part);
         }
-        self.load_column(&load.with_type(load.ty.replaced(&Type::Double, &Type::Json))).ok()
+        rest
     }
 
     /// The JSON of a column, if it is a payload that its schema changes.

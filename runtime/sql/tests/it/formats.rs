@@ -153,7 +153,7 @@ fn keys_come_from_objects_and_windows_and_a_wrong_one_is_rejected() {
 fn headers_are_columns_and_stay_in_the_record() {
     let mut input = record(None, Some(b"{}"));
     input.headers = ["1", "2"].map(|value| Header { name: "h".to_owned(), value: Some(value.into()) }).into();
-    let columns = "hs ARRAY<STRUCT<key STRING, value BYTES>> HEADERS, b BYTES HEADER('h'), n INT HEADER('h'), m BYTES HEADER('x')";
+    let columns = "hs ARRAY<STRUCT<key STRING, value BYTES>> HEADERS, b BYTES HEADER('h'), n INT HEADER('H'), m BYTES HEADER('x')";
     let program = RowChain::of_source(&part(json!({"columns": columns}))).expect("valid").into_rows();
     let outcome = program.run(&batch_of(vec![input.clone()])).expect("a valid batch");
     let row = r#"{"hs":[{"key":"h","value":"MQ=="},{"key":"h","value":"Mg=="}],"b":"Mg==","n":2,"m":null}"#;

@@ -58,10 +58,11 @@ pub fn check_payload(schema: &Schema, bytes: &[u8]) -> Option<Vec<u8>> {
     Some(json)
 }
 
-/// Whether the payload breaks a rule that decoding does not need: one of a JSON Schema, the precision of a decimal, or the distinct
-/// keys of a map.
+/// Whether the payload breaks a rule that decoding does not need: one of a JSON Schema, the precision of a decimal, the distinct
+/// keys of a map, or the unit of a number for a time.
 fn is_only_readable(schema: &Schema, bytes: &[u8], error: &Mismatch) -> bool {
     match schema.kind() {
+        _ if error.detail().contains("but looks like") => true,
         SchemaType::Json => schema.check(Message::default(), bytes, &mut Vec::new()).as_ref() == Err(error),
         SchemaType::Avro => {
             ["is too large: expected at most", "this member twice"].iter().any(|text| error.detail().contains(text))

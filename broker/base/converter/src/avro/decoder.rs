@@ -2,16 +2,16 @@
 //!
 //! Every value adds to the text, also one that has no bytes. So the limit of the text bounds the work.
 
-use levada_model::json;
 use levada_model::limits::{DECODED_BYTES_MAX, JSON_DEPTH_MAX};
+use levada_model::{give_way, json};
 
 use super::Avro;
-use super::time::Time;
 use super::types::{Decimal, Record, Type, TypeId};
 use crate::error::Mismatch;
 use crate::scalars::{
     close_list, read_zigzag, take, take_array, write_base64, write_decimal, write_float, write_number, write_utf8,
 };
+use crate::time::Time;
 
 struct Decoder<'a> {
     types: &'a [Type],
@@ -30,6 +30,25 @@ pub(crate) fn decode(schema: &Avro, payload: &[u8], out: &mut Vec<u8>) -> Result
         1 => Err(Mismatch::corrupt("1 byte remains after the value")),
         count => Err(Mismatch::corrupt(format_args!("{count} bytes remain after the value"))),
     }
+}
+
+/// Whether the whole value has the type `bytes`, also as a decimal.
+pub(crate) fn is_bytes(schema: &Avro) -> bool {
+    matches!(schema.types[schema.root], Type::Bytes(_))
+}
+
+/// Takes one value from the start of the bytes, and returns its bytes. `buffer` gets its JSON.
+pub(super) fn take_value<'a>(
+    types: &[Type],
+    id: TypeId,
+    bytes: &mut &'a [u8],
+    buffer: &mut Vec<u8>,
+) -> Result<&'a [u8], Mismatch> {
+    buffer.clear();
+    let mut decoder = Decoder { types, bytes, end: DECODED_BYTES_MAX, out: buffer };
+    decoder.value(id, 0)?;
+    let length = bytes.len() - decoder.bytes.len();
+    take(bytes, length)
 }
 
 /// The depth within an array or an object.
@@ -76,6 +95,7 @@ impl<'a> Decoder<'a> {
     }
 
     fn record(&mut self, record: &Record, depth: usize) -> Result<(), Mismatch> {
+        give_way();
         self.out.push(b'{');
         for field in &record.fields {
             self.out.extend_from_slice(&field.prefix);
@@ -90,6 +110,7 @@ impl<'a> Decoder<'a> {
         let mut index = 0;
         while let count @ 1.. = self.take_block()? {
             for _ in 0..count {
+                give_way();
                 self.value(items, depth).map_err(|mismatch| mismatch.within(index))?;
                 self.out.push(b',');
                 index += 1;
@@ -103,6 +124,7 @@ impl<'a> Decoder<'a> {
         self.out.push(b'{');
         while let count @ 1.. = self.take_block()? {
             for _ in 0..count {
+                give_way();
                 let key = self.take_sized()?;
                 write_utf8(key, self.out)?;
                 self.out.push(b':');

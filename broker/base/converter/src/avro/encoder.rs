@@ -1,5 +1,8 @@
 //! Turns JSON text into Avro's binary encoding. The defaults of fields take the same way, so this also checks them.
 
+mod stored;
+mod unions;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::iter::repeat_n;
@@ -7,23 +10,21 @@ use std::iter::repeat_n;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use levada_model::limits::{DECODED_BYTES_MAX, SCHEMA_STEPS_MAX};
-use levada_model::{json, parse_integer};
+use levada_model::{Number, TimeDoubt, give_way, json, parse_integer};
 use uuid::Uuid;
 
+use self::stored::{History, Stored};
 use super::Avro;
 use super::decoder::{decode, deeper};
-use super::time::Time;
-use super::types::{Field, Fixed, JsonKind, Record, Type, TypeId, Union, list};
-use crate::error::Mismatch;
-use crate::names::split_name;
+use super::types::{Field, Fixed, JsonKind, Record, Type, TypeId, list};
+use crate::error::{Mismatch, shorten};
 use crate::scalars::{
     DECIMAL_DIGITS_MAX, SURELY_READABLE_BYTES, fill_varint, parse_decimal, parse_float, write_decimal, write_float,
     write_zigzag,
 };
+use crate::time::Time;
 use crate::types::Input;
 
-/// The work for a branch that is not taken counts as one step, and as one more for so many bytes.
-const BYTES_PER_STEP: usize = 256;
 /// The steps that each value may use, and those for each of its bytes. So the work for a request is linear in its size.
 const STEPS_PER_VALUE: usize = 2_000;
 const STEPS_PER_BYTE: usize = 32;
@@ -34,6 +35,14 @@ pub(super) enum Form {
     Input(Input),
     /// The default of a field. It has bytes as in Avro's own JSON, times only as numbers, and no wrapped unions.
     Default,
+}
+
+/// The [`Origin`](crate::Origin) of the JSON, as far as it concerns Avro.
+#[derive(Clone, Copy)]
+pub(crate) enum Source<'a> {
+    Producer,
+    Payload(&'a Avro, &'a [u8]),
+    Unknown,
 }
 
 pub(super) struct Encoder<'a> {
@@ -47,6 +56,11 @@ pub(super) struct Encoder<'a> {
     steps_max: usize,
     /// Whether another branch could take the value. Only then is rounding noted, which is slow.
     has_choice: bool,
+    /// Whether members that a record lacks are ignored.
+    ignores_surplus: bool,
+    /// What the origin has at the place of the next value.
+    stored: Option<Stored<'a>>,
+    history: History<'a>,
     tally: Tally,
 }
 
@@ -57,7 +71,11 @@ struct Tally {
     read_bytes: usize,
     /// The JSON that readers get even if the input lacks it: defaults, and the digits after the point of a decimal.
     added_bytes: usize,
+    /// The missing fields.
+    defaults: usize,
     rounding: Rounding,
+    /// The first one, with the address of its JSON.
+    doubt: Option<(usize, Doubt)>,
 }
 
 /// The worst loss of digits.
@@ -69,23 +87,65 @@ enum Rounding {
     ToFloat,
 }
 
-/// One way to encode the value of a union.
-struct Candidate<'j> {
-    index: usize,
-    json: &'j str,
-    /// The name of the branch, if it wraps the value.
-    wrapper: Option<Cow<'j, str>>,
+/// Why a value that fits may be wrong. It does not choose a branch, so it is reported only for the branch that is taken.
+#[derive(Clone, Copy)]
+enum Doubt {
+    Unit(Time, TimeDoubt),
+    /// Several branches of a union fit, and the value may have lost its own.
+    Branch,
+    /// The bytes of a decimal read as a number.
+    DecimalInQuotes,
 }
 
-pub(crate) fn encode(schema: &Avro, json: &str, input: Input, out: &mut Vec<u8>) -> Result<(), Mismatch> {
+/// Returns the first doubt about a part of the value.
+pub(crate) fn encode(
+    schema: &Avro,
+    json: &str,
+    input: Input,
+    source: Source<'_>,
+    out: &mut Vec<u8>,
+) -> Result<Option<Mismatch>, Mismatch> {
     let start = out.len();
+    let mut decoded = Vec::new();
+    let root = match source {
+        Source::Payload(writer, payload) => Stored::decode(writer, payload, &mut decoded),
+        Source::Producer | Source::Unknown => None,
+    };
     let mut encoder = Encoder::new(&schema.types, Form::Input(input), out);
-    encoder.steps_max = SCHEMA_STEPS_MAX.min(STEPS_PER_VALUE + STEPS_PER_BYTE * json.len());
+    encoder.steps_max =
+        SCHEMA_STEPS_MAX.min(STEPS_PER_VALUE + STEPS_PER_BYTE * (json.len() + root.map_or(0, |it| it.json.len())));
+    encoder.history = History::new(root, matches!(source, Source::Unknown));
+    encoder.stored = root;
     encoder.value(schema.root, json, 0)?;
-    if json.len() + encoder.tally.added_bytes > SURELY_READABLE_BYTES {
+    let Tally { added_bytes, doubt, .. } = encoder.tally;
+    if json.len() + added_bytes > SURELY_READABLE_BYTES {
         decode(schema, &out[start..], &mut Vec::new())?;
     }
-    Ok(())
+    Ok(doubt.map(|(address, doubt)| doubt.at(json, address)))
+}
+
+impl Doubt {
+    /// The message for the part of `json` that begins at this address.
+    #[cold]
+    fn at(self, json: &str, address: usize) -> Mismatch {
+        let parts = json::members(json).map(|(name, part)| (name.into_owned(), part));
+        let mut parts = parts.chain(json::elements(json).enumerate().map(|(index, part)| (index.to_string(), part)));
+        match (
+            parts.find(|(_, part)| (part.as_ptr().addr()..part.as_ptr().addr() + part.len()).contains(&address)),
+            self,
+        ) {
+            (Some((name, part)), _) => self.at(part, address).within(name),
+            (None, Self::Unit(time, doubt)) => time.doubted(json, doubt),
+            (None, Self::Branch) => Mismatch::new(
+                "the value fits several branches of the union, and its own is not known here: name the branch, as in \
+                 {\"shop.Order\": {…}}, or give the branches a field that tells them apart",
+            ),
+            (None, Self::DecimalInQuotes) => Mismatch::new(format!(
+                "the string {} is read as the decimal's bytes, as in Avro's own JSON: to store that number, send it without quotes",
+                shorten(json)
+            )),
+        }
+    }
 }
 
 impl<'a> Encoder<'a> {
@@ -100,6 +160,9 @@ impl<'a> Encoder<'a> {
             steps: 0,
             steps_max: SCHEMA_STEPS_MAX,
             has_choice: false,
+            ignores_surplus: form == Form::Input(Input::RestProxy),
+            stored: None,
+            history: History::default(),
             tally: Tally::default(),
         }
     }
@@ -108,10 +171,19 @@ impl<'a> Encoder<'a> {
     pub(super) fn value(&mut self, id: TypeId, json: &str, depth: usize) -> Result<(), Mismatch> {
         self.tally.read_bytes += json.len();
         let expected = &self.types[id];
+        let stored = self.stored.take();
+        if let Some(bytes) = stored.and_then(|stored| stored.bytes_for(expected, json)) {
+            self.out.extend_from_slice(bytes);
+            return Ok(());
+        }
+        let stored = stored.map(Stored::branch);
         match (expected, JsonKind::of(json)) {
             (Type::Null, JsonKind::Null) => (),
             (Type::Boolean, JsonKind::Boolean) => self.out.push((json == "true").into()),
-            (Type::Int(time) | Type::Long(time), _) => write_zigzag(self.integer(expected, *time, json)?, self.out),
+            (Type::Int(time) | Type::Long(time), _) => {
+                let number = self.integer(expected, *time, json)?;
+                write_zigzag(number, self.out);
+            }
             (Type::Float, _) => {
                 let number: f32 = parse_float(json).ok_or_else(|| self.unexpected(expected, json))?;
                 self.note_rounding(Rounding::ToFloat, number, json);
@@ -131,24 +203,28 @@ impl<'a> Encoder<'a> {
                 let index = json::string(json).and_then(|symbol| symbols.indexes.get(&*symbol));
                 write_zigzag(*index.ok_or_else(|| self.unexpected(expected, json))? as i64, self.out);
             }
-            (Type::Record(record), JsonKind::Object) => self.record(record, json, deeper(depth)?)?,
-            (Type::Array(items), JsonKind::Array) => self.array(*items, json, deeper(depth)?)?,
-            (Type::Map(values), JsonKind::Object) => self.map(*values, json, deeper(depth)?)?,
+            (Type::Record(record), JsonKind::Object) => self.record(record, json, stored, deeper(depth)?)?,
+            (Type::Array(items), JsonKind::Array) => self.array(*items, json, stored, deeper(depth)?)?,
+            (Type::Map(values), JsonKind::Object) => self.map(*values, json, stored, deeper(depth)?)?,
             (Type::Union(union), kind) => match union.candidates[kind as usize][..] {
-                [index] if kind != JsonKind::Object => self.branch(union, index, json, depth)?,
-                _ => self.choose_branch(expected, union, json, depth)?,
+                [index] if kind != JsonKind::Object => self.branch(union, index, json, stored, depth)?,
+                _ => self.choose_branch(expected, union, json, stored, depth)?,
             },
             _ => return Err(self.unexpected(expected, json)),
         }
         if self.out.len() <= self.end { Ok(()) } else { Err(Mismatch::too_large()) }
     }
 
-    fn integer(&self, expected: &Type, time: Option<Time>, json: &str) -> Result<i64, Mismatch> {
+    fn integer(&mut self, expected: &Type, time: Option<Time>, json: &str) -> Result<i64, Mismatch> {
         if let Some(time) = time
-            && self.form != Form::Default
-            && let Some(text) = json::string(json)
+            && let Form::Input(input) = self.form
         {
-            return time.parse(&text);
+            if let Some(text) = json::string(json) {
+                return time.parse(&text, input);
+            }
+            if let Some(doubt) = time.doubt(json) {
+                self.note_doubt(json, Doubt::Unit(time, doubt));
+            }
         }
         match parse_integer(json) {
             Ok(number) if matches!(expected, Type::Long(_)) || i32::try_from(number).is_ok() => Ok(number),
@@ -180,6 +256,10 @@ impl<'a> Encoder<'a> {
                 if let (Some(bytes), Some(_)) = (&bytes, decimal) {
                     // Readers get an error for too many digits.
                     write_decimal(bytes, 0, &mut Vec::new())?;
+                    // One or two bytes are often digits by chance.
+                    if text.len() > 2 && Number::parse(&text).is_some() {
+                        self.note_doubt(json, Doubt::DecimalInQuotes);
+                    }
                 }
                 bytes
             }
@@ -211,7 +291,15 @@ impl<'a> Encoder<'a> {
         Ok(())
     }
 
-    fn record(&mut self, record: &Record, json: &str, depth: usize) -> Result<(), Mismatch> {
+    fn record(
+        &mut self,
+        record: &Record,
+        json: &str,
+        stored: Option<Stored<'a>>,
+        depth: usize,
+    ) -> Result<(), Mismatch> {
+        give_way();
+        let stored: BTreeMap<_, _> = self.parts_of(stored).into_iter().collect();
         // Members in the order of the fields are written at once. From the first other one on, they wait in `later`.
         let mut written = 0;
         let mut later = Vec::new();
@@ -225,14 +313,14 @@ impl<'a> Encoder<'a> {
                     Form::Input(Input::WithSurplus) => {
                         by_alias.extend(record.alias_indexes.get(&*name).map(|index| (*index, value)))
                     }
-                    Form::Input(_) => return Err(unknown_field(record, &name)),
-                    Form::Default => (),
+                    Form::Input(_) if !self.ignores_surplus => return Err(unknown_field(record, &name)),
+                    _ => (),
                 }
                 continue;
             };
             next = index + 1;
             if index == written && later.is_empty() {
-                self.field(&record.fields[index], Some(value), depth)?;
+                self.field(&record.fields[index], Some(value), &stored, depth)?;
                 written += 1;
                 continue;
             }
@@ -246,15 +334,24 @@ impl<'a> Encoder<'a> {
         }
         for (index, field) in record.fields.iter().enumerate().skip(written) {
             let value = later.get(index).copied().flatten().or_else(|| by_alias.get(&index).copied());
-            self.field(field, value, depth)?;
+            self.field(field, value, &stored, depth)?;
         }
         Ok(())
     }
 
     #[inline]
-    fn field(&mut self, field: &Field, json: Option<&str>, depth: usize) -> Result<(), Mismatch> {
+    fn field(
+        &mut self,
+        field: &Field,
+        json: Option<&str>,
+        stored: &BTreeMap<Cow<'a, str>, Stored<'a>>,
+        depth: usize,
+    ) -> Result<(), Mismatch> {
         let result = match json {
-            Some(json) => self.value(field.type_id, json, depth),
+            Some(json) => {
+                self.stored = stored.get(field.name.as_str()).copied();
+                self.value(field.type_id, json, depth)
+            }
             None => self.default(field, depth),
         };
         result.map_err(|mismatch| mismatch.within(&field.name))
@@ -262,6 +359,7 @@ impl<'a> Encoder<'a> {
 
     fn default(&mut self, field: &Field, depth: usize) -> Result<(), Mismatch> {
         self.tally.read_bytes += field.prefix.len();
+        self.tally.defaults += 1;
         let Some(default) = &field.default else {
             return Err(Mismatch::new("the field is missing, and has no default: add it"));
         };
@@ -281,10 +379,17 @@ impl<'a> Encoder<'a> {
         })
     }
 
-    fn array(&mut self, items: TypeId, json: &str, depth: usize) -> Result<(), Mismatch> {
+    fn array(&mut self, items: TypeId, json: &str, stored: Option<Stored<'a>>, depth: usize) -> Result<(), Mismatch> {
+        let mut stored = self.parts_of(stored);
+        // With another length, the elements have other positions.
+        if !stored.is_empty() && stored.len() != json::elements(json).count() {
+            stored.clear();
+        }
         let start = self.begin_block();
-        let mut count = 0;
+        let mut count = 0_usize;
         for element in json::elements(json) {
+            give_way();
+            self.stored = stored.get(count).map(|element| element.1);
             self.value(items, element, depth).map_err(|mismatch| mismatch.within(count))?;
             count += 1;
         }
@@ -292,11 +397,14 @@ impl<'a> Encoder<'a> {
         Ok(())
     }
 
-    fn map(&mut self, values: TypeId, json: &str, depth: usize) -> Result<(), Mismatch> {
+    fn map(&mut self, values: TypeId, json: &str, stored: Option<Stored<'a>>, depth: usize) -> Result<(), Mismatch> {
+        let stored: BTreeMap<_, _> = self.parts_of(stored).into_iter().collect();
         let start = self.begin_block();
         let mut keys = Vec::new();
         for (key, value) in json::members(json) {
+            give_way();
             write_sized(key.as_bytes(), self.out);
+            self.stored = stored.get(&*key).copied();
             self.value(values, value, depth).map_err(|mismatch| mismatch.within(&key))?;
             keys.push(key);
         }
@@ -322,92 +430,21 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    fn branch(&mut self, union: &Union, index: usize, json: &str, depth: usize) -> Result<(), Mismatch> {
-        write_zigzag(index as i64, self.out);
-        self.value(union.branches[index], json, depth)
+    fn note_doubt(&mut self, json: &str, doubt: Doubt) {
+        if self.form != Form::Default {
+            self.tally.doubt.get_or_insert((json.as_ptr().addr(), doubt));
+        }
     }
 
-    /// Takes the first branch that fits without rounding, or else the first one that rounds least. If none fits, the error is that
-    /// of the branch that wraps the value, or of the one that read most of it.
-    fn choose_branch(&mut self, expected: &Type, union: &Union, json: &str, depth: usize) -> Result<(), Mismatch> {
-        let bare = &union.candidates[JsonKind::of(json) as usize];
-        // A map or a record can look like a wrapped value. REST Proxy's producers mean the wrapped one.
-        let is_wrapped_first = self.form == Form::Input(Input::RestProxy);
-        let mut wrapped_first = if is_wrapped_first { self.unwrap(union, json) } else { None };
-        let mut may_be_wrapped = !is_wrapped_first && self.form != Form::Default;
-        let had_choice = self.has_choice;
-        self.has_choice |= bare.len() > 1;
-
-        let (start, before) = (self.out.len(), self.tally);
-        let mut best: Option<Tally> = None;
-        let mut nearest: Option<(usize, Mismatch)> = None;
-        let mut bare = bare.iter().map(|index| Candidate { index: *index, json, wrapper: None });
-        while best.is_none_or(|best| best.rounding > Rounding::Exact) && self.steps <= self.steps_max {
-            let mut candidate = wrapped_first.take().or_else(|| bare.next());
-            if candidate.is_none() && best.is_none() && std::mem::take(&mut may_be_wrapped) {
-                candidate = self.unwrap(union, json);
-            }
-            let Some(Candidate { index, json, wrapper }) = candidate else { break };
-            // The bytes of the best branch stay before those of this attempt.
-            let attempt = self.out.len();
-            self.tally = Tally { rounding: Rounding::Exact, ..before };
-            let result = self.branch(union, index, json, depth);
-            let read_bytes = self.tally.read_bytes - before.read_bytes;
-            match result {
-                Ok(()) if best.is_none_or(|best| self.tally.rounding < best.rounding) => {
-                    self.out.drain(start..attempt);
-                    best = Some(self.tally);
-                    if wrapper.is_some() {
-                        break;
-                    }
-                    continue;
-                }
-                Ok(()) => (),
-                Err(mismatch) => match wrapper {
-                    Some(name) => nearest = Some((usize::MAX, mismatch.within(name))),
-                    None if nearest.as_ref().is_some_and(|(most, _)| *most >= read_bytes) => (),
-                    None => nearest = Some((read_bytes, mismatch)),
-                },
-            }
-            // A long decimal is short as JSON, and slow.
-            self.steps += 1 + (read_bytes + 16 * (self.out.len() - attempt)) / BYTES_PER_STEP;
-            self.out.truncate(attempt);
-        }
-        self.has_choice = had_choice;
-
-        if self.steps > self.steps_max {
-            return Err(self.too_many_steps());
-        }
-        let Some(best) = best else {
-            return Err(nearest.map_or_else(|| self.unexpected(expected, json), |(_, mismatch)| mismatch));
-        };
-        self.tally = Tally { rounding: best.rounding.max(before.rounding), ..best };
-        Ok(())
-    }
-
-    /// The branch and the value of an object like `{"string": "a"}`. A name may lack its namespace.
-    fn unwrap<'j>(&mut self, union: &Union, json: &'j str) -> Option<Candidate<'j>> {
-        let mut members = json::members(json);
-        let (name, json) = members.next()?;
-        if members.next().is_some() {
-            return None;
-        }
-        let index = union.indexes.get(&*name).copied().or_else(|| {
-            self.steps += union.branches.len() / 16;
-            union.branches.iter().position(|id| split_name(self.types[*id].label()).1 == name)
-        })?;
-        Some(Candidate { index, json, wrapper: Some(name) })
+    /// The parts of the stored value at the place of the current one.
+    fn parts_of(&mut self, stored: Option<Stored<'a>>) -> Vec<(Cow<'a, str>, Stored<'a>)> {
+        self.tally.read_bytes += stored.map_or(0, |stored| stored.json.len());
+        stored.map(Stored::parts).unwrap_or_default()
     }
 
     /// Whether bytes are a string with one character for each byte.
     fn has_latin_1(&self) -> bool {
         matches!(self.form, Form::Input(Input::RestProxy) | Form::Default)
-    }
-
-    #[cold]
-    fn too_many_steps(&self) -> Mismatch {
-        let remedy = r#"name the branches, as in {"shop.Order": {…}}, or write a simpler value"#;
-        Mismatch::new(format!("the unions need more than {} steps: {remedy}", self.steps_max))
     }
 
     #[cold]

@@ -2,10 +2,12 @@
 
 use std::f64::consts::LOG10_2;
 
+use levada_model::ConnectType;
+
 use super::document::{Attributes, Json};
-use super::time::Time;
 use super::types::{Decimal, Type};
 use crate::error::shorten;
+use crate::time::Time;
 
 /// As the specification says, a logical type that is unknown or invalid is ignored.
 pub(super) fn primitive(keyword: &str, attributes: &Attributes) -> Option<Type> {
@@ -86,4 +88,17 @@ fn decimal(attributes: &Attributes) -> Option<Decimal> {
     let scale = attributes.get("scale").map_or(Some(0), Json::as_count)?;
     let is_valid = logical_type(attributes) == "decimal" && precision > 0 && scale <= precision;
     is_valid.then_some(Decimal { precision, scale })
+}
+
+/// The logical type that Kafka Connect has named, and the precision of a decimal.
+pub(super) fn connect_type(attributes: &Attributes) -> Option<(ConnectType, Option<u32>)> {
+    let [scale, precision] =
+        ["scale", "connect.decimal.precision"].map(|name| match attributes.get("connect.parameters")? {
+            Json::Object(parameters) => parameters.get(name)?.as_str(),
+            _ => None,
+        });
+    Some((
+        ConnectType::named(attributes.get("connect.name")?.as_str()?, scale)?,
+        precision.and_then(|it| it.parse().ok()),
+    ))
 }

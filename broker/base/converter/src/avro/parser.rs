@@ -5,12 +5,12 @@ use std::collections::{HashMap, HashSet};
 use std::fmt::Display;
 
 use levada_model::limits::{COMPILED_SCHEMAS_BYTES_MAX, JSON_DEPTH_MAX, SCHEMA_DEPTH_MAX};
-use levada_model::{Number, json};
+use levada_model::{ConnectType, Number, json};
 
 use super::Avro;
 use super::document::{Attributes, Json, fingerprint};
 use super::encoder::{Encoder, Form};
-use super::logical::{self, decimal_within, logical_type, primitive};
+use super::logical::{self, connect_type, decimal_within, logical_type, primitive};
 use super::types::{Enum, Field, Fixed, Name, Record, Type, TypeId, Union};
 use crate::error::{InvalidSchema, schema_too_deep, shorten};
 use crate::names::{check_name, split_name};
@@ -30,6 +30,7 @@ struct Parser {
     definitions: HashMap<String, u64>,
     /// The names that are used and not defined yet. Each has a place in the table, and an error in case that it stays undefined.
     awaited: HashMap<String, (TypeId, InvalidSchema)>,
+    connect_types: HashMap<TypeId, (ConnectType, Option<u32>)>,
     /// The first type of the text that is being read.
     first_own: TypeId,
     strictness: Strictness,
@@ -54,6 +55,7 @@ pub(crate) fn parse(text: &str, references: &[Reference], strictness: Strictness
         named: HashMap::new(),
         definitions: HashMap::new(),
         awaited: HashMap::new(),
+        connect_types: HashMap::new(),
         first_own: 0,
         strictness: Strictness::Stored,
         place: String::new(),
@@ -73,8 +75,16 @@ pub(crate) fn parse(text: &str, references: &[Reference], strictness: Strictness
         parser.check_defaults()?;
     }
     let normal_form = document.to_text().into_bytes();
-    let Parser { types, size_bytes, warnings, newer_syntax, .. } = parser;
-    Ok(Avro { types, root, size_bytes: size_bytes + normal_form.len(), normal_form, warnings, newer_syntax })
+    let Parser { types, connect_types, size_bytes, warnings, newer_syntax, .. } = parser;
+    Ok(Avro {
+        types,
+        connect_types,
+        root,
+        size_bytes: size_bytes + normal_form.len(),
+        normal_form,
+        warnings,
+        newer_syntax,
+    })
 }
 
 impl Parser {
@@ -124,6 +134,7 @@ impl Parser {
         if let Some(cause) = logical::why_ignored(&keyword, attributes) {
             self.warn(cause);
         }
+        self.connect_types.extend(connect_type(attributes).map(|found| (id, found)));
         if attributes.len() == 1 {
             *json = Json::String(keyword);
         } else {

@@ -5,21 +5,21 @@ use std::collections::HashSet;
 use levada_model::limits::SCHEMA_DEPTH_MAX;
 
 use super::Avro;
-use super::time::Time;
 use super::types::{Decimal, Record, Type, TypeId};
 use crate::error::InvalidSchema;
 use crate::names::check_name;
 use crate::shape::{NESTED_FIELDS_MAX, Shape};
+use crate::time::Time;
 
 struct Expansion<'a> {
-    types: &'a [Type],
+    schema: &'a Avro,
     /// The records around the current type, and whether each was found within itself.
     open: Vec<(TypeId, bool)>,
     fields_left: usize,
 }
 
 pub(crate) fn shape(schema: &Avro) -> Shape {
-    Expansion { types: &schema.types, open: Vec::new(), fields_left: NESTED_FIELDS_MAX }.shape(schema.root, 0)
+    Expansion { schema, open: Vec::new(), fields_left: NESTED_FIELDS_MAX }.shape(schema.root, 0)
 }
 
 pub(crate) fn text_for(name: &str, shape: &Shape) -> Result<String, InvalidSchema> {
@@ -28,7 +28,16 @@ pub(crate) fn text_for(name: &str, shape: &Shape) -> Result<String, InvalidSchem
 
 impl Expansion<'_> {
     fn shape(&mut self, id: TypeId, depth: usize) -> Shape {
-        let found = &self.types[id];
+        let (kind, precision) = self.schema.connect_types.get(&id).copied().unzip();
+        match self.stored_shape(id, depth) {
+            // It also has Avro's own logical type, so its JSON is text already.
+            Shape::Timestamp => Shape::Timestamp,
+            stored => stored.with_connect_type(kind, precision.flatten()),
+        }
+    }
+
+    fn stored_shape(&mut self, id: TypeId, depth: usize) -> Shape {
+        let found = &self.schema.types[id];
         if let Some(Decimal { precision, scale }) = found.decimal() {
             return Shape::Decimal { precision, scale };
         }
@@ -88,7 +97,7 @@ fn type_for(name: &str, shape: &Shape, taken: &mut HashSet<String>) -> Result<St
         Shape::Int => r#""int""#.to_owned(),
         Shape::Long => r#""long""#.to_owned(),
         Shape::Double => r#""double""#.to_owned(),
-        Shape::String | Shape::Json => r#""string""#.to_owned(),
+        Shape::String | Shape::Json | Shape::Connect(_) => r#""string""#.to_owned(),
         Shape::Bytes => r#""bytes""#.to_owned(),
         Shape::Decimal { precision, scale } => {
             format!(r#"{{"type":"bytes","logicalType":"decimal","precision":{precision},"scale":{scale}}}"#)

@@ -3,8 +3,8 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 
-use super::time::Time;
 use crate::error::shorten;
+use crate::time::Time;
 
 /// An index in the table of types.
 pub(super) type TypeId = usize;
@@ -26,7 +26,7 @@ pub(super) enum Type {
     Union(Box<Union>),
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Decimal {
     pub(super) precision: u32,
     pub(super) scale: u32,

@@ -3,16 +3,22 @@
 use std::collections::BTreeMap;
 
 use levada_model::limits::{SCHEMA_DEPTH_MAX, SCHEMA_STEPS_MAX};
+use levada_model::{ConnectType, TimeUnit};
 use serde_json::{Value, json};
 
 use super::graph::{ANY, ARRAY, BOOLEAN, Child, Graph, INTEGER, NULL, NUMBER, Node, NodeId, OBJECT, ROOT, STRING};
 use super::rules::PATH_NODES_MAX;
 use crate::shape::{NESTED_FIELDS_MAX, Shape};
 
-const CONNECT_DECIMAL: &str = "org.apache.kafka.connect.data.Decimal";
-const CONNECT_TIMESTAMP: &str = "org.apache.kafka.connect.data.Timestamp";
 /// The precision of a decimal that declares none, as in Kafka Connect's converters.
 const DEFAULT_PRECISION: u32 = 64;
+
+/// How a generated schema allows null.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Nulls {
+    Branch,
+    Listed,
+}
 
 struct Expander<'a> {
     graph: &'a Graph,
@@ -27,8 +33,14 @@ pub(super) fn shape_of(graph: &Graph) -> Shape {
 }
 
 /// Objects are closed, because only then a later version may add a property.
-pub(crate) fn text_for(name: &str, shape: &Shape) -> String {
-    let keywords = keywords_for(shape, !matches!(shape, Shape::Struct(_)));
+///
+/// Connect reads its notes only beside a single type, so null is a branch of its own. A subject that lists it among the types keeps
+/// that form, because the other one has no NaN, and is not compatible. `previous` is the subject's latest version.
+pub(crate) fn text_for(name: &str, shape: &Shape, previous: Option<&str>) -> String {
+    let nulls =
+        if previous.is_some_and(|text| text.contains(r#""type":["null","#)) { Nulls::Listed } else { Nulls::Branch };
+    let keywords =
+        if matches!(shape, Shape::Struct(_)) { typed_keywords(shape, None, nulls) } else { keywords_for(shape, nulls) };
     let comma = if keywords.is_empty() { "" } else { "," };
     format!(r#"{{"$schema":"http://json-schema.org/draft-07/schema#","title":{}{comma}{keywords}}}"#, json!(name))
 }
@@ -68,12 +80,14 @@ impl Expander<'_> {
     fn plain_shape(&mut self, parts: &[NodeId], depth: usize) -> Shape {
         let nodes: Vec<_> = parts.iter().map(|id| &self.graph.nodes[*id]).collect();
         let has_properties = nodes.iter().any(|node| !node.children("properties").is_empty());
-        match self.graph.types_of(parts) & !NULL {
+        let stored = match self.graph.types_of(parts) & !NULL {
             types if has_properties && (types == OBJECT || types == ANY & !NULL) => self.fields(&nodes, depth),
             OBJECT => Shape::Map(self.element(&nodes, "additionalProperties", "patternProperties", depth)),
             ARRAY => Shape::Array(self.element(&nodes, "items", "prefixItems", depth)),
             types => scalar_shape(types, &nodes),
-        }
+        };
+        let (kind, precision) = connect_type(&nodes);
+        stored.with_connect_type(kind, Some(precision))
     }
 
     fn fields(&mut self, nodes: &[&Node], depth: usize) -> Shape {
@@ -108,19 +122,27 @@ impl Expander<'_> {
     }
 }
 
-fn scalar_shape(types: u8, nodes: &[&Node]) -> Shape {
-    let [title, format, encoding, connect_type] = ["title", "format", "contentEncoding", "connect.type"]
-        .map(|keyword| nodes.iter().find_map(|node| node.note(keyword)?.as_str()).unwrap_or_default());
+/// The logical type that Connect has written as the title, and the precision of a decimal.
+fn connect_type(nodes: &[&Node]) -> (Option<ConnectType>, u32) {
     let [scale, precision] = ["scale", "connect.decimal.precision"]
-        .map(|name| nodes.iter().find_map(|node| node.note("connect.parameters")?[name].as_str()?.parse::<u32>().ok()));
-    let precision = precision.unwrap_or(DEFAULT_PRECISION);
+        .map(|name| nodes.iter().find_map(|node| node.note("connect.parameters")?[name].as_str()));
+    let kind = nodes.iter().find_map(|node| ConnectType::named(node.note("title")?.as_str()?, scale));
+    (kind, precision.and_then(|digits| digits.parse().ok()).unwrap_or(DEFAULT_PRECISION))
+}
+
+fn scalar_shape(types: u8, nodes: &[&Node]) -> Shape {
+    let (kind, precision) = connect_type(nodes);
+    let [format, encoding, connect_type] = ["format", "contentEncoding", "connect.type"]
+        .map(|keyword| nodes.iter().find_map(|node| node.note(keyword)?.as_str()).unwrap_or_default());
     match (types, format) {
         (BOOLEAN, _) => Shape::Boolean,
-        (INTEGER, _) if title == CONNECT_TIMESTAMP => Shape::Timestamp,
+        (INTEGER, _) if kind == Some(ConnectType::Timestamp(TimeUnit::Milliseconds)) => Shape::Timestamp,
         (INTEGER, _) if format == "int32" || matches!(connect_type, "int8" | "int16" | "int32") => Shape::Int,
         (INTEGER, _) => Shape::Long,
-        (NUMBER, _) => match scale {
-            Some(scale) if title == CONNECT_DECIMAL && precision >= scale.max(1) => Shape::Decimal { precision, scale },
+        (NUMBER, _) => match kind {
+            Some(ConnectType::Decimal(scale @ 0..)) if precision >= scale.max(1) as u32 => {
+                Shape::Decimal { precision, scale: scale as u32 }
+            }
             _ => Shape::Double,
         },
         (STRING, "date-time") => Shape::Timestamp,
@@ -138,6 +160,9 @@ fn widest(mut shapes: Vec<Shape>) -> Option<Shape> {
     shapes.dedup();
     if shapes.len() <= 1 {
         return shapes.pop();
+    }
+    if shapes.iter().any(|shape| matches!(shape, Shape::Connect(_))) {
+        return widest(shapes.into_iter().map(Shape::into_stored).collect());
     }
     if shapes.iter().all(|shape| matches!(shape, Shape::Struct(_))) {
         let all =
@@ -168,22 +193,31 @@ fn merge(
     fields.into_iter().map(|(name, (_, shapes))| (name, select(shapes))).collect()
 }
 
-/// The members of a schema, without its braces. They are text, because `Value` would sort the properties.
-fn keywords_for(shape: &Shape, is_nullable: bool) -> String {
+/// The members of a schema that also takes null, without its braces. They are text, because `Value` would sort the properties.
+fn keywords_for(shape: &Shape, nulls: Nulls) -> String {
+    match (shape, nulls) {
+        (Shape::Json | Shape::Connect(_), _) => String::new(),
+        (Shape::Double, Nulls::Listed) => {
+            r#""type":["null","number","string"],"pattern":"^(NaN|Infinity|-Infinity)$","connect.type":"float64""#
+                .to_owned()
+        }
+        (_, Nulls::Listed) => typed_keywords(shape, Some("null"), nulls),
+        (_, Nulls::Branch) => format!(r#""oneOf":[{{"type":"null"}},{{{}}}]"#, typed_keywords(shape, None, nulls)),
+    }
+}
+
+/// The same for a schema with `type`, which may list one more type.
+fn typed_keywords(shape: &Shape, other_type: Option<&str>, nulls: Nulls) -> String {
     let (name, rest) = match shape {
-        Shape::Json => return String::new(),
+        Shape::Json | Shape::Connect(_) => unreachable!("they have no type"),
         Shape::Boolean => ("boolean", String::new()),
         Shape::Int => ("integer", r#","connect.type":"int32""#.to_owned()),
         Shape::Long => ("integer", r#","connect.type":"int64""#.to_owned()),
-        Shape::Double => {
-            return r#""type":["null","number","string"],"pattern":"^(NaN|Infinity|-Infinity)$","connect.type":"float64""#.to_owned();
-        }
+        Shape::Double => ("number", r#","connect.type":"float64""#.to_owned()),
         Shape::Decimal { precision, scale } => {
+            let title = ConnectType::DECIMAL;
             let parameters = json!({"scale": scale.to_string(), "connect.decimal.precision": precision.to_string()});
-            (
-                "number",
-                format!(r#","title":"{CONNECT_DECIMAL}","connect.type":"bytes","connect.parameters":{parameters}"#),
-            )
+            ("number", format!(r#","title":"{title}","connect.type":"bytes","connect.parameters":{parameters}"#))
         }
         Shape::String => ("string", String::new()),
         Shape::Bytes => ("string", r#","contentEncoding":"base64","connect.type":"bytes""#.to_owned()),
@@ -191,16 +225,26 @@ fn keywords_for(shape: &Shape, is_nullable: bool) -> String {
         Shape::Date => ("string", r#","format":"date""#.to_owned()),
         // The format `time` needs an offset. This is the name in RFC 3339 of a time without one.
         Shape::Time => ("string", r#","format":"partial-time""#.to_owned()),
-        Shape::Array(item) => ("array", format!(r#","items":{{{}}}"#, keywords_for(item, true))),
-        Shape::Map(item) => ("object", format!(r#","additionalProperties":{{{}}}"#, keywords_for(item, true))),
+        Shape::Array(item) => ("array", format!(r#","items":{{{}}}"#, keywords_for(item, nulls))),
+        Shape::Map(item) => {
+            let note = if nulls == Nulls::Branch { r#","connect.type":"map""# } else { "" };
+            ("object", format!(r#"{note},"additionalProperties":{{{}}}"#, keywords_for(item, nulls)))
+        }
         Shape::Struct(fields) => {
-            let fields: Vec<_> = fields
-                .iter()
-                .map(|(name, shape)| format!("{}:{{{}}}", json!(name), keywords_for(shape, true)))
-                .collect();
-            ("object", format!(r#","properties":{{{}}},"additionalProperties":false"#, fields.join(",")))
+            let fields = fields.iter().enumerate().map(|(index, (name, shape))| {
+                let mut keywords = keywords_for(shape, nulls);
+                if nulls == Nulls::Branch {
+                    let comma = if keywords.is_empty() { "" } else { "," };
+                    keywords = format!(r#""connect.index":{index}{comma}{keywords}"#);
+                }
+                format!("{}:{{{keywords}}}", json!(name))
+            });
+            (
+                "object",
+                format!(r#","properties":{{{}}},"additionalProperties":false"#, Vec::from_iter(fields).join(",")),
+            )
         }
     };
-    let types: Value = if is_nullable { json!(["null", name]) } else { name.into() };
+    let types = other_type.map_or_else(|| Value::from(name), |other| json!([other, name]));
     format!(r#""type":{types}{rest}"#)
 }

@@ -6,8 +6,8 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
-use levada_model::json;
 use levada_model::limits::{DECODED_BYTES_MAX, JSON_DEPTH_MAX};
+use levada_model::{give_way, json};
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 
 use super::printer::camel_case;
@@ -31,6 +31,16 @@ struct Entry<'a> {
     bytes: &'a [u8],
 }
 
+/// One occurrence of a field, as it is stored.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Occurrence<'a> {
+    pub(super) number: u32,
+    /// With its tag.
+    pub(super) whole: &'a [u8],
+    /// The bytes after its length, if it has one.
+    pub(super) content: &'a [u8],
+}
+
 /// Some of the decoder's entries.
 type Entries = Range<usize>;
 
@@ -51,9 +61,22 @@ pub(super) fn decode(types: &Types, message: &MessageType, payload: &[u8], out: 
     decoder.check_size()
 }
 
+/// All fields of a message in their stored order, also the unknown ones.
+pub(super) fn occurrences(mut bytes: &[u8]) -> Result<Vec<Occurrence<'_>>, Mismatch> {
+    let mut all = Vec::new();
+    while !bytes.is_empty() {
+        let start = bytes;
+        let (number, wire_type) = read_tag(&mut bytes)?;
+        let content = read_value(number, wire_type, &mut bytes, 0)?.bytes;
+        all.push(Occurrence { number, whole: &start[..start.len() - bytes.len()], content });
+    }
+    Ok(all)
+}
+
 impl<'a> Decoder<'a> {
     /// Writes the message that these parts make together.
     fn message(&mut self, message: &MessageType, parts: Entries) -> Result<(), Mismatch> {
+        give_way();
         let entries = self.list_fields(message, parts)?;
         let start = entries.start;
         match message.form {
@@ -349,6 +372,7 @@ impl<'a> Decoder<'a> {
 
     #[inline]
     fn end_item(&mut self) -> Result<(), Mismatch> {
+        give_way();
         self.out.push(b',');
         self.check_size()
     }

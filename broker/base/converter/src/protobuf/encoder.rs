@@ -3,11 +3,13 @@
 //!
 //! The depth of the JSON, which the caller has checked, bounds the recursion.
 
+mod merge;
+
 use std::borrow::Cow;
 use std::str::FromStr;
 
 use levada_model::limits::JSON_DEPTH_MAX;
-use levada_model::{TimeUnit, json, parse_integer};
+use levada_model::{Counting, ExactTime, TimeReading, TimeUnit, give_way, json, parse_integer};
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 
 use super::decoder::decode;
@@ -17,9 +19,10 @@ use super::types::{
 };
 use crate::error::{Mismatch, shorten};
 use crate::scalars::{
-    DECIMAL_DIGITS_MAX, SURELY_READABLE_BYTES, fill_varint, parse_base64, parse_decimal, parse_float, write_varint,
-    write_zigzag,
+    DECIMAL_DIGITS_MAX, SURELY_READABLE_BYTES, fill_varint, parse_base64, parse_decimal, parse_float, scale_of,
+    write_varint, write_zigzag,
 };
+use crate::time::Time;
 use crate::types::Input;
 
 struct Encoder<'a> {
@@ -56,6 +59,7 @@ pub(super) fn encode(
 impl<'a> Encoder<'a> {
     /// Writes the fields of a message. `digits` are those of the field that has it.
     fn message(&mut self, message: &'a MessageType, json: &'a str, digits: Option<(u32, i32)>) -> Result<(), Mismatch> {
+        give_way();
         self.depth += 1;
         self.deepest = self.deepest.max(self.depth);
         let is_object = json.starts_with('{');
@@ -122,7 +126,7 @@ impl<'a> Encoder<'a> {
     /// Whether null is a value of this field, and not its absence.
     fn has_null(&self, field: &Field) -> bool {
         match field.kind {
-            _ if matches!(field.count, Count::Repeated | Count::Map) => false,
+            _ if matches!(field.count, Count::Repeated | Count::Map) || self.input == Input::Row => false,
             Type::Message => self.types.messages[field.target].form == Form::Value,
             Type::Enum => self.types.enums[field.target].is_null,
             _ => false,
@@ -190,6 +194,7 @@ impl<'a> Encoder<'a> {
 
     /// Writes one value, after its tag.
     fn value(&mut self, field: &'a Field, json: &'a str) -> Result<(), Mismatch> {
+        give_way();
         let messages = &self.types.messages;
         match field.kind {
             Type::Message => self.delimited(|encoder| encoder.message(&messages[field.target], json, field.digits)),
@@ -218,8 +223,12 @@ impl<'a> Encoder<'a> {
     }
 
     fn try_scalar(&mut self, field: &Field, json: &str) -> Option<()> {
+        let is_lenient = self.input == Input::RestProxy;
         let out = &mut *self.out;
         match field.kind {
+            // Protobuf's parser for Java takes both.
+            Type::String if is_lenient && !json.starts_with(['{', '[']) => self.bytes(json::text(json)?.as_bytes()),
+            Type::Bool if is_lenient => out.push(unquoted(json).parse::<bool>().ok()?.into()),
             Type::String => self.bytes(json::string(json)?.as_bytes()),
             Type::Bytes => self.bytes(&parse_base64(&json::string(json)?)?),
             Type::Bool => out.push(json.parse::<bool>().ok()?.into()),
@@ -291,13 +300,16 @@ impl<'a> Encoder<'a> {
         let text = json::text(json).unwrap_or_default();
         let second = i128::from(NANOS_PER_SECOND);
         let (parts, range, wanted) = if form == Form::Timestamp {
-            let nanos = TimeUnit::Seconds.parse_nanoseconds(&text).ok();
+            let time = TimeReading::of(&text, Counting::Field(TimeUnit::Seconds)).ok().map(TimeReading::certain);
+            let time = time.transpose().map_err(|doubt| Time::Instant(TimeUnit::Seconds).doubted(json, doubt))?;
+            let nanos = time.map(ExactTime::nanoseconds);
             let parts = nanos.map(|nanos| (nanos.div_euclid(second), nanos.rem_euclid(second)));
             (parts, TIMESTAMP_SECONDS, "a time such as \"2026-01-31T12:00:00Z\" or in seconds, in the years 1 to 9999")
         } else {
             let number =
                 Some(text.strip_suffix('s').unwrap_or(&text)).filter(|text| parse_float::<f64>(text).is_some());
-            let nanos = number.and_then(|number| TimeUnit::Seconds.parse_nanoseconds(number).ok());
+            let length = number.and_then(|number| TimeReading::of(number, Counting::Written(TimeUnit::Seconds)).ok());
+            let nanos = length.and_then(|length| length.certain().ok()).map(ExactTime::nanoseconds);
             let parts = nanos.map(|nanos| (nanos / second, nanos % second));
             (parts, DURATION_SECONDS, "a duration such as \"1.5s\", of at most 10,000 years")
         };
@@ -329,12 +341,8 @@ impl<'a> Encoder<'a> {
     fn decimal(&mut self, json: &str, digits: Option<(u32, i32)>) -> Result<(), Mismatch> {
         let text = json::text(json).unwrap_or_default();
         let number = json::check(text.as_bytes()).unwrap_or("");
-        let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
-        let places = mantissa.split_once('.').map_or(0, |(_, fraction)| fraction.len() as i64);
-        let own_scale = exponent.parse::<i64>().ok().and_then(|exponent| places.checked_sub(exponent)?.try_into().ok());
-        let (Some(own_scale), Some(b'-' | b'0'..=b'9')) = (own_scale, number.bytes().next()) else {
-            return Err(Mismatch::expected("a decimal number", json));
-        };
+        let own_scale = scale_of(number).ok_or_else(|| Mismatch::expected("a decimal number", json))?;
+        let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
         let (precision_max, scale) = digits.unwrap_or((u32::MAX, own_scale));
         let unscaled = parse_decimal(number, precision_max, scale)?;
         self.added_bytes += DECIMAL_DIGITS_MAX.min(scale.unsigned_abs() as usize);

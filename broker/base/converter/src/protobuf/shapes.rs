@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use levada_model::ConnectType;
 use levada_model::limits::SCHEMA_DEPTH_MAX;
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 
@@ -80,7 +81,9 @@ impl Expansion<'_> {
             (Form::Decimal, Some((precision, scale))) if u32::try_from(scale).is_ok_and(|scale| scale <= precision) => {
                 Shape::Decimal { precision, scale: scale as u32 }
             }
-            (Form::Object, _) if self.may_expand(field.target) => self.object(field.target),
+            (Form::Object, _) if self.may_expand(field.target) => {
+                self.object(field.target).with_connect_type(ConnectType::of_message(&message.name), None)
+            }
             _ => Shape::Json,
         }
     }
@@ -113,7 +116,7 @@ impl Generator<'_> {
                 Shape::Int => "int32",
                 Shape::Long => "int64",
                 Shape::Double => "double",
-                Shape::String | Shape::Date | Shape::Time | Shape::Json => "string",
+                Shape::String | Shape::Date | Shape::Time | Shape::Json | Shape::Connect(_) => "string",
                 Shape::Bytes => "bytes",
                 Shape::Timestamp => {
                     self.imports.insert("google/protobuf/timestamp");

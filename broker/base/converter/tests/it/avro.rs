@@ -1,6 +1,7 @@
 //! Avro: its schemas, its values in both directions, and the comparison of versions.
 
 mod compatibility;
+mod origins;
 mod random;
 mod schemas;
 mod values;

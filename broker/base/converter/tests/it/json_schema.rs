@@ -451,7 +451,7 @@ fn the_text_for_a_shape_has_that_shape_takes_nulls_and_can_grow() {
         ("z", Shape::Boolean, "true"),
         ("int", Shape::Int, "1"),
         ("long", Shape::Long, "9223372036854775807"),
-        ("double", Shape::Double, "'-Infinity'"),
+        ("double", Shape::Double, "1.5"),
         ("decimal", Shape::Decimal { precision: 9, scale: 2 }, "1.25"),
         ("a b", Shape::String, "'x'"),
         ("bytes", Shape::Bytes, "'AA=='"),

@@ -2,6 +2,7 @@
 
 mod avro;
 mod conformance;
+mod connect;
 mod frame;
 mod json_schema;
 mod patterns;

@@ -81,7 +81,8 @@ impl<'a> Resolver<'a> {
             kinds.push(self.follow(reference, depth)?);
         }
         Ok(match kinds.into_iter().find(|kind| *kind != Some(ColumnType::Json)) {
-            Some(Some(ColumnType::String)) if schema["format"] == "date-time" => Some(ColumnType::DateTime),
+            Some(Some(ColumnType::String)) => Some(ColumnType::of_string(schema)),
+            Some(Some(ColumnType::Date)) if schema["format"] == "date-time" => Some(ColumnType::DateTime),
             kind => kind.unwrap_or(Some(ColumnType::Json)),
         })
     }

@@ -9,7 +9,7 @@ use levada_coordinator::{Due, Outline, OutlineForm, OutlineSpan};
 use levada_engine_errors::{ClusterError, QueryError};
 use levada_extension::TopicPartition;
 use levada_log::{Batch, ReadChunk, ReadError};
-use levada_model::{Offset, Principal, Record, Timestamp, parse_time};
+use levada_model::{Counting, Offset, Principal, Record, TimeReading, Timestamp};
 use levada_partition::Isolation;
 use levada_peers::PeerCall;
 use levada_threads::{CpuWork, run_for};
@@ -164,7 +164,7 @@ pub(crate) fn isolation_of(form: &OutlineForm) -> Isolation {
 /// A number in another unit would be delivered at once, or wait for ever. So it is no time, except for 0.
 fn plausible_time(text: &str) -> Option<Timestamp> {
     const YEAR_1990: Timestamp = Timestamp(631_152_000_000);
-    let time = parse_time(text).ok()?;
+    let time = TimeReading::of(text, Counting::Assumed).ok()?.certain().ok()?.ms;
     let is_date = text.trim().parse::<f64>().is_err();
     (is_date || time.0 == 0 || (time >= YEAR_1990 && time.is_in_calendar())).then_some(time)
 }

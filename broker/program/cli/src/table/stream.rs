@@ -36,7 +36,11 @@ pub(super) async fn schema(
     // Without declared columns, `DESCRIBE` shows the fields of the last records with this type.
     let has_types = columns.iter().any(|(_, sql_type)| *sql_type != Type::Json);
     ensure!(has_types, "{name} declares no type for a field of its values; use --infer or --schema");
-    let columns = columns.into_iter().map(|(name, sql_type)| TableColumn { name, kind: column_type(&sql_type) });
+    let columns = columns.into_iter().map(|(name, sql_type)| {
+        // Earlier releases gave a date a column of JSON text, and a column keeps its type.
+        let is_text = sql_type == Type::Date && present.column(&name).is_some_and(|it| it.kind == ColumnType::Json);
+        TableColumn { name, kind: if is_text { ColumnType::Json } else { column_type(&sql_type) } }
+    });
     Ok(TableSchema::new(columns.collect())?)
 }
 
@@ -70,6 +74,7 @@ fn column_type(sql_type: &Type) -> ColumnType {
         Type::Double | Type::Decimal { precision: ..=DOUBLE_DIGITS, .. } => ColumnType::Number,
         Type::String | Type::Bytes => ColumnType::String,
         Type::Timestamp => ColumnType::DateTime,
+        Type::Date => ColumnType::Date,
         _ => ColumnType::Json,
     }
 }

@@ -1,6 +1,10 @@
-//! One table of inputs goes through every door that reads values: produce, processors, SQL and Iceberg tables. Each door gives the
-//! same value, or the same message. A new door needs a row in [`DOORS`].
+//! One table of inputs goes through every door that reads values: produce, processors, SQL, Iceberg tables and the encoders of
+//! schemas. Each door gives the same value, or the same message. Each file that turns a number into a time needs a row in [`DOORS`].
 
+mod connect;
+mod round_trips;
+
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use levada_client::NewRecord;
@@ -8,12 +12,14 @@ use levada_input_formats::{Door, Format, Options, Reader};
 use levada_model::Timestamp;
 use serde_json::{Value, json};
 
-use self::Kind::{Number, Time};
+use self::Kind::{Date, Number, Time};
 use self::Meaning::{Invalid, Is, Null, OtherUnit};
 use crate::program::{Server, slowly};
 
 /// 2026-01-01T00:00:05Z
 const TIME: f64 = 1_767_225_605_000.0;
+/// Its day since 1970.
+const DAY: f64 = 20_454.0;
 
 /// The JSON of each value, and what it means.
 const INPUTS: &[(Kind, &str, Meaning)] = &[
@@ -35,6 +41,9 @@ const INPUTS: &[(Kind, &str, Meaning)] = &[
     (Time, r#""01/02/2026""#, Invalid("the order of day and month is not known")),
     (Time, r#""2026-01-01 00:00 CST""#, Invalid("the time zone is not known")),
     (Time, r#""9999-12-31T23:00:00-05:00""#, Invalid("9999")),
+    (Date, "20454", Is(DAY)),
+    (Date, r#""2026-01-01""#, Is(DAY)),
+    (Date, "1767225605", OtherUnit("seconds")),
     (Number, "19.50", Is(19.5)),
     (Number, r#""19.5""#, Is(19.5)),
     (Number, r#""\t+007 ""#, Is(7.0)),
@@ -46,14 +55,68 @@ const INPUTS: &[(Kind, &str, Meaning)] = &[
     (Number, "true", Invalid("number")),
 ];
 
-/// Each reads the only record of a topic, which has the input as `v` and as `nested.v`. None if the door has no values of its kind.
-const DOORS: &[(&str, ReadInput)] = &[
-    ("a pointer of produce", produce),
-    ("a processor", processor),
-    ("a declared column", |input| Some(sql(input, "SELECT v FROM declared_{topic}"))),
-    ("a declared nested field", |input| Some(sql(input, "SELECT nested->v AS v FROM declared_{topic}"))),
-    ("a cast", |input| Some(sql(input, "SELECT CAST(nested->v AS {type}) AS v FROM {topic}"))),
-    ("an Iceberg table", table),
+const SQL: &str = "runtime/sql/src/time_units.rs";
+const ENCODER: &str = "broker/base/converter/src/time.rs";
+
+/// Each has its file, and reads the only record of a topic, which has the input as `v` and as `nested.v`. None if the door has no
+/// values of its kind.
+const DOORS: &[(&str, &str, ReadInput)] = &[
+    ("a pointer of produce", "broker/base/input-formats/src/pointer.rs", produce),
+    ("a processor", "broker/services/processors/src/steps/scan.rs", processor),
+    ("a declared column", SQL, |input| Some(sql(input, "SELECT v FROM declared_{topic}"))),
+    ("a declared nested field", SQL, |input| Some(sql(input, "SELECT nested->v AS v FROM declared_{topic}"))),
+    ("a cast", SQL, |input| Some(sql(input, "SELECT CAST(nested->v AS {type}) AS v FROM {topic}"))),
+    ("an Iceberg table", "broker/storage/iceberg/src/conversion.rs", table),
+    ("a timestamp of Avro", ENCODER, |input| encoder(input, Time, "avro_times", "milliseconds")),
+    ("a date of Avro", ENCODER, |input| encoder(input, Date, "avro_dates", "days")),
+    ("a timestamp of Debezium", ENCODER, |input| encoder(input, Time, "debezium_times", "milliseconds")),
+    ("a timestamp of Protobuf", "broker/base/converter/src/protobuf/encoder.rs", |input| {
+        encoder(input, Time, "protobuf_times", "seconds")
+    }),
+];
+
+/// The doors that take no value of a record, or no number without a unit: each file, and the file and the name of its test.
+const OTHER_DOORS: &[(&str, &str, &str)] = &[
+    ("broker/base/api/src/time.rs", HERE, "a_timestamp_in_seconds_is_stored_with_a_note"),
+    (
+        "broker/protocols/http/src/routes/rest_proxy/v3/object.rs",
+        "broker/protocols/http/tests/it/produce/wire_format.rs",
+        "v3_takes_seconds_and_has_a_status_for_records_that_are_all_too_large",
+    ),
+    ("broker/program/cli/src/input.rs", HERE, "a_position_in_seconds_gets_a_warning"),
+    (
+        "broker/engine/engine/src/read/outline.rs",
+        "broker/engine/engine/tests/it/queues/order.rs",
+        "a_record_is_delivered_at_the_time_in_its_header_and_an_unreadable_time_gives_a_letter",
+    ),
+    ("runtime/sql/src/rows/run.rs", HERE, "the_time_of_a_row_and_a_number_beside_it_are_doubted"),
+    ("runtime/sql/src/slips.rs", HERE, "the_time_of_a_row_and_a_number_beside_it_are_doubted"),
+    (
+        "runtime/sql/src/connect.rs",
+        "broker/program/cli/tests/it/one_meaning/connect.rs",
+        "a_change_of_debezium_has_one_meaning_in_each_format",
+    ),
+];
+const HERE: &str = "broker/program/cli/tests/it/one_meaning.rs";
+
+/// Topics with the type and the text of their schemas.
+const SCHEMAS: &[(&str, &str, &str)] = &[
+    (
+        "avro_times",
+        "avro",
+        r#"{"type":"record","name":"R","fields":[{"name":"v","type":["null",{"type":"long","logicalType":"timestamp-millis"}]}]}"#,
+    ),
+    (
+        "avro_dates",
+        "avro",
+        r#"{"type":"record","name":"R","fields":[{"name":"v","type":{"type":"int","logicalType":"date"}}]}"#,
+    ),
+    (
+        "protobuf_times",
+        "protobuf",
+        "syntax = 'proto3'; import 'google/protobuf/timestamp.proto'; message R { google.protobuf.Timestamp v = 1; }",
+    ),
+    ("debezium_times", "json", r#"{"properties":{"v":{"type":"integer","title":"io.debezium.time.Timestamp"}}}"#),
 ];
 
 type ReadInput = fn(&Input<'_>) -> Option<Reading>;
@@ -61,12 +124,13 @@ type ReadInput = fn(&Input<'_>) -> Option<Reading>;
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {
     Time,
+    Date,
     Number,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Meaning {
-    /// This number, or so many milliseconds since 1970, without a message.
+    /// This number, or so many milliseconds or days since 1970, without a message.
     Is(f64),
     /// No value. Only an aggregate that finds no number at all has a message.
     Null,
@@ -80,6 +144,8 @@ struct Input<'a> {
     server: &'a Server,
     topic: String,
     kind: Kind,
+    json: &'a str,
+    meaning: Meaning,
     record: String,
 }
 
@@ -96,17 +162,20 @@ fn each_door_gives_the_same_value_or_the_same_message() {
     let inputs: Vec<_> = INPUTS
         .iter()
         .enumerate()
-        .map(|(index, (kind, json, _))| {
+        .map(|(index, (kind, json, meaning))| {
             // With a byte order mark, as a file from Windows has it.
             let record = format!("\u{feff}{{\"v\":{json},\"nested\":{{\"v\":{json}}}}}");
-            Input { server: &server, topic: format!("t{index}"), kind: *kind, record }
+            Input { server: &server, topic: format!("t{index}"), kind: *kind, json, meaning: *meaning, record }
         })
         .collect();
     inputs.iter().for_each(store);
     server.levada(&["topic", "create", "out"]).ok();
+    for (topic, kind, schema) in SCHEMAS {
+        register(&server, topic, kind, schema);
+    }
     let mut wrong = Vec::new();
     for (input, (_, json, meaning)) in inputs.iter().zip(INPUTS) {
-        for (door, read) in DOORS {
+        for (door, _, read) in DOORS {
             let Some(Reading { value, message }) = read(input) else { continue };
             let is_right = match *meaning {
                 // A record's timestamp cannot be before 1970. The error shows the time that was read.
@@ -122,6 +191,48 @@ fn each_door_gives_the_same_value_or_the_same_message() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn each_file_that_turns_a_number_into_a_time_has_a_door() {
+    let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../.."));
+    let mut found = BTreeSet::new();
+    for folder in ["broker", "runtime"] {
+        find_doors(root, &root.join(folder), &mut found);
+    }
+    let known = DOORS.iter().map(|door| door.1).chain(OTHER_DOORS.iter().map(|door| door.0));
+    assert_eq!(found, known.map(str::to_owned).collect::<BTreeSet<_>>());
+    for (_, file, test) in OTHER_DOORS {
+        let text = std::fs::read_to_string(root.join(file)).expect(file);
+        assert!(text.contains(&format!("fn {test}(")), "{file} has no test {test}");
+    }
+}
+
+#[test]
+fn a_day_of_a_spreadsheet_is_not_encoded_as_a_time() {
+    let server = Server::new(&[]);
+    for (topic, kind, schema) in &SCHEMAS[..3] {
+        register(&server, topic, kind, schema);
+        let error = server.pipe(&["produce", topic, "--format", "csv"], "v\n46053\n").failed(1);
+        assert!(error.contains("but looks like a day of a spreadsheet"), "{topic}: {error}");
+    }
+}
+
+#[test]
+fn a_position_in_seconds_gets_a_warning() {
+    let printed = Server::new(&[]).levada(&["consume", "missing", "--from", "time:1767225605"]);
+    assert!(printed.err.contains("but looks like seconds"), "{printed:?}");
+}
+
+#[test]
+fn the_time_of_a_row_and_a_number_beside_it_are_doubted() {
+    let server = Server::new(&[]);
+    server.pipe(&["produce", "t"], r#"{"v":1767225605}"#).ok();
+    server.levada(&["sql", "CREATE STREAM s (v BIGINT) WITH (KAFKA_TOPIC='t', TIMESTAMP='v')"]).ok();
+    for query in ["SELECT ROWTIME FROM s", "SELECT v FROM t WHERE ROWTIME > 1767225605"] {
+        let printed = server.levada(&["sql", query]);
+        assert!(printed.err.contains("but looks like seconds"), "{query}: {printed:?}");
+    }
 }
 
 #[test]
@@ -170,6 +281,7 @@ fn a_timestamp_in_seconds_is_stored_with_a_note() {
 fn store(input: &Input<'_>) {
     let column = match input.kind {
         Time => json!({ "type": "string", "format": "date-time" }),
+        Date => json!({ "type": "string", "format": "date" }),
         Number => json!({ "type": "number" }),
     };
     let schema = format!("--config=iceberg.schema={}", json!({ "properties": { "v": column } }));
@@ -183,7 +295,7 @@ fn store(input: &Input<'_>) {
 
 /// Puts the input's topic and type into a statement.
 fn fill(statement: &str, input: &Input<'_>) -> String {
-    let ty = if input.kind == Time { "TIMESTAMP" } else { "DOUBLE" };
+    let ty = ["TIMESTAMP", "DATE", "DOUBLE"][input.kind as usize];
     statement.replace("{topic}", &input.topic).replace("{type}", ty)
 }
 
@@ -203,6 +315,7 @@ fn produce(input: &Input<'_>) -> Option<Reading> {
 fn processor(input: &Input<'_>) -> Option<Reading> {
     let mut document = match input.kind {
         Time => json!({ "timestamp": { "json": "/nested/v" } }),
+        Date => return None,
         Number => json!({ "group_by": "key", "aggregate": { "avg": { "json": "/nested/v" } } }),
     };
     document["sources"] = json!([{ "topic": input.topic }]);
@@ -219,21 +332,67 @@ fn sql(input: &Input<'_>, query: &str) -> Reading {
     Reading { value: printed.json()["v"].as_f64(), message }
 }
 
-/// Reads the table's only file, in the default store.
+/// Creates a topic that requires this schema, and returns the schema's id.
+fn register(server: &Server, topic: &str, kind: &str, schema: &str) -> u32 {
+    server.levada(&["topic", "create", topic, "--partitions=1", "--config=schema.required=value"]).ok();
+    let out = server.pipe(&["schema", "register", &format!("{topic}-value"), "--type", kind, "-"], schema).ok();
+    out.split_whitespace().last().and_then(|id| id.parse().ok()).expect(&out)
+}
+
+/// Writes the input to one of [`SCHEMAS`], whose numbers count in `unit`, and reads it with SQL. An encoder rejects what another
+/// door would cut off or guess, so it gets only the numbers.
+fn encoder(input: &Input<'_>, kind: Kind, topic: &str, unit: &str) -> Option<Reading> {
+    let is_in_unit = match input.meaning {
+        OtherUnit(_) => true,
+        Is(_) => unit != "seconds",
+        Null | Invalid(_) => false,
+    };
+    if input.kind != kind || input.json.starts_with('"') || !is_in_unit {
+        return None;
+    }
+    let written = input.server.pipe(&["produce", topic], format!(r#"{{"v":{}}}"#, input.json));
+    if written.code != Some(0) {
+        return Some(Reading { value: None, message: written.err });
+    }
+    Some(sql(input, &format!("SELECT v FROM {topic} ORDER BY ROWOFFSET DESC LIMIT 1")))
+}
+
+/// Adds the files of the product's code that read a number as a time, or doubt one.
+fn find_doors(root: &Path, folder: &Path, found: &mut BTreeSet<String>) {
+    for entry in std::fs::read_dir(folder).expect("a folder") {
+        let path = entry.expect("an entry").path();
+        let name = path.strip_prefix(root).expect("it is within").to_string_lossy().into_owned();
+        if path.is_dir() && !["tests", "target", "node_modules", "model"].iter().any(|skipped| path.ends_with(skipped))
+        {
+            find_doors(root, &path, found);
+        } else if name.ends_with(".rs") {
+            let text = std::fs::read_to_string(&path).expect("it is UTF-8");
+            if text.contains("TimeReading::of(") || text.contains("TimeDoubt::of") {
+                found.insert(name);
+            }
+        }
+    }
+}
+
 fn table(input: &Input<'_>) -> Option<Reading> {
+    let row = table_row(input.server, &input.topic);
+    let value = match input.kind {
+        Time => row["v"].as_i64().map(|us| us.div_euclid(1_000) as f64),
+        Date | Number => row["v"].as_f64(),
+    };
+    Some(Reading { value, message: row["record_error"].as_str().unwrap_or_default().to_owned() })
+}
+
+/// The only row of a topic's table, in the default store.
+fn table_row(server: &Server, topic: &str) -> Value {
     let mut status = Value::Null;
     slowly().block_until("the table has the row", || {
-        status = input.server.levada(&["topic", "describe", &input.topic, "--output=json"]).json()["table"].take();
+        status = server.levada(&["topic", "describe", topic, "--output=json"]).json()["table"].take();
         status["rows"] == 1
     });
     let metadata = Path::new(status["metadata_location"].as_str().expect("a URL").trim_start_matches("file://"));
     let files = std::fs::read_dir(metadata.ancestors().nth(2).expect("the table's folder").join("data"));
     let path = files.expect("it has data").next().expect("a file").expect("an entry").path();
     let content = std::fs::read(&path).expect("it is there");
-    let rows = levada_iceberg::read_rows(&path.to_string_lossy(), content.into()).expect("it is whole");
-    let value = match input.kind {
-        Time => rows[0]["v"].as_i64().map(|us| us.div_euclid(1_000) as f64),
-        Number => rows[0]["v"].as_f64(),
-    };
-    Some(Reading { value, message: rows[0]["record_error"].as_str().unwrap_or_default().to_owned() })
+    levada_iceberg::read_rows(&path.to_string_lossy(), content.into()).expect("it is whole").remove(0).into()
 }

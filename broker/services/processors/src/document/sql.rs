@@ -193,6 +193,12 @@ pub(crate) fn is_table(spec: &ProcessorSpec, topic: &TopicName) -> bool {
 /// Whether a document reads the keys, and whether the values, of a source as they are stored, and not decoded.
 #[must_use]
 pub fn reads_stored(spec: &ProcessorSpec, topic: &TopicName) -> [bool; 2] {
+    let rows = rows_of(spec, topic);
+    [0, 1].map(|part| rows.iter().any(|row| row.format.reads_stored()[part]))
+}
+
+/// The rows as which a document reads a topic.
+pub(crate) fn rows_of(spec: &ProcessorSpec, topic: &TopicName) -> Vec<ProcessorRow> {
     let inputs = spec.sql.inputs.iter().filter(|input| input.topic == *topic);
     let mut rows: Vec<ProcessorRow> = inputs.filter_map(|input| from_text(&input.row)).collect();
     match join_of(spec) {
@@ -205,7 +211,7 @@ pub fn reads_stored(spec: &ProcessorSpec, topic: &TopicName) -> [bool; 2] {
         None if rows.is_empty() => rows.extend(spec.sql.row.as_deref().and_then(from_text)),
         None => {}
     }
-    [0, 1].map(|part| rows.iter().any(|row| row.format.reads_stored()[part]))
+    rows
 }
 
 /// Whether a column of its rows gives the timestamps of the sink's records.

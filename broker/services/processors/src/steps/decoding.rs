@@ -1,19 +1,26 @@
 //! Gives the steps of a source the JSON of keys and values that have a schema, and notes for their outputs what is unchanged. Not
 //! here: how a part is decoded (`levada_schema_registry`).
 
-use levada_engine::{Decoder, EngineHandle, SchemaFault, keep_stored};
+use std::sync::Arc;
+
+use levada_api::ProcessorRow;
+use levada_engine::{Decoder, EngineHandle, SchemaFault, Wanted, keep_stored};
 use levada_extension::{CallBatch, CallSection, MalformedRecord};
 use levada_metadata::ProcessorSpec;
 use levada_model::{ClusterError, Offset, TopicName, limits};
+use levada_sql::Type;
+use levada_sql::syntax::{ColumnRole, parse_columns};
 
 use super::outcome::{BatchOutcome, InputRecord, Output, Rejection, StepError};
-use crate::document::reads_stored;
+use crate::document::{reads_stored, rows_of};
 
 /// What the steps of a source do with keys and values that have a schema.
 pub(super) struct Decoding {
     topic: TopicName,
     /// Whether the steps get the key, and whether they get the value, as JSON.
     decoded: [bool; 2],
+    /// The form in which the columns of SQL take the logical types of Kafka Connect.
+    wanted: Option<Arc<Wanted>>,
     /// Whether parts that pass unchanged are written with their stored bytes.
     keeps_stored: bool,
 }
@@ -22,7 +29,8 @@ impl Decoding {
     /// None for the rows of an earlier stage. The outputs keep no stored bytes.
     pub(super) fn new(spec: &ProcessorSpec, topic: &TopicName) -> Option<Self> {
         let decoded = reads_stored(spec, topic).map(|is_stored| !is_stored);
-        (!topic.is_internal()).then(|| Self { topic: topic.clone(), decoded, keeps_stored: false })
+        let wanted = rows_of(spec, topic).iter().map(wanted_by_row).reduce(Wanted::and).map(Arc::new);
+        (!topic.is_internal()).then(|| Self { topic: topic.clone(), decoded, wanted, keeps_stored: false })
     }
 
     /// Lets the outputs keep the stored bytes that a task may write.
@@ -41,7 +49,7 @@ impl Decoding {
         let Some(topic) = engine.topic(&self.topic).filter(|_| self.decoded != [false; 2]) else { return Ok(None) };
         let setting = topic.state().config.schema_decode;
         let decoder = engine.schemas().decoder_for(&self.topic, setting, &batch.sections).await?;
-        Ok(decoder.and_then(|decoder| decoder.only(self.decoded)))
+        Ok(decoder.and_then(|decoder| decoder.with_wanted(self.wanted.clone()).only(self.decoded)))
     }
 
     /// Runs the steps on the records that decode, and rejects the others.
@@ -70,6 +78,28 @@ impl Decoding {
         }
         reject(stored, faults, &mut judged);
         Ok(judged)
+    }
+}
+
+fn wanted_by_row(row: &ProcessorRow) -> Wanted {
+    let Some(Ok(mut columns)) = row.columns.as_deref().map(parse_columns) else { return Wanted::Stored };
+    columns.retain(|column| column.role == ColumnRole::Value);
+    match &columns[..] {
+        [only] if row.format.unwrapped => wanted_by(&only.sql_type),
+        _ => Wanted::Fields(
+            columns.iter().map(|column| (column.name.text.clone(), wanted_by(&column.sql_type))).collect(),
+        ),
+    }
+}
+
+fn wanted_by(sql_type: &Type) -> Wanted {
+    match sql_type {
+        Type::Date | Type::Time | Type::Timestamp => Wanted::Time,
+        Type::Json => Wanted::Json,
+        Type::Array(part) | Type::Map(part) => Wanted::Each(wanted_by(part).into()),
+        Type::Struct(fields) => Wanted::Fields(fields.iter().map(|(name, it)| (name.clone(), wanted_by(it))).collect()),
+        _ if sql_type.is_number() => Wanted::Number,
+        _ => Wanted::Stored,
     }
 }
 

@@ -11,7 +11,7 @@ use levada_extension::{
     CallBatch, CallRecord, JsonFilter, JsonMap, JsonPointer, JsonPointerError, JsonPointers, MalformedRecord,
 };
 use levada_metadata::{AggregateSpec, AggregationSpec, KeyPointers, ProcessorSpec, ProcessorStep};
-use levada_model::{JsonTest, TimeUnit, Timestamp, TopicName, json, limits};
+use levada_model::{Counting, JsonTest, TimeReading, TimeUnit, Timestamp, TopicName, json, limits};
 use levada_streams::group_key;
 
 use super::keys::TimeUse;
@@ -170,15 +170,15 @@ impl Scan {
     fn time_of(&self, record: &CallRecord<'_>, found: &[Option<&str>], judged: &mut BatchOutcome) -> Option<Timestamp> {
         let at = self.time.filter(|_| record.value.is_some() || !self.keeps_tombstones);
         let Some(at) = at else { return Some(record.timestamp) };
-        let time =
-            found[at].and_then(json::text).and_then(|text| self.time_unit.unwrap_or_default().parse_time(&text).ok());
-        match (time, found[at]) {
-            (Some(time), _) if time.is_usual() => (),
-            (Some(_), Some(json)) => self.check_unit(record, at, json, judged),
+        match found[at]
+            .and_then(json::text)
+            .map(|text| TimeReading::of(&text, self.time_unit.map_or(Counting::Assumed, Counting::Stated)))
+        {
+            Some(Ok(reading)) => return Some(reading.or_warn(|doubt| self.note_unit(record, at, doubt, judged)).ms),
             _ if self.reject_non_json(record, "timestamp", judged) => (),
-            _ => self.skip_time(record, at, found[at], judged),
+            other => self.skip_time(record, at, other.and_then(Result::err), judged),
         }
-        time
+        None
     }
 
     fn run_steps(

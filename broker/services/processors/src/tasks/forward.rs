@@ -2,10 +2,11 @@
 
 use std::ops::ControlFlow::{Break, Continue};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
-use levada_engine::ProduceRecord;
+use levada_engine::{Origins, ProduceRecord};
 use levada_metadata::{ProcessorSpec, Then};
-use levada_model::{PartitionIndex, Timestamp, TimestampType};
+use levada_model::{PartitionIndex, RequiredSchemas, Timestamp, TimestampType};
 
 use super::task::batches::FailedPart;
 use super::task::commit_session::{CommitSession, Stored, latest_time, portion_len};
@@ -122,7 +123,7 @@ async fn store(
                 partition: kept.filter(|_| output.record.key.is_none()),
             })
             .collect();
-        match task.produce(processors, &plan.sink, records).await? {
+        match task.produce(processors, &plan.sink, records, origins(task, batch, &portion)).await? {
             Stored::All => {
                 task.sources[0].is_whole = false;
                 task.sources[0].counts.records_out += portion.len() as u64;
@@ -140,6 +141,22 @@ async fn store(
             }
         }
     }
+}
+
+/// The stored input of each output, if the sink encodes.
+fn origins(task: &Task, batch: &Batch, outputs: &[&Output]) -> Origins {
+    if task.sources[0].topic.name().is_internal() {
+        return Origins::Unknown;
+    }
+    if task.plan.encoding.is_none() && task.plan.sink.state().config.schema_required == RequiredSchemas::None {
+        return Origins::Producer;
+    }
+    let mut inputs = batch.input.records();
+    let origins = outputs.chunk_by(|one, next| one.offset == next.offset).flat_map(|outputs| {
+        let input = inputs.find(|input| input.offset == outputs[0].offset);
+        std::iter::repeat_n(input.and_then(|input| input.to_record().ok()).map(Arc::new), outputs.len())
+    });
+    Origins::Records(origins.collect())
 }
 
 fn too_early(spec: &ProcessorSpec, time: Timestamp) -> Rejection {

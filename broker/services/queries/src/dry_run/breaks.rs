@@ -116,7 +116,7 @@ impl Change {
 
     fn of_table(&self, catalog: &Catalog<'_>, topic: &TopicName, table: &TableConfig) -> Vec<Broken> {
         let schema = match table.follows_subject {
-            true => catalog.engine.schemas().table_columns(&catalog.image.registry, topic, &table.schema).schema,
+            true => catalog.engine.schemas().table_columns(&catalog.image.registry, topic, &table.schema, false).schema,
             false => table.schema.clone(),
         };
         self.newly_broken(&|shape| {

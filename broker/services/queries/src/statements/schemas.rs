@@ -83,7 +83,9 @@ impl Attempt<'_> {
         schema: &WrittenSchema,
     ) -> Result<Option<NewSchema>, SqlError> {
         if let Some(new) = &schema.new {
-            let text = Schema::text_for(new.kind, &new.full_name, &shape_of(&new.sql_type));
+            let registry = &self.image.registry;
+            let latest = registry.latest(&Subject::of(topic, part)).map(|id| &*registry.schemas[&id].text);
+            let text = Schema::text_after(latest, new.kind, &new.full_name, &shape_of(&new.sql_type));
             let text =
                 text.map_err(|error| SqlError::invalid(self.span, format!("no schema for the {part}: {error}")))?;
             return Ok(Some(NewSchema { kind: new.kind, text: text.into(), references: Vec::new() }));

@@ -168,7 +168,11 @@ fn bytes_decode_to_json_that_encodes_to_the_same_bytes() {
             let mut bytes = Vec::new();
             random.value(&layout, &mut bytes);
             let json = decode(&schema, &bytes).expect(&text);
-            assert_eq!(encode(&schema, &json), Ok(bytes), "{json} in {text}");
+            match encode(&schema, &json) {
+                // A time outside of the calendar is a number, which can be a usual time in another unit.
+                Err(error) if error.detail().contains("but looks like") => (),
+                encoded => assert_eq!(encoded, Ok(bytes), "{json} in {text}"),
+            }
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use levada_extension::{CallRecord, JsonPointer};
-use levada_model::{TimeDoubt, Timestamp, json};
+use levada_model::{TimeDoubt, TimeError, Timestamp, json};
 use serde::de::IgnoredAny;
 
 use super::{KeyFields, Scan};
@@ -24,26 +24,27 @@ impl Scan {
     }
 
     /// Skips a record without a time.
-    pub(super) fn skip_time(&self, record: &CallRecord<'_>, at: usize, found: Option<&str>, judged: &mut BatchOutcome) {
+    pub(super) fn skip_time(
+        &self,
+        record: &CallRecord<'_>,
+        at: usize,
+        error: Option<TimeError>,
+        judged: &mut BatchOutcome,
+    ) {
         let pointer = self.pointers.get(at);
         judged.skip(FlawKind::NoTime, record.offset, || {
-            let detail =
-                match found.and_then(json::text).map(|text| self.time_unit.unwrap_or_default().parse_time(&text)) {
-                    Some(Err(error)) => error.to_string(),
-                    _ => describe_field(pointer, record.value),
-                };
+            let detail = error.map_or_else(|| describe_field(pointer, record.value), |error| error.to_string());
             Flaw::new(format!("skipped, because timestamp finds no time at {pointer}"), detail)
         });
     }
 
     /// Notes a time whose number is probably in another unit. It is used as the document says: small times can be meant.
-    pub(super) fn check_unit(&self, record: &CallRecord<'_>, at: usize, json: &str, judged: &mut BatchOutcome) {
-        let Some(doubt) = json::text(json).and_then(|text| TimeDoubt::of(text.trim(), self.time_unit)) else { return };
+    pub(super) fn note_unit(&self, record: &CallRecord<'_>, at: usize, doubt: TimeDoubt, judged: &mut BatchOutcome) {
         let kind = if doubt == TimeDoubt::CompactDate { FlawKind::CompactDate } else { FlawKind::OtherUnit };
         judged.note(kind, record.offset, || {
             let remedy = match doubt {
                 TimeDoubt::Unit(unit) => format!(r#"set "unit":"{unit}" in timestamp"#),
-                TimeDoubt::CompactDate => "write it like 2026-01-31".to_owned(),
+                TimeDoubt::CompactDate | TimeDoubt::SpreadsheetDay => "write it like 2026-01-31".to_owned(),
             };
             let pointer = self.pointers.get(at);
             let unit = self.time_unit.unwrap_or_default().name();

@@ -11,10 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_access::{Owner, QuotaExceeded};
-use levada_engine::{EngineHandle, FetchError, Origin, ProduceRecord, RecordLocation, Topic};
+use levada_engine::{
+    Encoding, EngineHandle, FetchError, Input as JsonInput, Origin, Origins, ProduceRecord, RecordLocation, Topic,
+};
 use levada_extension::LogLevel;
 use levada_metadata::Then;
-use levada_model::{Offset, Principal, Record, RecordPart, Timestamp, dead_letter, limits};
+use levada_model::{Offset, Principal, Record, RecordPart, RequiredSchemas, Timestamp, dead_letter, limits};
 use tokio::time::{Instant, sleep_until};
 
 use super::commit_session::Stored;
@@ -200,10 +202,16 @@ impl Task {
         processors: &Processors,
         topic: &Arc<Topic>,
         mut records: Vec<ProduceRecord>,
+        origins: Origins,
     ) -> Result<Stored, Halt> {
         let (state, owner) = (topic.state_full(), self.owner(processors)?);
-        let encoding = if topic.id() == self.plan.sink.id() { self.plan.encoding.clone() } else { None };
-        let has_key_schema = encoding.as_ref().is_some_and(|it| it.all[RecordPart::Key as usize].is_some());
+        let encoding = if topic.id() == self.plan.sink.id() { self.plan.encoding.as_deref() } else { None };
+        let has_key_schema = encoding.is_some_and(|it| it.all[RecordPart::Key as usize].is_some());
+        let encoding = match encoding {
+            Some(encoding) => Encoding { input: JsonInput::Row, origins, ..encoding.clone() }.shared(),
+            None if state.config.schema_required == RequiredSchemas::None => None,
+            None => Encoding { origins, ..Encoding::default() }.shared(),
+        };
         if has_key_schema || state.config.schema_required.has(RecordPart::Key) {
             records.iter_mut().filter(|it| it.record.key.is_some()).for_each(|it| it.partition = None);
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use levada_engine::{ProduceRecord, RecordLocation, Topic, TopicState};
+use levada_engine::{Origins, ProduceRecord, RecordLocation, Topic, TopicState};
 use levada_extension::{GroupWindow, LogLevel, TopicPartition};
 use levada_metadata::{Guarantee, SinkKey, StateLayout};
 use levada_model::{Header, PartitionIndex, Record, Timestamp, dead_letter, limits, span_text};
@@ -269,7 +269,7 @@ pub(super) async fn store_all<T>(
         let mut parts = vec![Vec::from_iter(next..end)];
         next = end;
         while let Some(mut part) = parts.pop() {
-            match task.produce(processors, topic, build(&part)).await? {
+            match task.produce(processors, topic, build(&part), Origins::Unknown).await? {
                 Stored::All => (),
                 Stored::Refused(refused) => {
                     let indexes: BTreeSet<_> = refused.iter().map(|(at, _)| part[*at]).collect();

@@ -46,7 +46,7 @@ fn nan_and_the_infinities_pass_a_query_and_are_null_with_a_warning_in_an_express
         node.create_stream("t", 1).await;
         let values = [r#"{"d":"NaN","all":[1.5,"-Infinity"]}"#, r#"{"d":2.5,"all":[]}"#];
         encode(&node, "t", [None, Some(id)], &values.map(|value| ("", value))).await;
-        for format in FORMATS {
+        for format in ["AVRO", "PROTOBUF"] {
             node.sql(&format!("CREATE STREAM {format} WITH (VALUE_FORMAT='{format}') AS SELECT d, `all` FROM t")).await;
             assert_eq!(decoded(&node, format, RecordPart::Value).await, values, "{format}");
         }

@@ -3,7 +3,8 @@
 use levada_api::{Problem, strict};
 use levada_engine::ProduceRecord;
 use levada_model::{
-    Header, PartitionIndex, Record, RecordPart, SchemaId, Subject, TimeUnit, Timestamp, json, parse_date,
+    Counting, Header, Number, PartitionIndex, Record, RecordPart, SchemaId, Subject, TimeReading, TimeUnit, Timestamp,
+    json,
 };
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -99,10 +100,10 @@ pub(super) fn parse(text: &[u8]) -> Result<(ProduceRecord, [Option<Form>; 2]), P
 /// To REST Proxy a number means seconds, as to Jackson.
 fn time_of(sent: &RawValue) -> Result<Timestamp, Problem> {
     let text = json::text(sent.get()).unwrap_or_default();
-    let time = match TimeUnit::Seconds.parse_number(&text) {
-        Some(time) if time.is_usual() => Ok(time),
-        Some(_) => Err("a number means seconds since 1970, and this one is no usual time; send a date".to_owned()),
-        None => parse_date(&text).map_err(|error| error.to_string()),
+    let time = match TimeReading::of(&text, Counting::Field(TimeUnit::Seconds)).map(TimeReading::certain) {
+        Ok(Ok(time)) if time.ms.is_usual() || Number::parse(text.trim()).is_none() => Ok(time.ms),
+        Ok(_) => Err("a number means seconds since 1970, and this one is no usual time; send a date".to_owned()),
+        Err(error) => Err(error.to_string()),
     };
     time.map_err(|detail| invalid("", "timestamp", &detail))
 }

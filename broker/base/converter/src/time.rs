@@ -1,40 +1,44 @@
-//! The logical types for dates and times, as RFC 3339 text. A local timestamp has no zone.
+//! The logical types of Avro and of Kafka Connect for dates and times, as RFC 3339 text. A local timestamp has no zone.
 
 use jiff::civil;
 use jiff::fmt::temporal::Pieces;
-use levada_model::{Number, TimeUnit};
+use levada_model::TimeUnit::{self, Microseconds, Milliseconds, Nanoseconds};
+use levada_model::{Counting, Number, TimeDoubt, TimeReading, parse_date_ns};
 
 use crate::error::{Mismatch, shorten};
 use crate::scalars::{SECONDS_PER_DAY, is_in_calendar, write_date, write_date_time, write_number, write_time};
+use crate::types::Input;
 
-/// Each number is that of the digits after the seconds: 3, 6 or 9.
+const NS_PER_MS: i128 = 1_000_000;
+
+/// What a number counts.
 #[derive(Clone, Copy)]
-pub(super) enum Time {
+pub(crate) enum Time {
     Date,
-    OfDay(u32),
-    Instant(u32),
-    Local(u32),
+    OfDay(TimeUnit),
+    Instant(TimeUnit),
+    Local(TimeUnit),
 }
 
 impl Time {
     /// The logical type of this name, if it exists for the base type.
-    pub(super) fn named(logical: &str, base: &str) -> Option<Self> {
+    pub(crate) fn named(logical: &str, base: &str) -> Option<Self> {
         Some(match (logical, base) {
             ("date", "int") => Self::Date,
-            ("time-millis", "int") => Self::OfDay(3),
-            ("time-micros", "long") => Self::OfDay(6),
-            ("timestamp-millis", "long") => Self::Instant(3),
-            ("timestamp-micros", "long") => Self::Instant(6),
-            ("timestamp-nanos", "long") => Self::Instant(9),
-            ("local-timestamp-millis", "long") => Self::Local(3),
-            ("local-timestamp-micros", "long") => Self::Local(6),
-            ("local-timestamp-nanos", "long") => Self::Local(9),
+            ("time-millis", "int") => Self::OfDay(Milliseconds),
+            ("time-micros", "long") => Self::OfDay(Microseconds),
+            ("timestamp-millis", "long") => Self::Instant(Milliseconds),
+            ("timestamp-micros", "long") => Self::Instant(Microseconds),
+            ("timestamp-nanos", "long") => Self::Instant(Nanoseconds),
+            ("local-timestamp-millis", "long") => Self::Local(Milliseconds),
+            ("local-timestamp-micros", "long") => Self::Local(Microseconds),
+            ("local-timestamp-nanos", "long") => Self::Local(Nanoseconds),
             _ => return None,
         })
     }
 
     /// Writes a JSON string, or the number if RFC 3339 cannot express it.
-    pub(super) fn write(self, number: i64, out: &mut Vec<u8>) {
+    pub(crate) fn write(self, number: i64, out: &mut Vec<u8>) {
         let digits = self.digits();
         let seconds = number.div_euclid(10_i64.pow(digits));
         let fraction = number.rem_euclid(10_i64.pow(digits)) as u32;
@@ -56,15 +60,16 @@ impl Time {
         out.push(b'"');
     }
 
-    /// The number for a text. No digit of the text may be lost.
-    pub(super) fn parse(self, text: &str) -> Result<i64, Mismatch> {
+    /// The number for a text. No digit of the text may be lost, except those that SQL has only passed on.
+    pub(crate) fn parse(self, text: &str, input: Input) -> Result<i64, Mismatch> {
         let Some(ns) = self.nanoseconds(text) else { return Err(self.mismatch(text, "is not a valid")) };
         let unit_ns = match self {
             Self::Date => SECONDS_PER_DAY * 1_000_000_000,
             _ => 10_i64.pow(9 - self.digits()),
         };
-        let number = ns / i128::from(unit_ns);
-        if number * i128::from(unit_ns) != ns {
+        let number = ns.div_euclid(unit_ns.into());
+        let lost_ns = ns - number * i128::from(unit_ns);
+        if lost_ns > 0 && (input != Input::Row || lost_ns >= NS_PER_MS) {
             return Err(self.mismatch(text, "is more precise than this"));
         }
         number.try_into().map_err(|_| {
@@ -72,8 +77,29 @@ impl Time {
         })
     }
 
+    /// What a JSON number looks like, if it is probably not in this unit.
+    pub(crate) fn doubt(self, number: &str) -> Option<TimeDoubt> {
+        let counting = match self {
+            Self::Date => Counting::DateField,
+            Self::OfDay(_) => return None,
+            Self::Instant(unit) | Self::Local(unit) => Counting::Field(unit),
+        };
+        TimeReading::of(number, counting).ok()?.certain().err()
+    }
+
+    /// The message for such a number.
+    #[cold]
+    pub(crate) fn doubted(self, number: &str, doubt: TimeDoubt) -> Mismatch {
+        let (unit, example) = match self {
+            Self::Date => ("days", "2026-01-31"),
+            Self::OfDay(unit) | Self::Instant(unit) | Self::Local(unit) => (unit.name(), "2026-01-31T12:00:00Z"),
+        };
+        let cause = format!("{} is read as {unit} since 1970, but looks like {}", shorten(number), doubt.name());
+        Mismatch::new(format!("{cause}: convert it, or write the time that you mean as a text like {example:?}"))
+    }
+
     /// The input that fits, for a message.
-    pub(super) fn expected(self) -> String {
+    pub(crate) fn expected(self) -> String {
         let fraction = "0".repeat(self.digits() as usize);
         let unit = ["days", "milliseconds", "microseconds", "nanoseconds"][self.digits() as usize / 3];
         match self {
@@ -86,10 +112,11 @@ impl Time {
         }
     }
 
+    /// Those after the seconds.
     fn digits(self) -> u32 {
         match self {
             Self::Date => 0,
-            Self::OfDay(digits) | Self::Instant(digits) | Self::Local(digits) => digits,
+            Self::OfDay(unit) | Self::Instant(unit) | Self::Local(unit) => 3 * unit as u32,
         }
     }
 
@@ -101,7 +128,7 @@ impl Time {
             Self::OfDay(_) if !text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b':' | b'.')) => None,
             Self::OfDay(_) => Some(text.parse::<civil::Time>().ok()?.duration_since(civil::Time::MIN).as_nanos()),
             Self::Local(_) if Pieces::parse(text).ok()?.to_numeric_offset().is_some_and(|to| !to.is_zero()) => None,
-            _ => TimeUnit::Nanoseconds.parse_nanoseconds(text).ok(),
+            _ => parse_date_ns(text).ok(),
         }
     }
 
