@@ -7,6 +7,7 @@ mod document;
 mod encoder;
 mod logical;
 mod parser;
+mod resolved;
 mod shapes;
 mod types;
 
@@ -19,6 +20,7 @@ pub(crate) use compatibility::conflicts;
 pub(crate) use decoder::{decode, is_bytes};
 pub(crate) use encoder::{Source, encode};
 pub(crate) use parser::parse;
+pub(crate) use resolved::resolved;
 pub(crate) use shapes::{shape, text_for};
 use types::{Type, TypeId};
 
@@ -28,6 +30,8 @@ pub(crate) struct Avro {
     root: TypeId,
     /// The types that Kafka Connect has named, each with the precision of a decimal.
     connect_types: HashMap<TypeId, (ConnectType, Option<u32>)>,
+    /// The normal form of each referenced schema.
+    reference_forms: Vec<String>,
     pub(crate) normal_form: Vec<u8>,
     pub(crate) size_bytes: usize,
     /// What the text has that is ignored, or that some libraries reject.

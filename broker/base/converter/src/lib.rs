@@ -21,6 +21,7 @@ mod types;
 pub use connect::Wanted;
 pub use error::{InvalidSchema, Mismatch};
 pub use frame::{SchemaKey, guid};
-pub use schema::{Encoded, Schema};
+pub use protobuf::Numbering;
+pub use schema::{Difference, Encoded, MovedMessages, Schema, SoughtSchema};
 pub use shape::{ConnectShape, Shape};
 pub use types::{Input, Message, Origin, Reference, Strictness};

@@ -1,16 +1,22 @@
-//! Protobuf. Libraries parse and link a schema; then it becomes tables, with which records are converted directly between their
-//! bytes and JSON text.
+//! Protobuf. A library parses a schema; then it becomes tables, with which records are converted directly between their bytes and
+//! JSON text.
 
 mod built_in;
 mod compatibility;
 mod decoder;
+mod edits;
 mod encoder;
+mod files;
 mod limits;
 mod linker;
+mod options;
+mod outline;
 mod printer;
 mod shapes;
+mod source;
 mod types;
 
+use std::collections::HashSet;
 use std::panic::{UnwindSafe, catch_unwind};
 
 use base64::Engine as _;
@@ -18,7 +24,10 @@ use base64::engine::general_purpose::STANDARD;
 use levada_model::limits::SCHEMA_BYTES_MAX;
 use prost_reflect::DescriptorPool;
 use prost_reflect::prost::Message as _;
+use prost_reflect::prost_types::FileDescriptorProto;
 
+pub use self::edits::Numbering;
+pub(crate) use self::outline::Outline;
 use self::types::{MessageType, Types};
 use crate::error::{InvalidSchema, Mismatch, shorten};
 use crate::scalars::{parse_base64, read_zigzag, write_zigzag};
@@ -27,27 +36,64 @@ use crate::types::{Input, Message, Reference};
 
 pub(crate) struct Protobuf {
     types: Types,
-    /// The encoded `FileDescriptorProto`.
-    descriptor: Vec<u8>,
-    /// The text of the descriptor. Unlike its bytes, the text has one order for the entries of maps in options.
+    /// The encoded `FileDescriptorProto` with full names, and with its options as they are written.
+    resolved: Vec<u8>,
+    /// The same with the values of its options. None if the schema breaks a rule of the linker.
+    linked: Option<Vec<u8>>,
+    /// The text of the linked descriptor. Unlike its bytes, the text has one order for the entries of maps in options. Without such a
+    /// descriptor, it is the tokens of the schema.
     pub(crate) normal_form: Vec<u8>,
 }
 
 impl Protobuf {
     pub(crate) fn parse(text: &str, references: &[Reference]) -> Result<Self, InvalidSchema> {
-        guard(|| {
-            let (file, descriptor) = linker::link(text, references)?;
-            let normal_form = printer::print(&descriptor)?.into_bytes();
-            Ok(Self { types: Types::new(&file), descriptor: descriptor.encode_to_vec(), normal_form })
-        })
+        let files = guard(|| files::read(text, references)).ok_or_else(compiler_failed)??;
+        let own = files.last().expect("the text is a file");
+        printer::check_size(own.encoded_len())?;
+        let linked = guard(|| {
+            let (_, descriptor) = linker::link(text, references).ok()?;
+            Some((descriptor.encode_to_vec(), printer::print(&descriptor).ok()?))
+        });
+        let (linked, printed) = linked.flatten().unzip();
+        let normal_form = printed.unwrap_or_else(|| limits::tokens(text).flat_map(|(_, token)| [" ", token]).collect());
+        let types = Types::new(&files, file_of_records(&files, own));
+        Ok(Self { types, resolved: own.encode_to_vec(), linked, normal_form: normal_form.into_bytes() })
+    }
+
+    pub(crate) fn newer_syntax(&self) -> Option<&'static str> {
+        self.linked.is_none().then_some("an option, an import or a name that only Confluent's rules allow")
     }
 
     pub(crate) fn serialized(&self) -> String {
-        STANDARD.encode(&self.descriptor)
+        match &self.linked {
+            Some(descriptor) => STANDARD.encode(descriptor),
+            None => STANDARD.encode(options::without_unread(self.resolved()).encode_to_vec()),
+        }
     }
 
     pub(crate) fn size_bytes(&self) -> usize {
-        self.types.size_bytes() + self.descriptor.len() + self.normal_form.len()
+        self.types.size_bytes()
+            + self.resolved.len()
+            + self.linked.as_ref().map_or(0, Vec::len)
+            + self.normal_form.len()
+    }
+
+    pub(crate) fn outline(&self, outline: Outline) -> String {
+        outline.of(&self.resolved())
+    }
+
+    /// For each message that has other indexes in a schema with the same outline, whether it is the type of a field.
+    pub(crate) fn moved_messages(&self, other: &Self) -> Vec<bool> {
+        let fields = self.types.own().iter().flat_map(|message| &message.fields);
+        let used: HashSet<_> = fields.filter(|field| field.has_message()).map(|field| field.target).collect();
+        let moved = self.records().zip(other.records()).filter(|((_, own), (_, other))| own.indexes != other.indexes);
+        moved.map(|((id, _), _)| used.contains(&id)).collect()
+    }
+
+    /// Whether no map changes the indexes of a message.
+    pub(crate) fn has_maps_last(&self) -> bool {
+        let is_entry = Vec::from_iter(self.types.own().iter().map(|message| message.is_map_entry));
+        self.types.own().iter().all(|message| message.nested.is_sorted_by_key(|id| is_entry[*id]))
     }
 
     pub(crate) fn decode(&self, message: Message, payload: &[u8], out: &mut Vec<u8>) -> Result<(), Mismatch> {
@@ -103,6 +149,15 @@ impl Protobuf {
         Err(Mismatch::new(format!("the schema has no message {name:?}: give a full name, such as {first}")))
     }
 
+    fn resolved(&self) -> FileDescriptorProto {
+        FileDescriptorProto::decode(&self.resolved[..]).expect("it was encoded, and has few levels")
+    }
+
+    /// The messages that a record can have, with their indexes in the table.
+    fn records(&self) -> impl Iterator<Item = (usize, &MessageType)> {
+        self.types.own().iter().enumerate().filter(|(_, message)| !message.is_map_entry)
+    }
+
     fn message(&self, message: Message) -> Result<&MessageType, Mismatch> {
         let own = self.types.own().get(message.0 as usize);
         own.ok_or_else(|| Mismatch::new("the schema defines no message: use a schema that does"))
@@ -133,31 +188,46 @@ impl Protobuf {
 
 /// The text of a file descriptor in base64; none if `text` is something else.
 ///
-/// The linker gets only texts, so that one set of checks protects it. The first text lacks the custom options: to read them,
-/// the printer needs their definitions, which that text imports.
+/// The libraries get only texts, so that one set of checks protects them. The first text lacks the custom options: to read them,
+/// the printer needs their definitions, which that text has or imports.
 pub(crate) fn print_serialized(text: &str, references: &[Reference]) -> Result<Option<String>, InvalidSchema> {
     let Some(bytes) = parse_base64(&text.replace(['\r', '\n'], "")) else { return Ok(None) };
-    guard(|| {
-        let draft = printer::print(&linker::read_descriptor(&bytes, &DescriptorPool::global())?)?;
-        if draft.len() > SCHEMA_BYTES_MAX {
-            return Ok(Some(draft));
-        }
-        let (file, _) = linker::link(&draft, references)
-            .map_err(|error| InvalidSchema(format!("in the text of the descriptor, {error}")))?;
-        printer::print(&linker::read_descriptor(&bytes, file.parent_pool())?).map(Some)
-    })
+    let draft = printer::print(&linker::read_descriptor(&bytes, &DescriptorPool::global())?)?;
+    if draft.len() > SCHEMA_BYTES_MAX {
+        return Ok(Some(draft));
+    }
+    let complete = guard(|| {
+        let imports: String = draft.lines().filter(|line| line.starts_with("import ")).collect();
+        let (pool, _) = linker::link(&draft, references).or_else(|_| linker::link(&imports, references)).ok()?;
+        Some(linker::read_descriptor(&bytes, &pool).and_then(|descriptor| printer::print(&descriptor)))
+    });
+    complete.flatten().unwrap_or(Ok(draft)).map(Some)
 }
 
 pub(crate) fn text_for(name: &str, shape: &Shape) -> Result<String, InvalidSchema> {
     let text = shapes::text_for(name, shape)?;
-    // For example, proto3 forbids two fields whose names differ only in case.
-    Protobuf::parse(&text, &[]).map_err(|error| InvalidSchema(format!("in the generated Protobuf schema, {error}")))?;
+    // Its readers may generate classes. So it keeps all rules: for example, two fields must not differ only in case.
+    let linked = guard(|| linker::link(&text, &[]).map(drop)).ok_or_else(compiler_failed).flatten();
+    linked.map_err(|error| InvalidSchema(format!("in the generated Protobuf schema, {error}")))?;
     Ok(text)
 }
 
+/// As in Java, a file that has only one public import stands for the imported file.
+fn file_of_records<'a>(files: &'a [FileDescriptorProto], own: &'a FileDescriptorProto) -> &'a FileDescriptorProto {
+    let has_types = !own.message_type.is_empty() || !own.enum_type.is_empty();
+    match (&own.dependency[..], &own.public_dependency[..]) {
+        ([name], [_]) if !has_types && own.service.is_empty() && own.extension.is_empty() => {
+            files.iter().find(|file| file.name() == name).unwrap_or(own)
+        }
+        _ => own,
+    }
+}
+
 /// Runs the libraries. They panic on a few schemas, such as one that defines `google.protobuf.FileOptions` with other types.
-fn guard<T>(work: impl FnOnce() -> Result<T, InvalidSchema> + UnwindSafe) -> Result<T, InvalidSchema> {
-    catch_unwind(work).unwrap_or_else(|_| {
-        Err(InvalidSchema("the Protobuf compiler failed on the schema: check it with protoc".to_owned()))
-    })
+fn guard<T>(work: impl FnOnce() -> T + UnwindSafe) -> Option<T> {
+    catch_unwind(work).ok()
+}
+
+fn compiler_failed() -> InvalidSchema {
+    InvalidSchema("the Protobuf compiler failed on the schema: check it with protoc".to_owned())
 }

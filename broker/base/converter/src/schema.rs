@@ -4,6 +4,7 @@ mod csv_fields;
 mod encoding;
 mod language;
 mod meanings;
+mod spelling;
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -12,6 +13,7 @@ use levada_model::limits::SCHEMA_BYTES_MAX;
 use levada_model::{CompatibilityPolicy, SchemaType, Unmarked as _};
 
 pub use self::encoding::Encoded;
+pub use self::spelling::{Difference, MovedMessages, SoughtSchema};
 use crate::avro::{self, Avro};
 use crate::connect::Places;
 use crate::error::{InvalidSchema, Mismatch, printable};
@@ -31,6 +33,7 @@ pub(crate) const WARNINGS_MAX: usize = 20;
 pub struct Schema {
     kind: SchemaType,
     text: Arc<str>,
+    was_descriptor: bool,
     compiled: Compiled,
     /// Where the first message has logical types of Kafka Connect.
     places: OnceLock<Option<Places>>,
@@ -59,11 +62,12 @@ impl Schema {
         if text.trim().is_empty() {
             return Err(InvalidSchema("the schema is empty".to_owned()));
         }
+        let given = text.clone();
         let compiled = compile(kind, &mut text, references, strictness).map_err(|InvalidSchema(cause)| {
             let doubt = language::doubt(kind, &text).map(|doubt| format!("{doubt}; as {kind} it is invalid: "));
             InvalidSchema(printable(doubt.unwrap_or_default() + &cause))
         })?;
-        Ok(Self { kind, text, compiled, places: OnceLock::new() })
+        Ok(Self { kind, was_descriptor: text != given, text, compiled, places: OnceLock::new() })
     }
 
     /// The text of a schema for values of this shape, in which every field may be null. `name` is the full name of its type.
@@ -155,7 +159,7 @@ impl Schema {
     /// What it has that nodes below feature level 15 cannot compile, in words.
     #[must_use]
     pub fn newer_syntax(&self) -> Option<&'static str> {
-        if let Compiled::Avro(avro) = &self.compiled { avro.newer_syntax } else { None }
+        if let Compiled::Avro(avro) = &self.compiled { avro.newer_syntax } else { self.protobuf()?.newer_syntax() }
     }
 
     /// Why a reader with this schema cannot read all records of `writer`; nothing if it can. Each reason names the field and the

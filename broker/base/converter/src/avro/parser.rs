@@ -63,10 +63,14 @@ pub(crate) fn parse(text: &str, references: &[Reference], strictness: Strictness
         warnings: Vec::new(),
         newer_syntax: None,
     };
+    let mut reference_forms = Vec::new();
     for Reference { name, text } in references {
-        parser
+        let (_, document) = parser
             .read_text(text)
             .map_err(|error| InvalidSchema(format!("in the reference {}: {error}", shorten(name))))?;
+        let form = document.to_text();
+        parser.size_bytes += form.len();
+        reference_forms.push(form);
     }
     parser.strictness = strictness;
     parser.warnings.clear();
@@ -80,6 +84,7 @@ pub(crate) fn parse(text: &str, references: &[Reference], strictness: Strictness
         types,
         connect_types,
         root,
+        reference_forms,
         size_bytes: size_bytes + normal_form.len(),
         normal_form,
         warnings,

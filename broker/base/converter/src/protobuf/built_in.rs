@@ -1,6 +1,14 @@
 //! The files of Google and Confluent that every schema may import without a reference. Serializers do not register them.
 //!
-//! Not here: `google/protobuf/*`, which the library has.
+//! Not here: the texts of `google/protobuf/*`, which the library has.
+
+use prost_reflect::DescriptorPool;
+
+/// The names of all built-in files, with those of the library.
+pub(super) fn names() -> impl Iterator<Item = String> {
+    let known: Vec<_> = DescriptorPool::global().files().map(|file| file.name().to_owned()).collect();
+    known.into_iter().chain(FILES.iter().map(|(path, _)| format!("{path}.proto")))
+}
 
 /// The text of a built-in file.
 pub(super) fn text(name: &str) -> Option<String> {

@@ -3,14 +3,15 @@
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
+use levada_model::give_way;
 use levada_model::limits::{PROBLEM_ERRORS_MAX, SCHEMA_STEPS_MAX};
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 
 use super::limits::ITEMS_MAX;
 use super::types::{Count, Field, MessageType, Types};
 
-// A step is one visit of a message or a field. Each of those in the two schemas gets at most three.
-const _: () = assert!(2 * 3 * ITEMS_MAX <= SCHEMA_STEPS_MAX);
+// A step is one visit of a message or a field. Each of those in the two schemas gets at most four.
+const _: () = assert!(2 * 4 * ITEMS_MAX <= SCHEMA_STEPS_MAX);
 
 struct Comparison<'a> {
     reader: &'a Types,
@@ -32,6 +33,7 @@ pub(super) fn conflicts(reader: &Types, writer: &Types, names: [&str; 2]) -> Vec
     let seen = pending.iter().copied().collect();
     let mut comparison = Comparison { reader, writer, names, pending, seen, lines: Vec::new() };
     while let Some(id) = comparison.pending.pop_front() {
+        give_way();
         let written = &writer.messages[id];
         match reader.ids.get(&written.name) {
             Some(id) => comparison.compare(&reader.messages[*id], written),
@@ -61,6 +63,10 @@ impl Comparison<'_> {
             }
         }
         let oneofs: HashSet<_> = read.oneofs.iter().collect();
+        // A oneof with another name is known by a field that it has kept.
+        let kept =
+            written.fields.iter().filter(|old| read.field(old.number).is_some_and(|field| field.oneof.is_some()));
+        let kept: HashSet<_> = kept.filter_map(|old| old.oneof).collect();
         for old in &written.fields {
             let field = read.field(old.number);
             if old.count == Count::Required && field.is_none() {
@@ -70,8 +76,8 @@ impl Comparison<'_> {
                     format!("is required in {other}, and missing in {own}: keep it in both"),
                 );
             }
-            if let Some(oneof) = old.oneof.map(|index| &written.oneofs[index])
-                && oneofs.contains(oneof)
+            if let Some((index, oneof)) = old.oneof.map(|index| (index, &written.oneofs[index]))
+                && (oneofs.contains(oneof) || field.is_none() && kept.contains(&index))
                 && field.and_then(|field| field.oneof).is_none_or(|index| read.oneofs[index] != *oneof)
             {
                 let found = format!("is in the oneof {oneof} in {other}, but not in {own}");

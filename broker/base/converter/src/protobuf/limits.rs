@@ -4,9 +4,12 @@ use levada_model::limits::SCHEMA_DEPTH_MAX;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto};
 
+use super::options::flag;
 use crate::error::{schema_too_deep, shorten};
 
 pub(super) const NO_EDITIONS: &str = r#"Protobuf editions are not supported: use syntax = "proto3" or "proto2""#;
+/// The parser's own limit.
+pub(super) const TOO_MANY_LEVELS: &str = "the messages have more than 31 levels: nest fewer messages";
 /// Most declarations, options and elements of lists in a schema and its references together.
 pub(super) const ITEMS_MAX: usize = 100_000;
 /// Longest name of a file, and longest full name of a type or a field. The linker copies them for each use and each error.
@@ -20,10 +23,17 @@ const ALTERNATIVES_MAX: usize = 1_000;
 /// Most ranges in one `extensions` statement with options. The parser copies the options for each range.
 const SHARING_RANGES_MAX: usize = 4;
 
-/// Checks a text, and adds its items to `items`. An error has the position of a byte.
+/// What the files of a schema have so far, for their limits.
+#[derive(Default)]
+pub(super) struct Counts {
+    items: usize,
+    extensions: usize,
+}
+
+/// Checks a text, and counts its items. An error has the position of a byte.
 ///
 /// Each dot in a name is a level too, because `option (a).b.c = 1` nests as `option (a) = { b { c: 1 } }` does.
-pub(super) fn check_text(text: &str, items: &mut usize) -> Result<(), (usize, String)> {
+pub(super) fn check_text(text: &str, Counts { items, .. }: &mut Counts) -> Result<(), (usize, String)> {
     // The depth outside each open bracket.
     let mut outer = Vec::new();
     let mut depth = 0;
@@ -63,8 +73,8 @@ pub(super) fn check_text(text: &str, items: &mut usize) -> Result<(), (usize, St
     Ok(())
 }
 
-/// Checks what the parser returned, and adds its extensions to `extensions`.
-pub(super) fn check_file(file: &FileDescriptorProto, extensions: &mut usize) -> Result<(), String> {
+/// Checks what the parser returned, and counts its extensions.
+pub(super) fn check_file(file: &FileDescriptorProto, Counts { extensions, .. }: &mut Counts) -> Result<(), String> {
     let package = full_name("", file.package())?;
     let services = file.service.iter().map(|service| service.name());
     check_names(&package, services.chain(file.extension.iter().map(|field| field.name())))?;
@@ -73,6 +83,16 @@ pub(super) fn check_file(file: &FileDescriptorProto, extensions: &mut usize) -> 
         return Err(format!("the schema and its references have more than {ALTERNATIVES_MAX} extensions: remove some"));
     }
     Ok(())
+}
+
+/// Whether two ranges of one type share a number. The linker would collect an error for each pair of a field and a range.
+pub(super) fn has_overlaps(messages: &[DescriptorProto], enums: &[EnumDescriptorProto]) -> bool {
+    let in_messages = messages.iter().any(|message| {
+        let reserved = message.reserved_range.iter().map(|range| (range.start(), range.end() - 1));
+        let extensions = message.extension_range.iter().map(|range| (range.start(), range.end() - 1));
+        overlap(reserved.chain(extensions)) || has_overlaps(&message.nested_type, &message.enum_type)
+    });
+    in_messages || enums.iter().any(|it| overlap(it.reserved_range.iter().map(|range| (range.start(), range.end()))))
 }
 
 /// The name of a declaration in a package or a message.
@@ -95,9 +115,7 @@ fn check_types(scope: &str, messages: &[DescriptorProto], enums: &[EnumDescripto
         if oneofs.any(|fields| fields.len() > ALTERNATIVES_MAX) {
             return Err(format!("a oneof of {name} has more than {ALTERNATIVES_MAX} fields: split it"));
         }
-        let reserved = message.reserved_range.iter().map(|range| (range.start(), range.end() - 1));
-        let extensions = message.extension_range.iter().map(|range| (range.start(), range.end() - 1));
-        check_ranges(&name, reserved.chain(extensions).collect())?;
+        check_ranges(&name, message.reserved_range.len() + message.extension_range.len())?;
         check_map_entry(&name, message)?;
         count += message.extension.len() + check_types(&name, &message.nested_type, &message.enum_type)?;
     }
@@ -106,7 +124,7 @@ fn check_types(scope: &str, messages: &[DescriptorProto], enums: &[EnumDescripto
         if symbols.value.len() > ENUM_VALUES_MAX {
             return Err(format!("{name} has more than {ENUM_VALUES_MAX} values: use a number or a string instead"));
         }
-        check_ranges(&name, symbols.reserved_range.iter().map(|range| (range.start(), range.end())).collect())?;
+        check_ranges(&name, symbols.reserved_range.len())?;
     }
     Ok(count)
 }
@@ -115,22 +133,23 @@ fn check_names<'a>(scope: &str, mut names: impl Iterator<Item = &'a str>) -> Res
     names.try_for_each(|name| full_name(scope, name).map(drop))
 }
 
-/// The ranges include their ends. With overlaps, the linker would collect an error for each pair of a field and a range.
-fn check_ranges(name: &str, mut ranges: Vec<(i32, i32)>) -> Result<(), String> {
-    if ranges.len() > RANGES_MAX {
+fn check_ranges(name: &str, count: usize) -> Result<(), String> {
+    if count > RANGES_MAX {
         return Err(format!("{name} has more than {RANGES_MAX} ranges of numbers: join them, as in \"5 to 9\""));
     }
-    ranges.sort_unstable();
-    match ranges.windows(2).find(|pair| pair[1].0 <= pair[0].1) {
-        Some(pair) => Err(format!("two ranges of {name} have the number {}: remove it from one", pair[1].0)),
-        None => Ok(()),
-    }
+    Ok(())
 }
 
-/// Java's serializer writes the type of a map's entries as a message with the option `map_entry`. The libraries trust that option.
+/// The ranges include their ends.
+fn overlap(ranges: impl Iterator<Item = (i32, i32)>) -> bool {
+    let mut ranges: Vec<_> = ranges.collect();
+    ranges.sort_unstable();
+    ranges.windows(2).any(|pair| pair[1].0 <= pair[0].1)
+}
+
+/// Java's serializer writes the type of a map's entries as a message with the option `map_entry`. The libraries and the tables trust that option.
 fn check_map_entry(name: &str, message: &DescriptorProto) -> Result<(), String> {
-    let mut options = message.options.iter().flat_map(|options| &options.uninterpreted_option);
-    if !options.any(|option| option.name[0].name_part == "map_entry" && option.identifier_value() == "true") {
+    if message.options.as_ref().and_then(|options| flag(&options.uninterpreted_option, "map_entry")) != Some(true) {
         return Ok(());
     }
     if let [key, value] = &message.field[..]
@@ -146,7 +165,7 @@ fn check_map_entry(name: &str, message: &DescriptorProto) -> Result<(), String> 
 }
 
 /// The words, numbers, strings and signs of a text, with their positions. Where the parser would read other ones, it fails.
-fn tokens(text: &str) -> impl Iterator<Item = (usize, &str)> {
+pub(super) fn tokens(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut at = 0;
     std::iter::from_fn(move || {
         loop {

@@ -1,7 +1,7 @@
 //! Writes the text of a `FileDescriptorProto`, without its file name, comments and default JSON names. Parsing the text returns the
 //! descriptor, with the same order of nested types: message indexes depend on that order.
 //!
-//! The descriptor may be invalid. The printer only ensures that no name can become other syntax; the linker checks the text.
+//! The descriptor may be invalid. The printer only ensures that no name can become other syntax; the text is checked like any other.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -436,7 +436,7 @@ fn quote(text: &str) -> String {
     quoted + "\""
 }
 
-fn check_size(bytes: usize) -> Result<(), InvalidSchema> {
+pub(super) fn check_size(bytes: usize) -> Result<(), InvalidSchema> {
     if bytes <= TEXT_BYTES_MAX {
         return Ok(());
     }

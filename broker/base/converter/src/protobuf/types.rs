@@ -1,10 +1,13 @@
-//! The messages and enums of a linked schema, as tables. Types name each other by index, so nothing here follows a chain of types.
+//! The messages and enums of a schema, as tables. Types name each other by index, so nothing here follows a chain of types.
 
 use std::collections::{HashMap, HashSet};
 
-use prost_reflect::prost_types::FieldDescriptorProto;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
-use prost_reflect::{DynamicMessage, EnumDescriptor, FileDescriptor, Kind, MapKey, MessageDescriptor};
+use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto};
+
+use super::files::scope_of;
+use super::options::Options;
+use super::printer::camel_case;
 
 pub(super) const VARINT: u8 = 0;
 pub(super) const FIXED_64: u8 = 1;
@@ -102,30 +105,45 @@ pub(super) struct EnumType {
     pub(super) is_null: bool,
 }
 
-/// The indexes of types, while the tables are made.
-struct Targets {
-    messages: HashMap<String, usize>,
-    enums: HashMap<String, usize>,
+/// What the files declare, while the tables are made. Full names have a leading dot.
+#[derive(Default)]
+struct Declarations<'a> {
+    messages: Vec<Declared<'a>>,
+    enums: Vec<(String, &'a EnumDescriptorProto)>,
+    /// By the name of the message that they extend, each with its own name and its file.
+    extensions: HashMap<&'a str, Vec<(String, &'a FieldDescriptorProto, &'a FileDescriptorProto)>>,
+    /// The index of each message and of each enum.
+    targets: HashMap<String, usize>,
+}
+
+struct Declared<'a> {
+    name: String,
+    indexes: Vec<i32>,
+    message: &'a DescriptorProto,
+    file: &'a FileDescriptorProto,
 }
 
 impl Types {
-    pub(super) fn new(file: &FileDescriptor) -> Self {
-        let pool = file.parent_pool();
-        let (mut all, imported): (Vec<_>, Vec<_>) = pool.all_messages().partition(|one| one.parent_file() == *file);
-        all.sort_by(|a, b| a.path().cmp(b.path()));
-        let own_count = all.len();
-        all.extend(imported);
-        let targets = Targets {
-            messages: all.iter().map(|message| message.full_name().to_owned()).zip(0..).collect(),
-            enums: pool.all_enums().map(|symbols| symbols.full_name().to_owned()).zip(0..).collect(),
-        };
+    /// The tables for the result of [`files::read`](super::files::read). Records have the messages of `own`, which is one of `files`.
+    pub(super) fn new(files: &[FileDescriptorProto], own: &FileDescriptorProto) -> Self {
+        let mut all = Declarations::default();
+        for file in files {
+            let scope = scope_of(file);
+            all.add_messages(file, &scope, &[], &file.message_type);
+            all.add_others(file, &scope, &file.enum_type, &file.extension);
+        }
+        all.messages.sort_by_key(|declared| !std::ptr::eq(declared.file, own));
+        all.targets = all.messages.iter().map(|declared| declared.name.clone()).zip(0..).collect();
+        all.targets.extend(all.enums.iter().map(|(name, _)| name.clone()).zip(0..));
+        let own_count = all.messages.partition_point(|declared| std::ptr::eq(declared.file, own));
+        let messages: Vec<_> = all.messages.iter().map(|declared| MessageType::new(declared, &all)).collect();
         Self {
-            package: file.package_name().to_owned(),
-            messages: all.iter().map(|message| MessageType::new(message, &targets)).collect(),
+            package: own.package().to_owned(),
             own_count,
-            top: file.messages().map(|message| targets.messages[message.full_name()]).collect(),
-            ids: targets.messages,
-            enums: pool.all_enums().map(|symbols| EnumType::new(&symbols)).collect(),
+            top: (0..own_count).filter(|id| messages[*id].indexes.len() == 1).collect(),
+            ids: messages.iter().map(|message| message.name.clone()).zip(0..).collect(),
+            messages,
+            enums: all.enums.iter().map(|(name, symbols)| EnumType::new(&name[1..], symbols)).collect(),
         }
     }
 
@@ -160,43 +178,72 @@ impl Types {
     }
 }
 
+impl<'a> Declarations<'a> {
+    fn add_messages(&mut self, file: &'a FileDescriptorProto, scope: &str, outer: &[i32], list: &'a [DescriptorProto]) {
+        for (index, message) in (0..).zip(list) {
+            let name = format!("{scope}.{}", message.name());
+            let indexes = [outer, &[index]].concat();
+            self.messages.push(Declared { name: name.clone(), indexes: indexes.clone(), message, file });
+            self.add_messages(file, &name, &indexes, &message.nested_type);
+            self.add_others(file, &name, &message.enum_type, &message.extension);
+        }
+    }
+
+    fn add_others(
+        &mut self,
+        file: &'a FileDescriptorProto,
+        scope: &str,
+        enums: &'a [EnumDescriptorProto],
+        extensions: &'a [FieldDescriptorProto],
+    ) {
+        self.enums.extend(enums.iter().map(|symbols| (format!("{scope}.{}", symbols.name()), symbols)));
+        for field in extensions {
+            let name = format!("{scope}.{}", field.name());
+            self.extensions.entry(field.extendee()).or_default().push((format!("[{}]", &name[1..]), field, file));
+        }
+    }
+}
+
 impl MessageType {
-    fn new(message: &MessageDescriptor, targets: &Targets) -> Self {
+    fn new(Declared { name, indexes, message, file }: &Declared<'_>, all: &Declarations<'_>) -> Self {
         let mut fields = Vec::new();
         let mut names = HashMap::new();
         let mut name_bytes = 0;
-        for declared in &message.descriptor_proto().field {
-            let field = message.get_field(declared.number() as u32).expect("the message declares it");
-            let mut row = Field::new(field.name(), declared, &field.kind(), field.is_packed(), targets);
-            if row.count == Count::Optional && !field.supports_presence() {
+        for declared in &message.field {
+            let mut row = Field::new(declared.name(), declared, file, all);
+            let has_presence = file.syntax() != "proto3" || declared.oneof_index.is_some() || row.has_message();
+            if row.count == Count::Optional && !has_presence {
                 row.count = Count::Implicit;
             }
-            if declared.options.is_some() {
-                row.digits = digits(&field.options());
+            row.digits = declared.options.as_ref().and_then(|it| digits(&Options::read(&it.uninterpreted_option)));
+            name_bytes += row.name.len();
+            if row.kind == Type::Enum {
+                name_bytes += all.enums[row.target].1.value.first().map_or(0, |default| default.name().len());
             }
-            name_bytes +=
-                row.name.len() + field.kind().as_enum().map_or(0, |symbols| symbols.default_value().name().len());
-            names.insert(field.json_name().to_owned(), fields.len());
+            names.insert(declared.json_name.clone().unwrap_or_else(|| camel_case(declared.name())), fields.len());
             fields.push(row);
         }
         let expected = (0..fields.len()).filter(|index| fields[*index].count != Count::Optional).collect();
-        // The library accepts two extensions with one number. The first one counts.
-        let mut extended = HashSet::new();
-        fields.extend(message.extensions().filter(|field| extended.insert(field.number())).map(|field| {
-            Field::new(field.json_name(), field.field_descriptor_proto(), &field.kind(), field.is_packed(), targets)
-        }));
+        // An extension counts if the message allows its number, and no earlier field has that number.
+        let mut taken: HashSet<_> = message.field.iter().map(FieldDescriptorProto::number).collect();
+        for (name, field, file) in all.extensions.get(name.as_str()).into_iter().flatten() {
+            let mut allowed = message.extension_range.iter().map(|range| range.start()..range.end());
+            if allowed.any(|range| range.contains(&field.number())) && taken.insert(field.number()) {
+                fields.push(Field::new(name, field, file, all));
+            }
+        }
         // A declared name wins over the JSON name of another field.
         names.extend(fields.iter().map(|field| field.name.clone()).zip(0..));
         let mut numbers: Vec<_> = fields.iter().map(|field| field.number).zip(0..).collect();
         numbers.sort_unstable();
         Self {
-            name: message.full_name().to_owned(),
-            form: Form::of(message),
-            is_map_entry: message.is_map_entry(),
-            indexes: message.path().iter().copied().skip(1).step_by(2).collect(),
-            nested: message.child_messages().map(|nested| targets.messages[nested.full_name()]).collect(),
+            name: name[1..].to_owned(),
+            form: Form::of(file.name(), message.name()),
+            is_map_entry: is_map_entry(message),
+            indexes: indexes.clone(),
+            nested: message.nested_type.iter().map(|it| all.targets[&format!("{name}.{}", it.name())]).collect(),
             required: (0..fields.len()).filter(|index| fields[*index].count == Count::Required).collect(),
-            oneofs: message.oneofs().map(|oneof| oneof.name().to_owned()).collect(),
+            oneofs: message.oneof_decl.iter().map(|oneof| oneof.name().to_owned()).collect(),
             fields,
             numbers,
             names,
@@ -222,8 +269,8 @@ impl MessageType {
 
 impl Form {
     /// Only a built-in file is sure to have the fields that a form needs.
-    fn of(message: &MessageDescriptor) -> Self {
-        match (message.parent_file().name(), message.name()) {
+    fn of(file: &str, message: &str) -> Self {
+        match (file, message) {
             ("google/protobuf/wrappers.proto", _) | ("google/protobuf/struct.proto", "Struct" | "ListValue") => {
                 Self::Wrapper
             }
@@ -239,19 +286,15 @@ impl Form {
 }
 
 impl Field {
-    fn new(name: &str, declared: &FieldDescriptorProto, kind: &Kind, is_packed: bool, targets: &Targets) -> Self {
-        let is_entry = declared.r#type() == Type::Message && kind.as_message().is_some_and(|one| one.is_map_entry());
-        // The library ignores the option in a text.
-        let is_packed = declared.options.as_ref().and_then(|options| options.packed).unwrap_or(is_packed);
+    fn new(name: &str, declared: &FieldDescriptorProto, file: &FileDescriptorProto, all: &Declarations<'_>) -> Self {
+        let target = declared.type_name.as_ref().map_or(0, |name| all.targets[name]);
+        let is_entry = declared.r#type() == Type::Message && is_map_entry(all.messages[target].message);
+        let is_packed = declared.options.as_ref().and_then(|it| it.packed).unwrap_or(file.syntax() == "proto3");
         Self {
             name: name.to_owned(),
             number: declared.number() as u32,
             kind: declared.r#type(),
-            target: match kind {
-                Kind::Message(message) => targets.messages[message.full_name()],
-                Kind::Enum(symbols) => targets.enums[symbols.full_name()],
-                _ => 0,
-            },
+            target,
             count: match declared.label() {
                 Label::Optional => Count::Optional,
                 Label::Required => Count::Required,
@@ -289,14 +332,13 @@ impl Field {
 }
 
 impl EnumType {
-    fn new(declared: &EnumDescriptor) -> Self {
-        let values = &declared.enum_descriptor_proto().value;
-        let mut symbols: Vec<_> = values.iter().map(|value| (value.number(), value.name().to_owned())).collect();
+    fn new(name: &str, declared: &EnumDescriptorProto) -> Self {
+        let mut symbols: Vec<_> =
+            declared.value.iter().map(|value| (value.number(), value.name().to_owned())).collect();
         let numbers = symbols.iter().map(|(number, name)| (name.clone(), *number)).collect();
         symbols.sort_by_key(|(number, _)| *number);
         symbols.dedup_by_key(|(number, _)| *number);
-        let name = declared.full_name().to_owned();
-        Self { is_null: name == "google.protobuf.NullValue", name, symbols, numbers }
+        Self { is_null: name == "google.protobuf.NullValue", name: name.to_owned(), symbols, numbers }
     }
 
     #[inline]
@@ -310,10 +352,11 @@ pub(super) fn type_keyword(scalar: Type) -> String {
     scalar.as_str_name().trim_start_matches("TYPE_").to_ascii_lowercase()
 }
 
-fn digits(options: &DynamicMessage) -> Option<(u32, i32)> {
-    let (_, meta) = options.extensions().find(|(field, _)| field.full_name() == "confluent.field_meta")?;
-    let params = meta.as_message()?.get_field_by_name("params")?;
-    let params = params.as_map()?;
-    let [precision, scale] = ["precision", "scale"].map(|name| params.get(&MapKey::String(name.into()))?.as_str());
-    Some((precision?.parse().ok().filter(|precision| *precision > 0)?, scale?.parse().ok()?))
+pub(super) fn is_map_entry(message: &DescriptorProto) -> bool {
+    message.options.as_ref().is_some_and(|options| options.map_entry())
+}
+
+fn digits(options: &Options) -> Option<(u32, i32)> {
+    let precision = options.parameter("precision")?.parse().ok().filter(|precision| *precision > 0)?;
+    Some((precision, options.parameter("scale")?.parse().ok()?))
 }

@@ -1,6 +1,7 @@
 //! Protobuf: schemas, records, and the comparison of versions.
 
 mod compatibility;
+mod confluent;
 mod random;
 mod records;
 mod schemas;

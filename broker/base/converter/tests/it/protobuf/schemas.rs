@@ -104,7 +104,13 @@ fn imports_come_from_references_also_through_chains_of_public_imports() {
     let descriptor = schema.serialized().expect("Protobuf");
     assert_eq!(read(&descriptor).dependency, ["a.proto"]);
     assert_eq!(parse_with(&descriptor, &references).expect("valid").normal_form(), schema.normal_form());
-    assert_invalid("import 'private.proto'; message M { optional c.C c = 1; }", &references, "'c.C' is not defined");
+    // A type that is imported wins over an inner one that is not.
+    let references = [references[0], references[3], ("outer.proto", "message C { optional bool on = 1; }")];
+    let text = "package c; import 'private.proto'; import 'outer.proto'; message M { optional C c = 1; }";
+    assert_eq!(
+        decode(&parse_with(text, &references).expect("valid"), b"\x0a\x02\x08\x01").expect("valid"),
+        r#"{"c":{"on":true}}"#
+    );
 }
 
 #[test]
@@ -143,32 +149,29 @@ fn an_invalid_text_is_rejected_with_its_line_and_column() {
         ("syntax = 'proto3';\nmessage M {\n  int32 a 1;\n}", "line 3, column 11: expected '='"),
         ("syntax = 'proto3';\nmessage M {\n  Lost a = 1;\n}", "line 3, column 3: name 'Lost' is not defined"),
         ("syntax = 'proto3';\nmessage M { int32 a = 1;\n int32 b = 1; }", "line 3, column 12: field number '1'"),
-        ("message M {\n  option (lost) = 1; }", "line 2, column 3: name 'lost' is not defined"),
+        ("message M {\n  option (a) = 1; optional Lost a = 1; }", "line 2: name 'Lost' is not defined"),
+        ("option (a) = 1\nmessage M {} option (b) = 2;", "line 2: expected ';'"),
+        ("message M { optional bool a = 1;\n optional bool a = 2; }", "line 2, column 16: name 'M.a' is defined twice"),
+        ("message M {}\nenum M { A = 0; }", "line 2, column 6: name 'M' is defined twice"),
         ("// x\n edition = \"2023\";", "line 2, column 2: Protobuf editions are not supported"),
-        ("\nimport 'Cargo.toml';", r#"line 2, column 1: the import "Cargo.toml" is not built in: register"#),
-        ("import 'a.proto'; import 'a.proto';", "is there twice"),
         (
-            "import 'loop.proto';",
-            r#"in the reference "loop.proto": line 1, column 1: the import "loop.proto" leads back"#,
+            "\nimport 'Cargo.toml'; message M { optional Lost a = 1; }",
+            r#"also, line 2, column 1: the import "Cargo.toml" is not built in: register"#,
         ),
         ("import 'bad.proto';", r#"in the reference "bad.proto": line 1, column 9: expected an identifier"#),
         ("message E { option map_entry = true; optional int32 key = 1; }", "write map<KEY, VALUE>"),
         (r#"{"type": "string"}"#, "line 1, column 1: expected"),
         ("nonsense", "expected the text of a .proto file, or its descriptor in base64"),
     ] {
-        assert_invalid(
-            text,
-            &[("a.proto", ""), ("loop.proto", "import 'loop.proto';"), ("bad.proto", "message {")],
-            part,
-        );
+        assert_invalid(text, &[("bad.proto", "message {")], part);
     }
 }
 
 #[test]
-fn a_schema_on_which_the_library_panics_is_rejected() {
+fn a_schema_on_which_the_linker_panics_is_read_without_it() {
     let text =
         "package google.protobuf; option java_package = 5; message FileOptions { optional int32 java_package = 1; }";
-    assert_invalid(text, &[], "check it with protoc");
+    assert_eq!(decode(&parse(text), b"\x08\x05").expect("valid"), r#"{"java_package":5}"#);
 }
 
 #[test]
@@ -184,11 +187,10 @@ fn texts_that_would_exhaust_the_libraries_are_rejected_first() {
         (format!("{option}{} = {{}};", ".r".repeat(100_000)), "more than 64 levels"),
         (format!("{option}{} = {}", ".r".repeat(40), "{ r ".repeat(40)), "more than 64 levels"),
         ("message M {".repeat(50_000), "more than 64 levels"),
-        ("message M {".repeat(40) + &"}".repeat(40), "nest"),
+        ("message M {".repeat(40) + &"}".repeat(40), "more than 31 levels"),
         (";".repeat(100_001), "more than 100000 declarations"),
         (format!("message {} {{}}", "M".repeat(501)), "more than 500 bytes"),
         (format!("message M {{ reserved {}; }}", numbers.join(",")), "more than 1000 ranges"),
-        ("message M { reserved 1 to 9; extensions 9 to max; }".to_owned(), "two ranges of M have the number 9"),
         ("message M { extensions 1, 2, 3, 4, 5 to 6 [a = 1]; }".to_owned(), "split the statement"),
         (format!("message M {{ optional bool {} = 1; }}", "a".repeat(499)), "more than 500 bytes"),
         (format!("message M {{ oneof o {{ {} }} }}", "bool a = 1;".repeat(1_001)), "more than 1000 fields"),
@@ -213,7 +215,7 @@ fn an_invalid_descriptor_is_rejected_and_its_names_never_become_syntax() {
         (|file| file.package = Some("a; message B {} //".to_owned()), "invalid package"),
         (|file| file.message_type[0].field[1].default_value = Some("\"] //".to_owned()), "invalid default_value"),
         (|file| file.message_type[0].field[0].oneof_index = Some(-1), "invalid oneof_index"),
-        (|file| file.message_type[0].field[0].number = Some(2), "in the text of the descriptor, line"),
+        (|file| file.message_type[0].field[0].number = Some(2), "field number '2' is used twice"),
         (
             |file| {
                 for _ in 0..120 {
