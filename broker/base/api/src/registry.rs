@@ -25,6 +25,9 @@ pub struct SchemaBody {
     /// The version that it gets. Only in the mode `IMPORT`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<i32>,
+    /// The GUID that it gets, together with `id`. If absent, it follows from the text and the references.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub guid: Option<String>,
 }
 
 /// A version of a subject that a schema uses.
@@ -72,12 +75,34 @@ pub struct SchemaContent {
     /// The schemas that it uses; absent if there are none.
     #[serde(default, deserialize_with = "list_or_null", skip_serializing_if = "Vec::is_empty")]
     pub references: Vec<SchemaLink>,
-    /// Its text. With `format=serialized`, Protobuf is a file descriptor in base64.
+    /// Its text, in the form that `format` asks for.
     pub schema: String,
 }
 
-/// The result of a registration.
+/// The schema of an id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct DescribedSchema {
+    /// A subject that has it: that of the parameter `subject`, or else the first one. Absent if the client may describe none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub subject: Option<String>,
+    /// Its version in that subject.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub version: Option<u32>,
+    /// The schema's text, type and references.
+    #[serde(flatten)]
+    pub content: SchemaContent,
+    /// With `fetchMaxId`: the highest id that the registry has given or skipped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub max_id: Option<u32>,
+}
+
+/// The result of a registration.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
 pub struct RegisteredSchema {
     /// The id of the schema.
     pub id: u32,
@@ -89,6 +114,17 @@ pub struct RegisteredSchema {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub guid: Option<String>,
+    /// The stored text of Protobuf with maps, if it is not the given one. Java's serializer counts the messages in it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub schema: Option<String>,
+    /// With `schema`: `PROTOBUF`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, nullable = false)]
+    pub schema_type: Option<SchemaType>,
+    /// With `schema`: the schemas that it uses.
+    #[serde(default, deserialize_with = "list_or_null", skip_serializing_if = "Vec::is_empty")]
+    pub references: Vec<SchemaLink>,
     /// What the broker ignores in the schema, or cannot check.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
@@ -126,6 +162,14 @@ pub struct RegistryConfig {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, nullable = false)]
     pub compatibility_policy: Option<CompatibilityPolicy>,
+    /// Whether a registration ignores the order of fields and properties; false if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub normalize: Option<bool>,
+    /// Whether the names and defaults of a new Avro schema, and the patterns of a new JSON Schema, must be valid; true if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub validate_new_schemas: Option<bool>,
 }
 
 /// A change of a config. An absent field keeps its value.
@@ -142,6 +186,12 @@ pub struct AlterRegistryConfig {
     /// `STRICT` or `LENIENT`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compatibility_policy: Option<String>,
+    /// Whether a registration ignores the order of fields and properties.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub normalize: Option<bool>,
+    /// Whether the names and defaults of a new Avro schema, and the patterns of a new JSON Schema, must be valid.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub validate_new_schemas: Option<bool>,
 }
 
 /// The mode of a subject or of the registry.
@@ -175,7 +225,8 @@ const LEFT_OUT: [&str; 9] = [
 ];
 
 /// The first field of a schema or a config that uses a feature which Levada does not have. Such a field must not be ignored: without
-/// its rule, a serializer would store secrets unencrypted. A field with only nulls and empty values uses nothing.
+/// its rule, a serializer would store secrets unencrypted. A field with only nulls and empty values uses nothing. Neither does the
+/// property `confluent:version`, which Confluent adds by itself, and which only repeats the number of the version.
 #[must_use]
 pub fn left_out_field(object: &Value) -> Option<&'static str> {
     LEFT_OUT.into_iter().find(|name| !is_blank(&object[name]))
@@ -186,7 +237,7 @@ fn is_blank(value: &Value) -> bool {
         Value::Null => true,
         Value::String(text) => text.is_empty(),
         Value::Array(items) => items.is_empty(),
-        Value::Object(fields) => fields.values().all(is_blank),
+        Value::Object(fields) => fields.iter().all(|(name, value)| name == "confluent:version" || is_blank(value)),
         Value::Bool(_) | Value::Number(_) => false,
     }
 }

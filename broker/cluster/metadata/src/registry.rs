@@ -39,6 +39,10 @@ pub struct SchemaImage {
     pub digest: ModuleDigest,
     /// Its GUID.
     pub guid: SchemaGuid,
+    /// Whether it is a JSON Schema or Protobuf that was stored with feature level 15. Only then does a JSON Schema keep its other rules
+    /// if one cannot be checked, and do message indexes count no type that the text hides.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_revised: bool,
 }
 
 /// A subject.
@@ -71,9 +75,19 @@ pub struct RegistrySettings {
     pub policy: Option<CompatibilityPolicy>,
     /// Which changes are accepted.
     pub mode: Option<RegistryMode>,
+    /// Whether a registration ignores the order of fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub normalize: Option<bool>,
+    /// Whether a new schema must keep more rules than an imported one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub validates: Option<bool>,
 }
 
 impl RegistryImage {
+    /// From this feature level on, a schema [is revised](SchemaImage::is_revised), and may have all syntax that Confluent accepts. A
+    /// config may have `normalize` and `validates`.
+    pub const REVISED_LEVEL: u32 = 15;
+
     /// Whether it has never had a schema or a setting.
     #[must_use]
     pub fn is_unused(&self) -> bool {
@@ -89,12 +103,7 @@ impl RegistryImage {
     /// The same, completed with those of the registry.
     #[must_use]
     pub fn settings_of(&self, subject: Option<&Subject>) -> RegistrySettings {
-        let own = self.own_settings(subject);
-        RegistrySettings {
-            compatibility: own.compatibility.or(self.settings.compatibility),
-            policy: own.policy.or(self.settings.policy),
-            mode: own.mode.or(self.settings.mode),
-        }
+        self.own_settings(subject).or(self.settings)
     }
 
     /// A version of a subject, also a softly deleted one.
@@ -143,6 +152,20 @@ impl RegistryImage {
             }
         }
         Ok(())
+    }
+}
+
+impl RegistrySettings {
+    /// These settings, completed with others.
+    #[must_use]
+    pub fn or(self, others: Self) -> Self {
+        Self {
+            compatibility: self.compatibility.or(others.compatibility),
+            policy: self.policy.or(others.policy),
+            mode: self.mode.or(others.mode),
+            normalize: self.normalize.or(others.normalize),
+            validates: self.validates.or(others.validates),
+        }
     }
 }
 

@@ -50,7 +50,7 @@ pub enum RegistryChange {
         /// Whether it removes what is deleted softly.
         is_permanent: bool,
     },
-    /// Replaces the rules of compatibility. None means the default.
+    /// Replaces all settings except the mode. None means the default.
     Configure {
         /// The subject.
         subject: Option<Subject>,
@@ -58,6 +58,12 @@ pub enum RegistryChange {
         compatibility: Option<Compatibility>,
         /// The policy.
         policy: Option<CompatibilityPolicy>,
+        /// See [`RegistrySettings::normalize`].
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        normalize: Option<bool>,
+        /// See [`RegistrySettings::validates`].
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        validates: Option<bool>,
     },
     /// Replaces the mode.
     SetMode {
@@ -132,6 +138,16 @@ pub enum RegistryRefusal {
 }
 
 impl RegistryChange {
+    /// Whether it has a field that nodes below feature level 15 cannot read.
+    #[must_use]
+    pub fn needs_level_15(&self) -> bool {
+        match self {
+            Self::Register { schema, .. } | Self::Import { schema, .. } => schema.is_revised,
+            Self::Configure { normalize, validates, .. } => normalize.is_some() || validates.is_some(),
+            Self::Delete { .. } | Self::SetMode { .. } => false,
+        }
+    }
+
     /// The subject that it changes.
     #[must_use]
     pub fn subject(&self) -> Option<&Subject> {
@@ -170,9 +186,9 @@ impl RegistryImage {
             RegistryChange::Delete { subject, version, is_permanent } => {
                 next.delete(subject, *version, *is_permanent)?
             }
-            &RegistryChange::Configure { ref subject, compatibility, policy } => {
+            &RegistryChange::Configure { ref subject, compatibility, policy, normalize, validates } => {
                 let mode = self.own_settings(subject.as_ref()).mode;
-                next.set(subject.as_ref(), RegistrySettings { compatibility, policy, mode });
+                next.set(subject.as_ref(), RegistrySettings { compatibility, policy, mode, normalize, validates });
             }
             RegistryChange::SetMode { subject, mode } => {
                 next.set(subject.as_ref(), RegistrySettings { mode: *mode, ..self.own_settings(subject.as_ref()) });

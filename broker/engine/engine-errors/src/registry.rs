@@ -53,6 +53,14 @@ pub enum RegistryError {
     /// A node does not know the registry.
     #[error("node {0} runs an older version without a schema registry; upgrade all nodes first")]
     OlderNode(NodeId),
+    /// A node could not read the change, or not compile the schema.
+    #[error("node {node} runs an older version, which does not know {feature}; upgrade all nodes first")]
+    NewerFeature {
+        /// The node.
+        node: NodeId,
+        /// What the change has.
+        feature: &'static str,
+    },
     /// The metadata cannot be written.
     #[error("{0}")]
     Fenced(FenceError),

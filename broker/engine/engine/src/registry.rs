@@ -6,15 +6,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_converter::{InvalidSchema, Schema, Strictness};
+use levada_converter::{InvalidSchema, Schema};
 use levada_engine_errors::{RegistryError, TopicError};
 use levada_metadata::{Applied, Command, Image, RegistryChange, RegistryImage, RegistryRefusal, SchemaImage};
 use levada_model::{
-    DenialCause, Denied, Operation, Principal, Resource, SchemaId, SchemaReference, ShareUse, Subject, check_share,
-    leaves_reserve, limits, share_of,
+    DenialCause, Denied, Operation, Principal, Resource, SchemaGuid, SchemaId, SchemaReference, SchemaType, ShareUse,
+    Subject, check_share, leaves_reserve, limits, share_of,
 };
 use levada_replication::SCHEMAS_LEVEL;
-use levada_schema_registry::{Candidate, NewSchema};
+use levada_schema_registry::{Candidate, NewSchema, Purpose, SchemaRequest};
 use levada_threads::{CpuWork, run_for};
 
 use crate::node::broadcast::CatchUp;
@@ -82,33 +82,24 @@ pub(crate) fn users_of<'a>(
         .map(|(id, _)| *id)
 }
 
-/// The newest version of a subject that has this schema. An import may have given one normal form several ids, so the same spelling
-/// counts first. It may also have stored a schema that a new registration would reject.
-pub(crate) async fn find_version(
+/// What an import stores for a schema with this id.
+pub(crate) async fn plan_import(
     who: &Principal,
-    registry: &Arc<RegistryImage>,
-    subject: &Subject,
-    new: &NewSchema,
-    with_deleted: bool,
-) -> Result<Option<FoundVersion>, RegistryError> {
-    let versions: Vec<_> = versions_of(registry, subject, with_deleted).collect();
-    let spelled = versions.iter().rfind(|it| new.is_spelled_as(&it.schema));
-    if spelled.is_some() || versions.is_empty() {
-        return Ok(spelled.cloned());
+    image: &Image,
+    new: NewSchema,
+    id: SchemaId,
+    guid: Option<SchemaGuid>,
+) -> Result<Arc<SchemaImage>, RegistryError> {
+    let new = with_numbers(&image.registry, new)?;
+    // An earlier import may have given the same text another digest.
+    if let Some(stored) = image.registry.schemas.get(&id).filter(|stored| new.is_spelled_as(stored)) {
+        return Ok(stored.clone());
     }
-    let digest = parse(who, registry, new, Strictness::Stored).await?.image.digest;
-    Ok(versions.into_iter().rfind(|it| it.schema.digest == digest))
-}
-
-/// Compiles a schema whose references have numbers.
-pub(crate) async fn parse(
-    who: &Principal,
-    registry: &Arc<RegistryImage>,
-    new: &NewSchema,
-    strictness: Strictness,
-) -> Result<Candidate, RegistryError> {
-    let (registry, new) = (registry.clone(), new.clone());
-    compile(who, move || new.parse(&registry, strictness)).await
+    let registry = image.registry.clone();
+    let is_revised = is_revised(image, new.kind);
+    let (schema, newer_syntax) = compile(who, move || new.import(&registry, is_revised)).await?;
+    check_feature(image, newer_syntax)?;
+    Ok(Arc::new(SchemaImage { guid: guid.unwrap_or(schema.guid), is_revised, ..schema }))
 }
 
 /// The size of a text does not say how long the work takes, because of its references.
@@ -134,7 +125,45 @@ pub(crate) fn check_level(image: &Image) -> Result<(), RegistryError> {
     image.nodes.first_below(SCHEMAS_LEVEL).map_or(Ok(()), |node| Err(RegistryError::OlderNode(node)))
 }
 
+/// Checks that all nodes know a feature of level 15, if a change has one.
+fn check_feature(image: &Image, feature: Option<&'static str>) -> Result<(), RegistryError> {
+    let older = image.nodes.first_below(RegistryImage::REVISED_LEVEL).zip(feature);
+    older.map_or(Ok(()), |(node, feature)| Err(RegistryError::NewerFeature { node, feature }))
+}
+
+fn is_revised(image: &Image, kind: SchemaType) -> bool {
+    kind != SchemaType::Avro && image.nodes.first_below(RegistryImage::REVISED_LEVEL).is_none()
+}
+
 impl Context {
+    /// The version of a subject that has a schema whose references have numbers. An import may have given one schema several ids, so
+    /// the same spelling counts first.
+    pub(crate) async fn find_version(
+        &self,
+        who: &Principal,
+        registry: &Arc<RegistryImage>,
+        subject: &Subject,
+        request: &SchemaRequest,
+        purpose: Purpose,
+    ) -> Result<Option<FoundVersion>, RegistryError> {
+        let versions = purpose.versions(registry, subject);
+        let spelled = versions.iter().find(|(_, id)| request.schema.is_spelled_as(&registry.schemas[id]));
+        let mut number = spelled.map(|(number, _)| *number);
+        // With `normalize`, the same text of Protobuf may have other message indexes.
+        let is_certain = number.is_some() && !(request.normalize && request.schema.kind == SchemaType::Protobuf);
+        if !is_certain && !versions.is_empty() {
+            let schemas = self.schemas.clone();
+            let (registry, subject, request) = (registry.clone(), subject.clone(), request.clone());
+            match compile(who, move || schemas.find(&registry, &subject, &request, purpose)).await {
+                Ok(found) => number = found,
+                Err(error) if number.is_none() => return Err(error),
+                // An import has stored it.
+                Err(_) => (),
+            }
+        }
+        number.map(|number| version_of(registry, subject, Some(number), true)).transpose()
+    }
+
     /// Reads the registry. If that fails, this node may lag: it catches up if there is a quorum, and reads again. A rejection goes
     /// to the audit topic.
     pub(crate) async fn read_registry<T, F: Future<Output = Result<T, RegistryError>>>(
@@ -274,12 +303,12 @@ impl Context {
         who: &Principal,
         registry: &Arc<RegistryImage>,
         subject: &Subject,
-        new: NewSchema,
+        request: SchemaRequest,
         only: Option<(u32, SchemaId)>,
     ) -> Result<(Candidate, Vec<String>), RegistryError> {
         let (schemas, registry, subject) = (self.schemas.clone(), registry.clone(), subject.clone());
         let compared = compile(who, move || {
-            let candidate = new.parse(&registry, Strictness::New)?;
+            let candidate = request.parse(&registry, &subject)?;
             let conflicts = schemas.conflicts(&registry, &subject, &candidate.schema, only);
             Ok((candidate, conflicts))
         });
@@ -297,7 +326,7 @@ impl Context {
         try_catch_up(self).await;
         let registry = self.metadata.image().registry.clone();
         let new = self.resolve(who, &registry, new).map_err(|error| self.note_rejection(error))?;
-        let (candidate, conflicts) = self.compare(who, &registry, subject, new, None).await?;
+        let (candidate, conflicts) = self.compare(who, &registry, subject, new.into(), None).await?;
         Ok((candidate.schema, conflicts))
     }
 
@@ -307,19 +336,22 @@ impl Context {
         who: &Principal,
         image: &Image,
         subject: &Subject,
-        new: &NewSchema,
+        request: &SchemaRequest,
     ) -> Result<Registration, RegistryError> {
         let registry = &image.registry;
-        let new = self.resolve(who, registry, new).map_err(|error| self.note_rejection(error))?;
-        if let Some(found) = find_version(who, registry, subject, &new, false).await? {
+        let new = self.resolve(who, registry, &request.schema).map_err(|error| self.note_rejection(error))?;
+        let request = new.request(request.normalize);
+        if let Some(found) = self.find_version(who, registry, subject, &request, Purpose::Register).await? {
             return Ok(Registration::Known(found));
         }
         if versions_of(registry, subject, true).next().is_none() && !image.topics.contains_key(&subject.topic()) {
             self.authorize_subject(who, Operation::Create, subject)?;
         }
         check_level(image)?;
-        let (candidate, conflicts) = self.compare(who, registry, subject, new, None).await?;
-        let change = RegistryChange::Register { subject: subject.clone(), schema: candidate.image };
+        let (candidate, conflicts) = self.compare(who, registry, subject, request, None).await?;
+        check_feature(image, candidate.schema.newer_syntax())?;
+        let schema = SchemaImage { is_revised: is_revised(image, candidate.image.kind), ..candidate.image };
+        let change = RegistryChange::Register { subject: subject.clone(), schema: Arc::new(schema) };
         registry.check_mode(&change)?;
         if conflicts.is_empty() {
             return Ok(Registration::New(change));
@@ -346,6 +378,8 @@ impl TopicChanges {
         change: RegistryChange,
     ) -> Result<Option<Applied>, RegistryError> {
         check_level(seen)?;
+        let newer_setting = change.needs_level_15().then_some("the configs normalize and validateNewSchemas");
+        check_feature(seen, newer_setting)?;
         // A large schema that is refused, or changes nothing, stays out of the log.
         let changed = seen.registry.with_change(&change);
         let (next, applied) =
@@ -361,7 +395,7 @@ impl TopicChanges {
         })?;
         let command = self.context().audited(who, Command::ChangeRegistry(change.clone()));
         let proposed = self.propose_if(command, |now| {
-            check_level(now).is_ok()
+            check_level(now).and(check_feature(now, newer_setting)).is_ok()
                 && has_same_input(&change, &seen.registry, &now.registry)
                 && self.context().check_registry_share(who, &now.registry, new_bytes).is_ok()
         });

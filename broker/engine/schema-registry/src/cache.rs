@@ -67,7 +67,7 @@ mod tests {
         let (kind, text) = (SchemaType::Avro, Arc::<str>::from("\"long\""));
         let schema = Arc::new(Schema::parse(kind, text.clone(), &[], Strictness::New).expect("valid"));
         let (digest, guid) = (ModuleDigest::of(b""), guid(&text, &[]));
-        let source = Arc::new(SchemaImage { kind, text, references: Vec::new(), digest, guid });
+        let source = Arc::new(SchemaImage { kind, text, references: Vec::new(), digest, guid, is_revised: false });
         let mut cache = Cache::new(2 * schema.size_bytes());
         for id in [1, 2] {
             cache.insert(SchemaId(id), source.clone(), schema.clone());

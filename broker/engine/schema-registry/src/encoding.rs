@@ -78,12 +78,25 @@ impl Schemas {
         topic: &TopicName,
         config: &TopicConfig,
         encoding: &Arc<Encoding>,
-        records: Vec<Record>,
+        mut records: Vec<Record>,
     ) -> Result<(Vec<Record>, Faults), ClusterError> {
         let bytes = records.iter().map(Record::size_bytes).sum();
-        let encoding = encoding.clone();
-        self.convert(who, topic, config, bytes, records, move |encoder, records| encoder.encode_all(&encoding, records))
-            .await
+        let mut has_learned = false;
+        loop {
+            let seen = self.registry();
+            let encoding = encoding.clone();
+            let converted = self.convert(who, topic, config, bytes, records, move |encoder, records| {
+                encoder.encode_all(&encoding, records)
+            });
+            let faults;
+            (records, faults) = converted.await?;
+            // The record may fit a version that is the latest one at other nodes.
+            let has_mismatch = faults.iter().any(|(_, fault)| matches!(fault.cause, SchemaCause::Mismatch { .. }));
+            if !has_mismatch || has_learned || !self.has_newer(&seen).await {
+                return Ok((records, faults));
+            }
+            has_learned = true;
+        }
     }
 
     /// Checks that the parts which `schema.required` names have a frame, and decode. Returns the index of the first batch with wrong

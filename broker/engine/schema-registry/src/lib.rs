@@ -7,14 +7,16 @@ mod candidate;
 mod decoder;
 mod encoding;
 mod fault;
+mod lookup;
 mod schemas;
 mod sections;
 mod table_columns;
 
-pub use candidate::{Candidate, NewSchema};
+pub use candidate::{Candidate, NewSchema, SchemaRequest};
 pub use decoder::{Decoded, Decoder, keep_stored};
 pub use encoding::{Encoding, Origins, PartEncoding};
 pub use fault::{SchemaCause, SchemaFault};
+pub use lookup::Purpose;
 pub use schemas::Schemas;
 pub use sections::DecodedSection;
 pub use table_columns::{TableColumns, column_takes, value_versions, wanted_by};

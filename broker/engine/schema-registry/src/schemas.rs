@@ -1,20 +1,21 @@
 //! The schemas of one node: compiled on demand, and learned from the controller if the node lags.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_converter::{InvalidSchema, Reference, Schema, SchemaKey, Strictness};
+use levada_converter::{InvalidSchema, Numbering, Reference, Schema, SchemaKey, Strictness};
 use levada_membership::Metadata;
-use levada_metadata::RegistryImage;
+use levada_metadata::{RegistryImage, SchemaImage};
 use levada_model::limits::COMPILED_SCHEMAS_BYTES_MAX;
 use levada_model::{
-    ClusterError, Principal, RecordPart, SchemaGuid, SchemaId, SchemaReference, Subject, TopicConfig, TopicName,
-    WireFormat, before_long_step, dead_letter,
+    ClusterError, Principal, RecordPart, SchemaGuid, SchemaId, SchemaReference, SchemaType, Subject, TopicConfig,
+    TopicName, WireFormat, before_long_step, dead_letter,
 };
 use levada_threads::{CpuWork, run_for};
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::cache::Cache;
 
@@ -22,6 +23,9 @@ use crate::cache::Cache;
 const MISSING_PERIOD: Duration = Duration::from_secs(60);
 /// Most such schemas that a node remembers.
 const MISSING_MAX: usize = 10_000;
+
+/// How long a rejection waits for a catch-up that may prevent it.
+const NEWER_WAIT: Duration = Duration::from_secs(2);
 
 /// All GUIDs of one state of the registry. An import may give one text several ids.
 type Guids = BTreeSet<(SchemaGuid, SchemaId)>;
@@ -59,9 +63,15 @@ impl Schemas {
             InvalidSchema(format!("it refers to version {version} of {subject}, which does not exist"))
         })?;
         let references = references.into_iter();
-        let references = references.map(|(it, schema)| Reference { name: it.name.clone(), text: schema.text.clone() });
-        let schema = Schema::parse(source.kind, source.text.clone(), &Vec::from_iter(references), Strictness::Stored);
-        let schema = Arc::new(schema?);
+        let references =
+            references.map(|(it, used)| Reference { name: it.name.clone(), text: text_for(source, &used.text) });
+        let schema = Schema::parse(
+            source.kind,
+            text_for(source, &source.text),
+            &Vec::from_iter(references),
+            Strictness::Stored,
+        )?;
+        let schema = Arc::new(if source.is_revised { schema } else { schema.with_released_rules() });
         self.cache.lock().insert(id, source.clone(), schema.clone());
         Ok(schema)
     }
@@ -98,9 +108,11 @@ impl Schemas {
                      its own version, so a deleted key can come back"
                 ));
             }
-            if let Ok(schema) = self.compile(who, &registry, id).await {
-                notes.extend(schema.warnings().iter().map(|warning| format!("schema {id} of {subject}: {warning}")));
-            }
+            let warnings = match self.compile(who, &registry, id).await {
+                Ok(schema) => schema.warnings(),
+                Err(error) => vec![format!("the broker cannot decode or encode with it: {error}")],
+            };
+            notes.extend(warnings.iter().map(|warning| format!("schema {id} of {subject}: {warning}")));
         }
         notes
     }
@@ -157,6 +169,13 @@ impl Schemas {
         Ok(())
     }
 
+    /// Whether the registry has changed since `seen`. A node that may lag first catches up, if there is a quorum.
+    pub(crate) async fn has_newer(&self, seen: &Arc<RegistryImage>) -> bool {
+        self.can_lag()
+            && matches!(timeout(NEWER_WAIT, self.metadata.catch_up()).await, Ok(Ok(())))
+            && !Arc::ptr_eq(seen, &self.registry())
+    }
+
     /// Notes that these schemas need no catch-up for a minute.
     pub(crate) fn remember(&self, keys: &BTreeSet<Option<SchemaKey>>) {
         let (mut missing, now) = (self.missing.lock(), Instant::now());
@@ -165,4 +184,15 @@ impl Schemas {
         }
         missing.extend(keys.iter().flatten().map(|key| (*key, now)));
     }
+}
+
+/// The text of a stored schema, or of one of its references, with the message indexes that its records have.
+fn text_for(source: &SchemaImage, text: &Arc<str>) -> Arc<str> {
+    if source.is_revised
+        && source.kind == SchemaType::Protobuf
+        && let Cow::Owned(spelled) = Numbering::Text.spell(text)
+    {
+        return spelled.into();
+    }
+    text.clone()
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use levada_api::registry::{AlterRegistryConfig, ModeBody, RegisteredSchema, SchemaBody, SchemaContent, SubjectSchema};
+use levada_api::registry::{
+    AlterRegistryConfig, DescribedSchema, ModeBody, RegisteredSchema, SchemaBody, SchemaContent, SubjectSchema,
+};
 use levada_api::{DryRunSchema, SchemaDryRun};
 use levada_model::RegistryMode;
 use reqwest::{Method, RequestBuilder};
@@ -31,6 +33,13 @@ impl Client {
     /// The schema of an id.
     pub async fn schema(&self, id: u32) -> Result<SchemaContent, ClientError> {
         self.send_for_json(self.request(Method::GET, &["schemas", "ids", &id.to_string()])?).await
+    }
+
+    /// The highest id that a registry has given, if it reports that. The request needs the id of any of its schemas.
+    pub async fn highest_schema_id(&self, any_id: u32) -> Result<Option<u32>, ClientError> {
+        let request = self.request(Method::GET, &["schemas", "ids", &any_id.to_string()])?;
+        let found = self.send_unless_missing(request.query(&[("fetchMaxId", true)])).await?;
+        Ok(found.and_then(|schema: DescribedSchema| schema.max_id))
     }
 
     /// The contexts of a registry. The default one is `.`, and Levada has no other.

@@ -27,6 +27,8 @@ impl Draw<'_> {
                 subject: self.maybe(|_| subject),
                 compatibility: self.maybe(|draw| draw.pick(&[Compatibility::None, Compatibility::Full])),
                 policy: self.maybe(|_| CompatibilityPolicy::Lenient),
+                normalize: self.maybe(|_| true),
+                validates: self.maybe(|_| false),
             },
             2 => SetMode {
                 subject: (!self.one_in(4)).then_some(subject),
@@ -50,6 +52,13 @@ impl Draw<'_> {
             references.push(SchemaReference { name: format!("{subject}{version}"), subject, version: version.into() });
         }
         let (digest, guid) = (ModuleDigest(digest), SchemaGuid(Uuid::nil()));
-        Arc::new(SchemaImage { kind: SchemaType::Avro, text: text.into(), references, digest, guid })
+        Arc::new(SchemaImage {
+            kind: SchemaType::Avro,
+            text: text.into(),
+            references,
+            digest,
+            guid,
+            is_revised: self.one_in(2),
+        })
     }
 }

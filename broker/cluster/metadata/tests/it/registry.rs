@@ -19,7 +19,7 @@ fn subject(name: impl ToString) -> Subject {
 /// Schemas with other numbers have other digests.
 fn schema(number: usize, text: &Arc<str>, references: Vec<SchemaReference>) -> Arc<SchemaImage> {
     let (digest, guid) = (ModuleDigest::of(&number.to_be_bytes()), SchemaGuid(Uuid::nil()));
-    Arc::new(SchemaImage { kind: SchemaType::Avro, text: text.clone(), references, digest, guid })
+    Arc::new(SchemaImage { kind: SchemaType::Avro, text: text.clone(), references, digest, guid, is_revised: false })
 }
 
 fn change(image: &mut Image, change: RegistryChange) -> Result<Applied, RegistryRefusal> {

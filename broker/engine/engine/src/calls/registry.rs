@@ -2,19 +2,15 @@
 
 use std::sync::Arc;
 
-use levada_converter::{Schema, SchemaKey, Strictness};
+use levada_converter::{Schema, SchemaKey};
 use levada_engine_errors::RegistryError;
 use levada_metadata::{Applied, RegistryChange, RegistryImage, RegistryRefusal, RegistrySettings, SchemaImage};
-use levada_model::{
-    Compatibility, CompatibilityPolicy, Denied, Operation, Principal, RegistryMode, Resource, SchemaId, Subject,
-};
-use levada_schema_registry::NewSchema;
+use levada_model::{Denied, Operation, Principal, RegistryMode, Resource, SchemaGuid, SchemaId, Subject};
+use levada_schema_registry::{NewSchema, Purpose, SchemaRequest};
 use levada_threads::boxed;
 
 use crate::engine::Engine;
-use crate::registry::{
-    FoundVersion, Registration, find_version, parse, users_of, version_of, versions_of, with_numbers,
-};
+use crate::registry::{FoundVersion, Registration, plan_import, users_of, version_of, versions_of};
 use crate::topics::try_catch_up;
 
 /// A schema, with the versions that have it.
@@ -26,6 +22,8 @@ pub struct FoundSchema {
     pub schema: Arc<SchemaImage>,
     /// Those that the caller may describe, also softly deleted ones.
     pub versions: Vec<FoundVersion>,
+    /// The highest id that the registry has given or skipped.
+    pub last_id: SchemaId,
 }
 
 /// Some versions of a subject.
@@ -40,9 +38,9 @@ pub enum Versions {
 /// A change of the settings of a subject or of the registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SettingsChange {
-    /// Sets those rules of compatibility that it has.
-    Config(Option<Compatibility>, Option<CompatibilityPolicy>),
-    /// Removes both rules.
+    /// Sets those settings that it has, except the mode.
+    Config(RegistrySettings),
+    /// Removes all settings except the mode.
     DeleteConfig,
     /// Sets the mode.
     Mode {
@@ -87,7 +85,7 @@ impl Engine {
         read.await
     }
 
-    /// A version of a subject; the latest one without a number.
+    /// A version of a subject; the latest one without a number, which is a deleted one only if all are.
     #[boxed]
     pub async fn schema_version(
         &self,
@@ -100,7 +98,8 @@ impl Engine {
             self.parts
                 .context
                 .check_describe(who, &registry, subject, &|it| it.subject == *subject && Some(it.version) == version)?;
-            version_of(&registry, subject, version, with_deleted)
+            version_of(&registry, subject, version, false)
+                .or_else(|_| version_of(&registry, subject, version, with_deleted))
         });
         read.await
     }
@@ -127,15 +126,17 @@ impl Engine {
         &self,
         who: &Principal,
         subject: &Subject,
-        new: NewSchema,
+        request: impl Into<SchemaRequest> + Send + 'static,
         with_deleted: bool,
     ) -> Result<FoundVersion, RegistryError> {
-        let (context, new) = (&self.parts.context, &new);
+        let context = &self.parts.context;
+        let request: &SchemaRequest = &request.into();
         context.authorize_subject(who, Operation::Describe, subject)?;
         let read = context.read_registry(|registry| async move {
             version_of(&registry, subject, None, with_deleted)?;
+            let request = context.resolve(who, &registry, &request.schema)?.request(request.normalize);
             let found =
-                find_version(who, &registry, subject, &context.resolve(who, &registry, new)?, with_deleted).await?;
+                context.find_version(who, &registry, subject, &request, Purpose::LookUp { with_deleted }).await?;
             found.ok_or_else(|| RegistryError::NoSchema(format!("subject {subject} lacks this schema; register it")))
         });
         read.await
@@ -203,7 +204,7 @@ impl Engine {
             Err(_) if number.is_none() => None,
             Err(error) => return Err(error),
         };
-        Ok(context.compare(who, &registry, subject, new, only).await?.1)
+        Ok(context.compare(who, &registry, subject, new.into(), only).await?.1)
     }
 
     /// The settings that a subject or the registry has itself, and the same completed with those of the registry.
@@ -244,7 +245,9 @@ impl Engine {
                 registry.version(&reference.subject, reference.version).is_some_and(|it| it.id == id)
             });
             match checked {
-                Ok(()) => return Ok(FoundSchema { id, schema: first.schema.clone(), versions }),
+                Ok(()) => {
+                    return Ok(FoundSchema { id, schema: first.schema.clone(), versions, last_id: registry.last_id });
+                }
                 // The name of the subject is hidden too.
                 Err(denied) => error = Denied { resource: format!("of schema {key}"), ..denied }.into(),
             }
@@ -261,19 +264,21 @@ impl Engine {
         &self,
         who: &Principal,
         subject: &Subject,
-        new: NewSchema,
+        request: impl Into<SchemaRequest> + Send + 'static,
     ) -> Result<FoundVersion, RegistryError> {
+        let request: SchemaRequest = request.into();
         let (context, registry) = (&self.parts.context, self.registry());
         context.authorize_subject(who, Operation::Write, subject)?;
-        if let Ok(new) = context.resolve(who, &registry, &new)
-            && let Ok(Some(found)) = find_version(who, &registry, subject, &new, false).await
+        if let Ok(new) = context.resolve(who, &registry, &request.schema)
+            && let Ok(Some(found)) =
+                context.find_version(who, &registry, subject, &new.request(request.normalize), Purpose::Register).await
         {
             return Ok(found);
         }
         context.catch_up().await?;
         loop {
             let image = context.metadata.image();
-            let change = match context.plan_registration(who, &image, subject, &new).await? {
+            let change = match context.plan_registration(who, &image, subject, &request).await? {
                 Registration::Known(found) => return Ok(found),
                 Registration::New(change) => change,
             };
@@ -283,7 +288,7 @@ impl Engine {
         }
     }
 
-    /// Stores a version of another registry, with its id. The subject must have the mode [`RegistryMode::Import`].
+    /// Stores a version of another registry, with its id, and with its GUID if that is given. The subject must have the mode [`RegistryMode::Import`].
     #[boxed]
     pub async fn import_schema(
         &self,
@@ -292,13 +297,13 @@ impl Engine {
         new: NewSchema,
         id: SchemaId,
         version: Option<u32>,
+        guid: Option<SchemaGuid>,
     ) -> Result<FoundVersion, RegistryError> {
         self.authorize(who, Operation::Alter, Resource::Cluster)?;
         self.parts.context.catch_up().await?;
         loop {
             let image = self.parts.context.metadata.image();
-            let new = with_numbers(&image.registry, new.clone())?;
-            let schema = parse(who, &image.registry, &new, Strictness::Stored).await?.image;
+            let schema = plan_import(who, &image, new.clone(), id, guid).await?;
             let change = RegistryChange::Import { subject: subject.clone(), schema, id, version };
             if let Some(applied) = self.parts.topics.change_registry(who, &image, change.clone()).await? {
                 return Ok(self.stored_version(change, applied));
@@ -383,12 +388,17 @@ impl SettingsChange {
             return Err(RegistryRefusal::NoSubject(unknown.clone()).into());
         }
         Ok(match self {
-            Self::Config(level, policy) => RegistryChange::Configure {
+            Self::Config(config) => {
+                let RegistrySettings { compatibility, policy, normalize, validates, .. } = config.or(own);
+                RegistryChange::Configure { subject, compatibility, policy, normalize, validates }
+            }
+            Self::DeleteConfig => RegistryChange::Configure {
                 subject,
-                compatibility: level.or(own.compatibility),
-                policy: policy.or(own.policy),
+                compatibility: None,
+                policy: None,
+                normalize: None,
+                validates: None,
             },
-            Self::DeleteConfig => RegistryChange::Configure { subject, compatibility: None, policy: None },
             Self::Mode { mode, force } => {
                 let has_schemas = match &subject {
                     Some(subject) => registry.latest(subject).is_some(),

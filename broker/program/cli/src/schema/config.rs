@@ -46,8 +46,11 @@ pub(super) async fn run(command: Config, client: &Client, printer: &mut Printer)
         client.set_registry_mode(subject, command.mode, command.force).await?;
     }
     if command.compatibility.is_some() || command.policy.is_some() {
-        let config =
-            RegistryConfig { compatibility_level: command.compatibility, compatibility_policy: command.policy };
+        let config = RegistryConfig {
+            compatibility_level: command.compatibility,
+            compatibility_policy: command.policy,
+            ..RegistryConfig::default()
+        };
         client.set_registry_config(subject, Some(&change_to(&config))).await?;
     }
     if is_locking {
@@ -69,6 +72,8 @@ pub(super) fn change_to(config: &RegistryConfig) -> AlterRegistryConfig {
     AlterRegistryConfig {
         compatibility: config.compatibility_level.map(|level| level.to_string()),
         compatibility_policy: config.compatibility_policy.map(|policy| policy.to_string()),
+        normalize: config.normalize,
+        validate_new_schemas: config.validate_new_schemas,
         ..AlterRegistryConfig::default()
     }
 }

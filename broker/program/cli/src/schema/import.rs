@@ -20,6 +20,9 @@ use crate::output::{Printer, counted, note};
 use crate::signals::Shutdown;
 use source::{Contents, Source};
 
+/// It has a schema only for a moment: a registry never gives an id below one that it has had.
+const PLACEHOLDER: &str = "levada-import-placeholder";
+
 #[derive(Debug, Args)]
 #[command(after_help = "Example:
   levada schema import --from-url https://registry.example.com --from-login-file login.txt
@@ -38,6 +41,8 @@ enum Step<'a> {
     /// Deletes a version that an earlier import has copied.
     Delete(&'a SubjectSchema),
     Configure(Option<&'a str>, &'a RegistryConfig),
+    /// Ensures that no new schema gets an id up to this one. Old records may name it, although no copied version has it.
+    SkipIds(u32),
 }
 
 /// The result of the command.
@@ -55,6 +60,9 @@ struct Report {
     configs: u64,
     /// What the broker has rejected, with the reasons.
     failures: Vec<String>,
+    /// The highest id of the broker, as far as it is known.
+    #[serde(skip)]
+    highest_id: u32,
 }
 
 /// The mode of a subject, or without a subject of the registry.
@@ -79,7 +87,7 @@ pub(super) async fn run(command: Import, client: &Client, printer: &mut Printer)
             is_restored = false;
         }
     }
-    let Report { subjects, imported, present, deleted, configs, failures } = &report;
+    let Report { subjects, imported, present, deleted, configs, failures, .. } = &report;
     let text = format!(
         "{}: {} imported, {present} already present, {deleted} deleted softly; {} changed; {} rejected",
         counted(*subjects as u64, "subject"),
@@ -99,6 +107,13 @@ pub(super) async fn run(command: Import, client: &Client, printer: &mut Printer)
 
 async fn plan<'a>(old: &'a Contents, client: &Client, report: &mut Report) -> anyhow::Result<Vec<Step<'a>>> {
     let own = client.schemas(SchemaQuery { with_deleted: true, ..SchemaQuery::default() }).await?;
+    if let Some(any) = own.first() {
+        report.highest_id = client.highest_schema_id(any.id).await?.unwrap_or(0);
+    }
+    // An import that was killed may have left it.
+    if own.iter().any(|it| it.subject == PLACEHOLDER) {
+        report.highest_id = 0;
+    }
     let own: BTreeMap<_, _> = own.iter().map(|it| ((&it.subject, it.version), it)).collect();
     let (mut steps, mut deletions) = (Vec::new(), Vec::new());
     for version in &old.versions {
@@ -123,10 +138,15 @@ async fn plan<'a>(old: &'a Contents, client: &Client, report: &mut Report) -> an
         let wanted = RegistryConfig {
             compatibility_level: config.compatibility_level.or(own.compatibility_level),
             compatibility_policy: config.compatibility_policy.or(own.compatibility_policy),
+            normalize: config.normalize.or(own.normalize),
+            validate_new_schemas: config.validate_new_schemas.or(own.validate_new_schemas),
         };
         if wanted != own {
             steps.push(Step::Configure(subject.as_deref(), config));
         }
+    }
+    if report.highest_id < old.highest_id {
+        steps.push(Step::SkipIds(old.highest_id));
     }
     Ok(steps)
 }
@@ -178,6 +198,7 @@ impl<'a> Step<'a> {
         match *self {
             Self::Copy(version) | Self::Delete(version) => Some(&version.subject),
             Self::Configure(subject, _) => subject,
+            Self::SkipIds(_) => None,
         }
     }
 
@@ -185,6 +206,7 @@ impl<'a> Step<'a> {
         match self {
             Self::Copy(it) | Self::Delete(it) => format!("version {} of {} (id {})", it.version, it.subject, it.id),
             Self::Configure(subject, _) => format!("the config of {}", subject.unwrap_or("the registry")),
+            Self::SkipIds(highest) => format!("the reservation of the ids up to {highest}"),
         }
     }
 
@@ -195,6 +217,18 @@ impl<'a> Step<'a> {
                 report.configs += 1;
                 return Ok(());
             }
+            Self::SkipIds(highest) if report.highest_id >= highest => return Ok(()),
+            Self::SkipIds(highest) => {
+                let id = Some(highest.cast_signed().saturating_add(1));
+                client
+                    .register_schema(
+                        PLACEHOLDER,
+                        &SchemaBody { schema: r#""null""#.to_owned(), id, ..SchemaBody::default() },
+                    )
+                    .await?;
+                client.delete_versions(PLACEHOLDER, None, false).await?;
+                return client.delete_versions(PLACEHOLDER, None, true).await.map(drop);
+            }
             Self::Copy(version) => {
                 let body = SchemaBody {
                     schema: version.content.schema.clone(),
@@ -202,8 +236,12 @@ impl<'a> Step<'a> {
                     references: version.content.references.clone(),
                     id: Some(version.id.cast_signed()),
                     version: Some(version.version.cast_signed()),
+                    guid: version.content.guid.clone(),
                 };
-                client.register_schema(&version.subject, &body).await?;
+                for warning in client.register_schema(&version.subject, &body).await?.warnings {
+                    note(format!("warning: {}: {warning}", self.name()));
+                }
+                report.highest_id = report.highest_id.max(version.id);
                 report.imported += 1;
                 version
             }

@@ -7,7 +7,7 @@ use levada_api::media::{JSON, OCTET_STREAM, SCHEMA_REGISTRY};
 use levada_api::registry::{SchemaBody, SchemaLink, left_out_field};
 use levada_api::{ErrorCode, Problem, echo, strict};
 use levada_engine::NewSchema;
-use levada_model::{SchemaId, SchemaReference, SchemaType, Subject, json};
+use levada_model::{SchemaGuid, SchemaId, SchemaReference, SchemaType, Subject, json};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -22,7 +22,10 @@ const DEFAULT_CONTEXTS: [&str; 2] = [":.:", ":*:"];
 /// A longer field of a left-out feature is not empty.
 const EMPTY_BYTES_MAX: usize = 1_000;
 /// The query parameters that have an effect.
-const PARAMETERS: [&str; 12] = [
+const PARAMETERS: [&str; 15] = [
+    "normalize",
+    "fetchMaxId",
+    "subject",
     "deleted",
     "deletedOnly",
     "deleted_only",
@@ -48,8 +51,13 @@ pub(crate) struct RegistryParams {
     pub(crate) default_to_global: bool,
     pub(crate) latest_only: bool,
     pub(crate) subject_prefix: String,
+    pub(crate) normalize: bool,
+    pub(crate) fetch_max_id: bool,
+    pub(crate) subject: Option<String>,
     /// Whether `format` asks for the descriptor of a Protobuf schema.
     pub(crate) serialized: bool,
+    /// Whether `format` asks for an Avro schema with the types of its references.
+    pub(crate) resolved: bool,
     /// Whether the client may fail on the fields that Confluent has added since 5.4. Its Java client did; newer ones say that they
     /// do not, or need none of these fields.
     pub(crate) is_old_client: bool,
@@ -75,6 +83,7 @@ pub(crate) struct SentSchema {
     /// For an import. Some clients send 0 or -1 for none.
     pub(crate) id: Option<SchemaId>,
     pub(crate) version: Option<u32>,
+    pub(crate) guid: Option<SchemaGuid>,
 }
 
 impl RegistryParams {
@@ -93,6 +102,7 @@ impl<S: Sync> FromRequestParts<S> for RegistryParams {
         let params = &mut Params::parse(&Vec::from_iter(known).join("&"))?;
         let deleted_only = flag(params, "deletedOnly")? || flag(params, "deleted_only")?;
         let is_java = parts.headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Java/"));
+        let format = params.text("format").unwrap_or_default();
         Ok(Self {
             deleted: flag(params, "deleted")? || deleted_only,
             deleted_only,
@@ -102,10 +112,14 @@ impl<S: Sync> FromRequestParts<S> for RegistryParams {
             default_to_global: flag(params, "defaultToGlobal")?,
             latest_only: flag(params, "latestOnly")?,
             subject_prefix: without_context(&params.text("subjectPrefix").unwrap_or_default())?.to_owned(),
-            serialized: params.text("format").is_some_and(|format| format.eq_ignore_ascii_case("serialized")),
+            normalize: flag(params, "normalize")?,
+            fetch_max_id: flag(params, "fetchMaxId")?,
+            subject: params.text("subject"),
+            serialized: format.eq_ignore_ascii_case("serialized"),
+            resolved: format.eq_ignore_ascii_case("resolved"),
             is_old_client: is_java && !parts.headers.contains_key("confluent-accept-unknown-properties"),
             offset: count(params, "offset")?.unwrap_or(0),
-            limit: count(params, "limit")?.unwrap_or(usize::MAX),
+            limit: count(params, "limit")?.filter(|limit| *limit > 0).unwrap_or(usize::MAX),
         })
     }
 }
@@ -172,7 +186,15 @@ impl FromRequest<AppState> for SentSchema {
         let kind = one_of(named, "/schemaType", SchemaType::NAMES, SchemaType::named, INVALID_SCHEMA)?;
         let references = body.references.into_iter().enumerate().map(reference).collect::<Result<_, _>>()?;
         let schema = NewSchema { kind: kind.unwrap_or_default(), text: body.schema.into(), references };
-        Ok(Self { schema, id: body.id.and_then(positive).map(SchemaId), version: body.version.and_then(positive) })
+        let id = body.id.and_then(positive).map(SchemaId);
+        let guid = match body.guid.as_deref() {
+            Some(text) if id.is_some() && !text.is_empty() => Some(SchemaGuid(text.parse().map_err(|_| {
+                let detail = format!("invalid value {:?}: expected a UUID", echo(text));
+                ConfluentProblem::new(INVALID_SCHEMA, invalid_field("/guid", detail))
+            })?)),
+            _ => None,
+        };
+        Ok(Self { schema, id, version: body.version.and_then(positive), guid })
     }
 }
 

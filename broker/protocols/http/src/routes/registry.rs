@@ -10,8 +10,10 @@ use axum::response::{IntoResponse, Response};
 use http::header;
 use levada_api::media::JSON;
 use levada_api::registry::{SchemaContent, SchemaLink, SubjectSchema};
+use levada_api::{ErrorCode, Problem};
 use levada_engine::{Engine, FoundVersion, SchemaImage};
 use levada_model::{Principal, SchemaId, SchemaType};
+use levada_threads::{CpuWork, run_for};
 use utoipa::IntoParams;
 
 use crate::openapi::{ApiRouter, operation};
@@ -98,12 +100,22 @@ parameters! {
     Paging in Query {
         /// Skip this many entries
         offset: Option<i32>,
-        /// Most entries; all if absent or -1
+        /// Most entries; all if absent, 0 or -1
         limit: Option<i32>,
     }
     Format in Query {
-        /// `serialized` returns Protobuf as a file descriptor in base64
+        /// `serialized` returns Protobuf as a file descriptor in base64, and `resolved` returns Avro with the types of its references
         format: Option<String>,
+    }
+    Normalize in Query {
+        /// Whether the order of fields and properties is ignored, and the message indexes of a Protobuf text count no map
+        normalize: Option<bool>,
+    }
+    Described in Query {
+        /// The subject that the response names, if it has the schema
+        subject: Option<String>,
+        /// Also return the highest id
+        fetch_max_id: Option<bool>,
     }
     Verbose in Query {
         /// Also return the conflicts
@@ -144,9 +156,21 @@ async fn formatted(
     params: &RegistryParams,
 ) -> Result<SchemaContent, ConfluentProblem> {
     let mut content = content(schema, params);
-    if params.serialized && schema.kind == SchemaType::Protobuf {
-        content.schema = engine.compiled_schema(who, id).await?.serialized().unwrap_or(content.schema);
-    }
+    let other_text = match schema.kind {
+        SchemaType::Protobuf if params.serialized => engine.compiled_schema(who, id).await?.serialized(),
+        SchemaType::Protobuf if !schema.is_revised && schema.text.contains("map<") => {
+            let Ok(compiled) = engine.compiled_schema(who, id).await else { return Ok(content) };
+            run_for(who, CpuWork::Parse, schema.text.len(), move || compiled.corrected_text()).await
+        }
+        SchemaType::Avro if params.resolved && !schema.references.is_empty() => {
+            let compiled = engine.compiled_schema(who, id).await?;
+            let resolved = run_for(who, CpuWork::Parse, compiled.size_bytes(), move || compiled.resolved()).await;
+            let detail = "with its references written out, the schema has too many levels; omit the format";
+            Some(resolved.ok_or_else(|| Problem::new(ErrorCode::InvalidParameter, detail))?)
+        }
+        _ => None,
+    };
+    content.schema = other_text.unwrap_or(content.schema);
     Ok(content)
 }
 

@@ -1,5 +1,7 @@
 //! The schema registry, as Confluent's clients use it.
 
+mod confluent;
+
 use http::Method;
 use serde_json::{Value, json};
 
@@ -78,7 +80,10 @@ async fn a_schema_has_one_id_in_each_spelling_and_subject_also_after_a_restart()
     let latest = result(&broker, "POST /subjects/s", &long).await;
     let text: Value = serde_json::from_str(int["schema"].as_str().expect("text")).expect("JSON");
     let rows = [
-        ("GET /schemas/ids/1?subject=s&format=serialized", content.clone()),
+        (
+            "GET /schemas/ids/1?subject=s&format=serialized",
+            with(content.clone(), &json!({ "subject": "s", "version": 1 })),
+        ),
         (&format!("GET /schemas/guids/{}", found["guid"].as_str().expect("a GUID")), content),
         ("GET /schemas/ids/1/schema", text.clone()),
         ("GET /schemas/ids/1/subjects?offset=0&limit=-1", json!(["a/b é", "s"])),

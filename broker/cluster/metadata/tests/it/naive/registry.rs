@@ -37,9 +37,12 @@ impl NaiveRegistry {
             RegistryChange::Delete { subject, version, is_permanent } if mode != RegistryMode::ReadOnly => {
                 self.delete(subject, version, is_permanent)
             }
-            RegistryChange::Configure { subject, compatibility, policy } if mode != RegistryMode::ReadOnly => {
+            RegistryChange::Configure { subject, compatibility, policy, normalize, validates }
+                if mode != RegistryMode::ReadOnly =>
+            {
                 let settings = self.settings.entry(subject).or_default();
                 (settings.compatibility, settings.policy) = (compatibility, policy);
+                (settings.normalize, settings.validates) = (normalize, validates);
                 Some(Applied::Done)
             }
             RegistryChange::SetMode { subject, mode } => {

@@ -64,7 +64,7 @@ impl EngineHandle {
         new: NewSchema,
     ) -> Result<SchemaId, RegistryError> {
         self.context.authorize_subject(who, Operation::Write, subject)?;
-        let change = match self.context.plan_registration(who, &prepared.after, subject, &new).await? {
+        let change = match self.context.plan_registration(who, &prepared.after, subject, &new.into()).await? {
             Registration::Known(found) => return Ok(found.id),
             Registration::New(change) => change,
         };

@@ -1,6 +1,6 @@
 //! What the permissions of subjects hide, what a reference opens, and what the audit topic says about the registry.
 
-use levada_engine::{NewSchema, RegistryError, SchemaKey, SettingsChange, Versions};
+use levada_engine::{NewSchema, RegistryError, RegistrySettings, SchemaKey, SettingsChange, Versions};
 use levada_harness::simulate;
 use levada_model::{Compatibility, RegistryMode, SchemaId, SchemaReference, SchemaType};
 
@@ -108,12 +108,15 @@ fn each_change_of_the_registry_has_one_entry_and_a_repetition_has_none() {
         let (who, s, before) = (&operator(), &named_subject("s"), audit(&node).await.len());
         let guid = node.register_schema(who, s, empty_record("")).await.expect("it is stored").schema.guid;
         node.register_schema(who, s, empty_record("")).await.expect("it is known");
-        let config = SettingsChange::Config(Some(Compatibility::Full), None);
+        let config = SettingsChange::Config(RegistrySettings {
+            compatibility: Some(Compatibility::Full),
+            ..RegistrySettings::default()
+        });
         let import = SettingsChange::Mode { mode: RegistryMode::Import, force: true };
         for (subject, change) in [(None, config), (None, config), (Some(s), import)] {
             node.change_registry_settings(who, subject, change).await.expect("it is set");
         }
-        node.import_schema(who, s, empty_record("old"), SchemaId(7), Some(5)).await.expect("it is imported");
+        node.import_schema(who, s, empty_record("old"), SchemaId(7), Some(5), None).await.expect("it is imported");
         for (versions, is_permanent) in
             [(Versions::One(None), false), (Versions::One(None), true), (Versions::All, false)]
         {

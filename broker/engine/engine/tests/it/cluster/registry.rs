@@ -5,11 +5,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use levada_engine::{Engine, FoundVersion, NewSchema, RegistryError, SchemaKey, SettingsChange, Versions};
-use levada_harness::{Calls, Cluster, Effect, Noise, me, pass, simulate};
+use levada_engine::{
+    Engine, FoundVersion, NewSchema, RegistryError, RegistrySettings, SchemaKey, SettingsChange, Versions,
+};
+use levada_harness::{Calls, Cluster, Effect, Noise, create, me, pass, produce, record, simulate};
+use levada_metadata::RegistryImage;
 use levada_model::limits::{SCHEMA_BYTES_MAX, SCHEMA_IDS_SKIPPED};
 use levada_model::{Compatibility, NodeId, SchemaId, SchemaType, Subject};
 use levada_replication::SCHEMAS_LEVEL;
+use serde_json::json;
 use tokio::time::{Instant, timeout};
 
 use super::versions::{start, upgrade};
@@ -115,6 +119,50 @@ fn each_node_has_a_change_when_it_returns_and_a_node_that_lags_catches_up_before
 }
 
 #[test]
+fn a_node_that_lags_catches_up_before_it_rejects_a_record_for_the_latest_version() {
+    simulate(1, async {
+        let cluster = Cluster::start(3).await;
+        let controller = cluster.controller().await;
+        let far = cluster.other_than(&[controller]);
+        create(&cluster.node(controller), "t", 1, &[("schema.required", json!("value"))]).await;
+        register(&cluster.node(controller), "t-value", documented(1)).await.expect("it is stored");
+        cluster.in_sync().await;
+        let rule = cluster.block(Calls::all().to(far), Effect::Hold);
+        let wider = avro(r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int","default":0}]}"#);
+        register(&cluster.node(controller), "t-value", wider).await.expect("it is stored");
+        let continued = async {
+            pass(Duration::from_millis(100)).await;
+            cluster.lift(rule);
+        };
+        join(produce(&cluster.node(far), "t", vec![record("k", r#"{"a":1}"#)]), continued).await;
+    });
+}
+
+#[test]
+fn what_older_nodes_cannot_read_waits_for_the_last_upgrade() {
+    simulate(1, async {
+        let (cluster, level) = start(2, RegistryImage::REVISED_LEVEL - 1, 3).await;
+        level.store(RegistryImage::REVISED_LEVEL, Ordering::Relaxed);
+        upgrade(&cluster, 1).await;
+        let node = cluster.node(1);
+        let [early, lenient] = ["message M { map<int32, M> m = 1; message N {} }", "option (team) = 'a';"]
+            .map(|text| NewSchema { kind: SchemaType::Protobuf, ..avro(text) });
+        let stored = register(&node, "early", early.clone()).await.expect("all nodes compile it");
+        assert!(!stored.schema.is_revised);
+        let refused = register(&node, "s", lenient.clone()).await;
+        assert!(matches!(refused, Err(RegistryError::NewerFeature { node: NodeId(2), .. })), "{refused:?}");
+        let config = SettingsChange::Config(RegistrySettings { normalize: Some(true), ..RegistrySettings::default() });
+        assert!(node.change_registry_settings(&me(), None, config).await.is_err());
+
+        upgrade(&cluster, 2).await;
+        assert!(register(&node, "s", lenient).await.expect("all nodes compile it").schema.is_revised);
+        node.change_registry_settings(&me(), None, config).await.expect("all nodes know it");
+        // Its producers keep their id, although `normalize` would give a new schema other indexes.
+        assert_eq!(node.register_schema(&me(), &subject("early"), early.request(true)).await, Ok(stored));
+    });
+}
+
+#[test]
 fn without_a_quorum_known_schemas_work_and_new_ones_fail() {
     simulate(1, async {
         let cluster = Cluster::start(3).await;
@@ -141,7 +189,10 @@ fn the_registry_changes_only_after_the_last_node_is_upgraded() {
         upgrade(&cluster, 2).await;
         let (node, older) = (cluster.node(1), Some(RegistryError::OlderNode(NodeId(3))));
         assert_eq!(register(&node, "s", documented(1)).await.err(), older);
-        let change = SettingsChange::Config(Some(Compatibility::Full), None);
+        let change = SettingsChange::Config(RegistrySettings {
+            compatibility: Some(Compatibility::Full),
+            ..RegistrySettings::default()
+        });
         assert_eq!(node.change_registry_settings(&me(), None, change).await.err(), older);
         assert_eq!(all_versions(&node), []);
         upgrade(&cluster, 3).await;

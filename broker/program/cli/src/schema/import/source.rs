@@ -42,6 +42,8 @@ pub(super) struct Contents {
     pub(super) versions: Vec<SubjectSchema>,
     /// That without a subject is the registry's.
     pub(super) configs: Vec<(Option<String>, RegistryConfig)>,
+    /// The highest id that it has given, which may be that of a permanently deleted version.
+    pub(super) highest_id: u32,
 }
 
 impl Source {
@@ -122,7 +124,12 @@ async fn read_contents(client: &Client) -> anyhow::Result<Contents> {
         }
         histories.push(history);
     }
-    Ok(Contents { versions: references_first(histories), configs })
+    let versions = references_first(histories);
+    let mut highest_id = 0;
+    if let Some(last) = versions.iter().map(|version| version.id).max() {
+        highest_id = last.max(client.highest_schema_id(last).await.context("the highest id")?.unwrap_or(0));
+    }
+    Ok(Contents { versions, configs, highest_id })
 }
 
 fn supported<T: DeserializeOwned>(object: Value, name: &str) -> anyhow::Result<T> {

@@ -143,6 +143,22 @@ fn confluents_responses_are_copied_with_their_ids_and_texts() {
 }
 
 #[test]
+fn an_import_keeps_each_version_of_confluent_and_no_new_schema_gets_one_of_its_ids() {
+    let guid = "9dd4917f-f869-3a34-8c90-f3f5adc886f5";
+    let version = json!({ "subject": "gone", "version": 1, "id": 5, "schema": "package a-b;", "schemaType": "PROTOBUF", "guid": guid,
+        "metadata": { "properties": { "confluent:version": "1" } } });
+    let highest = json!({ "schema": PAYMENT, "maxId": 100_020 });
+    let mock = Mock::start(&[("/subjects/gone/versions/1?", version), ("/schemas/ids/100007", highest)]);
+    let server = Server::new(&[]);
+    let printed = mock.import_into(&server);
+    assert!(printed.code == Some(0) && printed.err.starts_with("warning: version 1 of gone (id 5): "), "{printed:?}");
+    assert_eq!(fields(&server, "schema list gone --deleted", &["id", "guid"]), json!([[5, guid]]));
+    assert!(mock.import_into(&server).ok().contains("0 versions imported, 3 already present"));
+    assert_eq!(fields(&server, "schema list --deleted", &["subject"]), json!([["a/b"], ["gone"], ["z"]]));
+    assert!(register(&server, "next --type=avro", ORDER).ends_with("with id 100022\n"));
+}
+
+#[test]
 fn a_rejected_version_is_reported_and_the_others_and_the_mode_stay() {
     let taken = json!({ "subject": "gone", "version": 1, "id": 1, "schema": LEGACY });
     let (mock, server) = (Mock::start(&[("/subjects/gone/versions/1?", taken)]), Server::new(&[]));

@@ -62,7 +62,7 @@ pub(super) async fn describe_subject_config(
     SchemaSubjectPath(subject): SchemaSubjectPath,
 ) -> Reply<RegistryConfig> {
     let [own, effective] = engine.registry_settings(&who, Some(&subject)).await?;
-    let has_own = own.compatibility.is_some() || own.policy.is_some();
+    let has_own = RegistrySettings { mode: None, ..own } != RegistrySettings::default();
     if has_own || params.default_to_global {
         Ok(config_of(effective))
     } else {
@@ -200,11 +200,19 @@ async fn change_config(
     let policy = body.compatibility_policy.as_deref();
     let policy =
         one_of(policy, "/compatibilityPolicy", CompatibilityPolicy::NAMES, CompatibilityPolicy::named, INVALID_CONFIG)?;
-    engine.change_registry_settings(who, subject, SettingsChange::Config(level, policy)).await?;
+    let config = RegistrySettings {
+        compatibility: level,
+        policy,
+        mode: None,
+        normalize: body.normalize,
+        validates: body.validate_new_schemas,
+    };
+    engine.change_registry_settings(who, subject, SettingsChange::Config(config)).await?;
     Ok(Json(AlterRegistryConfig {
         compatibility: level.map(|level| level.to_string()),
         compatibility_level: None,
         compatibility_policy: policy.map(|policy| policy.to_string()),
+        ..body
     }))
 }
 
@@ -223,8 +231,12 @@ async fn change_mode(
 }
 
 fn config_of(settings: RegistrySettings) -> Json<RegistryConfig> {
-    let compatibility_level = Some(settings.compatibility.unwrap_or_default());
-    Json(RegistryConfig { compatibility_level, compatibility_policy: settings.policy })
+    Json(RegistryConfig {
+        compatibility_level: Some(settings.compatibility.unwrap_or_default()),
+        compatibility_policy: settings.policy,
+        normalize: settings.normalize,
+        validate_new_schemas: settings.validates,
+    })
 }
 
 fn mode_of(mode: Option<RegistryMode>) -> Json<ModeBody> {

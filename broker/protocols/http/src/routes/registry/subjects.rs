@@ -3,11 +3,12 @@
 use axum::response::Response;
 use levada_api::registry::{CompatibilityCheck, RegisteredSchema, SchemaBody, SubjectSchema};
 use levada_api::{ErrorCode, Problem};
-use levada_engine::Versions;
+use levada_engine::{RegistryError, Versions};
+use levada_model::SchemaType;
 
 use super::{
-    Deleted, DeletedOnly, Format, Paging, Permanent, Prefix, Reply, SubjectSegment, Verbose, VersionSegment, bare_text,
-    formatted, subject_schema,
+    Deleted, DeletedOnly, Format, Normalize, Paging, Permanent, Prefix, Reply, SubjectSegment, Verbose, VersionSegment,
+    bare_text, formatted, subject_schema,
 };
 use crate::problems::registry::NOT_PERMITTED;
 use crate::request::{RegistryParams, SchemaSubjectPath, SchemaVersionPath, SentSchema};
@@ -33,7 +34,7 @@ pub(super) async fn list(
 ///
 /// The spelling of the schema does not count.
 #[utoipa::path(post, path = "/subjects/{subject}", operation_id = "find_schema", tag = "Schemas",
-    params(SubjectSegment, Deleted, Format), request_body = SchemaBody,
+    params(SubjectSegment, Deleted, Format, Normalize), request_body = SchemaBody,
     responses(
         (status = 200, description = "The version", body = SubjectSchema),
         (status = 404, description = "40401: no such subject; 40403: it lacks the schema"),
@@ -46,7 +47,7 @@ pub(super) async fn find(
     SchemaSubjectPath(subject): SchemaSubjectPath,
     sent: SentSchema,
 ) -> Reply<SubjectSchema> {
-    let found = engine.find_schema(&who, &subject, sent.schema, params.deleted).await?;
+    let found = engine.find_schema(&who, &subject, sent.schema.request(params.normalize), params.deleted).await?;
     Ok(Json(subject_schema(&found, formatted(&engine, &who, found.id, &found.schema, &params).await?, &params)))
 }
 
@@ -91,7 +92,7 @@ pub(super) async fn list_versions(
 ///
 /// It becomes the next version of the subject, unless a version has it already. The same schema has the same id in all subjects.
 #[utoipa::path(post, path = "/subjects/{subject}/versions", operation_id = "add_schema", tag = "Schemas",
-    params(SubjectSegment), request_body = SchemaBody,
+    params(SubjectSegment, Normalize), request_body = SchemaBody,
     responses(
         (status = 200, description = "Its id and version", body = RegisteredSchema),
         (status = 409, description = "It is not compatible with the earlier versions"),
@@ -105,18 +106,41 @@ pub(super) async fn register(
     SchemaSubjectPath(subject): SchemaSubjectPath,
     sent: SentSchema,
 ) -> Reply<RegisteredSchema> {
+    let given = sent.schema.text.clone();
     let found = match sent {
-        SentSchema { schema, id: Some(id), version } => {
-            engine.import_schema(&who, &subject, schema, id, version).await?
+        SentSchema { schema, id: Some(id), version, guid } => {
+            engine.import_schema(&who, &subject, schema, id, version, guid).await?
         }
-        SentSchema { schema, id: None, version: None } => engine.register_schema(&who, &subject, schema).await?,
+        SentSchema { schema, id: None, version: None, .. } => {
+            engine.register_schema(&who, &subject, schema.request(params.normalize)).await?
+        }
         SentSchema { id: None, version: Some(_), .. } => {
             let detail = "only the mode IMPORT takes a version, together with an id; omit the version";
             return Err(ConfluentProblem::new(NOT_PERMITTED, Problem::new(ErrorCode::SchemaChangeRefused, detail)));
         }
     };
-    let (version, guid) = (!params.is_old_client).then(|| (found.version, found.schema.guid.to_string())).unzip();
-    Ok(Json(RegisteredSchema { id: found.id.0, version, guid, warnings: Vec::new() }))
+    let mut result = RegisteredSchema { id: found.id.0, ..RegisteredSchema::default() };
+    if params.is_old_client {
+        return Ok(Json(result));
+    }
+    result.version = Some(found.version);
+    result.guid = Some(found.schema.guid.to_string());
+    result.warnings = match engine.compiled_schema(&who, found.id).await {
+        Ok(schema) => schema.warnings(),
+        Err(RegistryError::Invalid(cause)) => {
+            vec![format!("clients get the schema, but the broker cannot decode or encode with it: {cause}")]
+        }
+        Err(_) => Vec::new(),
+    };
+    if found.schema.kind == SchemaType::Protobuf && found.schema.text.contains("map") {
+        let stored = formatted(&engine, &who, found.id, &found.schema, &params).await?;
+        if stored.schema != *given {
+            result.schema = Some(stored.schema);
+            result.schema_type = stored.schema_type;
+            result.references = stored.references;
+        }
+    }
+    Ok(Json(result))
 }
 
 /// Describe a version

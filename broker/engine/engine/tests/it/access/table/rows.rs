@@ -9,8 +9,8 @@ use levada_engine::{
     Acks, AlterTopic, AssignorName, BatchesRequest, CommitWhat, ConsumerHeartbeat, Election, ExecuteRecord,
     ExecuteRequest, FetchRequest, GroupError, GroupStart, Idempotence, Isolation, JoinGroup, KafkaBatch, KafkaCommit,
     KafkaFetch, KafkaFetchPartition, KafkaSubscription, OffsetCommit, OffsetQuery, PartitionAddress, ProduceRequest,
-    Redrive, RejectRecords, SchemaKey, SettingsChange, StartPosition, TopicStart, TopicsStart, TransactionOffset,
-    TransactionOffsets, TransactionOutcome, Versions, VolumeRequest, new_lock_id,
+    Redrive, RegistrySettings, RejectRecords, SchemaKey, SettingsChange, StartPosition, TopicStart, TopicsStart,
+    TransactionOffset, TransactionOffsets, TransactionOutcome, Versions, VolumeRequest, new_lock_id,
 };
 use levada_extension::ModuleWorld;
 use levada_fake_host::module;
@@ -239,7 +239,13 @@ fn processors() -> Vec<Row> {
 
 fn registry() -> Vec<Row> {
     const FIRST: SchemaId = SchemaId(1);
-    const FULL: SettingsChange = SettingsChange::Config(Some(Compatibility::Full), None);
+    const FULL: SettingsChange = SettingsChange::Config(RegistrySettings {
+        compatibility: Some(Compatibility::Full),
+        policy: None,
+        mode: None,
+        normalize: None,
+        validates: None,
+    });
     const IMPORT: SettingsChange = SettingsChange::Mode { mode: RegistryMode::Import, force: false };
     rows! { w, who;
         "write topic old" => w.register_schema(who, &named_subject("old-value"), empty_record("")).await;
@@ -260,7 +266,7 @@ fn registry() -> Vec<Row> {
         "alter topic s" => w.change_registry_settings(who, Some(&named_subject("s-key")), FULL).await;
         "alter cluster" => w.change_registry_settings(who, None, FULL).await;
         "alter cluster" => w.change_registry_settings(who, Some(&named_subject("i")), IMPORT).await;
-        "alter cluster" => w.import_schema(who, &named_subject("i"), empty_record("i"), SchemaId(9), None).await;
+        "alter cluster" => w.import_schema(who, &named_subject("i"), empty_record("i"), SchemaId(9), None, None).await;
         "delete topic s" => w.delete_schemas(who, &named_subject("s-key"), Versions::All, false).await;
     }
 }

@@ -1,0 +1,89 @@
+//! Which version of a subject a client means with a schema. Confluent's libraries each print a schema in their own way.
+//!
+//! This work may take long, so callers run it with `run_for`.
+
+use std::borrow::Cow;
+
+use levada_converter::{Difference, InvalidSchema, MovedMessages, Numbering, SoughtSchema, Strictness};
+use levada_metadata::RegistryImage;
+use levada_model::{SchemaId, SchemaType, Subject, give_way_now};
+
+use crate::candidate::{SchemaRequest, sorted};
+use crate::schemas::Schemas;
+
+/// Why a client sends a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// To register it. A version counts only if a new one would serve the client no better.
+    Register,
+    /// To find it. Without a version the client fails, so more differences are accepted.
+    LookUp {
+        /// Whether softly deleted versions count.
+        with_deleted: bool,
+    },
+}
+
+impl Schemas {
+    /// The number of the version that has a schema whose references have numbers. The newest one wins among equally good versions.
+    /// The rules for stored schemas apply, because an import may have stored what a registration rejects.
+    ///
+    /// # Errors
+    /// If the schema is invalid.
+    pub fn find(
+        &self,
+        registry: &RegistryImage,
+        subject: &Subject,
+        request: &SchemaRequest,
+        purpose: Purpose,
+    ) -> Result<Option<u32>, InvalidSchema> {
+        let new = &request.schema;
+        let sent = new.parse_as_sent(registry, Strictness::Stored)?;
+        let numbering = request.numbering(&sent.schema);
+        let sought = match numbering {
+            Numbering::Normalized => new.respell(registry, sent.clone(), numbering)?,
+            _ => sent.clone(),
+        };
+        let versions = purpose.versions(registry, subject);
+        // Below feature level 15, `normalize` had no effect. Its producers keep the ids that they got then.
+        let same_digest = versions.iter().find(|(_, id)| {
+            let stored = &registry.schemas[id];
+            stored.digest == sought.image.digest || !stored.is_revised && stored.digest == sent.image.digest
+        });
+        if let Some((version, _)) = same_digest {
+            return Ok(Some(*version));
+        }
+        let is_lookup = purpose != Purpose::Register;
+        let is_normalized = request.normalize || registry.settings_of(Some(subject)).normalize == Some(true);
+        let accepts_moves = is_lookup || is_normalized && numbering != Numbering::Normalized;
+        let moved_max = if accepts_moves { MovedMessages::FieldTypes } else { MovedMessages::None };
+        // A text with `map<…>` does not say how its producer counts. An import has such texts, in which no map counts.
+        let hides_maps = new.kind == SchemaType::Protobuf
+            && !sent.schema.was_descriptor()
+            && matches!(Numbering::Descriptor.spell(sought.schema.text()), Cow::Owned(_));
+        // Java's generated classes have the types of their references within them.
+        let is_resolved = new.kind == SchemaType::Avro && new.references.is_empty();
+        let references = sorted(&new.references);
+        let comparison = SoughtSchema::new(&sought.schema);
+        let matches = versions.iter().filter_map(|&(version, id)| {
+            give_way_now();
+            if !is_resolved && sorted(&registry.schemas[&id].references) != references {
+                return None;
+            }
+            let stored = self.compiled(registry, id).ok()?;
+            let difference @ Difference { moved, is_reordered } = comparison.difference(&stored)?;
+            let fits_indexes = moved <= moved_max || hides_maps && stored.has_maps_last();
+            (fits_indexes && (!is_reordered || is_lookup || is_normalized)).then_some((difference, version))
+        });
+        Ok(matches.min_by_key(|(difference, _)| *difference).map(|(_, version)| version))
+    }
+}
+
+impl Purpose {
+    /// The versions that count, from the newest.
+    #[must_use]
+    pub fn versions(self, registry: &RegistryImage, subject: &Subject) -> Vec<(u32, SchemaId)> {
+        let all = registry.subjects.get(subject).into_iter().flat_map(|row| row.versions.iter().rev());
+        let counted = all.filter(|(_, it)| !it.is_deleted || self == Self::LookUp { with_deleted: true });
+        counted.map(|(number, it)| (*number, it.id)).collect()
+    }
+}
