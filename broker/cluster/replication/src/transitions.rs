@@ -6,7 +6,7 @@ use levada_model::{Incarnation, LeaderEpoch, NodeId, Offset, PartitionIndex, Top
 use serde::{Deserialize, Serialize};
 
 use crate::faults::PlantedFault;
-use crate::nodes::{QUEUES_LEVEL, VIEWS_LEVEL};
+use crate::nodes::{QUEUES_LEVEL, WEBHOOK_LEVEL};
 use crate::row::{EpochStart, PartitionImage, RowView};
 
 /// The image of a recovered node can be old. Its epochs rise by this much, to pass all that it has missed.
@@ -276,7 +276,7 @@ impl RowView<'_> {
         }
         self.make_leader(next, node);
         next.unclean = Some(next.leader_epoch);
-        if self.nodes.feature_level() >= VIEWS_LEVEL {
+        if self.nodes.feature_level() >= WEBHOOK_LEVEL {
             next.reused_from.get_or_insert(next.leader_epoch);
         }
         next.last = None;

@@ -41,6 +41,8 @@ const WEBHOOKS_CLUSTER_FORMAT: u32 = 9;
 const JOURNAL_IDENTITY_FORMAT: u32 = 2;
 /// The format of partitions with the start of an epoch. The others keep format 1, which older nodes read in a snapshot.
 const PARTITION_FORMAT: u32 = 2;
+/// The format of partitions whose offsets are used again.
+const REUSED_PARTITION_FORMAT: u32 = 3;
 /// The format of modules with a trial. The others keep format 1.
 const TRIAL_FORMAT: u32 = 2;
 /// The format of modules with time limits.
@@ -176,14 +178,20 @@ pub(crate) fn encode_partition(
     index: PartitionIndex,
     partition: &PartitionImage,
 ) -> (Vec<u8>, Vec<u8>) {
-    let format = if partition.epoch_start.is_some() { PARTITION_FORMAT } else { FORMAT };
+    let format = if partition.reused_from.is_some() {
+        REUSED_PARTITION_FORMAT
+    } else if partition.epoch_start.is_some() {
+        PARTITION_FORMAT
+    } else {
+        FORMAT
+    };
     (partition_key(topic, index), encode(format, partition))
 }
 
 /// Reads a partition's row.
 pub(crate) fn decode_partition(key: &[u8], value: &[u8]) -> Result<(TopicId, PartitionIndex, PartitionImage), String> {
     let (topic, index) = decode_partition_key(key)?;
-    Ok((topic, index, decode(PARTITION_FORMAT, value)?))
+    Ok((topic, index, decode(REUSED_PARTITION_FORMAT, value)?))
 }
 
 /// Reads a [`partition_key`].
