@@ -8,6 +8,7 @@ mod syntax;
 use std::sync::LazyLock;
 
 use jsonschema::{PatternOptions, Validator};
+use levada_model::{before_long_step, give_way, give_way_now};
 use serde_json::{Value, json};
 
 use self::program::Program;
@@ -23,6 +24,9 @@ pub(super) const PROGRAMS_BYTES_MAX: usize = 16 << 20;
 const PROGRAM_BYTES: [usize; 2] = [32 << 10, 1 << 20];
 /// The library reads so many bytes in the time of one step.
 const LINEAR_BYTES_PER_STEP: usize = 16;
+/// The bytes of a string times those of a program, from which a match may take about one millisecond, and about ten.
+const SHORT_MATCH_COST: usize = 4 << 20;
+const LONG_MATCH_COST: usize = 32 << 20;
 
 pub(super) enum Pattern {
     Linear { validator: Box<Validator>, size_bytes: usize },
@@ -78,8 +82,14 @@ impl Pattern {
     pub(super) fn is_match(&self, string: &Value, steps: &mut Steps) -> Result<bool, Exhausted> {
         let text = string.as_str().unwrap_or_default();
         match self {
-            Self::Linear { validator, .. } => {
+            Self::Linear { validator, size_bytes } => {
                 steps.spend(1 + text.len() / LINEAR_BYTES_PER_STEP)?;
+                // At worst, the library runs its whole program for each byte, and it cannot pause.
+                match text.len().saturating_mul(*size_bytes) {
+                    ..SHORT_MATCH_COST => give_way(),
+                    SHORT_MATCH_COST..LONG_MATCH_COST => give_way_now(),
+                    LONG_MATCH_COST.. => before_long_step(),
+                }
                 Ok(validator.is_valid(string))
             }
             Self::Backtracking(program) => program.is_match(text, steps),
