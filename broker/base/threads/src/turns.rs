@@ -287,8 +287,11 @@ mod tests {
         let (release, released) = mpsc::channel::<()>();
         let mut callers = JoinSet::new();
         let (own, reports) = (turns.clone(), began.clone());
-        let stuck = move || (reports.send(()), released.recv());
-        callers.spawn(async move { drop(own.run(&Principal::named("stuck"), stuck).await) });
+        let stuck = move || {
+            reports.send(()).expect("the test listens");
+            released.recv().expect_err("the test drops the sender");
+        };
+        callers.spawn(async move { own.run(&Principal::named("stuck"), stuck).await });
         begun.recv().await.expect("it begins");
         run_endless(&mut callers, &turns, "stuck", &began);
         turns.run(&Principal::named("other"), || ()).await;
