@@ -1,6 +1,6 @@
 //! Avro, by its specification 1.12. A schema is compiled to a table of types, and values are converted without a tree.
 
-mod absences;
+mod cells;
 mod compatibility;
 mod decoder;
 mod document;
@@ -15,7 +15,7 @@ use std::collections::HashMap;
 
 use levada_model::ConnectType;
 
-pub(crate) use absences::absences;
+pub(crate) use cells::cells;
 pub(crate) use compatibility::conflicts;
 pub(crate) use decoder::{decode, is_bytes};
 pub(crate) use encoder::{Source, encode};

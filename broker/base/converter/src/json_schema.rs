@@ -2,8 +2,8 @@
 //!
 //! `parser` resolves the references and the differences of the drafts, and gives a `graph`. All other parts read only that graph.
 
-mod absences;
 mod assertions;
+mod cells;
 mod compatibility;
 mod graph;
 mod overlaps;
@@ -20,6 +20,7 @@ use levada_model::limits::DECODED_BYTES_MAX;
 use levada_model::{CompatibilityPolicy, json};
 
 use self::graph::Graph;
+use self::pattern::{Pattern, Uncheckable};
 use self::rules::Rules;
 pub(crate) use self::shapes::text_for;
 use self::validation::Surplus;
@@ -32,7 +33,7 @@ pub(crate) struct JsonSchema {
     graph: Graph,
     rules: Rules,
     /// False for a version from below feature level 15 whose rules were never applied.
-    applies_rules: bool,
+    pub(crate) applies_rules: bool,
 }
 
 impl JsonSchema {
@@ -40,7 +41,7 @@ impl JsonSchema {
         let graph = parser::parse(text, references, strictness)?;
         let mut normal_form = Vec::new();
         value::write_normal_form(text.trim(), false, &mut normal_form);
-        let rules = Rules::compile(&graph);
+        let rules = Rules::compile(&graph, Pattern::compile);
         Ok(Self { normal_form, graph, rules, applies_rules: true })
     }
 
@@ -60,6 +61,10 @@ impl JsonSchema {
                 "the broker checks only that a value is JSON, because the schema is from below feature level 15, and {cause}; \
                  to turn its rules on, register a changed version, for example with a new description"
             )];
+        } else {
+            self.rules = Rules::compile(&self.graph, |text, bytes_max| {
+                Pattern::linear(text, bytes_max).ok_or(Uncheckable::TooLarge)
+            });
         }
     }
 

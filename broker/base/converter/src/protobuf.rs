@@ -109,6 +109,13 @@ impl Protobuf {
         encoder::encode(&self.types, found, json, input, out)
     }
 
+    /// The JSON names of a message's fields that differ from their names, each with the name.
+    pub(crate) fn json_names(&self, message: Message) -> Vec<(&str, &str)> {
+        let Some(found) = self.types.messages.get(message.0 as usize) else { return Vec::new() };
+        let names = found.names.iter().map(|(name, index)| (name.as_str(), found.fields[*index].name.as_str()));
+        names.filter(|(json_name, name)| json_name != name).collect()
+    }
+
     pub(crate) fn shape(&self, message: Message) -> Shape {
         self.message(message).map_or(Shape::Json, |_| shapes::shape(&self.types, message.0 as usize))
     }

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use levada_model::TimeUnit;
-use levada_model::csv::CsvField;
+use levada_model::csv::CsvSchema;
 use levada_model::json::JsonPointer;
 use levada_model::limits::MESSAGE_BYTES_CEILING;
 
@@ -69,8 +69,8 @@ pub struct CsvOptions {
     pub columns: Vec<String>,
     /// Columns whose cells stay text, also if they look like numbers or like null.
     pub text_columns: Vec<String>,
-    /// The fields of the schema that will encode the rows. A column gets the name and the type of its field.
-    pub fields: Vec<CsvField>,
+    /// The schema that will encode the rows. A column gets the name and the type of its field.
+    pub schema: CsvSchema,
 }
 
 /// What is between the cells of a row: one ASCII character.

@@ -82,12 +82,18 @@ impl<'a> Table<'a> {
         let mut json = String::from("{");
         for (column, cell) in self.columns.iter().zip(&row.cells) {
             let text = if self.layout.is_padded { cell.text.trim() } else { &cell.text };
-            let text = if matches!(column.kind, CellKind::Text | CellKind::Guessed) { text } else { text.trim() };
+            let text = if matches!(column.kind, CellKind::Text | CellKind::TextOr { .. } | CellKind::Guessed) {
+                text
+            } else {
+                text.trim()
+            };
             let is_absent = text.is_empty() || !column.is_verbatim && is_null(cell);
             let value = match (is_absent, column.absence, column.kind) {
                 _ if text.is_empty() && !column.has_name => continue,
+                // PostgreSQL writes the empty string in quotes.
+                (true, Absence::Omitted, CellKind::Text) if cell.is_quoted => json_string(text),
                 (true, Absence::Omitted, _) => continue,
-                (true, Absence::Forbidden, CellKind::Text) => json_string(text),
+                (true, Absence::Forbidden, CellKind::Text | CellKind::TextOr { .. }) => json_string(text),
                 (true, ..) => "null".to_owned(),
                 (false, ..) => self.numbers.read(text, column)?.unwrap_or_else(|| json_string(text)),
             };

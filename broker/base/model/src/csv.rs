@@ -16,6 +16,17 @@ pub struct Cell<'a> {
     pub is_quoted: bool,
 }
 
+/// What the schema that will encode the rows of a table says about its columns. The default says nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CsvSchema {
+    /// Its fields.
+    pub fields: Vec<CsvField>,
+    /// What the cells of a column without a field are.
+    pub others: CellKind,
+    /// Whether a column fills only the field of exactly its name.
+    pub has_exact_names: bool,
+}
+
 /// A field of a schema, as far as a table's column needs it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CsvField {
@@ -43,6 +54,15 @@ pub enum CellKind {
     Boolean,
     /// Arrays or objects, as JSON text.
     Nested,
+    /// A union of strings and other types. A cell is what its text shows if the union has that type, and otherwise a string.
+    TextOr {
+        /// Whether it has whole numbers.
+        integers: bool,
+        /// Whether it has numbers with a fraction.
+        fractions: bool,
+        /// Whether it has true and false.
+        booleans: bool,
+    },
 }
 
 /// What a cell without a value becomes.

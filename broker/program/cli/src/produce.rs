@@ -123,7 +123,7 @@ pub(crate) async fn run(
     if command.input.is_table() {
         let choice =
             command.value_schema.clone().map(|it| SchemaChoice { message: command.value_message.clone(), ..it });
-        command.input.fields = fields::of_values(&client, &command.topic, choice).await?;
+        command.input.schema = fields::of_values(&client, &command.topic, choice).await?;
     }
     let schemas = [(command.key_schema, command.key_message), (command.value_schema, command.value_message)];
     for (part, (choice, message)) in RecordPart::BOTH.into_iter().zip(schemas) {

@@ -48,8 +48,8 @@ pub(super) enum Uncheckable {
 impl Pattern {
     /// The result needs at most about `bytes_max` of memory.
     pub(super) fn compile(text: &str, bytes_max: usize) -> Result<Self, Uncheckable> {
-        // The library reads some older syntax otherwise than JavaScript: to it, `\<` is the start of a word.
-        if is_strict(text) && !text.contains(r"\<") && !text.contains(r"\>") {
+        // The library reads some syntax otherwise than JavaScript: to it, `\<` is the start of a word, and `é` is a part of one.
+        if is_strict(text) && ![r"\<", r"\>", r"\b", r"\B"].iter().any(|escape| text.contains(escape)) {
             return Self::linear(text, bytes_max).map_or_else(|| Self::backtracking(text, bytes_max), Ok);
         }
         Self::backtracking(text, bytes_max).or_else(|cause| Self::linear(text, bytes_max).ok_or(cause))

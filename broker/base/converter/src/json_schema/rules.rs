@@ -8,7 +8,7 @@ use levada_model::limits::SCHEMA_DEPTH_MAX;
 use serde_json::Value;
 
 use super::graph::{Graph, Node, NodeId};
-use super::pattern::{ALL_LINEAR_BYTES_MAX, PROGRAMS_BYTES_MAX, Pattern};
+use super::pattern::{ALL_LINEAR_BYTES_MAX, PROGRAMS_BYTES_MAX, Pattern, Uncheckable};
 use super::value::weight_of;
 use crate::error::shorten;
 
@@ -16,6 +16,9 @@ use crate::error::shorten;
 pub(super) const PATH_NODES_MAX: usize = 4 * SCHEMA_DEPTH_MAX;
 /// A list of more values than this gets an index.
 const SEARCHED_MAX: usize = 8;
+
+/// Compiles a pattern within so many bytes of memory.
+type Compiler = fn(&str, usize) -> Result<Pattern, Uncheckable>;
 
 pub(super) struct Rules {
     /// By node.
@@ -46,11 +49,11 @@ pub(super) struct Branches {
 }
 
 impl Rules {
-    pub(super) fn compile(graph: &Graph) -> Self {
+    pub(super) fn compile(graph: &Graph, compiler: Compiler) -> Self {
         let nodes = graph.nodes.iter().map(|_| Prepared::default()).collect();
         let mut rules = Self { nodes, gaps: Vec::new(), size_bytes: graph.nodes.len() * size_of::<Prepared>() };
         let used = graph.used();
-        let patterns = rules.compile_patterns(graph.patterns(&used));
+        let patterns = rules.compile_patterns(graph.patterns(&used), compiler);
         for &id in &used {
             let node = &graph.nodes[id];
             rules.nodes[id].pattern = node.rule("pattern").and_then(|text| patterns.get(text.as_str()?).cloned());
@@ -73,13 +76,13 @@ impl Rules {
         rules
     }
 
-    fn compile_patterns<'a>(&mut self, texts: BTreeSet<&'a str>) -> HashMap<&'a str, Arc<Pattern>> {
+    fn compile_patterns<'a>(&mut self, texts: BTreeSet<&'a str>, compiler: Compiler) -> HashMap<&'a str, Arc<Pattern>> {
         let bytes_max = PROGRAMS_BYTES_MAX / texts.len().max(1);
         let is_short = texts.iter().map(|text| text.len()).sum::<usize>() <= ALL_LINEAR_BYTES_MAX;
         let mut patterns = HashMap::new();
         for text in texts {
             give_way_now();
-            match if is_short { Pattern::compile(text, bytes_max) } else { Pattern::backtracking(text, bytes_max) } {
+            match if is_short { compiler(text, bytes_max) } else { Pattern::backtracking(text, bytes_max) } {
                 Ok(pattern) => {
                     self.size_bytes += pattern.size_bytes();
                     patterns.insert(text, Arc::new(pattern));

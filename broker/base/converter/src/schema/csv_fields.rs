@@ -1,6 +1,9 @@
 //! What a schema says about the cells of a table whose rows it encodes. Not here: reading the table (`levada_input_formats`).
 
-use levada_model::csv::{CellKind, CsvField};
+use std::collections::HashMap;
+
+use levada_model::WireFormat;
+use levada_model::csv::{Absence, CellKind, CsvField, CsvSchema};
 
 use super::{Compiled, Schema};
 use crate::avro;
@@ -8,21 +11,55 @@ use crate::shape::Shape;
 use crate::types::Message;
 
 impl Schema {
-    /// The fields of its values; none if they are no objects.
+    /// What it says about the columns of a table. In a topic with the legacy format, a row that is stored without this knowledge keeps
+    /// its names and the text of its key.
     #[must_use]
-    pub fn csv_fields(&self, message: Message) -> Vec<CsvField> {
-        let Shape::Struct(fields) = self.shape(message) else { return Vec::new() };
-        let absences = match &self.compiled {
-            Compiled::Avro(avro) => avro::absences(avro),
-            // Null is an absent field.
-            Compiled::Protobuf(_) => Default::default(),
-            Compiled::Json(json) => json.absences(),
-        };
-        let fields = fields.into_iter().map(|(name, shape)| {
-            let absence = absences.get(name.as_str()).copied().unwrap_or_default();
-            CsvField { name, kind: kind_of(&shape), absence }
-        });
-        fields.collect()
+    pub fn csv_schema(&self, message: Message, wire: WireFormat) -> CsvSchema {
+        let is_legacy = wire == WireFormat::Legacy;
+        let mut schema = CsvSchema::default();
+        let mut cells = HashMap::new();
+        match &self.compiled {
+            Compiled::Avro(avro) => cells = avro::cells(avro),
+            Compiled::Protobuf(_) => {}
+            Compiled::Json(json) if is_legacy && !json.applies_rules => return schema,
+            Compiled::Json(json) => {
+                cells = json.cells();
+                schema.others = json.other_cells();
+                schema.has_exact_names = is_legacy && !json.is_closed();
+            }
+        }
+        match self.shape(message) {
+            Shape::Struct(fields) => {
+                for (name, shape) in fields {
+                    let (absence, mixed) = cells.get(name.as_str()).copied().unwrap_or_default();
+                    let kind = match kind_of(&shape) {
+                        CellKind::Guessed => mixed,
+                        // Protobuf takes a number in a string too.
+                        CellKind::Integer | CellKind::Number if is_legacy && self.protobuf().is_some() => {
+                            CellKind::Guessed
+                        }
+                        kind => kind,
+                    };
+                    schema.fields.push(CsvField { name, kind, absence });
+                }
+            }
+            Shape::Map(values) if kind_of(&values) != CellKind::Guessed => schema.others = kind_of(&values),
+            _ => {}
+        }
+        let json_named = self.json_named_fields(message, &schema.fields);
+        schema.fields.extend(json_named);
+        schema
+    }
+
+    /// The fields of Protobuf that have a `json_name` of their own, by that name.
+    fn json_named_fields(&self, message: Message, fields: &[CsvField]) -> Vec<CsvField> {
+        let kinds: HashMap<_, _> = fields.iter().map(|field| (field.name.as_str(), field.kind)).collect();
+        let names = self.protobuf().into_iter().flat_map(|protobuf| protobuf.json_names(message));
+        let own = names.filter(|(json_name, name)| !name.replace('_', "").eq_ignore_ascii_case(json_name));
+        own.filter_map(|(json_name, name)| {
+            Some(CsvField { name: json_name.to_owned(), kind: *kinds.get(name)?, absence: Absence::Null })
+        })
+        .collect()
     }
 }
 

@@ -28,7 +28,7 @@ fn the_patterns_of_javascript_are_accepted_and_checked() {
         (r"^[^][]?$", "\n", "ab"),
         (r"^\101\8\cJ\x4\u00e9\c$", "A8\nx4é\\c", "A"),
         (r"^(?!x)[\u0000-\uFFFF]\uD83D\uDE00$", "é😀", "é😁"),
-        (r"(?!x)\bé", "aé", " é"),
+        (r"\bé", "aé", " é"),
         // These need the flag `u` or `i` there.
         (r"^(?!\s)[\p{L}\-]+\u{1F600}$", "Zoë-Ann😀", "R2😀"),
         (r"(?i)^(?!admin$)[^b]+$", "ADMINS", "Admin"),
@@ -38,6 +38,11 @@ fn the_patterns_of_javascript_are_accepted_and_checked() {
         assert_eq!(check(&schema, good), Ok(()), "{pattern}");
         assert!(check(&schema, bad).is_err_and(|error| error.detail().contains("does not match")), "{pattern}");
     }
+}
+
+#[test]
+fn an_older_version_keeps_the_meaning_that_its_release_gave_a_pattern() {
+    assert_eq!(check(&parse(r"^\<a\>$").expect("valid").with_released_rules(), "a"), Ok(()));
 }
 
 #[test]

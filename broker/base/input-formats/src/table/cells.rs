@@ -58,6 +58,11 @@ impl Numbers {
             (CellKind::Nested, _) => Ok(nested(cell)),
             (CellKind::Boolean | CellKind::Guessed, Some(boolean)) => Ok(Some(boolean.to_string())),
             (CellKind::Boolean, None) => Ok(other_boolean(cell).map(|boolean| boolean.to_string())),
+            (CellKind::TextOr { booleans, .. }, Some(boolean)) => Ok(booleans.then(|| boolean.to_string())),
+            (CellKind::TextOr { integers, fractions, .. }, None) => {
+                let number = self.read_number(cell, &column.name, CellKind::Guessed)?;
+                Ok(number.filter(|number| if has_fraction(number) { fractions } else { integers }))
+            }
             (kind, _) => self.read_number(cell, &column.name, kind),
         }
     }

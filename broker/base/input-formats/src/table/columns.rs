@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use levada_model::csv::{Absence, CellKind, CsvField};
+use levada_model::csv::{Absence, CellKind, CsvSchema};
 
 use super::json_string;
 use crate::error::quoted;
@@ -26,7 +26,7 @@ pub(super) struct Column {
 
 pub(super) fn of_header(names: &[String], options: &CsvOptions) -> Result<Vec<Column>, InputError> {
     let mut columns = with_unique_names(names);
-    match_fields(&mut columns, &options.fields);
+    match_fields(&mut columns, &options.schema);
     for name in options.text_columns.iter().filter(|_| !names.is_empty()) {
         let Some(column) = columns.iter_mut().find(|column| column.header == *name || column.name == *name) else {
             let cause = format!("the table has no column {}; it has {}", quoted(name), quoted(&names.join(", ")));
@@ -42,19 +42,18 @@ pub(super) fn of_header(names: &[String], options: &CsvOptions) -> Result<Vec<Co
 }
 
 /// The exact name counts first. Otherwise `Zip Code` and `zipCode` fill the field `zip_code`, if no other column or field could be meant.
-fn match_fields(columns: &mut [Column], fields: &[CsvField]) {
-    if fields.is_empty() {
-        return;
-    }
+fn match_fields(columns: &mut [Column], schema: &CsvSchema) {
+    let fields = &schema.fields;
     let exact: HashMap<_, _> = fields.iter().map(|field| (field.name.as_str(), field)).collect();
     let similar_fields = by_plain_name(fields.iter().map(|field| field.name.as_str()));
     let similar_columns = by_plain_name(columns.iter().map(|column| column.header.as_str()));
     for column in columns {
         let plain = plain_name(&column.header);
         let similar = match (similar_fields.get(&plain).map(Vec::as_slice), similar_columns[&plain].len()) {
-            (Some([only]), 1) => Some(&fields[*only]),
+            (Some([only]), 1) if !schema.has_exact_names => Some(&fields[*only]),
             _ => None,
         };
+        column.kind = schema.others;
         if let Some(field) = exact.get(column.header.as_str()).copied().or(similar) {
             column.name.clone_from(&field.name);
             column.kind = field.kind;

@@ -7,7 +7,7 @@ use super::{assert_results, options, read_with};
 
 fn with_fields(fields: &[(&str, CellKind, Absence)]) -> Options {
     let mut options = options(Format::Csv);
-    options.csv.fields =
+    options.csv.schema.fields =
         fields.iter().map(|&(name, kind, absence)| CsvField { name: name.to_owned(), kind, absence }).collect();
     options
 }
@@ -51,8 +51,9 @@ fn the_field_decides_what_no_value_is() {
         ("c", CellKind::Text, Absence::Forbidden),
         ("d", CellKind::Integer, Absence::Forbidden),
     ]);
-    let expected = [r#"{"a":null,"c":"","d":1}"#, r#"{"a":null,"c":"NULL","d":null}"#];
-    assert_results(read_with("a,b,c,d\n,,,1\nNULL,NULL,NULL,NULL\n", &options), &expected);
+    let expected =
+        [r#"{"a":null,"c":"","d":1}"#, r#"{"a":null,"c":"NULL","d":null}"#, r#"{"a":null,"b":"","c":"","d":2}"#];
+    assert_results(read_with("a,b,c,d\n,,,1\nNULL,NULL,NULL,NULL\n\"\",\"\",\"\",2\n", &options), &expected);
 }
 
 #[test]

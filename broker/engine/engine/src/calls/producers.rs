@@ -24,7 +24,7 @@ impl Engine {
         })
     }
 
-    /// The schema with which a produce would encode values. None also if it is missing: the produce reports that.
+    /// The schema with which a produce would encode values, and the topic's format. None also if it is missing: the produce reports that.
     ///
     /// # Errors
     /// As [`wire_format`](Self::wire_format).
@@ -34,9 +34,9 @@ impl Engine {
         who: &Principal,
         topic: &TopicName,
         choice: Option<&SchemaChoice>,
-    ) -> Result<Option<Arc<Schema>>, ProduceError> {
-        self.authorize(who, Operation::Write, Resource::Topic(topic))?;
-        let found = self.parts.context.find_topic(topic).await?;
+    ) -> Result<Option<(Arc<Schema>, WireFormat)>, ProduceError> {
+        let wire = self.wire_format(who, topic).await?;
+        let found = self.parts.context.catalog.get(topic);
         let is_required = found.is_some_and(|found| found.state().config.schema_required.has(RecordPart::Value));
         if choice.is_none() && !is_required {
             return Ok(None);
@@ -48,6 +48,6 @@ impl Engine {
             }
         }
         let Some(id) = id else { return Ok(None) };
-        Ok(self.compiled_schema(who, id).await.ok())
+        Ok(self.compiled_schema(who, id).await.ok().map(|schema| (schema, wire)))
     }
 }

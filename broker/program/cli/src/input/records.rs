@@ -17,7 +17,7 @@ use levada_input_formats::{
     CsvOptions, DecimalMark, Delimiter, Door, Encoding, Entry, ErrorKind, Format, InputError, Options, Quoting, Reader,
     Value,
 };
-use levada_model::csv::CsvField;
+use levada_model::csv::CsvSchema;
 use levada_model::json::JsonPointer;
 use levada_model::{TimeUnit, Timestamp};
 
@@ -88,9 +88,9 @@ pub(crate) struct RecordArgs {
     /// Columns that stay text, also where they look like numbers or like null.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = CSV_HEADING)]
     text_columns: Vec<String>,
-    /// The fields of the schema that will encode the rows of a table.
+    /// The schema that will encode the rows of a table.
     #[arg(skip)]
-    pub(crate) fields: Vec<CsvField>,
+    pub(crate) schema: CsvSchema,
 }
 
 /// What the input contains.
@@ -249,7 +249,7 @@ impl RecordArgs {
                 header_line: self.header_line,
                 columns: self.columns.clone(),
                 text_columns: self.text_columns.clone(),
-                fields: self.fields.clone(),
+                schema: self.schema.clone(),
             },
             key_pointer: self.key_pointer.clone(),
             time_pointer: self.time_pointer.clone(),

@@ -1,22 +1,21 @@
 //! The fields of the schema with which the broker will encode the rows of a table. They give the types of the cells.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use levada_api::ErrorCode;
 use levada_api::registry::{SchemaContent, SubjectSchema};
 use levada_client::{Client, ClientError};
 use levada_converter::{Reference, Schema, Strictness};
-use levada_model::csv::CsvField;
-use levada_model::{RecordPart, RequiredSchemas, SchemaChoice};
+use levada_model::csv::CsvSchema;
+use levada_model::{RecordPart, RequiredSchemas, SchemaChoice, WireFormat};
+use serde_json::Value;
 
-/// None if the values are not encoded, or their schema is missing or invalid: the produce reports that.
-pub(super) async fn of_values(
-    client: &Client,
-    topic: &str,
-    choice: Option<SchemaChoice>,
-) -> anyhow::Result<Vec<CsvField>> {
-    if choice.is_none() && !is_required(client, topic).await? {
-        return Ok(Vec::new());
+/// It says nothing if the values are not encoded, or their schema is missing or invalid: the produce reports that.
+pub(super) async fn of_values(client: &Client, topic: &str, choice: Option<SchemaChoice>) -> anyhow::Result<CsvSchema> {
+    let settings = settings_of(client, topic).await?;
+    let required = settings.get("schema.required").and_then(|value| RequiredSchemas::named(value.as_str()?));
+    if choice.is_none() && !required.is_some_and(|required| required.has(RecordPart::Value)) {
+        return Ok(CsvSchema::default());
     }
     let SchemaChoice { id, message } = choice.unwrap_or_default();
     let content = match id {
@@ -25,27 +24,28 @@ pub(super) async fn of_values(
     };
     let content = match content {
         Ok(content) => content,
-        Err(ClientError::Registry { status: 404, .. }) => return Ok(Vec::new()),
+        Err(ClientError::Registry { status: 404, .. }) => return Ok(CsvSchema::default()),
         Err(error) => return Err(error.into()),
     };
     let mut references = Vec::new();
     add_references(client, &content, &mut HashSet::new(), &mut references).await?;
     let schema =
         Schema::parse(content.schema_type.unwrap_or_default(), content.schema.into(), &references, Strictness::Stored);
-    let fields = schema.ok().and_then(|schema| Some(schema.csv_fields(schema.message(message.as_deref()).ok()?)));
-    Ok(fields.unwrap_or_default())
+    let Ok(schema) = schema else { return Ok(CsvSchema::default()) };
+    // A topic of an older broker has no such setting.
+    let wire = settings.get(WireFormat::SETTING).and_then(|value| WireFormat::named(value.as_str()?));
+    let wire = wire.unwrap_or(if settings.is_empty() { WireFormat::Confluent } else { WireFormat::Legacy });
+    Ok(schema.message(message.as_deref()).map(|message| schema.csv_schema(message, wire)).unwrap_or_default())
 }
 
-async fn is_required(client: &Client, topic: &str) -> Result<bool, ClientError> {
-    let topic = match client.topic(topic).await {
+/// A topic that does not exist has none.
+async fn settings_of(client: &Client, topic: &str) -> Result<BTreeMap<String, Value>, ClientError> {
+    match client.topic(topic).await {
         Err(error) if error.problem().is_some_and(|problem| problem.code == ErrorCode::TopicNotFound) => {
-            return Ok(false);
+            Ok(BTreeMap::new())
         }
-        topic => topic?,
-    };
-    let required =
-        topic.effective_config.get("schema.required").and_then(|value| RequiredSchemas::named(value.as_str()?));
-    Ok(required.is_some_and(|required| required.has(RecordPart::Value)))
+        topic => Ok(topic?.effective_config),
+    }
 }
 
 /// Adds each schema after those that it uses.

@@ -114,14 +114,14 @@ pub(super) async fn produce_values(
     if reading.is_table() {
         schema = engine.value_schema(&who, &topic, choice.as_ref()).await.map_err(|error| rejected(error, &[]))?;
     }
-    let schema_bytes = schema.as_ref().map_or(0, |schema| schema.size_bytes());
+    let schema_bytes = schema.as_ref().map_or(0, |(schema, _)| schema.size_bytes());
     let work_bytes = if compression_of(&body).is_some() { bytes_max } else { body.len() + schema_bytes };
     let read = run_for(&who, CpuWork::Unpack, work_bytes, move || {
         let mut values = Values { common, records: Vec::new(), lines: Vec::new(), bytes_max, held: held.join() };
-        if let Some(schema) = schema
+        if let Some((schema, wire)) = schema
             && let Ok(message) = schema.message(choice.and_then(|choice| choice.message).as_deref())
         {
-            reading.set_fields(schema.csv_fields(message));
+            reading.set_schema(schema.csv_schema(message, wire));
         }
         let hint = reading.line_breaks_hint(&body);
         let notes = values.read(reading, &body, trace.size_bytes());

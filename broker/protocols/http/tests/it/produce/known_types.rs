@@ -36,6 +36,44 @@ async fn the_fields_of_a_schema_give_the_types_of_cells_in_each_language() {
 }
 
 #[tokio::test]
+async fn maps_unions_and_json_names_type_cells_too_and_a_legacy_topic_keeps_its_names_and_keys() {
+    let harness = Harness::start(|_| {}).await;
+    let union = r#"{"type":"record","name":"R","fields":[{"name":"a","type":["long","string"]},{"name":"b","type":["long","string"]}]}"#;
+    let open = r#"{"properties":{"a":{"type":"integer"}},"additionalProperties":{"type":"string"}}"#;
+    let named = r#"syntax = "proto3"; message R { int32 a = 1; string c = 2 [json_name = "b"]; }"#;
+    for (index, (kind, schema, format, table, key, value)) in [
+        (
+            "AVRO",
+            r#"{"type":"map","values":"string"}"#,
+            "confluent",
+            "a,b\n1,true",
+            "1",
+            json!({ "a": "1", "b": "true" }),
+        ),
+        ("AVRO", union, "confluent", "a,b\n1,1.50", "1", json!({ "a": 1, "b": "1.50" })),
+        ("JSON", open, "confluent", "A,b\n007,1", "7", json!({ "a": 7, "b": "1" })),
+        ("JSON", open, "legacy", "A,b\n007,1", "007", json!({ "A": "007", "b": "1" })),
+        ("PROTOBUF", named, "confluent", "a,b\n007,1", "7", json!({ "a": 7, "c": "1" })),
+        ("PROTOBUF", named, "legacy", "a,b\n007,1", "007", json!({ "a": 7, "c": "1" })),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let name = &format!("t{index}");
+        topic(&harness, name, 1, json!({ "schema.required": "value", "wire.format": format })).await;
+        let body = json!({ "schemaType": kind, "schema": schema }).to_string();
+        post(&harness, &format!("/subjects/{name}-value/versions"), "application/json", &body).await.expect(200);
+        post(&harness, &format!("/v1/topics/{name}/values?key_pointer=/{}", &table[..1]), "text/csv", table)
+            .await
+            .expect(200);
+        assert_eq!(
+            [column(&harness, name, "key").await, column(&harness, name, "value").await],
+            [json!([key]), json!([value])]
+        );
+    }
+}
+
+#[tokio::test]
 async fn a_table_without_line_breaks_is_told_how_curl_keeps_them() {
     let harness = Harness::start(|_| {}).await;
     for (query, media, body) in [

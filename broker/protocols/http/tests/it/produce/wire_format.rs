@@ -42,6 +42,22 @@ async fn the_partition_of_a_record_comes_before_the_path_unless_the_topic_is_leg
 }
 
 #[tokio::test]
+async fn avro_ignores_a_surplus_field_and_protobuf_takes_other_spellings() {
+    let avro = r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int"}]}"#;
+    let proto = "syntax = \"proto3\"; message R { bool a = 1; string b = 2; }";
+    for (format, schema, sent, stored) in [
+        ("avro", avro, json!({ "a": 1, "more": 2 }), json!({ "a": 1 })),
+        ("protobuf", proto, json!({ "a": "true", "b": 5 }), json!({ "a": true, "b": "5" })),
+    ] {
+        let harness = start(1, json!({})).await;
+        v2(&harness, "/topics/t", format, json!({ "value_schema": schema, "records": [{ "value": sent }] }))
+            .await
+            .expect(200);
+        assert_eq!(column(&harness, "t", "value").await, json!([stored]));
+    }
+}
+
+#[tokio::test]
 async fn v3_takes_seconds_and_has_a_status_for_records_that_are_all_too_large() {
     let harness = start(1, json!({ "max.message.bytes": 100 })).await;
     let reports = v3(&harness, V3, r#"{"timestamp":1612552482.5} {"timestamp":1612552482500}"#).await;

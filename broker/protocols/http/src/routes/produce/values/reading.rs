@@ -6,7 +6,7 @@ use http::{HeaderMap, header};
 use levada_api::media::{JSON, NDJSON, OCTET_STREAM, TEXT};
 use levada_api::{ErrorCode, Problem, echo};
 use levada_input_formats::{CsvOptions, Encoding, Format, InputError, Options, Reader};
-use levada_model::csv::CsvField;
+use levada_model::csv::CsvSchema;
 use percent_encoding::percent_decode;
 use utoipa::IntoParams;
 
@@ -85,7 +85,7 @@ impl Reading {
                     .value("header_line", |text| json_integer(text).filter(|line| *line > 0).ok_or("a line, from 1"))?,
                 columns: names(params.text("columns")),
                 text_columns: names(params.text("text_columns")),
-                fields: Vec::new(),
+                schema: CsvSchema::default(),
             },
             value_bytes_max: bytes_max,
             unpacked_bytes_max: bytes_max as u64,
@@ -116,8 +116,8 @@ impl Reading {
     }
 
     /// Gives the columns of a table the fields of a schema.
-    pub(super) fn set_fields(&mut self, fields: Vec<CsvField>) {
-        self.options.csv.fields = fields;
+    pub(super) fn set_schema(&mut self, schema: CsvSchema) {
+        self.options.csv.schema = schema;
     }
 
     /// The remedy if this body cannot be read, and may be a file that has lost its line breaks. JSON needs none.
