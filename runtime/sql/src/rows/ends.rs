@@ -18,7 +18,22 @@ impl RowChain {
         self.into_objects(KeyEnd::Unchanged, GroupEnd::None)
     }
 
-    /// The same, and each output has the group key for these columns.
+    /// The same for rows that only a sink with a schema gets. They keep what their record has beyond the types of the columns.
+    #[must_use]
+    pub fn into_whole_rows(mut self) -> RowProgram {
+        if !self.is_unchanged {
+            let mut items = std::mem::take(&mut self.items);
+            for item in &mut items {
+                if let Item::Column(column) = item {
+                    column.slot = self.pass_whole(column.slot);
+                }
+            }
+            self.items = items;
+        }
+        self.into_rows()
+    }
+
+    /// Ends it with JSON rows, and each output has the group key for these columns.
     ///
     /// # Errors
     /// If a column does not exist.

@@ -22,6 +22,11 @@ pub(super) fn may_have_excess(ty: &Type) -> bool {
     }
 }
 
+/// What a warning calls the lost part of a column.
+pub(super) fn subject_of_part(column: &str, ty: &Type) -> String {
+    if ty.is_nested() { format!("a part of {column}") } else { column.to_owned() }
+}
+
 fn is_non_finite(value: &Value<'_>) -> bool {
     matches!(value, Value::Json(text) if matches!(&**text, r#""NaN""# | r#""Infinity""# | r#""-Infinity""#))
 }

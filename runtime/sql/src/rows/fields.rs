@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use levada_model::json::{self, Choice, JsonError};
 
-use super::excess::read_rest;
+use super::excess::{read_rest, subject_of_part};
 use crate::binder::Scope;
 use crate::cast::expected;
 use crate::error::SqlError;
@@ -124,8 +124,10 @@ impl RowDecoder {
                 let whole = Value::json(member.value);
                 let mut lost = None;
                 let rest = read_rest(whole.clone(), ty, false, &mut lost);
-                let (part, failure) = lost.filter(|_| rest.is_some()).unwrap_or((whole, failure));
-                faults.fail(name, failure, &part);
+                match lost {
+                    Some((part, failure)) if rest.is_some() => faults.fail(&subject_of_part(name, ty), failure, &part),
+                    _ => faults.fail(name, failure, &whole),
+                }
                 rest.unwrap_or_default()
             });
             next = index + 1;

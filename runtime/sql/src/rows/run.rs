@@ -10,7 +10,7 @@ use levada_extension::{CallBatch, CallHeader, CallRecord, MalformedRecord};
 use levada_model::json::{self, Choice};
 use levada_model::{Offset, TimeDoubt, Timestamp};
 
-use super::excess::{read_rest, with_excess};
+use super::excess::{read_rest, subject_of_part, with_excess};
 use super::fields::Found;
 use super::group_rows::GroupRow;
 use super::outcome::{Draft, Outputs, RowOutcome, RowRejection};
@@ -319,7 +319,7 @@ impl<'a> Run<'a> {
             return Value::Null;
         };
         if let Some((part, failure)) = lost {
-            self.faults.fail(&load.label, failure, &part);
+            self.faults.fail(&subject_of_part(&load.label, &load.ty), failure, &part);
         }
         rest
     }

@@ -77,7 +77,14 @@ impl TimeReading {
             Counting::DateField => return Self::of_days(text),
             Counting::DateColumn => return Self::of_day(text),
         };
-        let Some(time) = ExactTime::of_number(text, unit) else { return Self::of_date(text) };
+        let time = match ExactTime::of_number(text, unit) {
+            Some(time) => time,
+            // Nanoseconds that are read as seconds have more than 64 bits, and must get their doubt too.
+            None if matches!(counting, Counting::Field(_)) && TimeUnit::guess(text).is_some() => {
+                ExactTime::of_ms(i64::MAX)
+            }
+            None => return Self::of_date(text),
+        };
         let doubt = match counting {
             _ if time.ms.is_usual() => None,
             Counting::Assumed => TimeDoubt::of(text, None),

@@ -195,7 +195,8 @@ fn json_that_does_not_fit_is_rejected_with_a_pointer() {
         (r#"{"flags":[]}"#, "at /flags: expected an object"),
         (r#"{"linesByName":{"a":{"sizes":[1,2147483648]}}}"#, "at /lines_by_name/a/sizes/1: expected an integer"),
         (r#"{"linesByName":{"a":{"sizes":1}}}"#, "at /lines_by_name/a/sizes: expected an array"),
-        (r#"{"placed_at":1769860800000}"#, "at /placed_at: expected a time such as"),
+        (r#"{"placed_at":1769860800000}"#, "at /placed_at: 1769860800000 is read as seconds"),
+        (r#"{"placed_at":9e13}"#, "at /placed_at: expected a time such as"),
     ] {
         let error = encode(&schema, json).expect_err(json).to_string();
         assert!(error.starts_with(start), "{error}");

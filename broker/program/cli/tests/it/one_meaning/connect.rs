@@ -87,6 +87,20 @@ fn a_change_of_debezium_has_one_meaning_in_each_format() {
 }
 
 #[test]
+fn a_copy_of_a_table_keeps_the_microseconds() {
+    let server = Server::new(&[]);
+    let id = register(&server, "t", "avro", &avro_change());
+    let record = json!({ "key": "k", "value": { "after": row() } });
+    server.pipe(&["produce", "t", "--format", "records"], record.to_string()).ok();
+    let statements = format!(
+        "CREATE TABLE t (id STRING PRIMARY KEY) WITH (VALUE_FORMAT='AVRO');
+         CREATE TABLE copy WITH (VALUE_SCHEMA_ID={id}) AS SELECT * FROM t WHERE YEAR(after->ts) = 2024"
+    );
+    server.levada(&["sql", &statements]).ok();
+    assert_eq!(stored(&server, "copy", 1), stored(&server, "t", 1));
+}
+
+#[test]
 fn a_part_beyond_its_type_costs_a_column_nothing_else() {
     let server = Server::new(&[]);
     let inner = json!({ "type": "record", "name": "P", "fields": [

@@ -220,7 +220,7 @@ impl Builder {
         let Some(aggregation) = &spec.aggregation else { return self.end_with_sink(spec) };
         match (&aggregation.aggregate, over_plan(&aggregation.aggregate)?) {
             (_, Some(plan)) => self.end_with_partition(aggregation, plan),
-            (AggregateSpec::Table(_), _) => self.end_with_key(),
+            (AggregateSpec::Table(_), _) => self.end_with_key(spec),
             _ => self.end_with_group(aggregation, spec.group_by_of(topic)),
         }
     }
@@ -254,8 +254,11 @@ impl Builder {
         Ok(self.end())
     }
 
-    fn end_with_key(mut self) -> Result<Branch, InvalidDocument> {
-        let program = self.take_chain().into_rows();
+    fn end_with_key(mut self, spec: &ProcessorSpec) -> Result<Branch, InvalidDocument> {
+        let sink: Option<SinkRow> = spec.sql.sink_row.as_deref().map(read_part).transpose()?;
+        let chain = self.take_chain();
+        let is_encoded = spec.sql.after.is_none() && sink.is_some_and(|sink| sink.value_schema.is_some());
+        let program = if is_encoded { chain.into_whole_rows() } else { chain.into_rows() };
         self.stages.push(Stage::Keyed(Box::new(program), Keying::Table));
         Ok(self.end())
     }
