@@ -2,7 +2,7 @@
 //!
 //! This work may take long, so callers run it with `run_for`.
 
-use std::borrow::Cow;
+use std::sync::Arc;
 
 use levada_converter::{Difference, InvalidSchema, MovedMessages, Numbering, SoughtSchema, Strictness};
 use levada_metadata::RegistryImage;
@@ -56,22 +56,27 @@ impl Schemas {
         let is_normalized = request.normalize || registry.settings_of(Some(subject)).normalize == Some(true);
         let accepts_moves = is_lookup || is_normalized && numbering != Numbering::Normalized;
         let moved_max = if accepts_moves { MovedMessages::FieldTypes } else { MovedMessages::None };
-        // A text with `map<…>` does not say how its producer counts. An import has such texts, in which no map counts.
-        let hides_maps = new.kind == SchemaType::Protobuf
-            && !sent.schema.was_descriptor()
-            && matches!(Numbering::Descriptor.spell(sought.schema.text()), Cow::Owned(_));
+        // Confluent has stored a normalized text without the types of maps, and its producers must still find it.
+        let accepts_normalized = is_lookup && is_normalized;
+        // A text with `map<…>` does not say how its client counts. Connect, for example, prints all maps before the nested messages.
+        let mut spellings = vec![sought.schema.clone()];
+        if !sent.schema.was_descriptor() {
+            spellings.push(new.respell(registry, sought, Numbering::Text)?.schema);
+            spellings.dedup_by(|one, other| Arc::ptr_eq(one, other));
+        }
         // Java's generated classes have the types of their references within them.
         let is_resolved = new.kind == SchemaType::Avro && new.references.is_empty();
         let references = sorted(&new.references);
-        let comparison = SoughtSchema::new(&sought.schema);
+        let comparisons: Vec<_> = spellings.iter().map(|schema| SoughtSchema::new(schema)).collect();
         let matches = versions.iter().filter_map(|&(version, id)| {
             give_way_now();
             if !is_resolved && sorted(&registry.schemas[&id].references) != references {
                 return None;
             }
             let stored = self.compiled(registry, id).ok()?;
-            let difference @ Difference { moved, is_reordered } = comparison.difference(&stored)?;
-            let fits_indexes = moved <= moved_max || hides_maps && stored.has_maps_last();
+            let differences = comparisons.iter().filter_map(|comparison| comparison.difference(&stored));
+            let difference @ Difference { moved, is_reordered } = differences.min()?;
+            let fits_indexes = moved <= moved_max || accepts_normalized && stored.has_maps_last();
             (fits_indexes && (!is_reordered || is_lookup || is_normalized)).then_some((difference, version))
         });
         Ok(matches.min_by_key(|(difference, _)| *difference).map(|(_, version)| version))

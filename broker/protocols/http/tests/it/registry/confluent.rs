@@ -96,7 +96,18 @@ async fn an_imported_text_counts_no_map_and_a_producer_that_counts_it_gets_anoth
     assert_eq!(id_of(&broker, "other/versions", &protobuf(OUTER)).await, 7);
     assert_eq!(id_of(&broker, "s/versions", &protobuf(format!("// The file.\n{OUTER}"))).await, 7);
     assert_eq!(id_of(&broker, "s/versions?normalize=true", &protobuf(OUTER_OF_JAVA)).await, 7);
-    assert_eq!(id_of(&broker, "s/versions", &descriptor_of(OUTER).await).await, 8);
+    let python = descriptor_of(OUTER).await;
+    assert_eq!(id_of(&broker, "s?normalize=true", &python).await, 7);
+    assert_eq!(id_of(&broker, "s", &python).await, 40403);
+    assert_eq!(id_of(&broker, "s/versions", &python).await, 8);
+}
+
+#[tokio::test]
+async fn connect_finds_a_schema_whose_last_map_it_has_printed_before_the_nested_messages() {
+    let broker = Harness::start(|_| {}).await;
+    let last = "map<int32, bool> last = 2;";
+    register(&broker, "s", &protobuf(OUTER.replace("b = 1; }", &format!("b = 1; }} {last}")))).await;
+    assert_eq!(id_of(&broker, "s", &protobuf(OUTER_OF_JAVA.replace("m = 1;", &format!("m = 1; {last}")))).await, 1);
 }
 
 #[tokio::test]
