@@ -256,18 +256,10 @@ impl Context {
     /// Checks that a principal leaves the reserve if it adds so many bytes. A subject has no owner, so all subjects that the principal
     /// may change count as its own.
     fn check_registry_share(&self, who: &Principal, registry: &RegistryImage, new: usize) -> Result<(), RegistryError> {
-        if !leaves_reserve(who) || new == 0 {
-            return Ok(());
-        }
-        let all = registry.size_bytes();
-        if all + new <= share_of(limits::REGISTRY_BYTES_MAX) {
-            return Ok(());
-        }
-        let own = registry.size_bytes_of(&|subject| {
+        check_reserve(who, registry, new, &|subject| {
             let topic = subject.topic();
             [Operation::Write, Operation::Alter].into_iter().any(|it| self.allows(who, it, Resource::Topic(&topic)))
-        });
-        Ok(check_share(who, "bytes of the schema registry", limits::REGISTRY_BYTES_MAX, ShareUse { all, own, new })?)
+        })
     }
 
     /// The error for a refused change. It does not ask the principal for what only others may do.
@@ -406,6 +398,24 @@ impl TopicChanges {
     }
 }
 
+fn check_reserve(
+    who: &Principal,
+    registry: &RegistryImage,
+    new: usize,
+    is_own: &dyn Fn(&Subject) -> bool,
+) -> Result<(), RegistryError> {
+    if !leaves_reserve(who) || new == 0 {
+        return Ok(());
+    }
+    let all = registry.size_bytes();
+    // Then no principal can have its share, and no permission needs a check.
+    if all + new <= share_of(limits::REGISTRY_BYTES_MAX) {
+        return Ok(());
+    }
+    let own = registry.size_bytes_of(is_own);
+    Ok(check_share(who, "bytes of the schema registry", limits::REGISTRY_BYTES_MAX, ShareUse { all, own, new })?)
+}
+
 /// Other subjects do not count, so that producers of many topics can register at the same time.
 fn has_same_input(change: &RegistryChange, seen: &RegistryImage, now: &RegistryImage) -> bool {
     let references = match change {
@@ -415,4 +425,37 @@ fn has_same_input(change: &RegistryChange, seen: &RegistryImage, now: &RegistryI
     seen.settings == now.settings
         && change.subject().is_none_or(|subject| seen.subjects.get(subject) == now.subjects.get(subject))
         && seen.references_of(references) == now.references_of(references)
+}
+
+#[cfg(test)]
+mod tests {
+    use levada_model::ModuleDigest;
+
+    use super::*;
+
+    #[test]
+    fn a_producer_that_fills_the_registry_leaves_the_reserve() {
+        let text: Arc<str> = " ".repeat(1_000_000).into();
+        let mut registry = RegistryImage::default();
+        let mut number = 0;
+        let stored = ["a", "b"].map(|name| {
+            let who = Principal::named(name);
+            let first = number;
+            while check_reserve(&who, &registry, text.len(), &|subject| subject.as_str().starts_with(name)).is_ok() {
+                number += 1;
+                let schema = Arc::new(SchemaImage {
+                    kind: SchemaType::Avro,
+                    text: text.clone(),
+                    references: Vec::new(),
+                    digest: ModuleDigest::of(&[number]),
+                    guid: levada_converter::guid("", &[]),
+                    is_revised: false,
+                });
+                let subject = Subject::new(&format!("{name}{number}")).expect("a subject");
+                registry = registry.with_change(&RegistryChange::Register { subject, schema }).expect("it fits").0;
+            }
+            number - first
+        });
+        assert_eq!(stored, [50, 12]);
+    }
 }

@@ -12,7 +12,7 @@ use crate::ws::client::Client;
 
 const EVENTS: &str = "/v1/topics/t/records";
 const PUSH_QUERY: &str = "/v1/sql?sql=SELECT%20*%20FROM%20t%20EMIT%20CHANGES";
-const LONG_POLL: &str = "/v1/topics/t/partitions/0/records?from=latest&wait_ms=60000";
+const LONG_POLL: &str = "/v1/topics/t/partitions/0/records?wait_ms=60000";
 
 fn get(harness: &Harness, path: &str, media: &str) -> reqwest::RequestBuilder {
     harness.request(Method::GET, path).header("accept", media)

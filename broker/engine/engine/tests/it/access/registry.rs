@@ -79,28 +79,6 @@ fn an_owner_whose_version_another_team_refers_to_is_told_to_ask_an_operator() {
 }
 
 #[test]
-fn a_producer_that_fills_the_registry_leaves_the_reserve() {
-    simulate(1, async {
-        let (node, _) = open(&["a_in", "b_in"]).await;
-        let a = &grant(&node, "a", "write topic a_in").await;
-        let b = &grant(&node, "b", "write topic b_in").await;
-        // All these subjects belong to one topic. White space is quick to read.
-        let mut stored = 0;
-        let error = loop {
-            let subject = named_subject(&format!("a{}in-value", char::from(b"!#$%&()*+,"[stored / 7])));
-            let mut schema = empty_record(&stored.to_string());
-            schema.text = format!("{}{}", schema.text, " ".repeat(1_000_000)).into();
-            match node.register_schema(a, &subject, schema).await {
-                Ok(_) => stored += 1,
-                Err(error) => break error,
-            }
-        };
-        assert!(stored == 50 && matches!(error, RegistryError::Reserved(_)), "{stored}: {error}");
-        node.register_schema(b, &named_subject("b_in-value"), empty_record("b")).await.expect("the reserve");
-    });
-}
-
-#[test]
 fn each_change_of_the_registry_has_one_entry_and_a_repetition_has_none() {
     simulate(1, async {
         let (node, _) = open(&[]).await;
