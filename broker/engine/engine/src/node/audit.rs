@@ -112,9 +112,12 @@ fn registry_action(change: &RegistryChange) -> (&'static str, String) {
             if *is_permanent { "delete schema permanently" } else { "delete schema" },
             version.map_or("all versions".to_owned(), |version| format!("version {version}")),
         ),
-        RegistryChange::Configure { compatibility, policy, .. } => {
+        RegistryChange::Configure { compatibility, policy, normalize, validates, .. } => {
             let level = compatibility.map_or("default", Compatibility::name);
-            ("set schema config", policy.map_or(level.to_owned(), |policy| format!("{level}, {policy}")))
+            let mut config = policy.map_or(level.to_owned(), |policy| format!("{level}, {policy}"));
+            config.extend(normalize.map(|value| format!(", normalize={value}")));
+            config.extend(validates.map(|value| format!(", validateNewSchemas={value}")));
+            ("set schema config", config)
         }
         RegistryChange::SetMode { mode, .. } => {
             ("set schema mode", mode.map_or("default", RegistryMode::name).to_owned())
