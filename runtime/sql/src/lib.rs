@@ -47,7 +47,7 @@ pub use once::{OnceOperation, OnceRow, OnceRun, OnceStep};
 pub use over::{OverPlan, OverRows};
 pub use rows::{
     Columns, GroupRow, GroupRows, RowCall, RowChain, RowJoin, RowOutcome, RowOutput, RowProgram, RowRejection,
-    read_columns, source_rows,
+    keeps_places, read_columns, source_rows,
 };
 pub use types::Type;
 pub use value::{Failure, Members, Value};

@@ -16,11 +16,11 @@ mod run;
 
 use std::sync::LazyLock;
 
-use levada_api::{ProcessorDocument, ProcessorRow, ProcessorStep, RowKindWord};
+use levada_api::{ProcessorDocument, ProcessorRow, ProcessorStep, RowKindWord, SelectStep};
 
 use self::calls::follow_steps;
 use crate::error::SqlError;
-use crate::syntax::ColumnDefinition;
+use crate::syntax::{ColumnDefinition, SelectItem, parse_select_list};
 use crate::types::Type;
 
 pub use calls::RowCall;
@@ -46,6 +46,19 @@ pub fn source_rows<'a>(document: &'a ProcessorDocument, topic: &str) -> Vec<(&'a
         rows.push((document.row.as_ref().unwrap_or(&OPEN), &document.steps));
     }
     rows
+}
+
+/// Whether each column of a step's result is the column of its input with the same name.
+#[must_use]
+pub fn keeps_places(step: &SelectStep) -> bool {
+    let Some(columns) = &step.columns else { return true };
+    parse_select_list(columns).unwrap_or_default().iter().all(|item| match item {
+        SelectItem::All { .. } => true,
+        SelectItem::Fields { .. } => false,
+        SelectItem::Value { value, alias } => {
+            value.as_column().is_some_and(|name| alias.as_ref().is_none_or(|alias| alias.text == name.text))
+        }
+    })
 }
 
 /// The columns and the undeclared fields of a source that its steps use, or pass on.

@@ -161,8 +161,8 @@ impl Storing {
         match (kind, time_of(kind), json::string(json)) {
             (_, Some(time), Some(text)) => write_number(time.parse(&text, self.input)?, out),
             (ConnectType::Date, ..) if let Some(days) = member(json, DAYS) => out.extend_from_slice(days.as_bytes()),
-            // A date is left out: its numbers are the only JSON that a read gives, and 2099-12-31 would be doubted.
-            (ConnectType::Timestamp(_), Some(time), _) if is_number => {
+            // A column that is declared as `INT` has the days as they were read, also those of 2099-12-31.
+            (_, Some(time), _) if is_number && (kind != ConnectType::Date || self.input != Input::Row) => {
                 self.doubt = self.doubt.take().or_else(|| time.doubt(json).map(|doubt| time.doubted(json, doubt)));
                 out.extend_from_slice(json.as_bytes());
             }

@@ -48,6 +48,8 @@ pub enum Origin<'a> {
     Producer,
     /// It was made from this payload. What is unchanged keeps its bytes, and what has moved keeps its branch.
     Payload(&'a Schema, Message, &'a [u8]),
+    /// The same, but a value may have taken the place of another one. If both have the same JSON, its branch is not known.
+    Rearranged(&'a Schema, Message, &'a [u8]),
     /// It may be made from payloads that are not known. A value that fits several branches of a union is an error.
     Unknown,
 }

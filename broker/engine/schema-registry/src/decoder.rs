@@ -297,6 +297,31 @@ impl Decoder {
         }
     }
 
+    /// Gives stored records of its topic the `wire.format` of another topic, so that they have the same values there.
+    pub fn reframe<'a>(&mut self, records: impl Iterator<Item = &'a mut Record>, to: &TopicName) {
+        let to = self.schemas.wire_format(to);
+        if to == self.wire_format {
+            return;
+        }
+        for record in records {
+            for part in RecordPart::BOTH {
+                if let Some(bytes) = self.reframed(part, record, to) {
+                    *record.part_mut(part) = Some(bytes.into());
+                }
+            }
+        }
+    }
+
+    fn reframed(&mut self, part: RecordPart, record: &Record, to: WireFormat) -> Option<Vec<u8>> {
+        let (Found { schema, .. }, _, payload) = self.open(part, record)?;
+        let new = match to {
+            WireFormat::Confluent => schema.without_length(payload)?.to_vec(),
+            WireFormat::Legacy => schema.with_length(payload)?,
+        };
+        let stored = record.part(part)?;
+        Some([&stored[..stored.len() - payload.len()], &new[..]].concat())
+    }
+
     /// The schema, the message and the payload of a part that has a frame.
     pub(crate) fn open<'a>(&mut self, part: RecordPart, record: &'a Record) -> Option<(Found, Message, &'a [u8])> {
         let Framed { key, mut rest, payload } = Framed::of(record.part(part)?, record.frame_header(part))?;

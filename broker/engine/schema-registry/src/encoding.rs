@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use levada_converter::{Input, Mismatch, Origin, SchemaKey};
+use levada_converter::{Input, Mismatch, Origin, Schema, SchemaKey};
 use levada_extension::CallSection;
 use levada_model::limits::CONVERTED_BYTES_MAX;
 use levada_model::{
@@ -38,7 +38,12 @@ pub enum Origins {
     #[default]
     Producer,
     /// For each record, the stored record from which a processor has made it.
-    Records(Vec<Option<Arc<Record>>>),
+    Records {
+        /// In the order of the request.
+        all: Vec<Option<Arc<Record>>>,
+        /// Whether its steps can put a value in the place of another one.
+        may_move: bool,
+    },
     /// It comes from a processor's state, or from an earlier stage.
     Unknown,
 }
@@ -277,7 +282,7 @@ impl Encoder {
         let id = *id;
         let stored = match origins {
             // A key can be made of the old value, which then knows its branches.
-            Origins::Records(all) => all
+            Origins::Records { all, .. } => all
                 .get(index)
                 .and_then(Option::as_deref)
                 .and_then(|stored| self.any.open(part, stored).or_else(|| self.any.open(RecordPart::Value, stored))),
@@ -285,7 +290,11 @@ impl Encoder {
         };
         let origin = match &stored {
             Some((writer, message, payload)) => {
-                Origin::Payload(if writer.id == id { schema } else { &writer.schema }, *message, payload)
+                let writer: &Schema = if writer.id == id { schema } else { &writer.schema };
+                match origins {
+                    Origins::Records { may_move: true, .. } => Origin::Rearranged(writer, *message, payload),
+                    _ => Origin::Payload(writer, *message, payload),
+                }
             }
             None if *origins == Origins::Unknown => Origin::Unknown,
             None => Origin::Producer,

@@ -155,6 +155,12 @@ impl RowChain {
         Ok(chain)
     }
 
+    /// The same chain for a source whose records are [whole rows](Self::into_whole_rows).
+    #[must_use]
+    pub fn reading_whole_rows(self) -> Self {
+        Self { has_non_finite: true, ..self }
+    }
+
     /// Begins with the JSON rows of an earlier step.
     #[must_use]
     pub fn of_rows(columns: &Columns) -> Self {

@@ -42,6 +42,7 @@ pub(super) enum Form {
 pub(crate) enum Source<'a> {
     Producer,
     Payload(&'a Avro, &'a [u8]),
+    Rearranged(&'a Avro, &'a [u8]),
     Unknown,
 }
 
@@ -108,14 +109,17 @@ pub(crate) fn encode(
     let start = out.len();
     let mut decoded = Vec::new();
     let root = match source {
-        Source::Payload(writer, payload) => Stored::decode(writer, payload, &mut decoded),
+        Source::Payload(writer, payload) | Source::Rearranged(writer, payload) => {
+            Stored::decode(writer, payload, &mut decoded)
+        }
         Source::Producer | Source::Unknown => None,
     };
     let mut encoder = Encoder::new(&schema.types, Form::Input(input), out);
     encoder.steps_max =
         SCHEMA_STEPS_MAX.min(STEPS_PER_VALUE + STEPS_PER_BYTE * (json.len() + root.map_or(0, |it| it.json.len())));
     encoder.history = History::new(root, matches!(source, Source::Unknown));
-    encoder.stored = root;
+    let are_places_unsure = matches!(source, Source::Rearranged(..)) && encoder.history.has_twins();
+    encoder.stored = if are_places_unsure { None } else { root };
     encoder.value(schema.root, json, 0)?;
     let Tally { added_bytes, doubt, .. } = encoder.tally;
     if json.len() + added_bytes > SURELY_READABLE_BYTES {

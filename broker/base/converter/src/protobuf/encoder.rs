@@ -81,6 +81,12 @@ impl<'a> Encoder<'a> {
             Form::Object | Form::Any => {
                 Err(Mismatch::expected(&format!("an object with the fields of {}", message.name), json))
             }
+            // A value without a text is decoded as an object, and a `STRING` column has the JSON of that object.
+            Form::Duration | Form::FieldMask if self.input == Input::Row && json.starts_with("\"{") => {
+                let text = json::string(json).unwrap_or_default();
+                let object = json::check(text.as_bytes()).map_err(Mismatch::not_json);
+                object.and_then(|object| encode(self.types, message, object, self.input, self.out))
+            }
             Form::Timestamp | Form::Duration => self.time(message.form, json),
             Form::FieldMask => self.field_mask(json),
             Form::Decimal => self.decimal(json, digits),

@@ -81,7 +81,7 @@ impl Schema {
             Compiled::Json(json) => json.encode(text, input, out)?,
             Compiled::Protobuf(protobuf) => {
                 protobuf.encode(message, text, input, out)?;
-                if let Origin::Payload(writer, written, stored) = origin
+                if let Origin::Payload(writer, written, stored) | Origin::Rearranged(writer, written, stored) = origin
                     && std::ptr::eq(writer, self)
                     && written == message
                 {
@@ -135,13 +135,18 @@ impl Schema {
         })
     }
 
-    /// The reverse, for all that an encoding has written.
+    /// The reverse.
+    #[must_use]
+    pub fn without_length<'a>(&self, mut payload: &'a [u8]) -> Option<&'a [u8]> {
+        (self.is_avro_bytes() && read_zigzag(&mut payload) == Ok(payload.len() as i64)).then_some(payload)
+    }
+
+    /// The same for all that an encoding has written.
     pub fn remove_length(&self, encoded: &mut Vec<u8>) {
-        if self.is_avro_bytes()
-            && let Some((_, payload)) = SchemaKey::read(encoded)
-            && let Ok(length) = read_zigzag(&mut &*payload)
+        if let Some((_, payload)) = SchemaKey::read(encoded)
+            && let Some(bare) = self.without_length(payload)
         {
-            let prefix = encoded.len() - payload.len()..encoded.len() - length as usize;
+            let prefix = encoded.len() - payload.len()..encoded.len() - bare.len();
             encoded.drain(prefix);
         }
     }
@@ -154,7 +159,9 @@ impl Schema {
 /// Whether the origin has the same JSON at this pointer, with the same meaning.
 #[cold]
 fn is_unchanged(origin: Origin<'_>, text: &str, pointer: &str) -> bool {
-    let Origin::Payload(writer, message, payload) = origin else { return false };
+    let (Origin::Payload(writer, message, payload) | Origin::Rearranged(writer, message, payload)) = origin else {
+        return false;
+    };
     let mut decoded = Vec::new();
     writer.places(message).is_some()
         && writer.decode(message, payload, &mut decoded).is_ok()
@@ -165,6 +172,9 @@ fn source_of(origin: Origin<'_>) -> Source<'_> {
     match origin {
         Origin::Payload(Schema { compiled: Compiled::Avro(writer), .. }, _, payload) => {
             Source::Payload(writer, payload)
+        }
+        Origin::Rearranged(Schema { compiled: Compiled::Avro(writer), .. }, _, payload) => {
+            Source::Rearranged(writer, payload)
         }
         Origin::Unknown => Source::Unknown,
         _ => Source::Producer,

@@ -69,6 +69,7 @@ const DOORS: &[(&str, &str, ReadInput)] = &[
     ("an Iceberg table", "broker/storage/iceberg/src/conversion.rs", table),
     ("a timestamp of Avro", ENCODER, |input| encoder(input, Time, "avro_times", "milliseconds")),
     ("a date of Avro", ENCODER, |input| encoder(input, Date, "avro_dates", "days")),
+    ("a date of Debezium", ENCODER, |input| encoder(input, Date, "debezium_dates", "days")),
     ("a timestamp of Debezium", ENCODER, |input| encoder(input, Time, "debezium_times", "milliseconds")),
     ("a timestamp of Protobuf", "broker/base/converter/src/protobuf/encoder.rs", |input| {
         encoder(input, Time, "protobuf_times", "seconds")
@@ -115,6 +116,11 @@ const SCHEMAS: &[(&str, &str, &str)] = &[
         "protobuf_times",
         "protobuf",
         "syntax = 'proto3'; import 'google/protobuf/timestamp.proto'; message R { google.protobuf.Timestamp v = 1; }",
+    ),
+    (
+        "debezium_dates",
+        "avro",
+        r#"{"type":"record","name":"R","fields":[{"name":"v","type":{"type":"int","connect.name":"io.debezium.time.Date"}}]}"#,
     ),
     ("debezium_times", "json", r#"{"properties":{"v":{"type":"integer","title":"io.debezium.time.Timestamp"}}}"#),
 ];
@@ -211,7 +217,7 @@ fn each_file_that_turns_a_number_into_a_time_has_a_door() {
 #[test]
 fn a_day_of_a_spreadsheet_is_not_encoded_as_a_time() {
     let server = Server::new(&[]);
-    for (topic, kind, schema) in &SCHEMAS[..3] {
+    for (topic, kind, schema) in SCHEMAS {
         register(&server, topic, kind, schema);
         let error = server.pipe(&["produce", topic, "--format", "csv"], "v\n46053\n").failed(1);
         assert!(error.contains("but looks like a day of a spreadsheet"), "{topic}: {error}");

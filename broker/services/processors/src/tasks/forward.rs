@@ -1,19 +1,22 @@
 //! The task of a processor without an aggregate: it writes the outputs of the steps for one partition to the sink.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow::{Break, Continue};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use levada_api::SelectStep;
 use levada_engine::{Origins, ProduceRecord};
-use levada_metadata::{ProcessorSpec, Then};
-use levada_model::{PartitionIndex, RequiredSchemas, Timestamp, TimestampType};
+use levada_metadata::{FieldSource, ProcessorSpec, ProcessorStep, Then};
+use levada_model::{PartitionIndex, Record, RecordPart, RequiredSchemas, Timestamp, TimestampType};
+use levada_sql::keeps_places;
 
 use super::task::batches::FailedPart;
 use super::task::commit_session::{CommitSession, Stored, latest_time, portion_len};
 use super::task::source::Batch;
 use super::task::{Plan, Task, Turn, Work};
 use crate::definition::TaskId;
-use crate::document::has_sink_time;
+use crate::document::{from_text, has_sink_time};
 use crate::registry::processors::Processors;
 use crate::state::positions::Position;
 use crate::steps::outcome::{Output, Rejection};
@@ -117,7 +120,7 @@ async fn store(
         let records = portion
             .iter()
             .map(|output| ProduceRecord {
-                record: output.as_stored().clone(),
+                record: record_for_sink(&plan, output),
                 // A record of a Kafka producer can have no timestamp, which is -1.
                 timestamp: Some(times.of(output)).filter(|time| time.0 != -1),
                 partition: kept.filter(|_| output.record.key.is_none()),
@@ -151,12 +154,34 @@ fn origins(task: &Task, batch: &Batch, outputs: &[&Output]) -> Origins {
     if task.plan.encoding.is_none() && task.plan.sink.state().config.schema_required == RequiredSchemas::None {
         return Origins::Producer;
     }
-    let mut inputs = batch.input.records();
-    let origins = outputs.chunk_by(|one, next| one.offset == next.offset).flat_map(|outputs| {
-        let input = inputs.find(|input| input.offset == outputs[0].offset);
-        std::iter::repeat_n(input.and_then(|input| input.to_record().ok()).map(Arc::new), outputs.len())
+    let inputs = batch.input.records().filter_map(|input| Some((input.offset, Arc::new(input.to_record().ok()?))));
+    let inputs: BTreeMap<_, _> = inputs.collect();
+    let spec = &task.plan.spec;
+    let mut steps = spec.sql.inputs.iter().flat_map(|input| &input.steps).chain(&spec.steps);
+    let may_move = steps.any(|step| match step {
+        ProcessorStep::Filter { .. } | ProcessorStep::Rekey(_) => false,
+        ProcessorStep::Map { .. } => copies_fields(step),
+        ProcessorStep::Select(text) => !from_text::<SelectStep>(text).is_some_and(|select| keeps_places(&select)),
+        ProcessorStep::Transform { .. } | ProcessorStep::Call { .. } => true,
     });
-    Origins::Records(origins.collect())
+    Origins::Records { all: outputs.iter().map(|output| inputs.get(&output.offset).cloned()).collect(), may_move }
+}
+
+/// A copy of a field can give the same JSON with another branch of a union. So a sink that encodes does not get the stored value.
+fn record_for_sink(plan: &Plan, output: &Output) -> Record {
+    let mut record = output.as_stored().clone();
+    if output.stored.is_some()
+        && plan.spec.steps.iter().any(copies_fields)
+        && plan.sink.state().config.schema_required.has(RecordPart::Value)
+    {
+        record.value.clone_from(&output.record.value);
+        record.remove_frame_header(RecordPart::Value);
+    }
+    record
+}
+
+fn copies_fields(step: &ProcessorStep) -> bool {
+    matches!(step, ProcessorStep::Map { set, .. } if set.iter().any(|field| matches!(field.1, FieldSource::Pointer(_))))
 }
 
 fn too_early(spec: &ProcessorSpec, time: Timestamp) -> Rejection {

@@ -112,6 +112,28 @@ impl<'a> History<'a> {
         Self { root, has_gaps, labels: None }
     }
 
+    /// Whether the payload has values of different types with the same JSON, so that one could stand for the other unnoticed.
+    pub(super) fn has_twins(&mut self) -> bool {
+        let has_choices = self
+            .root
+            .iter()
+            .flat_map(|root| root.types)
+            .any(|it| matches!(it, Type::Union(union) if union.candidates.iter().any(|all| all.len() > 1)));
+        has_choices
+            && self.labels().iter().any(|(json, label)| label.is_none() && JsonKind::of(json) != JsonKind::Number)
+    }
+
+    fn labels(&mut self) -> &HashMap<&'a str, Option<&'a str>> {
+        let root = self.root;
+        self.labels.get_or_insert_with(|| {
+            let mut labels = HashMap::new();
+            if let Some(root) = root {
+                root.add_labels(&mut labels);
+            }
+            labels
+        })
+    }
+
     /// The past of a value. `stored` is at its place in the payload, and is no union. A value that is unchanged there is the same
     /// one. Otherwise it has moved, or it is a change of the stored one.
     pub(super) fn past_of(&mut self, json: &str, stored: Option<Stored<'a>>) -> Past<'a> {
@@ -122,14 +144,7 @@ impl<'a> History<'a> {
         {
             return Past::Branch(same.label(), stored);
         }
-        let moved = self.root.and_then(|root| {
-            let labels = self.labels.get_or_insert_with(|| {
-                let mut labels = HashMap::new();
-                root.add_labels(&mut labels);
-                labels
-            });
-            labels.get(json).copied()
-        });
+        let moved = self.labels().get(json).copied();
         match (moved, stored, kind) {
             (Some(Some(label)), ..) => Past::Branch(label, None),
             (_, Some(changed), JsonKind::Number) | (None, Some(changed), JsonKind::Object) => {

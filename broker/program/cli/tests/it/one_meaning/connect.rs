@@ -166,4 +166,13 @@ fn bytes_have_no_length_unless_the_topic_has_the_legacy_format() {
         assert_eq!(stored(&server, topic, 2), [framed.clone(), framed]);
         assert_eq!(server.select(&format!("ROWVALUE FROM {topic}")), ["BGhp", "BGhp"]);
     }
+    for (from, to, payload) in [("confluent", "legacy", &b"\x06\x04hi"[..]), ("legacy", "confluent", b"\x04hi")] {
+        let sink = format!("to_{to}");
+        server
+            .levada(&["topic", "create", &sink, "--config=schema.decode=any", &format!("--config=wire.format={to}")])
+            .ok();
+        let document = json!({ "sources": [{ "topic": from }], "sink": { "topic": sink } });
+        server.pipe(&["processor", "put", &sink, "-"], document.to_string()).ok();
+        assert_eq!(&stored(&server, &sink, 2)[0][5..], payload);
+    }
 }

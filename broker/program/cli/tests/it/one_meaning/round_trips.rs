@@ -60,7 +60,8 @@ fn protobuf_keeps_the_bytes_of_all_other_fields() {
             kinds.iter().zip(2..).map(|(kind, number)| format!("{} f{number} = {number};", PROTOBUF_TYPES[*kind]));
         let schema = format!(
             "syntax = 'proto3'; import 'google/protobuf/timestamp.proto'; import 'google/protobuf/struct.proto';
-             import 'confluent/type/decimal.proto'; message Row {{ int64 n = 1; {} }} message Part {{ double x = 1; }} enum E {{ A = 0; }}",
+             import 'confluent/type/decimal.proto'; import 'google/protobuf/field_mask.proto';
+             message Row {{ int64 n = 1; {} }} message Part {{ double x = 1; }} enum E {{ A = 0; }}",
             Vec::from_iter(fields).join(" ")
         );
         let rests: Vec<_> = (0..RECORDS).map(|_| random.protobuf_value(&kinds)).collect();
@@ -89,6 +90,27 @@ fn a_branch_moves_with_its_value_and_is_never_guessed() {
         server.levada(&["processor", "describe", "last", "--output=json"]).ok().contains("fits several branches")
     });
     assert!(stored(&server, "last", 0).is_empty());
+}
+
+#[test]
+fn a_value_that_is_moved_over_the_same_json_is_an_error() {
+    let server = Server::new(&[]);
+    let [paid, cancelled] = ["Paid", "Cancelled"].map(|name| json!({ "type": "record", "name": name, "fields": [] }));
+    let fields = json!([{ "name": "a", "type": [paid, cancelled] }, { "name": "b", "type": ["Paid", "Cancelled"] }]);
+    let schema = json!({ "type": "record", "name": "R", "fields": fields }).to_string();
+    let id = register(&server, "t", "avro", &schema);
+    register(&server, "copied", "avro", &schema);
+    server.pipe(&["produce", "t"], r#"{"a":{"Paid":{}},"b":{"Cancelled":{}}}"#).ok();
+    let document = json!({ "sources": [{ "topic": "t" }], "steps": [{ "map": { "copy": { "/a": "/b" } } }], "sink": { "topic": "copied" } });
+    server.pipe(&["processor", "put", "copied", "-"], document.to_string()).ok();
+    let query =
+        format!("CREATE STREAM selected WITH (VALUE_FORMAT='AVRO', VALUE_SCHEMA_ID={id}) AS SELECT b AS a, b FROM t");
+    server.levada(&["sql", &query]).ok();
+    for name in ["copied", "selected"] {
+        slowly().block_until("the record has failed", || {
+            server.levada(&["processor", "describe", name, "--output=json"]).ok().contains("fits several branches")
+        });
+    }
 }
 
 pub(super) fn store(server: &Server, topic: &str, values: &[Vec<u8>]) {
@@ -124,14 +146,17 @@ fn check_copies(server: &Server, topic: &str, kind: &str, schema: &str, starts: 
     let query =
         format!("CREATE STREAM {all} WITH (VALUE_FORMAT='{kind}', VALUE_SCHEMA_ID={id}) AS SELECT * FROM {topic}");
     server.levada(&["sql", &query]).ok();
-    for (sink, expected) in [(set, after), (all, before)] {
-        for (index, (found, expected)) in stored(server, &sink, RECORDS).iter().zip(&expected).enumerate() {
+    let union = format!("{topic}_union");
+    let query = format!("{} WHERE n = 0 UNION ALL SELECT * FROM {topic}", query.replace(&all, &union));
+    server.levada(&["sql", &query]).ok();
+    for (sink, expected) in [(set, &after), (all, &before), (union, &before)] {
+        for (index, (found, expected)) in stored(server, &sink, RECORDS).iter().zip(expected).enumerate() {
             assert_eq!(found, expected, "record {index} of {sink}, with {schema}");
         }
     }
 }
 
-const PROTOBUF_TYPES: [&str; 10] = [
+const PROTOBUF_TYPES: [&str; 11] = [
     "uint64",
     "optional sint64",
     "E",
@@ -141,6 +166,7 @@ const PROTOBUF_TYPES: [&str; 10] = [
     "repeated Part",
     "google.protobuf.Timestamp",
     "confluent.type.Decimal",
+    "google.protobuf.FieldMask",
     "google.protobuf.Value",
 ];
 
@@ -256,6 +282,7 @@ impl Random {
                         .collect::<Vec<_>>(),
                 ),
                 8 => field(number, 2, &[field(1, 2, &self.decimal()), field(2, 0, &[30]), field(3, 0, &[2])].concat()),
+                9 => field(number, 2, &field(1, 2, ["a_b", "line_1"][self.below(2) as usize].as_bytes())),
                 _ => field(number, 2, &field(1, 0, &[0])),
             };
             if self.below(4) > 0 {

@@ -139,7 +139,11 @@ impl Builder {
             let own: ProcessorRow = read_part(&input.row)?;
             let builder = Self::of_row(Scan::first(), &own).and_then(|builder| builder.add_steps(&input.steps));
             let mut builder = builder.map_err(|error| error.at(&input.pointer()))?;
-            builder.end_pass();
+            let is_whole = encodes_rows(spec)?;
+            match builder.chain.take_if(|_| is_whole) {
+                Some(chain) => builder.stages.push(Stage::Rows(Box::new(chain.into_whole_rows()))),
+                None => builder.end_pass(),
+            }
             let keys = match (own.kind, row.kind) {
                 (_, RowKindWord::Stream) => Keys::Kept,
                 (RowKindWord::Table, RowKindWord::Table) => Keys::Prefixed(input.index),
@@ -147,6 +151,7 @@ impl Builder {
             };
             builder.stages.push(Stage::Handover(Handover { keys, has_own_time: row.timestamp.is_some() }));
             let chain = RowChain::of_source(row).map_err(|error| InvalidDocument::from(error).at("/row").at(reader))?;
+            let chain = if is_whole { chain.reading_whole_rows() } else { chain };
             builders.push(Self { chain: Some(chain), ..builder });
         }
         Ok(builders)
@@ -255,10 +260,8 @@ impl Builder {
     }
 
     fn end_with_key(mut self, spec: &ProcessorSpec) -> Result<Branch, InvalidDocument> {
-        let sink: Option<SinkRow> = spec.sql.sink_row.as_deref().map(read_part).transpose()?;
         let chain = self.take_chain();
-        let is_encoded = spec.sql.after.is_none() && sink.is_some_and(|sink| sink.value_schema.is_some());
-        let program = if is_encoded { chain.into_whole_rows() } else { chain.into_rows() };
+        let program = if encodes_rows(spec)? { chain.into_whole_rows() } else { chain.into_rows() };
         self.stages.push(Stage::Keyed(Box::new(program), Keying::Table));
         Ok(self.end())
     }
@@ -321,6 +324,13 @@ impl Builder {
             self.stages.push(Stage::Scan(mem::take(&mut self.scan)));
         }
     }
+}
+
+/// Whether the rows of the steps go only to a sink with a schema, at most through the state of a table.
+fn encodes_rows(spec: &ProcessorSpec) -> Result<bool, InvalidDocument> {
+    let sink: Option<SinkRow> = spec.sql.sink_row.as_deref().map(read_part).transpose()?;
+    let passes_rows = spec.aggregation.as_ref().is_none_or(|it| matches!(it.aggregate, AggregateSpec::Table(_)));
+    Ok(passes_rows && spec.sql.after.is_none() && sink.is_some_and(|sink| sink.value_schema.is_some()))
 }
 
 impl InvalidDocument {

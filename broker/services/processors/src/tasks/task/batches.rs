@@ -205,6 +205,13 @@ impl Task {
         origins: Origins,
     ) -> Result<Stored, Halt> {
         let (state, owner) = (topic.state_full(), self.owner(processors)?);
+        let read = self.sources[0].topic.name();
+        let source = if read.is_internal() { &self.plan.spec.sources[0].topic } else { read };
+        if let Some(setting) = processors.engine.topic(source).map(|source| source.state().config.schema_decode)
+            && let Some(mut decoder) = processors.engine.schemas().decoder(source, setting)
+        {
+            decoder.reframe(records.iter_mut().map(|it| &mut it.record), topic.name());
+        }
         let encoding = if topic.id() == self.plan.sink.id() { self.plan.encoding.as_deref() } else { None };
         let has_key_schema = encoding.is_some_and(|it| it.all[RecordPart::Key as usize].is_some());
         let encoding = match encoding {
