@@ -3,7 +3,8 @@
 //! What the principal may not describe is absent. A declaration is also visible through its topic or module, so that the permission
 //! to read a topic is enough to query the streams over it.
 
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_engine::EngineHandle;
@@ -37,6 +38,8 @@ pub(crate) struct View {
 pub(crate) struct Planned {
     pub(crate) image: Arc<Image>,
     pub(crate) plan: Plan,
+    /// See [`levada_processors::StatementChange::used_names`].
+    pub(crate) used_names: BTreeSet<String>,
 }
 
 /// What a principal sees of one image.
@@ -46,6 +49,8 @@ pub(crate) struct Catalog<'a> {
     pub(crate) image: &'a Image,
     /// The first topic that the planner asked for, and that the principal may not see.
     hidden: OnceCell<TopicName>,
+    /// The names of the streams, tables, views and functions that the planner asked for, in lower case.
+    used_names: RefCell<BTreeSet<String>>,
 }
 
 /// Plans a statement with the metadata that this node has now.
@@ -61,7 +66,7 @@ pub(crate) fn plan(
     let image = engine.image();
     let catalog = Catalog::new(engine, who, &image);
     match plan::plan(statement, &catalog, settings) {
-        Ok(plan) => Ok(Planned { image, plan }),
+        Ok(plan) => Ok(Planned { used_names: catalog.used_names.take(), image: image.clone(), plan }),
         Err(error) => {
             if let Some(hidden) = catalog.hidden.get().filter(|hidden| !catalog.has_in_another_case(hidden)) {
                 engine.authorize(who, Operation::Describe, Resource::Topic(hidden))?;
@@ -102,7 +107,7 @@ impl View {
 
 impl<'a> Catalog<'a> {
     pub(crate) fn new(engine: &'a EngineHandle, who: &'a Principal, image: &'a Image) -> Self {
-        Self { engine, who, image, hidden: OnceCell::new() }
+        Self { engine, who, image, hidden: OnceCell::new(), used_names: RefCell::default() }
     }
 
     /// The streams and tables, by name.
@@ -142,6 +147,10 @@ impl<'a> Catalog<'a> {
         config.map(|config| config.schema_decode).unwrap_or_default()
     }
 
+    fn note_use(&self, name: &str) {
+        self.used_names.borrow_mut().insert(name.to_lowercase());
+    }
+
     fn sees_schema(&self, id: SchemaId) -> bool {
         let mut subjects = self.image.registry.subjects.iter();
         subjects.any(|(name, subject)| subject.has(id) && self.sees(Resource::Topic(&name.topic())))
@@ -171,10 +180,12 @@ impl<'a> Catalog<'a> {
 
 impl plan::Catalog for Catalog<'_> {
     fn declaration(&self, name: &str) -> Option<Declaration> {
+        self.note_use(name);
         self.visible_declaration(&TopicName::new(name).ok()?)
     }
 
     fn view(&self, name: &str) -> Option<String> {
+        self.note_use(name);
         Some(self.visible_view(&TopicName::new(name).ok()?)?.statement)
     }
 
@@ -211,6 +222,7 @@ impl plan::Catalog for Catalog<'_> {
     }
 
     fn function(&self, name: &str) -> Option<FunctionDeclaration> {
+        self.note_use(name);
         self.visible_function(&ModuleName::new(name).ok()?)
     }
 

@@ -1,8 +1,8 @@
 //! The statements that are no queries, with their permissions. Not here: their syntax and types (`levada_sql`), and how a change of
 //! processors takes effect (`levada_processors`).
 //!
-//! A statement is planned and checked with one image. Its change is applied only while the declarations and the queries are as in
-//! that image. Otherwise the caller plans it again.
+//! A statement is planned and checked with one image. Its change is applied only while the declarations and the queries that
+//! concern it are as in that image. Otherwise the caller plans it again.
 
 mod declarations;
 mod functions;
@@ -14,6 +14,7 @@ mod views;
 mod warnings;
 mod writes;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use levada_api::{SqlColumn, SqlDone};
@@ -47,6 +48,7 @@ struct Attempt<'a> {
     who: &'a Principal,
     /// The metadata with which it was planned.
     image: Arc<Image>,
+    used_names: BTreeSet<String>,
     text: &'a str,
     span: Span,
 }
@@ -61,7 +63,7 @@ pub(crate) async fn run(
     span: Span,
 ) -> Result<Option<(Answer, Vec<String>)>, QueryCause> {
     let text = &sql[span.start as usize..span.end as usize];
-    let attempt = Attempt { service, who, image: planned.image, text, span };
+    let attempt = Attempt { service, who, image: planned.image, used_names: planned.used_names, text, span };
     let mut warnings = attempt.warnings(&planned.plan).await;
     warnings.extend(attempt.result_warnings(&planned.plan).await);
     warnings.extend(attempt.view_warning(&planned.plan));
@@ -140,7 +142,8 @@ impl Attempt<'_> {
     }
 
     /// Makes the change, and answers with `done`.
-    async fn apply(&self, change: StatementChange, done: SqlDone) -> Attempted {
+    async fn apply(&self, mut change: StatementChange, done: SqlDone) -> Attempted {
+        change.used_names.extend(self.used_names.iter().cloned());
         let query = change.stages.last().map(|(name, _)| name.clone());
         match self.service.processors.apply_statement(self.who, self.image.clone(), change).await {
             Ok(is_applied) => Ok(is_applied.then_some(Answer::Done(done))),

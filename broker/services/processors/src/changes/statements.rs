@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use levada_engine::{CreateTopic, PreparedSchemas};
 use levada_metadata::{Command, Image, ProcessorSpec, QuerySpec, StateLayout};
-use levada_model::{Operation, Principal, ProcessorName, Resource, ShareUsed, TopicId};
+use levada_model::{Operation, Principal, ProcessorName, Resource, ShareUsed, TopicId, TopicName};
 use levada_threads::random_id;
 
 use super::check::check;
@@ -30,6 +30,11 @@ pub struct StatementChange {
     pub stages: Vec<(ProcessorName, Arc<ProcessorSpec>)>,
     /// The processors to delete, with their states.
     pub deleted: Vec<ProcessorName>,
+    /// A topic that the caller deletes afterwards.
+    pub deleted_topic: Option<TopicName>,
+    /// The names that its plan has looked up, in lower case. A change of any other name does not hold it back, because one principal
+    /// could otherwise make the statements of all others start again for ever.
+    pub used_names: BTreeSet<String>,
 }
 
 impl Processors {
@@ -138,15 +143,51 @@ impl StatementChange {
         let sources = self.stages.iter().flat_map(|(_, spec)| &spec.sources).map(|source| &source.topic);
         let sinks = self.stages.iter().map(|(_, spec)| &spec.sink).chain(self.topic.iter().map(|topic| &topic.name));
         let mut topics = sources.chain(sinks).filter(|topic| !StateLayout::is_rows(topic));
-        known.declarations == now.declarations
+        // The limits of their numbers were checked with `known`.
+        let has_room = match &self.declaration {
+            Some(Command::Declare { name, .. }) if !known.declarations.contains_key(name) => {
+                now.declarations.len() <= known.declarations.len()
+            }
+            Some(Command::DeclareFunction { name, .. }) if !known.functions.contains_key(name) => {
+                now.functions.len() <= known.functions.len()
+            }
+            _ => true,
+        };
+        has_room
+            && self.declarations_in(known).eq(self.declarations_in(now))
+            && self.queries_in(known).eq(self.queries_in(now))
             && self.schemas.as_ref().is_none_or(|schemas| schemas.holds(now))
-            && known.functions == now.functions
-            && queries(known).eq(queries(now))
             && processors.all(|name| is_unchanged(known, now, name))
             && topics.all(|name| known.topics.get(name).map(|it| it.id) == now.topics.get(name).map(|it| it.id))
     }
-}
 
-fn queries(image: &Image) -> impl Iterator<Item = &QuerySpec> {
-    image.processors.values().filter_map(|processor| processor.spec.sql.query.as_ref())
+    /// Whether it declares or drops this name, in any case.
+    fn declares(&self, name: &str) -> bool {
+        match &self.declaration {
+            Some(Command::Declare { name: own, .. }) => own.as_str().eq_ignore_ascii_case(name),
+            Some(Command::DeclareFunction { name: own, .. }) => own.as_str().eq_ignore_ascii_case(name),
+            _ => false,
+        }
+    }
+
+    fn uses(&self, name: &str) -> bool {
+        self.declares(name) || self.used_names.contains(&name.to_lowercase())
+    }
+
+    /// The streams, tables, views and functions that concern it.
+    fn declarations_in<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = (&'a str, &'a Arc<String>)> {
+        let sources = image.declarations.iter().map(|(name, text)| (name.as_str(), text));
+        let functions = image.functions.iter().map(|(name, text)| (name.as_str(), text));
+        sources.chain(functions).filter(|(name, _)| self.uses(name))
+    }
+
+    /// The queries that write a name that it uses, or that read what it changes.
+    fn queries_in<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = &'a QuerySpec> {
+        let all = image.processors.values().filter_map(|processor| processor.spec.sql.query.as_ref());
+        all.filter(|query| {
+            self.uses(query.writes.as_str())
+                || query.reads.iter().any(|name| self.declares(name.as_str()))
+                || self.deleted_topic.as_ref().is_some_and(|topic| query.topics.contains(topic))
+        })
+    }
 }

@@ -97,7 +97,9 @@ impl Attempt<'_> {
         let done =
             SqlDone { topic: Some(old.topic), processors: deleted.iter().map(ToString::to_string).collect(), ..done };
         let declaration = Some(Command::Declare { name, declaration: None });
-        let answer = self.apply(StatementChange { declaration, deleted, ..StatementChange::default() }, done).await?;
+        let change =
+            StatementChange { declaration, deleted, deleted_topic: topic.clone(), ..StatementChange::default() };
+        let answer = self.apply(change, done).await?;
         // After the tasks have ended, so that none of them fails.
         if let Some(topic) = topic.filter(|_| answer.is_some()) {
             match self.service.engine.delete_topic(self.who, &topic).await {

@@ -3,7 +3,8 @@
 use std::sync::atomic::AtomicU32;
 
 use levada_harness::simulate;
-use levada_processors::ProcessorError;
+use levada_metadata::Command;
+use levada_processors::{ProcessorError, StatementChange};
 use levada_replication::VIEWS_LEVEL;
 use levada_sql::SqlErrorKind::{Invalid, NameConflict, TooLarge};
 use levada_sql::limits::SQL_QUERY_DEPTH_MAX;
@@ -168,5 +169,33 @@ fn a_view_is_stored_only_when_all_nodes_know_views() {
         cluster.stop(1).await;
         cluster.restart(1).await;
         node.sql(LARGE).await;
+    });
+}
+
+#[test]
+fn a_statement_starts_again_only_for_a_change_that_concerns_it() {
+    simulate(1, async {
+        let (cluster, _) = start(1).await;
+        let node = cluster.node(1);
+        node.sql("CREATE VIEW other AS SELECT 1 AS x; CREATE VIEW used AS SELECT 1 AS x; CREATE VIEW own AS SELECT * FROM orders").await;
+        for (between, is_applied) in [
+            ("CREATE OR REPLACE VIEW other AS SELECT 2 AS x", true),
+            ("CREATE STREAM copy AS SELECT * FROM orders", true),
+            ("CREATE OR REPLACE VIEW used AS SELECT 2 AS x", false),
+            ("CREATE STREAM reader AS SELECT * FROM own", false),
+            ("CREATE OR REPLACE VIEW own AS SELECT 2 AS x", false),
+        ] {
+            let known = node.processors.engine().image();
+            let name = levada_harness::name("own");
+            let declaration = Some(Command::Declare { declaration: Some(known.declarations[&name].clone()), name });
+            let change =
+                StatementChange { declaration, used_names: ["used".to_owned()].into(), ..StatementChange::default() };
+            node.sql(between).await;
+            assert_eq!(
+                node.processors.apply_statement(&me(), known, change).await.expect("it is valid"),
+                is_applied,
+                "{between}"
+            );
+        }
     });
 }
