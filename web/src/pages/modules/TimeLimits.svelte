@@ -20,7 +20,9 @@
   }
 
   async function save() {
-    await unwrap(api.PATCH('/v1/modules/{module}', { params: { path: { module: name } }, body: { ...draft } }));
+    await unwrap(
+      api.PATCH('/v1/modules/{module}', { params: { path: { module: name } }, body: { ...draft } }),
+    );
     onchange();
   }
 </script>
