@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use levada_extension::{CallBatch, ModuleTimeLimits, Moment};
 use levada_model::Offset;
-use levada_model::limits::{MODULE_CALL_RECORD_US_MAX, MODULE_CALL_RECORDS_MS_MAX, MODULE_DRY_RUN_INSTRUCTIONS_PER_MS};
+use levada_model::limits::{MODULE_CALL_RECORD_US_MAX, MODULE_CALL_RECORDS_MS_MAX, MODULE_DRY_RUN_CALL_INSTRUCTIONS};
 
 use crate::engine::Meter;
 use crate::instance::{CallLimits, TOO_LONG};
@@ -97,7 +97,7 @@ impl TimeRules {
     pub(crate) fn of_call(self, call: &Call) -> CallLimits {
         CallLimits {
             cpu: self.in_engine(self.stop(call)),
-            instructions: call.is_divisible.then_some(self.limits.record_ms * MODULE_DRY_RUN_INSTRUCTIONS_PER_MS),
+            instructions: call.is_divisible.then_some(self.limits.record_ms * MODULE_DRY_RUN_CALL_INSTRUCTIONS),
             moment: call.moment,
             first_offset: call.first_offset,
             is_repeated: false,

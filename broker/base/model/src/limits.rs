@@ -304,7 +304,7 @@ pub const MODULE_GROWTH_MIB_MS: u64 = 20;
 /// A call of an assignor has the CPU time of so many records.
 pub const MODULE_ASSIGN_RECORDS: u32 = 5;
 /// Instructions for each millisecond of the limit for a record, after which a dry run divides a call with several records.
-pub const MODULE_DRY_RUN_INSTRUCTIONS_PER_MS: u64 = 500_000;
+pub const MODULE_DRY_RUN_CALL_INSTRUCTIONS: u64 = 500_000;
 /// Instructions that a call counts as in a dry run if its time limit stops it.
 pub const MODULE_STOPPED_INSTRUCTIONS: u64 = 2_000_000_000;
 /// Instructions after which a dry run makes no further calls.

@@ -25,7 +25,7 @@ const SECTIONS: &[(&str, &[&str])] = &[
     ("Modules", &["MODULE_BYTES_MAX", "MODULE_QUEUE_JOBS_MAX", "MODULE_LOG_LINES_MAX"]),
     ("Processors", &["PROCESSOR_NAME_CHARS_MAX"]),
     ("SQL", &["SQL_TEXT_BYTES_MAX"]),
-    ("Dry runs", &["DRY_RUN_RECORDS_MAX", "MODULE_DRY_RUN_INSTRUCTIONS_PER_MS"]),
+    ("Dry runs", &["DRY_RUN_RECORDS_MAX", "MODULE_DRY_RUN_CALL_INSTRUCTIONS"]),
     ("Kafka clients", &["KAFKA_PRODUCE_BYTES_MAX"]),
     ("WebSockets", &["WS_SUBSCRIPTIONS_MAX"]),
     ("Monitoring", &["SAMPLE_INTERVAL_MS"]),
