@@ -2,7 +2,7 @@
 
 use std::sync::atomic::AtomicU32;
 
-use levada_harness::simulate;
+use levada_harness::{me, simulate};
 use levada_metadata::Command;
 use levada_processors::{ProcessorError, StatementChange};
 use levada_replication::VIEWS_LEVEL;
