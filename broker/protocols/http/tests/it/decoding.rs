@@ -222,9 +222,12 @@ async fn a_filter_gets_json_and_what_it_passes_keeps_its_bytes() {
 async fn the_description_of_a_topic_says_what_its_schemas_do_not_check() {
     let harness = Harness::start(|_| {}).await;
     create(&harness, "t", json!({ "schema.required": "both", "cleanup.policy": "compact" })).await;
-    register(&harness, "t-value", "JSON", r##"{"type":"object","properties":{"next":{"$ref":"#"}}}"##).await;
+    register(&harness, "t-value", "JSON", r#"{"type":"object","unevaluatedProperties":false}"#).await;
     let notes = harness.get("/v1/topics/t").await.expect(200).json()["schema_notes"].to_string();
-    assert!(notes.contains("subject t-key, which has none") && notes.contains("only that a value is JSON"), "{notes}");
+    assert!(
+        notes.contains("subject t-key, which has none") && notes.contains("does not check unevaluatedProperties"),
+        "{notes}"
+    );
     for key in [r#""int""#, r#""long""#] {
         register(&harness, "t-key", "AVRO", key).await;
         let notes = harness.get("/v1/topics/t").await.expect(200).json()["schema_notes"].to_string();
