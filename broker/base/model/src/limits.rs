@@ -419,7 +419,7 @@ pub const REJECT_REASON_CHARS_MAX: usize = 4_096;
 pub const QUEUES_MAX: usize = 1_000;
 /// Most topics that one queue reads.
 pub const QUEUE_TOPICS_MAX: usize = 1_000;
-/// Most open records of one queue. Each of its partitions has an equal part.
+/// Open records of one queue, beyond which each partition may have only its even part of them.
 pub const QUEUE_OPEN_RECORDS_MAX: u64 = 100_000;
 /// The queues of a node may use this part (1/N) of its memory. Then only partitions without open records open more.
 pub const QUEUE_MEMORY_DIVISOR: usize = 16;

@@ -180,9 +180,6 @@ fn describe(queue: &Queue, printer: &mut Printer) -> anyhow::Result<()> {
     if queue.has_webhook {
         text += ", with a webhook";
     }
-    if let Some(end) = queue.delayed_until {
-        text += &format!("\nthe first delayed record waits until {}", time_text(end));
-    }
     if let Some(reason) = &queue.waiting {
         text += &format!("\n{}", one_line(reason.as_bytes()));
     }
@@ -190,6 +187,9 @@ fn describe(queue: &Queue, printer: &mut Printer) -> anyhow::Result<()> {
     text += &format!(
         "\nlag {lag} ({locked} locked, {delayed} delayed); {dead_letters}, {discarded} discarded, {lost} lost"
     );
+    if let Some(end) = queue.delayed_until {
+        text += &format!("\nthe first delayed record waits until {}", time_text(end));
+    }
     let setting = QueueConfig::DEAD_LETTER_TOPIC;
     if let Some(owner) = &queue.owner {
         text += &format!("\ndead letters are stored for the owner {}", one_line(owner.as_bytes()));

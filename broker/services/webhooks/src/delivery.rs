@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::client::Endpoint;
 use crate::event::{Event, fingerprint};
-use crate::pace::{Finding, Lane};
+use crate::pace::{Finding, Lane, RETRY_AFTER_MAX};
 use crate::permissions::check_owner;
 use crate::request::{Failure, FailureKind, RequestForm};
 use crate::status::SharedStatus;
@@ -111,7 +111,11 @@ impl DeliveryContext {
                 request.reject.push(receipt);
                 request.reason = Some(reason.chars().take(REJECT_REASON_CHARS_MAX).collect());
             }
-            Outcome::Failed(Failure { kind: FailureKind::Counted | FailureKind::Refused, reason, .. }) => {
+            Outcome::Failed(Failure {
+                kind: kind @ (FailureKind::Refused | FailureKind::Declined | FailureKind::Counted),
+                reason,
+                retry_after,
+            }) => {
                 // After a release, the dead letter would not have the reason.
                 if self.is_last_delivery(receipt).await {
                     request.reject.push(receipt);
@@ -120,6 +124,10 @@ impl DeliveryContext {
                 } else {
                     request.release.push(receipt);
                     request.jitter_percent = jitter_percent();
+                    if kind == FailureKind::Refused {
+                        let wait = retry_after.filter(|wait| !wait.is_zero());
+                        request.delay_ms = wait.map(|wait| wait.min(RETRY_AFTER_MAX).as_millis() as u64);
+                    }
                 }
             }
             Outcome::Failed(Failure { kind: FailureKind::Deferred, .. }) => {
@@ -162,11 +170,15 @@ impl DeliveryContext {
             Outcome::Failed(failure) => {
                 status.failed_in_a_row += 1;
                 status.note_error(&self.queue, failure.reason.clone(), self.engine.now());
-                if let Some(wait) = failure.retry_after {
+                // With a refusal, the header concerns only its record.
+                if let Some(wait) = failure.retry_after
+                    && failure.kind != FailureKind::Refused
+                {
                     status.pace.retry_after(lane, wait, Instant::now());
                 }
                 match failure.kind {
                     FailureKind::Refused => Finding::Works,
+                    FailureKind::Declined => Finding::Declined,
                     FailureKind::Counted | FailureKind::Deferred => Finding::Doubtful,
                     FailureKind::Unsent | FailureKind::Gone => Finding::Unreachable,
                 }

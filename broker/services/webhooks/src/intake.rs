@@ -80,8 +80,12 @@ impl Intake {
             let shortage = self.shortage(context);
             let (limit, wait) = {
                 let mut status = context.status.lock();
-                status.shortages[self.lane as usize] = shortage;
                 let limit = status.pace.limit(self.lane, context.webhook.concurrency as usize);
+                let is_full = self.lane == Lane::New && self.deliveries.len() >= limit;
+                let since = Instant::now();
+                let end = since + Duration::from_millis(context.webhook.timeout_ms);
+                status.shortages[self.lane as usize] =
+                    shortage.or(is_full.then_some(Shortage::Requests { since, end }));
                 (limit, status.pace.wait(self.lane, Instant::now()))
             };
             let end = match (wait, shortage) {

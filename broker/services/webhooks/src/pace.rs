@@ -16,7 +16,9 @@ const TOLERANCE_MAX: u64 = 100;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(60));
 /// The longest backoff before a new record, while the earlier records may have caused their failures.
 const PROBE_WAIT_MAX: Duration = Duration::from_secs(5);
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(60 * 60);
+/// The same for an endpoint that is up.
+const DECLINED_WAIT_MAX: Duration = Duration::from_millis(250);
+pub(crate) const RETRY_AFTER_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// The records that share a pace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +44,8 @@ pub(crate) enum Finding {
     Works,
     /// The endpoint or the record is the cause of a failure.
     Doubtful,
+    /// The same, but the endpoint is up, so further requests do it little harm.
+    Declined,
     /// Any record would have failed.
     Unreachable,
     /// The delivery has sent no request.
@@ -127,7 +131,7 @@ impl Pace {
                 self.tolerance = tolerance.clamp(TOLERANCE_MIN, TOLERANCE_MAX);
                 self.lanes.iter_mut().for_each(LanePace::forget_failures);
             }
-            Finding::Doubtful | Finding::Unreachable => self.count_failure(lane, finding, now),
+            Finding::Doubtful | Finding::Declined | Finding::Unreachable => self.count_failure(lane, finding, now),
             Finding::Nothing => (),
         }
     }
@@ -150,11 +154,15 @@ impl Pace {
             }
             return;
         }
-        self.doubts_records = finding == Finding::Doubtful;
+        self.doubts_records = finding != Finding::Unreachable;
         new.failures_in_a_row += 1;
         if new.failures_in_a_row >= self.tolerance && new.running == 0 {
-            let wait = new.backoff.next_wait();
-            new.backoff_end = Some(now + if self.doubts_records { wait.min(PROBE_WAIT_MAX) } else { wait });
+            let wait_max = match finding {
+                Finding::Declined => DECLINED_WAIT_MAX,
+                Finding::Doubtful => PROBE_WAIT_MAX,
+                _ => Duration::MAX,
+            };
+            new.backoff_end = Some(now + new.backoff.next_wait().min(wait_max));
             // The retries become rarer too. But they continue, because an endpoint may fail only the first request of each record.
             retries.backoff.next_wait();
         }

@@ -38,11 +38,13 @@ pub(crate) struct Failure {
     pub(crate) retry_after: Option<Duration>,
 }
 
-/// What a failure says about its record. Only the first two kinds count as a delivery.
+/// What a failure says about its record. Only the first three kinds count as a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FailureKind {
     /// The endpoint works, and says that the record is wrong.
     Refused,
+    /// The endpoint is up, and declines the record or all requests of the webhook.
+    Declined,
     /// The record may be the cause.
     Counted,
     /// No request was sent, so any record would have failed.
@@ -123,6 +125,7 @@ impl Failure {
             | StatusCode::PAYLOAD_TOO_LARGE
             | StatusCode::UNSUPPORTED_MEDIA_TYPE
             | StatusCode::UNPROCESSABLE_ENTITY => (FailureKind::Refused, ""),
+            _ if status.is_client_error() && status != StatusCode::REQUEST_TIMEOUT => (FailureKind::Declined, ""),
             _ if status.is_redirection() => {
                 (FailureKind::Counted, "; a webhook follows no redirect, so change its URL")
             }

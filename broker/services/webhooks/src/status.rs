@@ -1,5 +1,7 @@
 //! What a sender has seen since it started on this node, for `last_error`, the field `waiting` of its queue, and the metrics.
 
+use std::time::Duration;
+
 use levada_api::WebhookFailure;
 use levada_engine::{EngineHandle, OwnWorker};
 use levada_model::{GroupName, Timestamp};
@@ -10,6 +12,8 @@ use tokio::time::Instant;
 use crate::pace::{Lane, Pace, Wait};
 
 const LOG_INTERVAL_MS: u64 = 60_000;
+/// A webhook that is merely busy does not wait. It does if none of its requests has ended for so long.
+const SLOW_REQUESTS: Duration = Duration::from_secs(5);
 
 /// The numbers of a webhook whose sender runs on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +56,11 @@ pub(crate) enum Shortage {
     /// Until this time.
     Quota(Instant),
     Memory,
+    /// It has all its requests open since this time, and the time-out ends one by `end`.
+    Requests {
+        since: Instant,
+        end: Instant,
+    },
 }
 
 impl SharedStatus {
@@ -90,15 +99,16 @@ impl SharedStatus {
         }
     }
 
-    fn shortage_text(&self, shortage: Shortage) -> String {
-        match shortage {
-            Shortage::Quota(end) => {
-                format!("the webhook waits until {} for its owner's quota of bytes out", self.time_text(end))
+    fn shortage_text(&self, shortage: Shortage) -> Option<String> {
+        let text = match shortage {
+            Shortage::Quota(end) => format!("until {} for its owner's quota of bytes out", self.time_text(end)),
+            Shortage::Memory => "for an open request to end: the memory for webhooks is full".to_owned(),
+            Shortage::Requests { since, .. } if since.elapsed() < SLOW_REQUESTS => return None,
+            Shortage::Requests { end, .. } => {
+                format!("for a response, at most until {}: it has all its requests open", self.time_text(end))
             }
-            Shortage::Memory => {
-                "the webhook waits for an open request to end: the memory for webhooks is full".to_owned()
-            }
-        }
+        };
+        Some(format!("the webhook waits {text}"))
     }
 }
 
@@ -111,7 +121,7 @@ impl OwnWorker for SharedStatus {
         }
         [Lane::New, Lane::Retries].into_iter().find_map(|lane| match status.pace.wait(lane, Instant::now()) {
             Some(wait) => Some(format!("the webhook {}; the last failure: {reason}", self.wait_text(lane, wait))),
-            None => status.shortages[lane as usize].map(|shortage| self.shortage_text(shortage)),
+            None => status.shortages[lane as usize].and_then(|shortage| self.shortage_text(shortage)),
         })
     }
 

@@ -95,6 +95,7 @@ fn a_worker_accepts_releases_extends_and_rejects_by_receipts() {
         text.starts_with("queue q, active\nlag 1 (0 locked, 1 delayed); 1 dead letter, 0 discarded, 0 lost\n"),
         "{text}"
     );
+    assert!(text.contains("\nthe first delayed record waits until 2"), "{text}");
 }
 
 #[test]

@@ -43,6 +43,22 @@ fn a_run_of_bad_records_delays_the_good_ones_only_for_seconds() {
     }
     let time = time_of_good_records(&[200, 5, 200], &status(422), &[]);
     assert!(time < 3 * SECOND, "{time:?}");
+    let time = time_of_good_records(&[100, 25, 100], &status(404), &[]);
+    assert!(time < 30 * SECOND, "{time:?}");
+}
+
+#[test]
+fn retry_after_with_a_refusal_delays_only_its_record() {
+    simulate(1, async {
+        let (_cluster, node, receiver) = start(1, &[]).await;
+        fail_bad(&receiver, Duration::ZERO, retry_after(422, "20"));
+        node.add(&["bad", "good"]).await;
+        node.put(json!({"concurrency": 1})).await;
+        for expected in [1, 2] {
+            pass(15 * SECOND).await;
+            assert_eq!((receiver.count("bad"), receiver.count("good")), (expected, 1));
+        }
+    });
 }
 
 #[test]

@@ -69,3 +69,18 @@ fn an_endpoint_that_hangs_leaves_half_of_the_memory_for_reads() {
         node.until_finished().await;
     });
 }
+
+#[test]
+fn requests_that_hang_are_named_after_some_seconds() {
+    simulate(1, async {
+        let (_cluster, node, receiver) = start(1, &[]).await;
+        receiver.follow(|_| (100 * SECOND, status(200)));
+        node.add(&["1"; 9]).await;
+        node.put(json!({})).await;
+        pass(2 * SECOND).await;
+        assert_eq!(node.waiting().await, "");
+        pass(5 * SECOND).await;
+        let waiting = node.waiting().await;
+        assert!(waiting.starts_with("the webhook waits for a response, at most until 2023-"), "{waiting}");
+    });
+}
