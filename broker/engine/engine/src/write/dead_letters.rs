@@ -65,8 +65,8 @@ pub enum DeadLetterError {
     /// The topic is compacted, and the record has no key.
     #[error("{0} is compacted and accepts no dead letter without a key")]
     Keyless(TopicName),
-    /// The schemas or the validator of the topic refuse it.
-    #[error("{topic} refuses a dead letter: {reason}; name a topic without such rules for the dead letters")]
+    /// The size limit, the schemas or the validator of the topic refuse it.
+    #[error("{topic} refuses a dead letter: {reason}; change that rule, or name another topic for the dead letters")]
     Refused {
         /// The topic.
         topic: TopicName,
@@ -333,7 +333,7 @@ fn choose_partition<'a>(
 }
 
 /// Adds a letter to an append, as a batch of its own. With its headers of origin it may be larger than
-/// `max.message.bytes`: a record that was stored once can always be a dead letter.
+/// `max.message.bytes`: a record that was stored once always fits into the dead letters of its topic.
 fn add_letter(append: &mut NewAppend, new: NewBatch, state: &TopicState, letter: &Record, now: Timestamp) {
     let new = NewBatch { compression: state.config.compression, ..new };
     let mut builder = BatchBuilder::new(new, letter.size_bytes());

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_access::Owner;
-use levada_engine_errors::{ProduceError, TopicError};
+use levada_engine_errors::{ProduceError, RecordFault, TopicError};
 use levada_model::{Operation, Record, Resource, TopicName, dead_letter};
 use levada_topic_catalog::Topic;
 
@@ -20,6 +20,8 @@ pub(super) struct Target {
     topic: Arc<Topic>,
     owner: Owner,
     accepts_all: bool,
+    /// Most bytes of the record in a letter, if the topic does not accept all.
+    bytes_max: usize,
 }
 
 impl Target {
@@ -48,19 +50,22 @@ impl DeadLetters {
             self.context.access.check(who, Operation::Create, resource).map_err(TopicError::from)?;
         }
         let new = CreateTopic { name: name.clone(), partitions: 1, config: BTreeMap::new() };
-        Ok(Target { topic: self.topics.ensure_topic(who, new).await?, owner: owner.clone(), accepts_all })
+        let topic = self.topics.ensure_topic(who, new).await?;
+        // The letter of a window has its state, which no producer has sent, and whose size is often the reason for the letter.
+        let bytes_max = if source.is_internal() { usize::MAX } else { topic.state().config.max_message_bytes };
+        Ok(Target { topic, owner: owner.clone(), accepts_all, bytes_max })
     }
 
-    /// Each letter as the topic stores it, or why its schemas or its validator refuse the letter.
+    /// Each letter as the topic stores it, or why its size limit, its schemas or its validator refuse the letter.
     pub(super) async fn admit(
         &self,
-        Target { topic, owner, accepts_all }: &Target,
+        Target { topic, owner, accepts_all, bytes_max }: &Target,
         letters: Vec<Record>,
     ) -> Result<Vec<Result<Record, String>>, ProduceError> {
-        let mut results: Vec<_> = letters.into_iter().map(Ok).collect();
         if *accepts_all {
-            return Ok(results);
+            return Ok(letters.into_iter().map(Ok).collect());
         }
+        let mut results: Vec<_> = letters.into_iter().map(|letter| check_size(letter, *bytes_max)).collect();
         loop {
             let mut left: Vec<_> = results.iter_mut().filter(|result| result.is_ok()).collect();
             let records = left.iter().filter_map(|result| result.as_ref().ok().cloned()).collect();
@@ -78,6 +83,19 @@ impl DeadLetters {
                 Err(error) => return Err(error),
             }
         }
+    }
+}
+
+/// The headers that the broker has added do not count, so a record fits into a topic with the limit of its source.
+fn check_size(letter: Record, limit_bytes: usize) -> Result<Record, String> {
+    let added = dead_letter::added_count(letter.headers.iter().map(|header| header.name.as_str()));
+    let mut original = letter.clone();
+    original.headers.truncate(letter.headers.len() - added);
+    let size_bytes = original.size_bytes();
+    if size_bytes > limit_bytes {
+        Err(RecordFault::TooLarge { size_bytes, limit_bytes }.to_string())
+    } else {
+        Ok(letter)
     }
 }
 

@@ -151,6 +151,18 @@ fn letters_that_a_schema_refuses_wait_and_let_the_others_pass() {
 }
 
 #[test]
+fn a_letter_waits_if_its_record_exceeds_the_size_limit_of_another_topic() {
+    simulate(1, async {
+        let (node, _) = open(&["t"]).await;
+        create(&node, "out", &[("max.message.bytes", json!(2_000))]).await;
+        let worker = put_queue(&node, operator(), "out").await;
+        // The key has one byte.
+        reject(&worker, &[&"v".repeat(2_000), &"v".repeat(1_999)]).await;
+        assert_letters(&worker, 1, Some("offset 0: the record has 2001 bytes")).await;
+    });
+}
+
+#[test]
 fn letters_wait_for_the_byte_rate_of_their_owner_and_do_not_stop_its_producers() {
     simulate(1, async {
         let (node, _) = open(&["t", "out"]).await;
