@@ -14,7 +14,7 @@ use std::time::Duration;
 use levada_extension::{
     Aggregator, Assignor, CallBatch, LogLevel, LogPage, ModuleBusy, ModuleCallError, ModuleCaller, ModuleConfigError,
     ModuleDescription, ModuleJob, ModuleLoadError, ModuleStats, ModuleTimeLimits, ModuleVersion, ModuleWork,
-    ModuleWorld, Partitioner, Stateful, StopCause, Transform,
+    ModuleWorld, Partitioner, Stateful, StopCause, Transform, check_wanted,
 };
 use levada_model::Principal;
 use levada_model::limits::{
@@ -235,6 +235,7 @@ impl Extension {
         function: impl Fn(&mut Store<State>, &Exports) -> wasmtime::Result<(A,)> + Send + 'static,
         decode: impl FnOnce(A) -> Result<R, ModuleCallError>,
     ) -> Result<R, ModuleCallError> {
+        check_wanted()?;
         // Without the clone if possible: all threads that call this version share its reference counts.
         let (result, lines) = if is_host_thread() {
             self.call_here(call, function)

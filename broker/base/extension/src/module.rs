@@ -11,6 +11,7 @@
 //! - All other methods return at once.
 
 mod description;
+mod interest;
 mod refusal;
 mod report;
 
@@ -24,6 +25,7 @@ use levada_model::Principal;
 use levada_model::limits::{MODULE_RECORD_MS, MODULE_RECORD_MS_MAX, MODULE_START_MS, MODULE_START_MS_MAX};
 
 pub use description::ModuleDescription;
+pub use interest::{check_wanted, while_wanted};
 pub use levada_model::{ModuleDigest, ModuleDigestError, ModuleWorld};
 pub use refusal::{ModuleBusy, ModuleConfigError, ModuleLoadError};
 pub use report::{HostUsage, LogLevel, LogLine, LogPage, ModuleStats};

@@ -9,9 +9,9 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use levada_access::{Quota, QuotaExceeded};
-use levada_extension::{ModuleBusy, ModuleCaller, ModuleVersion, ModuleWork};
+use levada_extension::{ModuleBusy, ModuleCaller, ModuleVersion, ModuleWork, while_wanted};
 use levada_metadata::ModuleUse;
-use levada_model::{Principal, TopicName, limits};
+use levada_model::{Login, Principal, TopicName, limits};
 use levada_threads::{WorkKind, boxed, count_work};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -111,7 +111,8 @@ impl ModuleUser {
     }
 
     /// Runs a job that calls these versions, on a thread of the host for the first one, and waits for its result. Its time counts
-    /// against the principal's quota. If the future is dropped before the job begins, it does not run.
+    /// against the principal's quota. If the future is dropped before the job begins, it does not run. After that, and
+    /// after the end of the principal's login, the job begins no further call.
     ///
     /// # Errors
     /// When the host has no room for the job.
@@ -124,6 +125,8 @@ impl ModuleUser {
         let (user, all) = (self.clone(), versions.to_vec());
         let caller = ModuleCaller { who: self.who.without_login(), use_id: self.use_id };
         let (sender, receiver) = oneshot::channel();
+        let waiting = Arc::new(());
+        let is_wanted = self.interest(&waiting);
         let job = Box::new(move || {
             if sender.is_closed() {
                 return;
@@ -131,7 +134,7 @@ impl ModuleUser {
             let traces: Vec<_> = all.iter().filter_map(|version| user.trace(version)).collect();
             let cpu = all[0].thread_cpu();
             let began = Instant::now();
-            let result = job();
+            let result = while_wanted(is_wanted, job);
             // The version of a dry run reports no CPU time.
             let is_dry_run = user.topics.is_none();
             let time = if is_dry_run { began.elapsed() } else { all[0].thread_cpu().saturating_sub(cpu) };
@@ -142,6 +145,14 @@ impl ModuleUser {
         });
         versions[0].run(work, caller, job)?;
         receiver.await.map_err(|_| ModuleBusy { reason: "the host stopped before the call".to_owned() })
+    }
+
+    /// Says whether `waiting` still exists, and the login is still valid. The owner of a processor has no login that could end.
+    fn interest(&self, waiting: &Arc<()>) -> impl Fn() -> bool + Send + use<> {
+        let waiting = Arc::downgrade(waiting);
+        let access = self.modules.access.clone();
+        let client = self.who.read_login(|login| *login != Login::default()).then(|| self.who.clone());
+        move || waiting.strong_count() > 0 && client.as_ref().is_none_or(|who| access.check_login(who).is_ok())
     }
 
     /// For a job that also calls a version that [`run`](Self::run) does not know.

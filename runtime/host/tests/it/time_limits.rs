@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use levada_extension::{ModuleTimeLimits, ModuleVersion, Verdicts};
+use levada_extension::{ModuleCallError, ModuleTimeLimits, ModuleVersion, Verdicts, while_wanted};
 
 use crate::hostile::Guest;
 use crate::support::{Bench, batch};
@@ -116,4 +116,15 @@ fn a_copy_has_its_own_statistics_and_limits() {
     assert!(second.transform("{}").expect("a transform").transform(&batch(&["a"])).is_ok());
     assert_eq!((first.stats().calls, second.stats().calls), (0, 1));
     assert!(first.transform("{}").expect("a transform").transform(&batch(&["a"])).is_err());
+}
+
+#[test]
+fn a_job_whose_caller_is_gone_begins_no_call() {
+    let bench = Bench::new();
+    let module = module(&bench, Guest::new(), WIDE);
+    let transform = module.transform("{}").expect("a transform");
+    let refused = while_wanted(|| false, || transform.transform(&batch(&["a"])));
+    assert!(matches!(refused, Err(ModuleCallError::Busy(_))), "{refused:?}");
+    assert_eq!(module.stats().calls, 0);
+    assert_eq!(transform.transform(&batch(&["a"])), Ok(Verdicts::Keep(vec![0])));
 }

@@ -174,7 +174,7 @@ const ORDERS: &[Order] = &[
     Order {
         folder: "broker/services/processors/src/registry",
         parent: &["registry"],
-        modules: &["log_lines", "control", "holds", "recent_findings", "processors", "runner_notices"],
+        modules: &["batch_places", "log_lines", "control", "holds", "recent_findings", "processors", "runner_notices"],
     },
     Order {
         folder: "broker/services/processors/src/status",
