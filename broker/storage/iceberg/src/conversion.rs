@@ -82,9 +82,13 @@ fn date(text: &str, doubt: &mut Option<TimeDoubt>) -> Result<(i64, bool), String
 }
 
 fn read_time(text: &str, counting: Counting, doubt: &mut Option<TimeDoubt>) -> Result<ExactTime, String> {
-    let reading = TimeReading::of(text, counting).map_err(|error| error.cause.to_string())?;
+    const YEARS: &str = "expected a time in the years 1 to 9999";
+    let reading = TimeReading::of(text, counting).map_err(|error| match counting {
+        Counting::Assumed if Number::parse(text).is_some() => YEARS.to_owned(),
+        _ => error.cause.to_string(),
+    })?;
     let time = reading.or_warn(|found| *doubt = Some(found));
-    if time.ms.is_in_calendar() { Ok(time) } else { Err("expected a time in the years 1 to 9999".to_owned()) }
+    if time.ms.is_in_calendar() { Ok(time) } else { Err(YEARS.to_owned()) }
 }
 
 fn non_finite(text: &str) -> Option<f64> {
