@@ -84,10 +84,6 @@ pub struct RegistrySettings {
 }
 
 impl RegistryImage {
-    /// From this feature level on, a schema [is revised](SchemaImage::is_revised), and may have all syntax that Confluent accepts. A
-    /// config may have `normalize` and `validates`.
-    pub const REVISED_LEVEL: u32 = 15;
-
     /// Whether it has never had a schema or a setting.
     #[must_use]
     pub fn is_unused(&self) -> bool {

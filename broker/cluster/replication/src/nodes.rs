@@ -108,6 +108,10 @@ pub const CONNECT_TYPES_LEVEL: u32 = 15;
 /// From this level on, topics may have the setting `wire.format`, and its default for a new topic is `confluent`.
 pub const WIRE_FORMAT_LEVEL: u32 = 15;
 
+/// From this level on, a new schema is stored as revised, and may have all syntax that Confluent accepts. The registry's configs may
+/// have `normalize` and `validates`.
+pub const REVISED_SCHEMAS_LEVEL: u32 = 15;
+
 /// All nodes that have ever joined. Removed ones stay, so that no id is given twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]

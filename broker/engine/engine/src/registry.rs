@@ -13,7 +13,7 @@ use levada_model::{
     DenialCause, Denied, Operation, Principal, Resource, SchemaGuid, SchemaId, SchemaReference, SchemaType, ShareUse,
     Subject, check_share, leaves_reserve, limits, share_of,
 };
-use levada_replication::SCHEMAS_LEVEL;
+use levada_replication::{REVISED_SCHEMAS_LEVEL, SCHEMAS_LEVEL};
 use levada_schema_registry::{Candidate, NewSchema, Purpose, SchemaRequest};
 use levada_threads::{CpuWork, run_for};
 
@@ -127,12 +127,12 @@ pub(crate) fn check_level(image: &Image) -> Result<(), RegistryError> {
 
 /// Checks that all nodes know a feature of level 15, if a change has one.
 fn check_feature(image: &Image, feature: Option<&'static str>) -> Result<(), RegistryError> {
-    let older = image.nodes.first_below(RegistryImage::REVISED_LEVEL).zip(feature);
+    let older = image.nodes.first_below(REVISED_SCHEMAS_LEVEL).zip(feature);
     older.map_or(Ok(()), |(node, feature)| Err(RegistryError::NewerFeature { node, feature }))
 }
 
 fn is_revised(image: &Image, kind: SchemaType) -> bool {
-    kind != SchemaType::Avro && image.nodes.first_below(RegistryImage::REVISED_LEVEL).is_none()
+    kind != SchemaType::Avro && image.nodes.first_below(REVISED_SCHEMAS_LEVEL).is_none()
 }
 
 impl Context {

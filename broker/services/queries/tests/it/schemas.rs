@@ -158,7 +158,7 @@ fn a_look_up_finds_a_decoded_key_of_any_version_also_when_its_subject_comes_late
         assert_eq!([look_up(&node, "t", b"a").await, look_up(&node, "t", &keys[0]).await], [None, Some(0)]);
         register(&node, "t-key", SchemaType::Avro, r#""string""#).await;
         assert_eq!(look_up(&node, "t", b"a").await, Some(0));
-        register(&node, "t-key", SchemaType::Avro, r#"{"type":"string","doc":"A name"}"#).await;
+        register(&node, "t-key", SchemaType::Avro, r#"{"type":"string","note":"A name"}"#).await;
         assert_eq!([look_up(&node, "t", b"a").await, look_up(&node, "t", &keys[0]).await], [Some(1); 2]);
 
         node.sql(

@@ -9,10 +9,9 @@ use levada_engine::{
     Engine, FoundVersion, NewSchema, RegistryError, RegistrySettings, SchemaKey, SettingsChange, Versions,
 };
 use levada_harness::{Calls, Cluster, Effect, Noise, create, me, pass, produce, record, simulate};
-use levada_metadata::RegistryImage;
 use levada_model::limits::{SCHEMA_BYTES_MAX, SCHEMA_IDS_SKIPPED};
 use levada_model::{Compatibility, NodeId, SchemaId, SchemaType, Subject};
-use levada_replication::SCHEMAS_LEVEL;
+use levada_replication::{REVISED_SCHEMAS_LEVEL, SCHEMAS_LEVEL};
 use serde_json::json;
 use tokio::time::{Instant, timeout};
 
@@ -141,8 +140,8 @@ fn a_node_that_lags_catches_up_before_it_rejects_a_record_for_the_latest_version
 #[test]
 fn what_older_nodes_cannot_read_waits_for_the_last_upgrade() {
     simulate(1, async {
-        let (cluster, level) = start(2, RegistryImage::REVISED_LEVEL - 1, 3).await;
-        level.store(RegistryImage::REVISED_LEVEL, Ordering::Relaxed);
+        let (cluster, level) = start(2, REVISED_SCHEMAS_LEVEL - 1, 3).await;
+        level.store(REVISED_SCHEMAS_LEVEL, Ordering::Relaxed);
         upgrade(&cluster, 1).await;
         let node = cluster.node(1);
         let [early, lenient] = ["message M { map<int32, M> m = 1; message N {} }", "option (team) = 'a';"]
