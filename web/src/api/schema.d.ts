@@ -1074,7 +1074,11 @@ export interface paths {
         delete: operations["delete_module"];
         options?: never;
         head?: never;
-        patch?: never;
+        /**
+         * Change the time limits of a module
+         * @description They apply to all versions and uses of the module, from the next call on.
+         */
+        patch: operations["alter_module"];
         trace?: never;
     };
     "/v1/modules/{module}/dry-run": {
@@ -2340,6 +2344,8 @@ export interface paths {
          *     - `text/csv`, `text/tab-separated-values`: a JSON object for each row.
          *     - `text/plain`: a text for each line, unless the body begins with a JSON object or an array of them.
          *
+         *     With `format=whole` the body is one value, byte for byte. If a schema encodes the rows of a table, its fields give the types of the cells.
+         *
          *     A byte order mark, UTF-16, gzip and zstd are recognized. Headers `Record-Header-NAME` and `ce-NAME` are stored with each record,
          *     as for a raw body.
          */
@@ -2663,6 +2669,24 @@ export interface components {
             steps?: components["schemas"]["ProcessorStep"][];
         };
         /**
+         * @description A change of a module's time limits. Absent fields do not change.
+         * @example {
+         *       "record_ms": 500
+         *     }
+         */
+        AlterModule: {
+            /**
+             * Format: int64
+             * @description The CPU time for each record, in milliseconds. A new module has 100.
+             */
+            record_ms?: number;
+            /**
+             * Format: int64
+             * @description The CPU time for the start of an instance, and for work that an instance does only once. A new module has 1000.
+             */
+            start_ms?: number;
+        };
+        /**
          * @description A change of a principal. Absent fields do not change.
          * @example {
          *       "groups": [
@@ -2728,6 +2752,10 @@ export interface components {
             compatibilityLevel?: string | null;
             /** @description `STRICT` or `LENIENT`. */
             compatibilityPolicy?: string | null;
+            /** @description Whether a registration ignores the order of fields and properties. */
+            normalize?: boolean | null;
+            /** @description Whether the names and defaults of a new Avro schema, and the patterns of a new JSON Schema, must be valid. */
+            validateNewSchemas?: boolean | null;
         };
         /**
          * @description A change of a topic. Absent fields and settings do not change.
@@ -3257,6 +3285,21 @@ export interface components {
         DeadLetters: {
             /** @description One for each record, in the order of the request. */
             dead_letters: components["schemas"]["GroupPlace"][];
+        };
+        /** @description The schema of an id. */
+        DescribedSchema: components["schemas"]["SchemaContent"] & {
+            /**
+             * Format: int32
+             * @description With `fetchMaxId`: the highest id that the registry has given or skipped.
+             */
+            maxId?: number;
+            /** @description A subject that has it: that of the parameter `subject`, or else the first one. Absent if the client may describe none. */
+            subject?: string;
+            /**
+             * Format: int32
+             * @description Its version in that subject.
+             */
+            version?: number;
         };
         /**
          * @description `low`: below `--disk-warn-free-bytes`. `critical`: below `--disk-min-free-bytes`, so producers are rejected.
@@ -4608,6 +4651,7 @@ export interface components {
             name: string;
             /** @description The user who uploaded its first version. */
             owner: string;
+            time_limits?: components["schemas"]["ModuleTimeLimits"] | null;
             trial?: components["schemas"]["ModuleTrial"] | null;
             /** @description The topics, processors and groups that use any version. */
             used_by: components["schemas"]["ModuleUse"][];
@@ -4812,6 +4856,29 @@ export interface components {
         ModuleTemplateList: {
             /** @description One for each world and language. */
             templates: components["schemas"]["ModuleTemplate"][];
+        };
+        /** @description The limits of a module's CPU time, in milliseconds. */
+        ModuleTimeLimits: {
+            /**
+             * Format: int64
+             * @description For each record, and for each MiB of input and output.
+             */
+            record_ms: number;
+            /**
+             * Format: int64
+             * @description The largest `record_ms` that the operator allows.
+             */
+            record_ms_max: number;
+            /**
+             * Format: int64
+             * @description For the start of an instance, and for work that an instance does only once.
+             */
+            start_ms: number;
+            /**
+             * Format: int64
+             * @description The largest `start_ms` that the operator allows.
+             */
+            start_ms_max: number;
         };
         /** @description An activation on trial: a call that fails is repeated with the previous version, which becomes active again if it succeeds. */
         ModuleTrial: {
@@ -5698,7 +5765,7 @@ export interface components {
         };
         /** @description A persistent query. A pause, a resume, a reset or a deletion of one stage applies to all. */
         ProcessorQuery: {
-            /** @description The streams and tables that it reads. */
+            /** @description The streams, tables and views that it reads. */
             reads: string[];
             /** @description Its processors, in the order in which rows pass them. The last one has the name of the query. */
             stages: string[];
@@ -6120,7 +6187,7 @@ export interface components {
              * @description Its partition. If it is absent, the partitioner chooses one.
              */
             partition_id?: number | null;
-            /** @description Its time, like `2026-01-31T12:00:00Z`; default: now. */
+            /** @description Its time, like `2026-01-31T12:00:00Z`, or as a number of seconds since 1970; default: now. */
             timestamp?: string | null;
             value?: components["schemas"]["ProxyPart"] | null;
         };
@@ -6193,7 +6260,7 @@ export interface components {
             key?: unknown;
             /**
              * Format: int32
-             * @description Its partition, unless the path has one.
+             * @description Its partition. It comes before that of the path, unless the topic has `wire.format=legacy`.
              */
             partition?: number | null;
             /** @description The value; a tombstone if it is null or absent. */
@@ -6314,8 +6381,8 @@ export interface components {
              */
             concurrency?: number;
             /**
-             * @description Further headers of each request, such as `{"Authorization":"Bearer …"}`. No response shows them. If this is absent, an
-             *     existing webhook keeps its headers, and then its URL must keep its origin. `{}` removes them.
+             * @description Further headers of each request, such as `{"Authorization":"Bearer …"}` or a `Content-Type`. No response shows them. If
+             *     this is absent, an existing webhook keeps its headers, and then its URL must keep its origin. `{}` removes them.
              */
             headers?: {
                 [key: string]: unknown;
@@ -6351,6 +6418,11 @@ export interface components {
             delayed: number;
             /**
              * Format: int64
+             * @description When the first of these records can be delivered, in milliseconds since 1970; null without such a record.
+             */
+            delayed_until: number | null;
+            /**
+             * Format: int64
              * @description Number of dead records that were dropped, because the queue has no topic for dead letters.
              */
             discarded: number;
@@ -6378,6 +6450,11 @@ export interface components {
             members: number;
             /** @description Its name. */
             name: string;
+            /**
+             * @description The principal for which the broker stores its dead letters: the last one that has named their topic. Null without such a
+             *     topic, and if an earlier version has stored that setting.
+             */
+            owner: string | null;
             /** @description Its partitions, ordered by topic and number; empty in a list. */
             partitions: components["schemas"]["QueuePartition"][];
             /** @description Whether delivery is paused. */
@@ -7006,11 +7083,19 @@ export interface components {
              * @description The id of the schema.
              */
             id: number;
+            /** @description With `schema`: the schemas that it uses. */
+            references?: components["schemas"]["SchemaLink"][];
+            /** @description The stored text of Protobuf with maps, if it is not the given one. Java's serializer counts the messages in it. */
+            schema?: string;
+            /** @description With `schema`: `PROTOBUF`. */
+            schemaType?: string;
             /**
              * Format: int32
              * @description Its version in the subject.
              */
             version?: number;
+            /** @description What the broker ignores in the schema, or cannot check. */
+            warnings?: string[];
         };
         /** @description The config of a subject or of the registry. */
         RegistryConfig: {
@@ -7018,6 +7103,10 @@ export interface components {
             compatibilityLevel?: string;
             /** @description `LENIENT` allows adding and removing an optional property of an open JSON object; `STRICT` if absent. */
             compatibilityPolicy?: string;
+            /** @description Whether a registration ignores the order of fields and properties; false if absent. */
+            normalize?: boolean;
+            /** @description Whether the names and defaults of a new Avro schema, and the patterns of a new JSON Schema, must be valid; true if absent. */
+            validateNewSchemas?: boolean;
         };
         /**
          * @description Records to reject: each one is copied to the dead letters of its topic.
@@ -7219,6 +7308,8 @@ export interface components {
          *     }
          */
         SchemaBody: {
+            /** @description The GUID that it gets, together with `id`. If absent, it follows from the text and the references. */
+            guid?: string | null;
             /**
              * Format: int32
              * @description The id that it gets. Only in the mode `IMPORT`.
@@ -7258,7 +7349,7 @@ export interface components {
             guid?: string;
             /** @description The schemas that it uses; absent if there are none. */
             references?: components["schemas"]["SchemaLink"][];
-            /** @description Its text. With `format=serialized`, Protobuf is a file descriptor in base64. */
+            /** @description Its text, in the form that `format` asks for. */
             schema: string;
             /** @description `AVRO`, `PROTOBUF` or `JSON`; `AVRO` if absent. */
             schemaType?: string;
@@ -7280,6 +7371,8 @@ export interface components {
             read: number;
             /** @description True if the dry run ended at a limit before the end of the topic, so that further records may fail. */
             truncated?: boolean;
+            /** @description What the broker would ignore in the schema, or cannot check. Absent if there is nothing. */
+            warnings?: string[];
         };
         /** @description A version of a subject that a schema uses. */
         SchemaLink: {
@@ -7977,6 +8070,11 @@ export interface components {
                 "validator.config": {
                     [key: string]: unknown;
                 };
+                /**
+                 * @description the bytes of REST Proxy's JSON keys and of the Avro schema "bytes"; if not set, legacy for a topic from below feature level 15; allowed: "confluent" or "legacy"; default: "confluent"
+                 * @enum {string}
+                 */
+                "wire.format": "confluent" | "legacy";
             };
             /**
              * Format: uuid
@@ -8242,6 +8340,11 @@ export interface components {
             "validator.config"?: {
                 [key: string]: unknown;
             };
+            /**
+             * @description the bytes of REST Proxy's JSON keys and of the Avro schema "bytes"; if not set, legacy for a topic from below feature level 15; allowed: "confluent" or "legacy"; default: "confluent"
+             * @enum {string}
+             */
+            "wire.format"?: "confluent" | "legacy";
         };
         /** @description The volume of a topic over time. */
         TopicVolume: {
@@ -8427,7 +8530,7 @@ export interface components {
             /** @description Whether it sends further headers. */
             has_headers: boolean;
             last_error: components["schemas"]["WebhookFailure"] | null;
-            /** @description The principal with whose permissions it runs. */
+            /** @description The principal that has chosen its URL, and with whose permissions it runs. */
             owner: string;
             /** @description Its queue. */
             queue: string;
@@ -10890,7 +10993,7 @@ export interface operations {
                 latestOnly?: boolean;
                 /** @description Skip this many entries */
                 offset?: number;
-                /** @description Most entries; all if absent or -1 */
+                /** @description Most entries; all if absent, 0 or -1 */
                 limit?: number;
             };
             header?: never;
@@ -10978,7 +11081,7 @@ export interface operations {
     describe_schema_by_guid: {
         parameters: {
             query?: {
-                /** @description `serialized` returns Protobuf as a file descriptor in base64 */
+                /** @description `serialized` returns Protobuf as a file descriptor in base64, and `resolved` returns Avro with the types of its references */
                 format?: string;
             };
             header?: never;
@@ -11078,8 +11181,12 @@ export interface operations {
     describe_schema: {
         parameters: {
             query?: {
-                /** @description `serialized` returns Protobuf as a file descriptor in base64 */
+                /** @description `serialized` returns Protobuf as a file descriptor in base64, and `resolved` returns Avro with the types of its references */
                 format?: string;
+                /** @description The subject that the response names, if it has the schema */
+                subject?: string;
+                /** @description Also return the highest id */
+                fetchMaxId?: boolean;
             };
             header?: never;
             path: {
@@ -11096,7 +11203,7 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["SchemaContent"];
+                    "application/json": components["schemas"]["DescribedSchema"];
                 };
             };
             /** @description A parameter, name, header or the body is malformed */
@@ -11178,7 +11285,7 @@ export interface operations {
     read_schema: {
         parameters: {
             query?: {
-                /** @description `serialized` returns Protobuf as a file descriptor in base64 */
+                /** @description `serialized` returns Protobuf as a file descriptor in base64, and `resolved` returns Avro with the types of its references */
                 format?: string;
             };
             header?: never;
@@ -11282,7 +11389,7 @@ export interface operations {
                 deleted?: boolean;
                 /** @description Skip this many entries */
                 offset?: number;
-                /** @description Most entries; all if absent or -1 */
+                /** @description Most entries; all if absent, 0 or -1 */
                 limit?: number;
             };
             header?: never;
@@ -11386,7 +11493,7 @@ export interface operations {
                 deleted?: boolean;
                 /** @description Skip this many entries */
                 offset?: number;
-                /** @description Most entries; all if absent or -1 */
+                /** @description Most entries; all if absent, 0 or -1 */
                 limit?: number;
             };
             header?: never;
@@ -11579,7 +11686,7 @@ export interface operations {
                 deletedOnly?: boolean;
                 /** @description Skip this many entries */
                 offset?: number;
-                /** @description Most entries; all if absent or -1 */
+                /** @description Most entries; all if absent, 0 or -1 */
                 limit?: number;
             };
             header?: never;
@@ -11669,8 +11776,10 @@ export interface operations {
             query?: {
                 /** @description Whether softly deleted versions count */
                 deleted?: boolean;
-                /** @description `serialized` returns Protobuf as a file descriptor in base64 */
+                /** @description `serialized` returns Protobuf as a file descriptor in base64, and `resolved` returns Avro with the types of its references */
                 format?: string;
+                /** @description Whether the order of fields and properties is ignored, and the message indexes of a Protobuf text count no map */
+                normalize?: boolean;
             };
             header?: never;
             path: {
@@ -11924,7 +12033,7 @@ export interface operations {
                 deletedOnly?: boolean;
                 /** @description Skip this many entries */
                 offset?: number;
-                /** @description Most entries; all if absent or -1 */
+                /** @description Most entries; all if absent, 0 or -1 */
                 limit?: number;
             };
             header?: never;
@@ -12032,7 +12141,10 @@ export interface operations {
     };
     add_schema: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Whether the order of fields and properties is ignored, and the message indexes of a Protobuf text count no map */
+                normalize?: boolean;
+            };
             header?: never;
             path: {
                 /** @description The subject, such as `orders-value` */
@@ -12172,7 +12284,7 @@ export interface operations {
             query?: {
                 /** @description Whether softly deleted versions count */
                 deleted?: boolean;
-                /** @description `serialized` returns Protobuf as a file descriptor in base64 */
+                /** @description `serialized` returns Protobuf as a file descriptor in base64, and `resolved` returns Avro with the types of its references */
                 format?: string;
             };
             header?: never;
@@ -12398,7 +12510,7 @@ export interface operations {
                 deleted?: boolean;
                 /** @description Skip this many entries */
                 offset?: number;
-                /** @description Most entries; all if absent or -1 */
+                /** @description Most entries; all if absent, 0 or -1 */
                 limit?: number;
             };
             header?: never;
@@ -12511,7 +12623,7 @@ export interface operations {
             query?: {
                 /** @description Whether softly deleted versions count */
                 deleted?: boolean;
-                /** @description `serialized` returns Protobuf as a file descriptor in base64 */
+                /** @description `serialized` returns Protobuf as a file descriptor in base64, and `resolved` returns Avro with the types of its references */
                 format?: string;
             };
             header?: never;
@@ -12772,7 +12884,7 @@ export interface operations {
             path: {
                 /** @description The topic's name */
                 topic: string;
-                /** @description The partition of all records */
+                /** @description The partition of the records that name none */
                 partition: number;
             };
             cookie?: never;
@@ -16844,6 +16956,152 @@ export interface operations {
             };
             /** @description `misdirected-request` */
             421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `quota-exceeded` */
+            429: {
+                headers: {
+                    /** @description Seconds until a retry */
+                    "retry-after"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    alter_module: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The module's name */
+                module: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["AlterModule"];
+            };
+        };
+        responses: {
+            /** @description The changed module */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Module"];
+                };
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unauthenticated` */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `denied`, `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `module-not-found` */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not-acceptable` */
+            406: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `request-timeout` */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `body-too-large`, or the code of another limit */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unsupported-media-type`, `unsupported-encoding` */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `invalid-field`: a limit is below 10, or above the maximum of the operator */
+            422: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -25380,6 +25638,8 @@ export interface operations {
             query?: {
                 /** @description The record's key. If it is absent, the record has no key */
                 key?: string;
+                /** @description Headers of the request to store with the record, separated by commas, like `stripe-signature` */
+                keep_headers?: string;
                 /** @description The partition. If it is absent, the partitioner chooses one */
                 partition?: number;
                 /** @description The record's time, in milliseconds since 1970 or as a date; default: now */
@@ -26258,7 +26518,7 @@ export interface operations {
     produce_values: {
         parameters: {
             query?: {
-                /** @description `json` (an array is one value), `array` (an array gives its elements), `csv` or `text`; by default the Content-Type decides */
+                /** @description `json` (an array is one value), `array` (an array gives its elements), `csv`, `text` or `whole` (the body is one value); by default the Content-Type decides */
                 format?: string;
                 /** @description A JSON pointer to the key in each value, like `/id`. If it is absent, the records have no keys */
                 key_pointer?: string;
@@ -26282,6 +26542,8 @@ export interface operations {
                 text_columns?: string;
                 /** @description Headers of the request to store with each record, separated by commas, like `x-github-event` */
                 keep_headers?: string;
+                /** @description The key of all records. Not with `key_pointer` */
+                key?: string;
                 /** @description The partition of all records. If it is absent, the partitioner chooses */
                 partition?: number;
                 /** @description When to respond: `all` (the default), `leader` or `none` */
