@@ -58,7 +58,7 @@ impl Draw<'_> {
             references,
             digest,
             guid,
-            is_revised: self.one_in(2),
+            is_revised: digest.0[0] == b'x',
         })
     }
 }
