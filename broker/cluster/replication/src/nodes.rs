@@ -95,7 +95,7 @@ pub const QUEUES_LEVEL: u32 = 14;
 
 /// From this level on, an unclean election notes from which epoch offsets are used again, a coordinator tells the new records of a
 /// queue from its retries, and a webhook may set its `Content-Type`.
-pub const WEBHOOK_LEVEL: u32 = 15;
+pub const WEBHOOK_LANES_LEVEL: u32 = 15;
 
 /// From this level on, the metadata may have views, and documents may have the SQL that came with them.
 pub const VIEWS_LEVEL: u32 = 15;

@@ -29,6 +29,8 @@ use crate::status::SharedStatus;
 /// The duration of the sender's locks. After the crash of a node, its records wait so long for the next sender.
 pub(crate) const LOCK_MS: u64 = 15_000;
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(LOCK_MS / 3);
+/// How often a record in the steps checks that its webhook is still the same.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The delay of a record that the endpoint has deferred. The backoff of the retries can make it longer.
 const DEFERRAL_MS: u64 = 1_000;
 /// The waits while the coordinator cannot store an acknowledgement.
@@ -213,7 +215,12 @@ impl DeliveryContext {
         };
         let (partition, stored) = (event.partition, &record.stored);
         let seed = event.message_id(&self.queue, 0);
-        let outputs = match self.steps.run(partition, stored, seed.as_bytes()).await {
+        let result = tokio::select! {
+            biased;
+            () = self.until_outdated() => return Outcome::Returned,
+            result = self.steps.run(partition, stored, seed.as_bytes()) => result,
+        };
+        let outputs = match result {
             Ok(outputs) if outputs.is_empty() => return Outcome::Dropped,
             Ok(outputs) => outputs,
             Err(StepsFailure::Rejected(reason)) => return Outcome::Rejected(reason),
@@ -248,6 +255,14 @@ impl DeliveryContext {
     fn may_send(&self) -> bool {
         self.engine.image().webhooks.get(&self.queue) == Some(&self.webhook)
             && check_owner(&self.engine, &self.queue, &self.webhook).is_ok()
+    }
+
+    /// Returns when the webhook may no longer send. Many records can wait for a slow module, and must not call it afterwards.
+    #[expect(clippy::disallowed_methods, reason = "the check is due at intervals")]
+    async fn until_outdated(&self) {
+        while self.may_send() {
+            sleep(CHECK_INTERVAL).await;
+        }
     }
 
     async fn post(&self, id: String, partition: PartitionIndex, output: RecordRef) -> Option<Failure> {

@@ -105,7 +105,10 @@ impl SharedStatus {
             Shortage::Memory => "for an open request to end: the memory for webhooks is full".to_owned(),
             Shortage::Requests { since, .. } if since.elapsed() < SLOW_REQUESTS => return None,
             Shortage::Requests { end, .. } => {
-                format!("for a response, at most until {}: it has all its requests open", self.time_text(end))
+                format!(
+                    "for a response, at most until {}, or for its steps: all its deliveries are open",
+                    self.time_text(end)
+                )
             }
         };
         Some(format!("the webhook waits {text}"))
