@@ -8,6 +8,7 @@ use levada_access::{AccessImage, AccessSettings, AuditImage, TrustImage};
 use levada_model::{
     CleanupPolicy, ClusterId, ConfigError, GroupName, ModuleDigest, ModuleName, ModuleWorld, Offset, PartitionIndex,
     Principal, ProcessorName, ProducerId, SharedMap, Timestamp, TopicConfig, TopicId, TopicName, WireFormat,
+    dead_letter,
 };
 use levada_replication::{Nodes, PartitionImage, RowView, Stage, TopicRules, WIRE_FORMAT_LEVEL};
 use serde::{Deserialize, Serialize};
@@ -217,6 +218,18 @@ impl Image {
     #[must_use]
     pub fn new_topics_follow_confluent(&self) -> bool {
         self.nodes.feature_level() >= WIRE_FORMAT_LEVEL
+    }
+
+    /// The format of a topic's records, also of one that a produce would create. Dead letters have the bytes of their source, so they
+    /// have its format.
+    #[must_use]
+    pub fn wire_format_of(&self, topic: &TopicName) -> WireFormat {
+        let source = topic.as_str().strip_suffix(dead_letter::SUFFIX).and_then(|source| TopicName::new(source).ok());
+        match source.iter().chain([topic]).find_map(|name| self.topics.get(name)) {
+            Some(found) => found.wire_format(),
+            None if self.new_topics_follow_confluent() => WireFormat::Confluent,
+            None => WireFormat::Legacy,
+        }
     }
 
     /// All versions of all modules.

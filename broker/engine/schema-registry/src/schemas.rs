@@ -11,7 +11,7 @@ use levada_metadata::{RegistryImage, SchemaImage};
 use levada_model::limits::COMPILED_SCHEMAS_BYTES_MAX;
 use levada_model::{
     ClusterError, Principal, RecordPart, SchemaGuid, SchemaId, SchemaReference, SchemaType, Subject, TopicConfig,
-    TopicName, WireFormat, before_long_step, dead_letter,
+    TopicName, WireFormat, before_long_step,
 };
 use levada_threads::{CpuWork, run_for};
 use parking_lot::Mutex;
@@ -142,12 +142,8 @@ impl Schemas {
         self.metadata.image().registry.clone()
     }
 
-    /// Dead letters have the bytes of their source, so they have its format.
     pub(crate) fn wire_format(&self, topic: &TopicName) -> WireFormat {
-        let image = self.metadata.image();
-        let source = topic.as_str().strip_suffix(dead_letter::SUFFIX).and_then(|source| TopicName::new(source).ok());
-        let found = source.iter().chain([topic]).find_map(|name| image.topics.get(name));
-        found.map(|topic| topic.wire_format()).unwrap_or_default()
+        self.metadata.image().wire_format_of(topic)
     }
 
     /// Whether this node can lack a change that another node has made.

@@ -17,11 +17,9 @@ impl Engine {
     #[boxed]
     pub async fn wire_format(&self, who: &Principal, topic: &TopicName) -> Result<WireFormat, ProduceError> {
         self.authorize(who, Operation::Write, Resource::Topic(topic))?;
-        Ok(match self.parts.context.find_topic(topic).await? {
-            Some(found) => found.state().config.wire_format,
-            None if self.parts.context.metadata.image().new_topics_follow_confluent() => WireFormat::Confluent,
-            None => WireFormat::Legacy,
-        })
+        // It catches up if this node does not know the topic.
+        self.parts.context.find_topic(topic).await?;
+        Ok(self.parts.context.metadata.image().wire_format_of(topic))
     }
 
     /// The schema with which a produce would encode values, and the topic's format. None also if it is missing: the produce reports that.

@@ -24,6 +24,8 @@ fn an_older_topic_keeps_its_format_until_it_is_set() {
         let (cluster, level) = versions::start(3, WIRE_FORMAT_LEVEL - 1, 3).await;
         level.store(WIRE_FORMAT_LEVEL, Ordering::Relaxed);
         for node in [1, 2, 3] {
+            let of_missing = cluster.node(1).wire_format(&me(), &name("missing")).await.expect("it may write");
+            assert_eq!(of_missing, WireFormat::Legacy);
             create(&cluster.node(1), &format!("old{node}"), 1, &[]).await;
             let refused = alter(&cluster.node(1), "old1", Some("confluent")).await;
             assert!(matches!(refused, Err(TopicError::OlderNode { .. })), "{refused:?}");
