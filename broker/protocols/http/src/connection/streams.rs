@@ -48,8 +48,12 @@ impl Streams {
     /// The place of a request that is a long poll, to be kept until it has its response.
     pub(super) fn admit_poll(&self, parts: &Parts, who: &Principal) -> Result<Option<Place>, NoPlace> {
         let mut params = parts.uri.query().unwrap_or_default().split('&');
-        let waits = params.any(|param| param.strip_prefix("wait_ms=").is_some_and(|ms| ms != "0"));
-        if parts.method == Method::GET && waits { self.waiting.try_take(who).map(Some) } else { Ok(None) }
+        let waits = match parts.method {
+            Method::GET => params.any(|param| param.strip_prefix("wait_ms=").is_some_and(|ms| ms != "0")),
+            // A worker of a queue has its wait in the body, which is not read yet.
+            _ => parts.uri.path().starts_with("/v1/queues/") && parts.uri.path().ends_with("/receive"),
+        };
+        if waits { self.waiting.try_take(who).map(Some) } else { Ok(None) }
     }
 
     /// Counts a response for as long as it is sent, if it is a stream. Only the handler knows that, so this comes after it.

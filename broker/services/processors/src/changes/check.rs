@@ -22,7 +22,7 @@ use levada_replication::{
 use levada_sql::plan::with_newest_sql;
 use levada_sql::with_newer_sql;
 use levada_streams::supports_merge;
-use levada_threads::run_blocking;
+use levada_threads::{CpuWork, run_for};
 
 use crate::document::has_sink_time;
 use crate::document::permissions::is_between_stages;
@@ -62,8 +62,10 @@ pub(crate) async fn check(
     let mut needs_relations = spec.relation_field().is_some();
     if wrong.is_empty() && spec.sql_field().is_some() {
         let spec = spec.clone();
-        let ((compiled, has_newer_sql), has_newest_sql) =
-            run_blocking(move || with_newest_sql(|| with_newer_sql(|| Pipeline::check(&spec)))).await;
+        let ((compiled, has_newer_sql), has_newest_sql) = run_for(who, CpuWork::Parse, usize::MAX, move || {
+            with_newest_sql(|| with_newer_sql(|| Pipeline::check(&spec)))
+        })
+        .await;
         if has_newest_sql && let Some(node) = engine.image().nodes.first_below(VIEWS_LEVEL) {
             return Err(ProcessorError::OlderNode(node));
         }
@@ -97,7 +99,7 @@ pub(crate) async fn check_steps(
     let mut wrong = check_values(spec);
     if wrong.is_empty() {
         let spec = spec.clone();
-        wrong.extend(run_blocking(move || Pipeline::check(&spec)).await.err());
+        wrong.extend(run_for(who, CpuWork::Parse, usize::MAX, move || Pipeline::check(&spec)).await.err());
     }
     let checked = check_modules(engine, who, spec, &mut wrong).await?;
     if wrong.is_empty() { Ok(checked) } else { Err(ProcessorError::Document(wrong)) }

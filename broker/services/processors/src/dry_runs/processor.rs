@@ -8,7 +8,7 @@ use levada_model::limits::{
     DRY_RUN_BYTES_MAX, DRY_RUN_EVENTS_MAX, DRY_RUN_INSTRUCTIONS_MAX, DRY_RUN_RECORDS_MAX, DRY_RUN_STATE_BYTES_MAX,
 };
 use levada_model::{Principal, Timestamp};
-use levada_threads::run_blocking;
+use levada_threads::{CpuWork, run_for};
 
 use super::history::History;
 use super::report::Report;
@@ -52,7 +52,8 @@ pub(crate) async fn dry_run_processor(
         let other = run_document((engine, slices), user, compared, &histories, until).await?;
         check_until(until, &[&report, &other])?;
         if !report.result.truncated && !other.result.truncated {
-            return Ok(ProcessorDryRun { truncated, ..run_blocking(move || report.compare(other)).await });
+            let compared = run_for(who, CpuWork::Parse, usize::MAX, move || report.compare(other)).await;
+            return Ok(ProcessorDryRun { truncated, ..compared });
         }
         // Fewer records may cause as many timers, and each try would take as long.
         if report.has_many_events || other.has_many_events {
