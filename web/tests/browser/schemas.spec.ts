@@ -118,12 +118,12 @@ test.describe(() => {
     broker,
   }) => {
     await broker.createTopic('orders');
-    const schema = JSON.stringify({ type: 'object', properties: { next: { $ref: '#' } } });
+    const schema = JSON.stringify({ type: 'object', unevaluatedProperties: false });
     await broker.request('POST', '/subjects/orders-value/versions', { schemaType: 'JSON', schema });
     const { token } = await createToken(broker, 'billing', 'consume', 'orders');
     await page.goto('/ui/topics/orders?tab=schemas');
     await logIn(page, token, 'billing');
-    await expect(page.getByRole('note', { name: 'Warning' })).toContainText('its references have a cycle');
+    await expect(page.getByRole('note', { name: 'Warning' })).toContainText('unevaluatedProperties');
     await page.getByRole('link', { name: 'Write a new version' }).click();
     await page.getByRole('textbox', { name: 'Schema' }).fill('{}');
     await page.getByRole('button', { name: 'Register the schema' }).click();
