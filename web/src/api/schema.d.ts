@@ -3286,21 +3286,6 @@ export interface components {
             /** @description One for each record, in the order of the request. */
             dead_letters: components["schemas"]["GroupPlace"][];
         };
-        /** @description The schema of an id. */
-        DescribedSchema: components["schemas"]["SchemaContent"] & {
-            /**
-             * Format: int32
-             * @description With `fetchMaxId`: the highest id that the registry has given or skipped.
-             */
-            maxId?: number;
-            /** @description A subject that has it: that of the parameter `subject`, or else the first one. Absent if the client may describe none. */
-            subject?: string;
-            /**
-             * Format: int32
-             * @description Its version in that subject.
-             */
-            version?: number;
-        };
         /**
          * @description `low`: below `--disk-warn-free-bytes`. `critical`: below `--disk-min-free-bytes`, so producers are rejected.
          * @enum {string}
@@ -7347,12 +7332,24 @@ export interface components {
         SchemaContent: {
             /** @description Its identity in frames with a GUID. */
             guid?: string;
+            /**
+             * Format: int32
+             * @description With `fetchMaxId`: the highest id that the registry has given or skipped.
+             */
+            maxId?: number;
             /** @description The schemas that it uses; absent if there are none. */
             references?: components["schemas"]["SchemaLink"][];
             /** @description Its text, in the form that `format` asks for. */
             schema: string;
             /** @description `AVRO`, `PROTOBUF` or `JSON`; `AVRO` if absent. */
             schemaType?: string;
+            /** @description For an id: a subject that has it, which is that of the parameter `subject` or else the first one that the client may describe. */
+            subject?: string;
+            /**
+             * Format: int32
+             * @description Its version in that subject.
+             */
+            version?: number;
         };
         /** @description The result of the dry run of a schema. */
         SchemaDryRun: {
@@ -11203,7 +11200,7 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["DescribedSchema"];
+                    "application/json": components["schemas"]["SchemaContent"];
                 };
             };
             /** @description A parameter, name, header or the body is malformed */

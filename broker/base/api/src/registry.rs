@@ -77,13 +77,7 @@ pub struct SchemaContent {
     pub references: Vec<SchemaLink>,
     /// Its text, in the form that `format` asks for.
     pub schema: String,
-}
-
-/// The schema of an id.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct DescribedSchema {
-    /// A subject that has it: that of the parameter `subject`, or else the first one. Absent if the client may describe none.
+    /// For an id: a subject that has it, which is that of the parameter `subject` or else the first one that the client may describe.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub subject: Option<String>,
@@ -91,9 +85,6 @@ pub struct DescribedSchema {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub version: Option<u32>,
-    /// The schema's text, type and references.
-    #[serde(flatten)]
-    pub content: SchemaContent,
     /// With `fetchMaxId`: the highest id that the registry has given or skipped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use levada_api::registry::{
-    AlterRegistryConfig, DescribedSchema, ModeBody, RegisteredSchema, SchemaBody, SchemaContent, SubjectSchema,
-};
+use levada_api::registry::{AlterRegistryConfig, ModeBody, RegisteredSchema, SchemaBody, SchemaContent, SubjectSchema};
 use levada_api::{DryRunSchema, SchemaDryRun};
 use levada_model::RegistryMode;
 use reqwest::{Method, RequestBuilder};
@@ -39,7 +37,7 @@ impl Client {
     pub async fn highest_schema_id(&self, any_id: u32) -> Result<Option<u32>, ClientError> {
         let request = self.request(Method::GET, &["schemas", "ids", &any_id.to_string()])?;
         let found = self.send_unless_missing(request.query(&[("fetchMaxId", true)])).await?;
-        Ok(found.and_then(|schema: DescribedSchema| schema.max_id))
+        Ok(found.and_then(|schema: SchemaContent| schema.max_id))
     }
 
     /// The contexts of a registry. The default one is `.`, and Levada has no other.

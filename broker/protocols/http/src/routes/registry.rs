@@ -144,6 +144,9 @@ fn content(schema: &SchemaImage, params: &RegistryParams) -> SchemaContent {
         schema_type: (!is_implied).then_some(schema.kind),
         references: links.collect(),
         schema: schema.text.to_string(),
+        subject: None,
+        version: None,
+        max_id: None,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use axum::response::{IntoResponse, Response};
 use http::request::Parts;
-use levada_api::registry::{DescribedSchema, SchemaContent, SubjectSchema, SubjectVersion};
+use levada_api::registry::{SchemaContent, SubjectSchema, SubjectVersion};
 use levada_api::{ErrorCode, Problem};
 use levada_engine::{FoundSchema, FoundVersion, SchemaKey};
 use levada_model::limits::REGISTRY_BYTES_MAX;
@@ -64,7 +64,7 @@ pub(super) async fn list_contexts() -> Json<[&'static str; 1]> {
 #[utoipa::path(get, path = "/schemas/ids/{id}", operation_id = "describe_schema", tag = "Schemas",
     params(IdSegment, Format, Described),
     responses(
-        (status = 200, description = "The schema, also if it is deleted softly", body = DescribedSchema),
+        (status = 200, description = "The schema, also if it is deleted softly", body = SchemaContent),
         (status = 404, description = "40403: no such schema"),
     ))]
 pub(super) async fn describe(
@@ -72,16 +72,16 @@ pub(super) async fn describe(
     Caller(who): Caller,
     params: RegistryParams,
     SchemaIdPath(id): SchemaIdPath,
-) -> Reply<DescribedSchema> {
+) -> Reply<SchemaContent> {
     let found = engine.schema(&who, SchemaKey::Id(id)).await?;
     let versions = found.versions.iter().rev();
     let named = versions.max_by_key(|it| (params.subject.as_deref() == Some(it.subject.as_str()), !it.is_deleted));
     let named = if params.is_old_client { None } else { named };
-    Ok(Json(DescribedSchema {
+    Ok(Json(SchemaContent {
         subject: named.map(|it| it.subject.to_string()),
         version: named.map(|it| it.version),
-        content: formatted(&engine, &who, id, &found.schema, &params).await?,
         max_id: params.fetch_max_id.then_some(found.last_id.0),
+        ..formatted(&engine, &who, id, &found.schema, &params).await?
     }))
 }
 
