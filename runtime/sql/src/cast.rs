@@ -12,14 +12,13 @@ use base64::prelude::BASE64_STANDARD;
 use jiff::civil::Time;
 use levada_model::json;
 use levada_model::json::Choice;
-use levada_model::{IntegerError, Number, Timestamp, parse_boolean, parse_integer};
+use levada_model::{Counting, IntegerError, Number, TimeCause, TimeReading, Timestamp, parse_boolean, parse_integer};
 use rust_decimal::prelude::ToPrimitive;
 use rust_decimal::{Decimal, RoundingStrategy};
 
 use crate::calendar::DAY_MS;
 use crate::embedded::open_string;
 use crate::limits::SQL_RECORD_WORK_BYTES_MAX;
-use crate::time_units::read_time;
 use crate::types::Type;
 use crate::value::{Failure, Value, decimal_to_double, double_to_decimal, parse_number};
 
@@ -292,6 +291,25 @@ fn to_struct<'a>(
         Ok((same_name.unwrap_or_else(|| name.clone().into()), size.add(value)?))
     });
     values.collect::<Result<Arc<_>, _>>().map(Value::Struct)
+}
+
+/// The `TIMESTAMP` or the `DATE` of a number or a date. A date that has several meanings, or is too late, says so.
+///
+/// Values are converted without their record, so a doubt cannot be counted here. It has an unusual result, for which the column or
+/// the expression calls `time_units::check_units`.
+fn read_time(text: &str, ty: &Type) -> Result<Value<'static>, Failure> {
+    let is_date = *ty == Type::Date;
+    let reading = TimeReading::of(text, if is_date { Counting::DateColumn } else { Counting::Assumed });
+    let reading = reading.map_err(|error| match error.cause {
+        TimeCause::DayOrMonth => {
+            Failure::Invalid("the order of day and month is not known; give it to PARSE_DATE or PARSE_TIMESTAMP")
+        }
+        TimeCause::Zone => Failure::Invalid("the time zone is not known; read it with PARSE_TIMESTAMP"),
+        TimeCause::Range => Failure::YEAR,
+        TimeCause::Spelling => expected(ty),
+    })?;
+    let time = reading.or_warn(|_| ());
+    Ok(if is_date { Value::Date(time.days() as i32) } else { Value::Timestamp(time.ms.0) })
 }
 
 fn parse_time_of_day(text: &str) -> Option<i32> {

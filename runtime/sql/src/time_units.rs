@@ -1,31 +1,11 @@
-//! How a number becomes a time, and the check of its unit. Not here: which numbers are doubtful ([`TimeDoubt`]).
+//! The check of the unit of a number that has become a time. Not here: which numbers are doubtful ([`TimeDoubt`]).
 
-use levada_model::{Counting, TimeCause, TimeDoubt, TimeReading, TimeUnit, Timestamp};
+use levada_model::{Counting, TimeDoubt, TimeReading, TimeUnit, Timestamp};
 
 use crate::calendar::DAY_MS;
-use crate::cast::expected;
 use crate::faults::Faults;
 use crate::types::Type;
 use crate::value::{Failure, Value};
-
-/// The `TIMESTAMP` or the `DATE` of a number or a date. A date that has several meanings, or is too late, says so.
-///
-/// Values are converted without their record, so a doubt cannot be counted here. It has an unusual result, for which the column or
-/// the expression calls [`check_units`].
-pub(crate) fn read_time(text: &str, ty: &Type) -> Result<Value<'static>, Failure> {
-    let is_date = *ty == Type::Date;
-    let reading = TimeReading::of(text, if is_date { Counting::DateColumn } else { Counting::Assumed });
-    let reading = reading.map_err(|error| match error.cause {
-        TimeCause::DayOrMonth => {
-            Failure::Invalid("the order of day and month is not known; give it to PARSE_DATE or PARSE_TIMESTAMP")
-        }
-        TimeCause::Zone => Failure::Invalid("the time zone is not known; read it with PARSE_TIMESTAMP"),
-        TimeCause::Range => Failure::YEAR,
-        TimeCause::Spelling => expected(ty),
-    })?;
-    let time = reading.or_warn(|_| ());
-    Ok(if is_date { Value::Date(time.days() as i32) } else { Value::Timestamp(time.ms.0) })
-}
 
 /// Whether a conversion to this type can turn a number into a date or a timestamp.
 pub(crate) fn has_unit(ty: &Type) -> bool {

@@ -55,7 +55,8 @@ const INPUTS: &[(Kind, &str, Meaning)] = &[
     (Number, "true", Invalid("number")),
 ];
 
-const SQL: &str = "runtime/sql/src/time_units.rs";
+const SQL: &str = "runtime/sql/src/cast.rs";
+const SQL_UNITS: &str = "runtime/sql/src/time_units.rs";
 const ENCODER: &str = "broker/base/converter/src/time.rs";
 
 /// Each has its file, and reads the only record of a topic, which has the input as `v` and as `nested.v`. None if the door has no
@@ -65,7 +66,7 @@ const DOORS: &[(&str, &str, ReadInput)] = &[
     ("a processor", "broker/services/processors/src/steps/scan.rs", processor),
     ("a declared column", SQL, |input| Some(sql(input, "SELECT v FROM declared_{topic}"))),
     ("a declared nested field", SQL, |input| Some(sql(input, "SELECT nested->v AS v FROM declared_{topic}"))),
-    ("a cast", SQL, |input| Some(sql(input, "SELECT CAST(nested->v AS {type}) AS v FROM {topic}"))),
+    ("a cast", SQL_UNITS, |input| Some(sql(input, "SELECT CAST(nested->v AS {type}) AS v FROM {topic}"))),
     ("an Iceberg table", "broker/storage/iceberg/src/conversion.rs", table),
     ("a timestamp of Avro", ENCODER, |input| encoder(input, Time, "avro_times", "milliseconds")),
     ("a date of Avro", ENCODER, |input| encoder(input, Date, "avro_dates", "days")),
