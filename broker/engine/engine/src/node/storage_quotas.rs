@@ -48,7 +48,7 @@ impl StorageQuotas {
 
     /// The bytes by which the state of a processor may grow; the largest number without a quota.
     pub(crate) fn room_for_state(&self, processor: &ProcessorName) -> Result<u64, ProduceError> {
-        self.room(|image, prefix| image.states.contains_key(processor) && counts_state(image, prefix, processor))
+        self.room(|image, prefix| counts_state(image, prefix, processor))
     }
 
     /// The fewest bytes that are left of the quotas whose prefixes apply.
@@ -127,9 +127,10 @@ impl StorageQuotas {
 /// It also counts as the sink does, so that no name evades a quota. But if the name has a quota that the sink lacks, the processor
 /// writes to another team, whose producers its state must not stop.
 fn counts_state(image: &Image, prefix: &str, processor: &ProcessorName) -> bool {
-    let Some(own) = image.processors.get(processor) else { return false };
+    // A state that is kept after its processor has the last document.
+    let Some(own) = image.states.get(processor) else { return false };
     let name = own.spec.sql.query.as_ref().map_or(processor, |query| query.name());
-    let sink = image.processors.get(name).unwrap_or(own).spec.sink.as_str();
+    let sink = image.processors.get(name).map_or(&own.spec, |last| &last.spec).sink.as_str();
     let mut prefixes = image.access.settings.storage_quotas.keys();
     name.as_str().starts_with(prefix)
         || (sink.starts_with(prefix) && !prefixes.any(|it| name.as_str().starts_with(it) && !sink.starts_with(it)))

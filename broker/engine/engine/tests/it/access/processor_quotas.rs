@@ -44,6 +44,11 @@ fn state_fills_the_storage_quota_of_its_name_or_else_that_of_its_sink() {
             send(&node, &operator(), &format!("{free}out"), "v").await.expect("the other team has room");
             limit_storage(&node, full, Some(1 << 30)).await;
             assert_eq!(waiting(&node, processor).await, None);
+
+            node.processors.delete_processor(&operator(), &called(processor), true).await.expect("its state is kept");
+            limit_storage(&node, full, Some(5_000)).await;
+            let refused = send(&node, &operator(), &format!("{full}out"), "v").await;
+            assert!(matches!(refused, Err(ProduceError::StorageQuota { .. })), "{refused:?}");
         });
     }
 }
