@@ -127,7 +127,10 @@ impl DeadLetters {
                 .image()
                 .owner(who)
                 .map_err(|absence| refusal(&topic, &format!("{who} {absence}")))?;
-            let target = self.target(&owner, &topic, &name).await.map_err(|error| target_error(&topic, error))?;
+            let target = self
+                .target(&owner, std::slice::from_ref(&topic), &name)
+                .await
+                .map_err(|error| target_error(&topic, error))?;
             targets.insert(topic, target);
         }
         self.store_letters(&targets, letters).await
@@ -140,9 +143,14 @@ impl DeadLetters {
         name: &TopicName,
         letter: Record,
         (source, index, offset): &RecordLocation,
+        processor_sources: &[TopicName],
         transaction: Option<TransactionHandle>,
     ) -> Result<(), DeadLetterError> {
-        let target = self.target(owner, source, name).await?;
+        let mut sources = vec![source.clone()];
+        if source.is_internal() {
+            sources.extend_from_slice(processor_sources);
+        }
+        let target = self.target(owner, &sources, name).await?;
         let admitted = self.admit(&target, vec![letter]).await?.remove(0);
         let letter = &admitted.map_err(|reason| DeadLetterError::Refused { topic: name.clone(), reason })?;
         let topic = target.topic();

@@ -161,9 +161,10 @@ impl EngineHandle {
         topic: &TopicName,
         letter: Record,
         location: &RecordLocation,
+        processor_sources: &[TopicName],
         transaction: Option<TransactionHandle>,
     ) -> Result<(), DeadLetterError> {
-        self.dead_letters.store(owner, topic, letter, location, transaction).await
+        self.dead_letters.store(owner, topic, letter, location, processor_sources, transaction).await
     }
 
     /// Adds dead letters to the engine's statistics, once they are committed.

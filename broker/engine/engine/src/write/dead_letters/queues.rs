@@ -113,7 +113,10 @@ impl DeadLetters {
             sleep_until(Instant::now() + exceeded.wait.min(QUOTA_WAIT_MAX)).await;
             return Ok(());
         }
-        let target = self.target(&owner, topic.name(), &dead.topic).await.map_err(|error| explain(dead, error))?;
+        let target = self
+            .target(&owner, std::slice::from_ref(topic.name()), &dead.topic)
+            .await
+            .map_err(|error| explain(dead, error))?;
         self.context.disks.check_topic(&target.topic().state())?;
         if target.topic().state().has_modules() {
             self.context.access.meter(owner.principal()).check(Quota::ModuleMs)?;
@@ -179,7 +182,7 @@ impl DeadLetters {
                 let login = Login { groups: owner.groups.clone(), ..Login::default() };
                 Principal::new(&owner.name, login, RequestSource::default())
             }
-            None if is_topic_of(source, &dead.topic) && !source.is_internal() => Principal::operator(),
+            None if is_topic_of(source, &dead.topic) => Principal::operator(),
             None => Principal::named(&dead.creator),
         };
         let who = self.context.access.owner(&stored);

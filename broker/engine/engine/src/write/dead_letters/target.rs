@@ -35,24 +35,25 @@ impl Target {
 }
 
 impl DeadLetters {
-    /// Checks the owner's permissions and the storage quotas, and creates the topic if it does not exist.
+    /// Checks the owner's permissions and the storage quotas, and creates the topic if it does not exist. `sources` begins with the
+    /// topic of the records. If that is an internal topic of a processor, the processor's sources follow.
     pub(super) async fn target(
         &self,
         owner: &Owner,
-        source: &TopicName,
+        sources: &[TopicName],
         name: &TopicName,
     ) -> Result<Target, DeadLetterError> {
         let (who, resource) = (owner.principal(), Resource::Topic(name));
         self.context.access.check(who, Operation::Write, resource).map_err(ProduceError::from)?;
         self.context.storage_quotas.check(name)?;
-        let accepts_all = is_topic_of(source, name);
+        let accepts_all = sources.iter().any(|source| is_topic_of(source, name));
         if !accepts_all && self.context.find_topic(name).await.map_err(TopicError::from)?.is_none() {
             self.context.access.check(who, Operation::Create, resource).map_err(TopicError::from)?;
         }
         let new = CreateTopic { name: name.clone(), partitions: 1, config: BTreeMap::new() };
         let topic = self.topics.ensure_topic(who, new).await?;
         // The letter of a window has its state, which no producer has sent, and whose size is often the reason for the letter.
-        let bytes_max = if source.is_internal() { usize::MAX } else { topic.state().config.max_message_bytes };
+        let bytes_max = if sources[0].is_internal() { usize::MAX } else { topic.state().config.max_message_bytes };
         Ok(Target { topic, owner: owner.clone(), accepts_all, bytes_max })
     }
 
@@ -99,8 +100,7 @@ fn check_size(letter: Record, limit_bytes: usize) -> Result<Record, String> {
     }
 }
 
-/// Whether `name` is the source's own topic of dead letters. An internal topic has no own one: what fails inside a processor goes to
-/// the topic of one of its sources.
+/// Whether `name` is the source's own topic of dead letters.
 pub(super) fn is_topic_of(source: &TopicName, name: &TopicName) -> bool {
-    name.as_str().strip_suffix(dead_letter::SUFFIX).is_some_and(|of| of == source.as_str() || source.is_internal())
+    name.as_str().strip_suffix(dead_letter::SUFFIX) == Some(source.as_str())
 }

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep_until};
 use super::commit_session::Stored;
 use super::source::Batch;
 use super::{Plan, Task, Turn};
-use crate::document::permissions::present_owner;
+use crate::document::permissions::{present_owner, source_topics};
 use crate::document::wording::in_words_of;
 use crate::registry::processors::Processors;
 use crate::steps::findings::{SKIPPED_BY_RULE, WarningRule, short_reason};
@@ -187,7 +187,11 @@ impl Task {
         self.sources[source].is_whole = false;
         let transaction = self.session.output_transaction(processors).await?;
         let owner = self.owner(processors)?;
-        processors.engine.store_dead_letter(&owner, &to, origin.add_to(record), &location, transaction).await?;
+        let sources = source_topics(&self.plan.spec);
+        processors
+            .engine
+            .store_dead_letter(&owner, &to, origin.add_to(record), &location, &sources, transaction)
+            .await?;
         let counts = &mut self.sources[source].counts;
         counts.dead_letters += 1;
         let remedy = if topic.is_internal() { "" } else { ": remove the cause, and redrive them" };
