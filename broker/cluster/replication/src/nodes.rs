@@ -97,6 +97,9 @@ pub const QUEUES_LEVEL: u32 = 14;
 /// queue from its retries, and a webhook may set its `Content-Type`.
 pub const WEBHOOK_LANES_LEVEL: u32 = 15;
 
+/// From this level on, coordinators may store the owner of a queue.
+pub const QUEUE_OWNERS_LEVEL: u32 = 15;
+
 /// From this level on, the metadata may have views, and documents may have the SQL that came with them.
 pub const VIEWS_LEVEL: u32 = 15;
 /// From this level on, a module has time limits, and nodes ask for logs and statistics by the name of a module.

@@ -12,13 +12,11 @@ use levada_model::{
     DenialCause, Denied, GroupName, Operation, Principal, QueueConfig, QueueEpoch, Resource, TopicName, dead_letter,
 };
 use levada_partition::Isolation;
+use levada_replication::QUEUE_OWNERS_LEVEL;
 use levada_topic_catalog::refresh_marks;
 
 use super::{PutQueue, Queues, new_lock_id, queue_result, topics_of};
 use crate::read::PartitionReader;
-
-/// From this feature level on, coordinators may store the owner of a queue.
-const QUEUE_OWNERS_LEVEL: u32 = 15;
 
 impl Queues {
     pub(crate) async fn put(
