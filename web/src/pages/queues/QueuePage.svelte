@@ -12,6 +12,7 @@
   import { href } from '../../links';
   import { Resource } from '../../state/resource.svelte';
   import { router } from '../../state/router.svelte';
+  import { session } from '../../state/session.svelte';
   import Controls from './Controls.svelte';
   import Partitions from './Partitions.svelte';
   import { DEAD_LETTER_TOPIC, statusOf, whyWaiting } from './queue';
@@ -38,7 +39,7 @@
 
 <PageTitle title={resource.value ? statusOf(resource.value).title : name}>
   {#if resource.value}
-    {const { topics, config, members, delayed_until } = $derived(resource.value)}
+    {const { topics, config, members, delayed_until, owner } = $derived(resource.value)}
     {const letters = $derived(String(config[DEAD_LETTER_TOPIC] ?? ''))}
     <p class="wait" role="status">{whyWaiting(resource.value)}</p>
     <div class="facts">
@@ -53,6 +54,11 @@
           dead letters and redrive in <a class="link" href={href('dead-letters', letters)}>{letters}</a>
         {:else}discards dead records{/if}
       </span>
+      {#if letters && !owner}
+        <span>no owner for its dead letters: save the settings to become the owner</span>
+      {:else if owner && session.login?.required}
+        <span>dead letters are stored for <b>{owner}</b></span>
+      {/if}
     </div>
   {/if}
   {#snippet actions()}{#if resource.value}<Controls queue={resource.value} {onchange} />{/if}{/snippet}
