@@ -1,4 +1,6 @@
 //! Whether the caller of a job still wants its result. A job may make many calls, such as in the search for a record that fails.
+//!
+//! Unlike `levada_model::run_while`, this does not unwind: the job gets an error, and so can revert its changes of an operator's state.
 
 use std::cell::RefCell;
 

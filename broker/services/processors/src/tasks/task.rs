@@ -19,7 +19,7 @@ use std::time::Duration;
 use levada_access::QuotaExceeded;
 use levada_engine::{Committed, Encoding, ExpectedCommit, ModuleUser, Topic, refresh_marks};
 use levada_extension::{LogLevel, TopicPartition};
-use levada_metadata::ProcessorSpec;
+use levada_metadata::{ProcessorSpec, Then};
 use levada_model::{Backoff, GroupName, Offset, Principal, TopicId, limits};
 use levada_partition::Isolation;
 use levada_replication::STREAM_TIME_LEVEL;
@@ -478,7 +478,12 @@ impl Plan {
 
     /// Whether a turn may call a module: one of the document, or of a topic that it writes.
     fn has_modules(&self) -> bool {
-        self.spec.modules().next().is_some() || self.sinks().chain(&self.late).any(|topic| topic.state().has_modules())
+        let letters = match &self.spec.on_error.then {
+            Then::DeadLetter(Some(name)) => self.processors.upgrade().and_then(|it| it.engine.topic(name)),
+            _ => None,
+        };
+        let mut written = self.sinks().chain(&self.late).chain(&letters);
+        self.spec.modules().next().is_some() || written.any(|topic| topic.state().has_modules())
     }
 
     /// Returns when the tasks must stop.
