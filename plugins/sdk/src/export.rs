@@ -214,7 +214,8 @@ pub mod glue {
     /// An aggregator's `fold`.
     pub fn fold<M: Aggregator>(module: &M, groups: &[u8], batch: &[u8], each_record: bool) -> Answer {
         let records = Batch::parse(batch)?.records()?;
-        let (mut groups, mut answers) = (Groups::open(groups)?, AnswerWriter::new());
+        let mut groups = Groups::open(groups)?;
+        let mut answers = AnswerWriter::new();
         while let Some(group) = groups.next_group()? {
             let mut accumulator = match &group.accumulators[..] {
                 [] => M::Accumulator::default(),
@@ -235,7 +236,9 @@ pub mod glue {
 
     /// An aggregator's `result`.
     pub fn result<M: Aggregator>(module: &M, groups: &[u8]) -> Answer {
-        let (mut groups, mut answers, mut json) = (Groups::open(groups)?, AnswerWriter::new(), Vec::new());
+        let mut groups = Groups::open(groups)?;
+        let mut answers = AnswerWriter::new();
+        let mut json = Vec::new();
         while let Some(group) = groups.next_group()? {
             let Some(value) = module.value(&only(module, group)?, &group.group) else {
                 answers.put(None);
@@ -300,7 +303,8 @@ pub mod glue {
         groups: &[u8],
         each: impl Fn(&GroupRef<'_>) -> Result<M::Accumulator, Fault>,
     ) -> Answer {
-        let (mut groups, mut answers) = (Groups::open(groups)?, AnswerWriter::new());
+        let mut groups = Groups::open(groups)?;
+        let mut answers = AnswerWriter::new();
         while let Some(group) = groups.next_group()? {
             answers.put(Some(&module.write(&each(group)?)));
         }

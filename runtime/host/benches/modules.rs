@@ -148,14 +148,19 @@ fn throughput(host: &Host) {
 }
 
 fn compare(what: &str, mut native: impl FnMut(), mut module: impl FnMut()) {
-    let (mut natives, mut modules, mut ratios) = (Vec::new(), Vec::new(), Vec::new());
+    let mut natives = Vec::new();
+    let mut modules = Vec::new();
+    let mut ratios = Vec::new();
     for _ in 0..RUNS {
-        let (one, other) = (cpu_of(&mut native), cpu_of(&mut module));
+        let one = cpu_of(&mut native);
+        let other = cpu_of(&mut module);
         natives.push(one);
         modules.push(other);
         ratios.push(other / one);
     }
-    let (native, module, ratio) = (median(natives), median(modules), median(ratios));
+    let native = median(natives);
+    let module = median(modules);
+    let ratio = median(ratios);
     println!("  {what:<32} {native:>8.1} ns {module:>6.1} ns {ratio:>7.2} {:>12.1} M", 1e3 / module);
 }
 
@@ -199,7 +204,8 @@ fn endless_neighbour(host: &Host) {
     let endless = compile(host, ENDLESS);
     let looping = endless.transform("{}").expect("a transform");
     for _ in 0..64 {
-        let (looping, batch) = (Arc::clone(&looping), self::batch(1));
+        let looping = Arc::clone(&looping);
+        let batch = self::batch(1);
         // The queue may become full.
         let _ = endless.run(ModuleWork::Read, caller(), Box::new(move || drop(looping.transform(&batch))));
     }

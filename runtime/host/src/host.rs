@@ -126,7 +126,8 @@ impl Host {
         let artifacts = Artifacts::open(&options.directory)?;
         let engines = Engines::new().map_err(|error| HostError::Engine(format!("{error:#}")))?;
         let instances_max = options.instances_max.min(engines.instances_max());
-        let (least, most) = (*MODULE_MEMORY_BYTES.start(), *MODULE_MEMORY_BYTES.end());
+        let least = *MODULE_MEMORY_BYTES.start();
+        let most = *MODULE_MEMORY_BYTES.end();
         let inner = Inner {
             engines,
             threads: ThreadPools::new(),
@@ -356,11 +357,13 @@ fn describe(
     }
     let schema_bytes = config_schema.as_ref().map_or(0, String::len);
     if schema_bytes > MODULE_SCHEMA_BYTES_MAX {
-        let (got, max) = (schema_bytes as u64, MODULE_SCHEMA_BYTES_MAX as u64);
+        let got = schema_bytes as u64;
+        let max = MODULE_SCHEMA_BYTES_MAX as u64;
         return Err(ModuleLoadError::Limit { what: "bytes in the schema of its config", got, max });
     }
     let worlds = instance.exports().worlds();
-    let (size_bytes, fields) = (size_bytes as u64, Fields::from(fields));
+    let size_bytes = size_bytes as u64;
+    let fields = Fields::from(fields);
     Ok(ModuleDescription { digest, size_bytes, worlds, fields, config_schema, state_version })
 }
 

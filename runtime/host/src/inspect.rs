@@ -51,7 +51,8 @@ pub(crate) fn inspect(wasm: &[u8], memory_bytes_max: usize) -> Result<Form, Modu
         (_, true) => Form::Core { wasi: false },
         _ => return Err(ModuleLoadError::Invalid { detail: "it is not a WebAssembly file".to_owned() }),
     };
-    let (open, exports) = (Vec::new(), Vec::new());
+    let open = Vec::new();
+    let exports = Vec::new();
     let mut inspector = Inspector { form, memory_bytes_max, open, parts: 0, functions: 0, items: 0, exports };
     for payload in Parser::new(0).parse_all(wasm) {
         inspector.payload(payload.map_err(invalid)?)?;
@@ -206,7 +207,8 @@ fn check_function(body: &FunctionBody<'_>) -> Result<(), ModuleLoadError> {
         locals += u64::from(group.map_err(invalid)?.0);
         at_most("local variables in one function", locals, LOCALS_MAX)?;
     }
-    let (mut level, mut deepest) = (0_u64, 0_u64);
+    let mut level = 0_u64;
+    let mut deepest = 0_u64;
     for operator in body.get_operators_reader().map_err(invalid)? {
         match operator.map_err(invalid)? {
             Operator::Block { .. } | Operator::Loop { .. } | Operator::If { .. } | Operator::TryTable { .. } => {

@@ -53,7 +53,8 @@ impl Telemetry {
     }
 
     pub(crate) fn add_line(&self, level: LogLevel, message: String) {
-        let (time, message) = (self.clock.now(), truncated(message, MODULE_LOG_LINE_BYTES_MAX));
+        let time = self.clock.now();
+        let message = truncated(message, MODULE_LOG_LINE_BYTES_MAX);
         let mut log = self.log.lock();
         let number = log.next;
         log.next += 1;

@@ -151,7 +151,8 @@ impl Interval {
         if self.months == 0 {
             return Ok(end.checked_sub(start).ok_or(Failure::OVERFLOW)? / self.ms);
         }
-        let (first, last) = (start.min(end), start.max(end));
+        let first = start.min(end);
+        let last = start.max(end);
         let begun = month_number(civil(last)?.date()) - month_number(civil(first)?.date());
         let whole = begun - i64::from(Self { months: begun, ms: 0 }.after(first)? > last);
         Ok(if start <= end { whole } else { -whole } / self.months)

@@ -123,7 +123,8 @@ impl Operand {
                     .is_some_and(|text| is_time_text(text) || (operator.is_order() && is_spelled_day(text)))
         });
         let Some(ty) = is_time.then_some(Type::Timestamp).or(comparison_type(self.ty(), other.ty())) else {
-            let (label, ty) = (self.bound.label(), self.ty());
+            let label = self.bound.label();
+            let ty = self.ty();
             return Err(other.error(&format!("{label} is {ty}: to compare them, write CAST for one of them")));
         };
         if let Some(conversion) = conversion_for_comparison(operator, other.ty(), &self.bound, &ty) {
@@ -156,7 +157,8 @@ impl Operand {
             self.bound = bound.widened(to.clone());
             return;
         }
-        let (label, is_constant) = (bound.label().to_owned(), bound.constant().is_some());
+        let label = bound.label().to_owned();
+        let is_constant = bound.constant().is_some();
         let converted = Bound::new(to.clone(), Node::Convert(bound.into(), conversion), label);
         self.bound = if is_constant { converted.folded(self.span) } else { converted };
     }

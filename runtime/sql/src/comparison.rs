@@ -63,7 +63,8 @@ pub(crate) fn compare(
 
 /// JSON of two kinds has an order only if both are numbers or both are times, whether they are in strings or not.
 fn order_of_json(left: Side<'_, '_>, right: Side<'_, '_>, faults: &mut Faults) -> Option<Ordering> {
-    let (a, b) = (left.value, right.value);
+    let a = left.value;
+    let b = right.value;
     let is_one_kind = a.kind() == b.kind();
     if a.is_json_string() || b.is_json_string() {
         match (a.borrowed().number(), b.borrowed().number()) {

@@ -211,7 +211,8 @@ impl<'a, 'r> Context<'a, 'r> {
                 self.value(results.get(chosen.unwrap_or(tests.len())).ok_or(Failure::Null)?)
             }
             Node::Arithmetic(operation, operands) => {
-                let (left, right) = (self.value(&operands[0]), self.value(&operands[1]));
+                let left = self.value(&operands[0]);
+                let right = self.value(&operands[1]);
                 match operation(left, right)? {
                     Value::Decimal(exact) => self.fit_decimal(exact, bound)?,
                     other => fit(other, &bound.ty)?,
@@ -243,7 +244,8 @@ impl<'a, 'r> Context<'a, 'r> {
     /// As [`value`](Self::value), but a column or a constant is not copied.
     #[inline]
     fn operand(&mut self, bound: &'a Bound) -> Cow<'r, Value<'a>> {
-        let (row, is_in_lambda) = (self.row, !self.variables.is_empty());
+        let row = self.row;
+        let is_in_lambda = !self.variables.is_empty();
         let known = match &bound.node {
             Node::Slot(slot) if !is_in_lambda => &row[*slot],
             Node::Constant(value) if !is_in_lambda => value,

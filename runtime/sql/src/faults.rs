@@ -98,7 +98,8 @@ impl Faults {
                 ));
             }
             Failure::TooLarge => {
-                let (value_mib, work_mib) = (SQL_VALUE_BYTES_MAX >> 20, SQL_RECORD_WORK_BYTES_MAX >> 20);
+                let value_mib = SQL_VALUE_BYTES_MAX >> 20;
+                let work_mib = SQL_RECORD_WORK_BYTES_MAX >> 20;
                 self.too_large = Some(format!(
                     "{subject} is too large: a computed value may have {value_mib} MiB, and all values for one record \
                      {work_mib} MiB"

@@ -44,7 +44,8 @@ impl Layout {
     /// Fails if the columns do not fit the formats.
     pub(crate) fn new(row: &ProcessorRow) -> Result<Self, SqlError> {
         let columns = parse_columns(row.columns.as_deref().unwrap_or_default())?;
-        let (mut keys, mut values) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut values = Vec::new();
         for ColumnDefinition { name, sql_type, role } in &columns {
             match role {
                 ColumnRole::Key | ColumnRole::PrimaryKey => keys.push((name.text.clone(), sql_type.clone())),

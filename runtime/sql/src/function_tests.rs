@@ -24,7 +24,8 @@ fn outcome(text: &str) -> String {
         Ok(bound) => bound,
         Err(error) => return format!("error: {error}"),
     };
-    let (mut row, mut faults) = (Vec::new(), Faults::new(Timestamp(1_700_000_000_000)));
+    let mut row = Vec::new();
+    let mut faults = Faults::new(Timestamp(1_700_000_000_000));
     faults.begin(Offset(0));
     decoder.decode(ROW.as_bytes(), &mut row, &mut faults);
     let value = bound.evaluate(&row, &mut faults).to_json();

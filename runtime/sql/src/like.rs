@@ -22,7 +22,9 @@ struct Part {
 
 impl LikePattern {
     pub(crate) fn new(pattern: &str, escape: Option<char>) -> Result<Self, Failure> {
-        let (mut parts, mut part, mut chars) = (Vec::new(), Part::default(), pattern.chars());
+        let mut parts = Vec::new();
+        let mut part = Part::default();
+        let mut chars = pattern.chars();
         while let Some(char) = chars.next() {
             match char {
                 _ if Some(char) == escape => {

@@ -27,7 +27,8 @@ pub(crate) fn bind_operator(expr: &Expr, mut operands: Vec<Operand>, wants_inter
     if is_comparison(expr) {
         operands.iter_mut().for_each(Operand::measure_interval);
     }
-    let (span, mut operands) = (expr.span, Operands(operands.into_iter()));
+    let span = expr.span;
+    let mut operands = Operands(operands.into_iter());
     match &expr.kind {
         ExprKind::Null => Ok((Type::Null, Node::Constant(Value::Null))),
         ExprKind::Boolean(truth) => Ok((Type::Boolean, Node::Constant(Value::Boolean(*truth)))),
@@ -117,7 +118,8 @@ fn member_of(mut operands: Operands) -> Result<Node, SqlError> {
 }
 
 fn like(mut operands: Operands, escape: Option<char>) -> Result<Node, SqlError> {
-    let (value, pattern) = (operands.take_as(&Type::String)?, operands.take_as(&Type::String)?);
+    let value = operands.take_as(&Type::String)?;
+    let pattern = operands.take_as(&Type::String)?;
     if let Some(Value::String(text)) = pattern.bound.constant() {
         let compiled = LikePattern::new(text, escape);
         let compiled = compiled.map_err(|_| pattern.error("it ends with its escape character: write that twice"))?;
@@ -126,14 +128,17 @@ fn like(mut operands: Operands, escape: Option<char>) -> Result<Node, SqlError> 
     let function = Function::new(Type::Boolean, move |arguments| {
         let pattern = arguments.text(1)?;
         arguments.spend(pattern.len())?;
-        let (pattern, text) = (LikePattern::new(&pattern, escape)?, arguments.text(0)?);
+        let pattern = LikePattern::new(&pattern, escape)?;
+        let text = arguments.text(0)?;
         pattern.matches(&text, arguments.faults()).map(Value::Boolean)
     });
     Ok(function.with_arguments(vec![value, pattern]).1)
 }
 
 fn case(mut operands: Operands, has_value: bool, branches: usize) -> Typed {
-    let (value, mut tests, mut results) = (has_value.then(|| operands.take()), Vec::new(), Vec::new());
+    let value = has_value.then(|| operands.take());
+    let mut tests = Vec::new();
+    let mut results = Vec::new();
     for _ in 0..branches {
         tests.push(match &value {
             Some(value) => value.test(Operator::Equal, operands.take())?,
@@ -236,7 +241,8 @@ fn concatenate(mut left: Operand, mut right: Operand) -> Typed {
     left.cast(&Type::String)?;
     right.cast(&Type::String)?;
     let function = Function::new(Type::String, move |arguments| {
-        let (left, right) = (arguments.text(0)?, arguments.text(1)?);
+        let left = arguments.text(0)?;
+        let right = arguments.text(1)?;
         if may_be_lists && [&left, &right].iter().all(|text| text.starts_with(['[', '{']) && text.ends_with([']', '}']))
         {
             let reason =

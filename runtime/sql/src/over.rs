@@ -115,7 +115,8 @@ impl OverPlan {
     /// The group of a row. A value that fails is NULL, which is a partition too.
     #[must_use]
     pub fn group_of(&self, row: &[u8]) -> Bytes {
-        let (mut faults, mut key) = (Faults::new(Timestamp(0)), Vec::new());
+        let mut faults = Faults::new(Timestamp(0));
+        let mut key = Vec::new();
         self.write_group(&self.decode(row, &mut faults), &mut key, &mut faults);
         key.into()
     }
@@ -231,7 +232,8 @@ impl OverPlan {
         if self.top.is_some_and(Top::has_one_row) {
             return group.to_owned();
         }
-        let (mut parts, mut key) = (Vec::with_capacity(self.partition.len() + 1), Vec::with_capacity(group.len() + 8));
+        let mut parts = Vec::with_capacity(self.partition.len() + 1);
+        let mut key = Vec::with_capacity(group.len() + 8);
         if read_text_key(group, &mut self.partition.iter().map(Bound::ty), &mut parts).is_ok() {
             write_partition_key(&parts, &mut key);
         }

@@ -65,7 +65,9 @@ impl TimePattern {
     /// The error says what is wrong, and the remedy.
     pub(crate) fn new(pattern: &str) -> Result<Self, String> {
         check_length(pattern)?;
-        let (mut items, mut is_quoted, mut depth) = (Vec::new(), false, 0_usize);
+        let mut items = Vec::new();
+        let mut is_quoted = false;
+        let mut depth = 0_usize;
         let mut chars = pattern.chars().peekable();
         while let Some(char) = chars.next() {
             match char {
@@ -452,7 +454,8 @@ fn write_offset(out: &mut String, offset: i32, letter: char, count: usize) {
         return out.push('Z');
     }
     out.push(if offset < 0 { '-' } else { '+' });
-    let (minutes, seconds) = (offset.abs() / 60 % 60, offset.abs() % 60);
+    let minutes = offset.abs() / 60 % 60;
+    let seconds = offset.abs() % 60;
     write_number(out, offset.abs() / 3_600, 2);
     for (part, is_written) in [(minutes, count > 1 || minutes > 0), (seconds, count > 3 && seconds > 0)] {
         if is_written {

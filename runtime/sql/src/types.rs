@@ -86,7 +86,8 @@ impl Type {
                 Self::Struct(fields.collect::<Option<_>>()?)
             }
             (a, b) => {
-                let (a, b) = (a.digits()?, b.digits()?);
+                let a = a.digits()?;
+                let b = b.digits()?;
                 Self::decimal(a.0.max(b.0), a.1.max(b.1))
             }
         })
@@ -165,7 +166,8 @@ impl Type {
 
     /// What is left of `bytes` after one for each part and for each byte of a name. None if it needs more, or more levels.
     pub(crate) fn room_after(&self, bytes: usize, levels: usize) -> Option<usize> {
-        let (bytes, levels) = (bytes.checked_sub(1)?, levels.checked_sub(1)?);
+        let bytes = bytes.checked_sub(1)?;
+        let levels = levels.checked_sub(1)?;
         match self {
             Self::Array(inner) | Self::Map(inner) => inner.room_after(bytes, levels),
             Self::Struct(fields) => {

@@ -371,7 +371,8 @@ fn write_int(number: i64, out: &mut Vec<u8>) {
 /// The library's `Display` divides all 96 bits for each digit.
 fn write_decimal(number: Decimal, out: &mut Vec<u8>) {
     out.extend((number.mantissa() < 0).then_some(b'-'));
-    let (start, scale) = (out.len(), number.scale() as usize);
+    let start = out.len();
+    let scale = number.scale() as usize;
     serde_json::to_writer(&mut *out, &number.mantissa().unsigned_abs()).expect("a number has a JSON form");
     while out.len() - start <= scale {
         out.insert(start, b'0');

@@ -65,7 +65,8 @@ impl Caller {
         mut function: impl FnMut(&mut Groups) -> Result<Vec<T>, ModuleCallError>,
     ) -> Result<Answers<T>, ModuleCallError> {
         let mut answers = Answers { items: Vec::with_capacity(items.len()), failures: Vec::new() };
-        let (mut done, mut size) = (0, BatchSize::default());
+        let mut done = 0;
+        let mut size = BatchSize::default();
         while done < items.len() {
             let count = self.fill(items[done..].iter().take(size.max.min(CALL_GROUPS_MAX)), &fill);
             match function(&mut self.groups).map_err(ProcessError::from) {
@@ -124,7 +125,9 @@ impl EntryCalls<'_> {
         from: &[u8],
         count: usize,
     ) -> Result<(Bytes, Option<Bytes>), ModuleCallError> {
-        let (mut page, mut bytes, mut next_key) = (Vec::new(), 0, None);
+        let mut page = Vec::new();
+        let mut bytes = 0;
+        let mut next_key = None;
         self.entries.scan(source, from, &mut |key, value| {
             if page.len() == count || bytes >= WINDOW_PLAN_BYTES_MAX {
                 next_key = Some(Bytes::copy_from_slice(key));

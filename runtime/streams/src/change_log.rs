@@ -120,7 +120,9 @@ impl CommitReader {
     /// # Errors
     /// If the block is malformed.
     pub fn push(&mut self, mut block: Bytes) -> Result<Option<StoredCommit>, RestoreError> {
-        let (format, flags, store) = (block.try_get_u8()?, block.try_get_u8()?, block.try_get_u16_le()?);
+        let format = block.try_get_u8()?;
+        let flags = block.try_get_u8()?;
+        let store = block.try_get_u16_le()?;
         let number = block.try_get_u64_le()?;
         if format != FORMAT || store > ORDERED_STORE || number == u64::MAX {
             return Err(RestoreError::Malformed);
@@ -253,7 +255,8 @@ impl LogExtent {
 
 /// The changes since the last commit.
 fn encode_changes(store: &Store, gone_before: i64) -> Vec<u8> {
-    let (mut changes, mut last_slot) = (Vec::new(), None);
+    let mut changes = Vec::new();
+    let mut last_slot = None;
     for (slot, bounds) in store.changed() {
         let group = store.group(slot);
         let part = group.get(bounds);

@@ -91,7 +91,8 @@ impl<'a> Joiner<'a> {
 
     /// Processes the backlog and the first records. The backlog of each record comes before the next record.
     pub(crate) fn run(mut self, now: Timestamp) -> Outcome {
-        let (windows, records) = (self.options.windows(), self.records);
+        let windows = self.options.windows();
+        let records = self.records;
         let has_two_groups = matches!(self.shape(), Some(JoinShape::Streams { .. } | JoinShape::ForeignKey { .. }));
         let records_ahead = if has_two_groups { KEYS_AHEAD / 2 } else { KEYS_AHEAD };
         while self.is_inside_offset || self.has_room() {
@@ -194,7 +195,8 @@ impl Joiner<'_> {
     }
 
     fn continue_fan_out(&mut self, fan_out: &FanOut) {
-        let (backlog, slot) = (self.open("", BACKLOG_GROUP), self.open("", &fan_out.group));
+        let backlog = self.open("", BACKLOG_GROUP);
+        let slot = self.open("", &fan_out.group);
         let row = self.store.group(backlog).get(Bounds::ENDLESS).and_then(|part| part.accumulator.clone());
         let probe = Probe { row: row.as_deref(), time: fan_out.time, record: None };
         if !self.give_pairs(slot, fan_out.from..fan_out.before, probe) {
@@ -237,7 +239,8 @@ impl<'a> Joiner<'a> {
 
     /// Brings the groups of the next records and their newest rows into the CPU's cache, all at the same time.
     fn read_ahead(&mut self) {
-        let (mut ranges, mut count) = ([(0, 0); KEYS_AHEAD], 0);
+        let mut ranges = [(0, 0); KEYS_AHEAD];
+        let mut count = 0;
         self.name.clear();
         for (range, (tag, key)) in ranges.iter_mut().zip(self.next_groups()) {
             let start = self.name.len();

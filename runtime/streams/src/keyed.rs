@@ -40,7 +40,8 @@ impl KeyedRun<'_> {
     pub(crate) fn run(mut self) -> Result<Outcome, ProcessError> {
         let until_cpu = self.module.module.thread_cpu() + Duration::from_millis(MODULE_SLICE_MS);
         let mut wave = Wave::new(self.calls, self.module, self.records);
-        let (mut events, mut bytes) = (0, 0);
+        let mut events = 0;
+        let mut bytes = 0;
         while events < self.events_max && bytes < WINDOW_PLAN_BYTES_MAX && self.outcome.used < MODULE_CALL_RECORDS_MAX {
             let began = self.steps.begin(self.module.module.thread_cpu());
             let steps_max = self.steps.max.min(self.events_max - events).min(STATEFUL_CALL_EVENTS_MAX);
@@ -104,7 +105,8 @@ impl KeyedRun<'_> {
     /// Adds the first due timers, in the order of their times. Without any, the backlog ends. If one of the first parts ends before its
     /// timer, it only moves such parts.
     fn add_timers(&mut self, wave: &mut Wave<'_>, steps_max: usize) {
-        let (from, open) = (self.first_timer(), Bounds::first_with_end(self.progress.open_from));
+        let from = self.first_timer();
+        let open = Bounds::first_with_end(self.progress.open_from);
         let loaded_before = self.store.load_ending_in(from..open, |_| true);
         let due = self.store.parts_from(from).take_while(|(bounds, _)| *bounds < loaded_before);
         let due = Vec::from_iter(due.take(steps_max));
@@ -140,7 +142,8 @@ impl KeyedRun<'_> {
     }
 
     fn add_records(&mut self, wave: &mut Wave<'_>, steps_max: usize) {
-        let (records, first) = (self.records, self.outcome.used);
+        let records = self.records;
+        let first = self.outcome.used;
         let mut slots = [None; KEYS_AHEAD];
         for of_offset in records[first..].chunk_by(|one, next| one.offset == next.offset).take(steps_max) {
             wave.steps += 1;

@@ -402,7 +402,8 @@ impl Operator {
     /// Whether a commit has anything to do. Idle time counts only if it has closed or removed a window.
     #[must_use]
     pub fn has_changes(&self) -> bool {
-        let (now, then) = (&self.progress, &self.committed);
+        let now = &self.progress;
+        let then = &self.committed;
         self.store.changed().len() > 0
             || (now.last_record, now.state_version) != (then.last_record, then.state_version)
             || now.fan_out != then.fan_out

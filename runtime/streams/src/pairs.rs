@@ -66,7 +66,8 @@ impl Pairs {
     pub(crate) fn push(&mut self, pair: Pair<'_>) {
         let key = self.keys.len()..self.keys.len() + pair.key.len();
         self.keys.push_str(pair.key);
-        let (left, right) = (pair.left.map(|row| self.put(row)), pair.right.map(|row| self.put(row)));
+        let left = pair.left.map(|row| self.put(row));
+        let right = pair.right.map(|row| self.put(row));
         self.entries.push(Entry { key, time: pair.time, left, right, record: pair.record });
     }
 

@@ -143,7 +143,8 @@ impl Plan {
                 true => node.next = Some(into),
                 false => node.is_needed = true,
             }
-            let (is_needed, found) = (node.is_needed, (node.ready_at, node.size, continues));
+            let is_needed = node.is_needed;
+            let found = (node.ready_at, node.size, continues);
             self.skips_values |= !is_needed;
             found
         });
@@ -235,7 +236,8 @@ impl Plan {
         records: &[KeyedRecord<'_>],
         failures_max: usize,
     ) -> Result<PlanRows, ModuleCallError> {
-        let (short_values, mut start) = (Bytes::from(mem::take(&mut self.short_values)), 0);
+        let short_values = Bytes::from(mem::take(&mut self.short_values));
+        let mut start = 0;
         for handle in mem::take(&mut self.short_nodes) {
             let node = self.node_mut(handle);
             node.value = short_values.slice(start..start + node.size);
@@ -376,7 +378,8 @@ impl Plan {
         calls: Calls<'_>,
         mut failures_max: usize,
     ) -> Result<PlanRows, ModuleCallError> {
-        let (mut rows, mut sources) = (mem::take(&mut self.rows), mem::take(&mut self.row_sources));
+        let mut rows = mem::take(&mut self.rows);
+        let mut sources = mem::take(&mut self.row_sources);
         let failed =
             sources.iter().filter_map(|(row, source)| Some((*row as usize, self.failed_merges.get(source)?.clone())));
         let mut errors: BTreeMap<_, _> = failed.collect();
@@ -438,9 +441,12 @@ fn select_records(calls: Calls<'_>, groups: &mut [Group], records: &[KeyedRecord
     // With subtractions, a batch can need a call for each record. Such a call must not visit all of them.
     let first = groups.iter().filter_map(|group| group.records.first()).min().map_or(0, |index| *index as usize);
     let end = groups.iter().filter_map(|group| group.records.last()).max().map_or(0, |index| *index as usize + 1);
-    let (records, mut places) = (&records[first..end], vec![None; end - first]);
+    let records = &records[first..end];
+    let mut places = vec![None; end - first];
     groups.iter().flat_map(|group| &group.records).for_each(|index| places[*index as usize - first] = Some(0));
-    let (mut sections, mut writer, mut last) = (Vec::new(), SectionWriter::default(), None);
+    let mut sections = Vec::new();
+    let mut writer = SectionWriter::default();
+    let mut last = None;
     let reads_places = calls.aggregator.reads_places();
     let selected = places.iter_mut().zip(records).filter(|(place, _)| place.is_some());
     for (index, (place, record)) in (0..).zip(selected) {

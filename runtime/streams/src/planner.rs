@@ -103,7 +103,8 @@ impl Planner<'_> {
             self.outcome.skipped += 1;
             return Ok(());
         }
-        let (index, time) = (self.outcome.used, record.time.0);
+        let index = self.outcome.used;
+        let time = record.time.0;
         let origin =
             Origin { newest: time, first: record.offset, last: record.offset, input_version: self.input_version };
         let next = &batch[index + 1..];
@@ -213,7 +214,8 @@ impl Planner<'_> {
             *self.closing = self.find_closing();
         }
         let Some(closing) = self.closing else { return false };
-        let (end, next) = (self.progress.emitted_before, closing.pop(self.store));
+        let end = self.progress.emitted_before;
+        let next = closing.pop(self.store);
         match closing.after() {
             Some(key) if !closing.is_empty() => (**key).clone_into(self.progress.emitted_key.get_or_insert_default()),
             _ => {
@@ -240,7 +242,8 @@ impl Planner<'_> {
 
     /// Moves `emitted_before` to the next end, and returns the groups with such a window. None at the end of the backlog.
     fn find_closing(&mut self) -> Option<KeyQueue> {
-        let (store, progress) = (&mut *self.store, &mut *self.progress);
+        let store = &mut *self.store;
+        let progress = &mut *self.progress;
         store.find_saved_end(progress.first_needed_end(&self.options));
         let Some(end) = progress.next_end(progress.open_from, &self.options, store) else {
             progress.finish_before(progress.open_from, &self.options);

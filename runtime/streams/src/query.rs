@@ -251,7 +251,8 @@ impl Search {
     }
 
     fn evaluate(&mut self, operator: &Operator, calls: Calls<'_>, found: &Found) -> Result<(), ModuleCallError> {
-        let (mut plan, mut planned) = (Plan::default(), Vec::new());
+        let mut plan = Plan::default();
+        let mut planned = Vec::new();
         for of_group in found.windows.chunk_by(|one, next| one.0 == next.0) {
             let (key, parts) = &found.groups[of_group[0].0];
             for (_, bounds) in of_group {
@@ -329,7 +330,8 @@ impl Recomputation {
             *record.group == *self.key && times.contains(&record.time.0) && self.options.skip_cause(record).is_none()
         });
         let own: Vec<_> = own.copied().collect();
-        let (mut rest, mut offsets) = (&own[..], Vec::new());
+        let mut rest = &own[..];
+        let mut offsets = Vec::new();
         while !rest.is_empty() || self.operator.has_backlog() {
             let done = match self.operator.process(calls, rest) {
                 Ok(outcome) => {

@@ -93,7 +93,8 @@ impl Sequencer<'_> {
     }
 
     fn rank(&mut self) -> Result<(), ModuleCallError> {
-        let (records, groups_max) = (self.records, self.rows_max.div_ceil(self.function.results_max()));
+        let records = self.records;
+        let groups_max = self.rows_max.div_ceil(self.function.results_max());
         let mut places = HashMap::new();
         let mut groups: Vec<(Slot, Vec<RowChange<'_>>)> = Vec::new();
         for of_offset in records.chunk_by(|one, next| one.offset == next.offset) {
@@ -190,7 +191,8 @@ impl Sequencer<'_> {
 
     fn apply(&mut self, slot: Slot, changes: &[RowChange<'_>]) -> Result<(), ModuleCallError> {
         let group = self.store.group(slot);
-        let (key, stored) = (group.key.clone(), group.get(Bounds::ENDLESS).cloned());
+        let key = group.key.clone();
+        let stored = group.get(Bounds::ENDLESS).cloned();
         let old = stored.as_ref().and_then(|part| part.accumulator.as_deref()).unwrap_or_default();
         let mut state = OrderedState { bytes: old.to_vec(), set: stored.as_ref().and_then(|part| part.entries) };
         let Run { outcome, bytes, .. } = &mut self.run;
@@ -202,7 +204,8 @@ impl Sequencer<'_> {
             entries: &mut self.store.entries(&mut self.progress.sequence),
             give: &mut |key, timestamp, value| {
                 *bytes += value.as_ref().map_or(0, Vec::len);
-                let (value, accumulator) = (value.map(Into::into), Default::default());
+                let value = value.map(Into::into);
+                let accumulator = Default::default();
                 outcome.rows.push(Row { key: key.into(), window: None, timestamp, value, accumulator });
             },
         })?;
@@ -211,7 +214,8 @@ impl Sequencer<'_> {
             self.store.drop_set(state.set);
         } else if state.bytes != old || self.options.has_ends() {
             let origin = Origin { newest: changes.last().map_or(0, |change| change.time.0), ..Origin::NONE };
-            let (accumulator, entries) = (Some(state.bytes[..].into()), state.set);
+            let accumulator = Some(state.bytes[..].into());
+            let entries = state.set;
             self.store.insert(slot, Part { origin, accumulator, entries, ..Part::empty(Bounds::ENDLESS) });
         }
         Ok(())

@@ -90,7 +90,8 @@ impl Store {
     /// The same for the next keys of a batch; it also brings their newest parts into the CPU's cache. A lookup reads three places
     /// of memory, each after the one before. In stages, the CPU waits for those of many keys at the same time.
     pub(crate) fn find_ahead<'a>(&self, keys: impl Iterator<Item = &'a str> + Clone) -> [Option<Slot>; KEYS_AHEAD] {
-        let (mut hashes, mut slots) = ([0; KEYS_AHEAD], [None; KEYS_AHEAD]);
+        let mut hashes = [0; KEYS_AHEAD];
+        let mut slots = [None; KEYS_AHEAD];
         for (hash, key) in hashes.iter_mut().zip(keys.clone()) {
             *hash = self.hash(key.as_bytes());
         }

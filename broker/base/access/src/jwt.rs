@@ -120,7 +120,8 @@ impl JwtIssuer {
         let document: Value =
             serde_json::from_slice(jwks).map_err(|error| JwksError(format!("it is not JSON ({error}); {form}")))?;
         let listed = document["keys"].as_array().ok_or_else(|| JwksError(form.to_owned()))?;
-        let (mut keys, mut unusable_keys) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut unusable_keys = Vec::new();
         for (index, key) in listed.iter().enumerate() {
             match read_key(key, &rules) {
                 Ok(key) => keys.extend(key),

@@ -187,7 +187,8 @@ impl Balance {
 
     /// Returns how much is missing of the full value.
     fn refill(&mut self, limit: NonZeroU64, now: Tick) -> f64 {
-        let (elapsed_ms, limit) = (now.0.saturating_sub(self.updated.0) as f64, limit.get() as f64);
+        let elapsed_ms = now.0.saturating_sub(self.updated.0) as f64;
+        let limit = limit.get() as f64;
         self.amount = (self.amount - elapsed_ms * limit / 1000.0).max(0.0);
         self.seconds = (self.seconds - elapsed_ms / 1000.0).max(0.0);
         self.updated = now.max(self.updated);

@@ -157,7 +157,8 @@ impl Problem {
     /// Adds an error in the body.
     #[must_use]
     pub fn at(mut self, pointer: impl Into<String>, detail: impl Into<String>) -> Self {
-        let (pointer, detail) = (cut(pointer.into(), DETAIL_CHARS_MAX), cut(detail.into(), DETAIL_CHARS_MAX));
+        let pointer = cut(pointer.into(), DETAIL_CHARS_MAX);
+        let detail = cut(detail.into(), DETAIL_CHARS_MAX);
         self.errors.push(FieldError { pointer, detail });
         self
     }
@@ -235,7 +236,8 @@ fn hide_tokens(mut text: String) -> String {
     let starts: Vec<_> = text.rmatch_indices("lvd_").map(|(at, prefix)| at + prefix.len()).collect();
     for start in starts {
         if let Some((id, rest)) = text[start..].split_once('_').filter(|(id, _)| id.parse::<CredentialId>().is_ok()) {
-            let (secret, length) = (start + id.len() + 1, rest.bytes().take_while(u8::is_ascii_hexdigit).count());
+            let secret = start + id.len() + 1;
+            let length = rest.bytes().take_while(u8::is_ascii_hexdigit).count();
             text.replace_range(secret..secret + length, "…");
         }
     }

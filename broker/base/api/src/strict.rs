@@ -19,7 +19,8 @@ use crate::{ErrorCode, Problem, echo};
 /// # Errors
 /// 400 `invalid-json` if the body is not JSON, 422 `invalid-field` with a JSON pointer if a field is invalid.
 pub fn from_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
-    let (mut reader, mut track) = (serde_json::Deserializer::from_slice(body), Track::new());
+    let mut reader = serde_json::Deserializer::from_slice(body);
+    let mut track = Track::new();
     Object::deserialize(serde_path_to_error::Deserializer::new(&mut reader, &mut track))
         .and_then(|Object(read)| reader.end().map(|()| read))
         .map_err(|error| problem_of(body, &track.path(), &error))
@@ -32,7 +33,8 @@ fn problem_of(body: &[u8], path: &serde_path_to_error::Path, error: &serde_json:
     if !error.is_data() && !is_valid_json(body, error) {
         return Problem::new(ErrorCode::InvalidJson, format!("the body is not JSON: {error}"));
     }
-    let (mut pointer, detail) = (pointer(path), detail_of(error));
+    let mut pointer = pointer(path);
+    let detail = detail_of(error);
     // serde reports a repetition after it has left the field.
     if let Some(name) = detail.strip_prefix("duplicate field `").and_then(|rest| rest.strip_suffix('`')) {
         pointer = format!("{pointer}/{}", pointer_token(&echo(name)));

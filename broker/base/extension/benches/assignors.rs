@@ -68,7 +68,8 @@ fn topic_id(topic: usize) -> TopicId {
 
 /// The input of the next rebalance, after one with only the members whose indexes `took_part` accepts.
 fn after(input: &AssignorInput, took_part: impl Fn(usize) -> bool) -> AssignorInput {
-    let (mut next, mut earlier) = (input.clone(), input.clone());
+    let mut next = input.clone();
+    let mut earlier = input.clone();
     let mut place = 0..;
     earlier.members.retain(|_| place.next().is_some_and(&took_part));
     let answer = StickyAssignor.assign(&earlier).expect("the native assignors never fail");
@@ -120,7 +121,9 @@ fn report(what: &str, assignor: &dyn Assignor, input: &AssignorInput) {
 
 fn main() {
     for scale in [1, 10] {
-        let (members, topics, partitions) = (100 * scale, 10 * scale, 100);
+        let members = 100 * scale;
+        let topics = 10 * scale;
+        let partitions = 100;
         let equal = group(Subscriptions::Equal, members, topics, partitions);
         for name in NATIVE_ASSIGNORS {
             report("first assignment", &*native_assignor(name).expect(name), &equal);

@@ -146,7 +146,8 @@ impl CallBatch {
     /// # Errors
     /// If a record before `place` is malformed.
     pub fn split_at(&self, place: usize) -> Result<(Self, Self), MalformedRecord> {
-        let (mut before, mut after) = (Vec::new(), Vec::new());
+        let mut before = Vec::new();
+        let mut after = Vec::new();
         let mut first = 0;
         for section in &self.sections {
             let count = section.record_count as usize;

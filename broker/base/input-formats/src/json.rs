@@ -42,7 +42,8 @@ pub(crate) struct JsonValues<'a> {
 
 impl<'a> JsonValues<'a> {
     pub(crate) fn new(source: Source<'a>, options: &Options) -> Self {
-        let (splits_arrays, bytes_max) = (options.format == Format::Array, options.value_bytes_max);
+        let splits_arrays = options.format == Format::Array;
+        let bytes_max = options.value_bytes_max;
         let lines = Vec::new();
         Self { source, splits_arrays, bytes_max, lines, at: 0, line: 1, array_line: None, has_had_values: false }
     }
@@ -148,7 +149,8 @@ impl<'a> JsonValues<'a> {
     fn read_element(&mut self, array_line: u64) -> Result<Option<Found>, InputError> {
         self.skip_space()?;
         let line = self.source.line;
-        let (mut text, mut nesting) = (Vec::new(), Nesting::default());
+        let mut text = Vec::new();
+        let mut nesting = Nesting::default();
         let end = loop {
             let bytes = self.source.buffer()?;
             let end = bytes.iter().position(|&byte| nesting.ends_element(byte));
@@ -208,7 +210,8 @@ pub(crate) fn parse_line(line: &[u8]) -> Result<Box<RawValue>, InputError> {
 
 /// Checks that the text is one value, or objects and arrays in a row. Other values in a row, like `1 2`, are more likely a table.
 fn check_values(text: &[u8]) -> Result<(), Fault> {
-    let (mut at, mut has_scalar) = (0, false);
+    let mut at = 0;
+    let mut has_scalar = false;
     while let Some(range) = next_value(text, at)? {
         has_scalar |= !b"{[".contains(&text[range.start]);
         let next = skip_gap(text, range.end);

@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn work_ends_at_the_step_where_its_check_fails() {
-        let (mut checks, mut steps) = (0, 0);
+        let mut checks = 0;
+        let mut steps = 0;
         let fails_second_time = move || {
             checks += 1;
             checks < 2

@@ -202,7 +202,9 @@ mod tests {
     #[test]
     fn small_amounts_are_always_accepted_and_large_ones_only_below_the_limit() {
         let budget = ByteBudget::new(100, 10);
-        let (mut one, mut two, mut three) = (budget.join(), budget.join(), budget.join());
+        let mut one = budget.join();
+        let mut two = budget.join();
+        let mut three = budget.join();
         assert!(one.set(60) && two.set(40));
         assert!(three.set(10), "it is small");
         assert!(!three.set(11), "it is not small, and the limit is reached");
@@ -218,7 +220,8 @@ mod tests {
     fn the_users_of_one_principal_leave_the_reserve_even_if_they_are_small_or_one_is_huge() {
         let budget = ByteBudget::new(100, 10);
         let [a, b] = ["a", "b"].map(Principal::named);
-        let (mut first, mut second) = (budget.of(&a).join(), budget.of(&a).join());
+        let mut first = budget.of(&a).join();
+        let mut second = budget.of(&a).join();
         assert!(first.set(50) && second.set(25) && !second.set(26));
         let small: Vec<_> = (0..20).map(|_| budget.of(&a).share(1_000, 15)).collect();
         assert!(small.iter().all(|held| held.bytes() == 10));
@@ -246,7 +249,8 @@ mod tests {
     #[test]
     fn one_user_may_exceed_the_limit_while_others_use_little() {
         let budget = ByteBudget::new(100, 10);
-        let (mut small, mut large) = (budget.join(), budget.join());
+        let mut small = budget.join();
+        let mut large = budget.join();
         assert!(small.set(20) && large.set(1_000));
         assert!(!small.set(30));
     }

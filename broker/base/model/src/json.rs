@@ -338,7 +338,8 @@ impl<'a> Cursor<'a> {
     /// Takes a string, from its first quote. Returns whether it has escapes.
     #[inline(always)]
     fn string(&mut self) -> Result<bool, JsonError> {
-        let (bytes, mut has_escapes) = (self.text.as_bytes(), false);
+        let bytes = self.text.as_bytes();
+        let mut has_escapes = false;
         self.at += 1;
         loop {
             self.at += plain_length(&bytes[self.at..]);
@@ -418,7 +419,8 @@ fn find_special(bytes: [u8; 16]) -> Option<usize> {
 
 /// The text between the quotes of a valid string. Half of a surrogate pair, as a cut JavaScript string has it, gives U+FFFD.
 fn unescape(mut raw: &str) -> Cow<'static, str> {
-    let (mut text, mut units) = (String::with_capacity(raw.len()), Vec::new());
+    let mut text = String::with_capacity(raw.len());
+    let mut units = Vec::new();
     while let Some(at) = raw.find('\\') {
         text.push_str(&raw[..at]);
         raw = &raw[at..];

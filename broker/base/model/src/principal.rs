@@ -180,7 +180,8 @@ impl From<SerializedPrincipal> for Principal {
 
 impl From<Principal> for SerializedPrincipal {
     fn from(principal: Principal) -> Self {
-        let (name, login) = (principal.as_str().to_owned(), principal.read_login(Login::clone));
+        let name = principal.as_str().to_owned();
+        let login = principal.read_login(Login::clone);
         if login == Login::default() { Self::Name(name) } else { Self::LoggedIn { name, login } }
     }
 }
@@ -225,7 +226,8 @@ mod tests {
 
     #[test]
     fn another_node_gets_the_renewed_login_of_a_clone() {
-        let (who, login) = (Principal::named("a"), Login { credential: Some(CredentialId(7)), ..Login::default() });
+        let who = Principal::named("a");
+        let login = Login { credential: Some(CredentialId(7)), ..Login::default() };
         let clone = who.clone();
         who.renew(login.clone());
         let sent: Principal = serde_json::from_str(&serde_json::to_string(&clone).expect("JSON")).expect("a principal");

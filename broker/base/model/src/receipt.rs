@@ -122,7 +122,8 @@ mod tests {
         let text = "0-17-1-9f86d081-884c7d659a2feaa0-666a";
         assert!(text.parse::<QueueReceipt>().is_ok());
         for at in 0..text.len() {
-            let (before, after) = (&text[..at], &text[at + 1..]);
+            let before = &text[..at];
+            let after = &text[at + 1..];
             let mistyped = (0..16).map(|digit| format!("{before}{digit:x}{after}")).filter(|other| other != text);
             for other in mistyped.chain([before.to_owned(), format!("{before}{after}")]) {
                 assert_eq!(other.parse::<QueueReceipt>(), Err(ReceiptError), "{other}");

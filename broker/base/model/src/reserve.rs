@@ -70,7 +70,8 @@ mod tests {
     fn taken<const N: usize>(limit: usize, names: [&str; N]) -> [usize; N] {
         let mut all = 0;
         names.map(|name| {
-            let (who, mut own) = (Principal::named(name), 0);
+            let who = Principal::named(name);
+            let mut own = 0;
             while all < limit && check_share(&who, "things", limit, ShareUse { all, own, new: 1 }).is_ok() {
                 (all, own) = (all + 1, own + 1);
             }

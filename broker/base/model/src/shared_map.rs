@@ -107,7 +107,8 @@ impl<K: Ord, V> SharedMap<K, V> {
 
     /// The keys of the chunks that the maps do not share, each with its value in `old` and in this map.
     fn unshared<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = (&'a K, Option<&'a V>, Option<&'a V>)> {
-        let (mut old, mut new) = (old.iter(), self.iter());
+        let mut old = old.iter();
+        let mut new = self.iter();
         iter::from_fn(move || {
             while let ([first, old_rest @ ..], [same, new_rest @ ..]) = (old.chunks, new.chunks)
                 && Arc::ptr_eq(first, same)
@@ -121,8 +122,8 @@ impl<K: Ord, V> SharedMap<K, V> {
                 (Some(_), None) => Ordering::Less,
                 (None, _) => Ordering::Greater,
             };
-            let (old, new) =
-                (if order.is_le() { old.next() } else { None }, if order.is_ge() { new.next() } else { None });
+            let old = if order.is_le() { old.next() } else { None };
+            let new = if order.is_ge() { new.next() } else { None };
             Some((old.or(new)?.0, old.map(|(_, value)| value), new.map(|(_, value)| value)))
         })
     }
@@ -330,11 +331,15 @@ mod tests {
 
     #[test]
     fn a_map_and_its_earlier_clones_behave_as_b_trees_while_it_grows_and_shrinks() {
-        let (mut map, mut model, mut old) = (Map::default(), Model::new(), Default::default());
+        let mut map = Map::default();
+        let mut model = Model::new();
+        let mut old = Default::default();
         let mut random = 1u32;
         for step in 0..12_000 {
             random = random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-            let (key, value, is_growing) = ((random >> 8) % KEYS, Arc::new(step), step % 6_000 < 1_500);
+            let key = (random >> 8) % KEYS;
+            let value = Arc::new(step);
+            let is_growing = step % 6_000 < 1_500;
             match random >> 29 {
                 0 => assert_eq!(
                     map.get_mut(&key).map(|own| std::mem::replace(own, value.clone())),

@@ -296,7 +296,8 @@ mod tests {
 
     #[test]
     fn the_forms_of_generators_give_the_types_of_their_values() {
-        let (state, only_null) = (json!({"$ref": "#/$defs/State"}), json!({"type": "null"}));
+        let state = json!({"$ref": "#/$defs/State"});
+        let only_null = json!({"type": "null"});
         let definitions = json!({
             "State": {"type": "string", "enum": ["open", "paid"], "$anchor": "state"},
             "Id<é/x>": {"type": "integer", "$id": "urn:id"},
@@ -332,7 +333,8 @@ mod tests {
     #[test]
     fn a_schema_has_the_properties_of_all_its_parts() {
         let [id, price] = [json!({"id": {"type": "integer"}}), json!({"price": {"type": "number"}})];
-        let (base, order) = (json!({"$ref": "#/definitions/Base"}), json!({"$ref": "#/definitions/Order"}));
+        let base = json!({"$ref": "#/definitions/Base"});
+        let order = json!({"$ref": "#/definitions/Order"});
         let definitions = json!({"Base": {"properties": id}, "Order": {"allOf": [base, order, {"properties": price}]}});
         let expected = parse(&json!({"id": id["id"], "price": price["price"]}));
         for mut schema in [

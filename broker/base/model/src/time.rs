@@ -188,7 +188,8 @@ pub fn parse_date(text: &str) -> Result<Timestamp, TimeError> {
 pub fn span_text(ms: u64) -> String {
     const UNITS: [(u64, &str); 4] = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1_000, "s")];
     for pair in UNITS.windows(2) {
-        let ((large_ms, large), (small_ms, small)) = (pair[0], pair[1]);
+        let (large_ms, large) = pair[0];
+        let (small_ms, small) = pair[1];
         if ms >= large_ms {
             let count = ms.div_ceil(small_ms);
             return match (count / (large_ms / small_ms), count % (large_ms / small_ms)) {

@@ -37,7 +37,8 @@ impl Mapping {
 
     /// Whether these of its [`bytes`](Self::bytes) are all in the page cache now.
     pub(crate) fn is_cached(&self, range: Range<usize>) -> bool {
-        let (start, end) = (self.part.start + range.start, self.part.start + range.end);
+        let start = self.part.start + range.start;
+        let end = self.part.start + range.end;
         (start - start % page_bytes()..end).step_by(PAGES_AT_ONCE * page_bytes()).all(|from| {
             let pages = (end - from).div_ceil(page_bytes()).min(PAGES_AT_ONCE);
             let address = ptr::with_exposed_provenance_mut(self.base + from);

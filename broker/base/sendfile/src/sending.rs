@@ -245,7 +245,8 @@ mod tests {
         let (_file, part, content) = written(true);
         let mapped = map(part).expect("it was just written");
         let pieces = |bytes: &Bytes| {
-            let (empty, other) = (Bytes::new(), Bytes::from("other"));
+            let empty = Bytes::new();
+            let other = Bytes::from("other");
             [
                 other.clone(),
                 empty,

@@ -54,7 +54,8 @@ pub fn is_simulated() -> bool {
 #[must_use]
 pub fn random_id() -> Uuid {
     let Some(mut state) = RANDOM.get() else { return Uuid::new_v4() };
-    let (first, second) = (split_mix(&mut state), split_mix(&mut state));
+    let first = split_mix(&mut state);
+    let second = split_mix(&mut state);
     RANDOM.set(Some(state));
     uuid::Builder::from_random_bytes((u128::from(first) << 64 | u128::from(second)).to_be_bytes()).into_uuid()
 }

@@ -166,7 +166,8 @@ impl Cores {
 impl Queue {
     /// The running turns for which a principal waits: its own, and those of others.
     fn turns_before(&self, account: &Arc<Account>, now: Instant) -> (usize, usize) {
-        let (mut own, mut others) = (0, 0);
+        let mut own = 0;
+        let mut others = 0;
         for (job, began) in &self.running {
             if Arc::ptr_eq(&job.account, account) {
                 own += 1;
@@ -253,7 +254,9 @@ mod tests {
 
     /// Work that reports its start. Its end closes the channel.
     fn run_endless(callers: &mut JoinSet<()>, turns: &Turns, name: &str, began: &UnboundedSender<()>) {
-        let (turns, who, began) = (turns.clone(), Principal::named(name), began.clone());
+        let turns = turns.clone();
+        let who = Principal::named(name);
+        let began = began.clone();
         let work = move || {
             began.send(()).expect("the test listens");
             loop {
@@ -286,7 +289,8 @@ mod tests {
         let (began, mut begun) = unbounded_channel();
         let (release, released) = mpsc::channel::<()>();
         let mut callers = JoinSet::new();
-        let (own, reports) = (turns.clone(), began.clone());
+        let own = turns.clone();
+        let reports = began.clone();
         let stuck = move || {
             reports.send(()).expect("the test listens");
             released.recv().expect_err("the test drops the sender");

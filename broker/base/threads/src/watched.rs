@@ -50,10 +50,12 @@ mod tests {
 
     #[tokio::test]
     async fn tasks_are_notified_in_the_order_in_which_they_began_to_wait() {
-        let (value, order) = (Arc::new(WatchedValue::new(0)), Arc::new(Mutex::new(Vec::new())));
+        let value = Arc::new(WatchedValue::new(0));
+        let order = Arc::new(Mutex::new(Vec::new()));
         let tasks: Vec<_> = (0..20)
             .map(|number| {
-                let (value, order) = (value.clone(), order.clone());
+                let value = value.clone();
+                let order = order.clone();
                 tokio::spawn(async move {
                     value.wait_for(|value| (*value == 2).then_some(())).await;
                     order.lock().push(number);

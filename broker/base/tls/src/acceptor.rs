@@ -84,7 +84,8 @@ impl Acceptor {
             }
         };
         let files = own_paths.into_iter().chain(client_authorities).map(|path| PemFile::read(path));
-        let (files, old) = (files.collect::<Result<Vec<_>, _>>()?, loaded.lock().clone());
+        let files = files.collect::<Result<Vec<_>, _>>()?;
+        let old = loaded.lock().clone();
         if old.as_ref().is_some_and(|old| old.files == files && renewal_ms.is_none_or(|ms| now.0 + ms < old.expires.0))
         {
             return Ok(false);
@@ -150,7 +151,8 @@ fn from_files(
     clients: Arc<dyn ClientCertVerifier>,
     now: Timestamp,
 ) -> Result<(ServerConfig, Timestamp), TlsError> {
-    let (chain, key) = (chain_file.certificates()?, key_file.key()?);
+    let chain = chain_file.certificates()?;
+    let key = key_file.key()?;
     let expires = expiry(&chain[0]).ok_or_else(|| {
         chain_file.error(
             "its first certificate is damaged, or has version 1; expected version 3 with a subject alternative name",

@@ -26,7 +26,8 @@ pub(crate) struct Authority(pub(crate) Issuer<'static, KeyPair>);
 impl Authority {
     /// The authority in a folder. Its files are created if they are missing.
     pub(crate) fn open(folder: &Path, now: Timestamp) -> Result<Self, TlsError> {
-        let (key_path, path) = (folder.join(KEY_FILE), folder.join(AUTHORITY_FILE));
+        let key_path = folder.join(KEY_FILE);
+        let path = folder.join(AUTHORITY_FILE);
         let is_complete = key_path.exists() && path.exists();
         let key = read_or_create_key(&key_path)?;
         // Its name follows from its key, so the certificate need not be read, and two authorities never have the same name.

@@ -29,7 +29,8 @@ pub(crate) fn identity(certificate: &CertificateDer<'_>) -> Result<ExternalIdent
 /// When a certificate ends; none if it cannot be read.
 pub(crate) fn expiry(certificate: &CertificateDer<'_>) -> Option<Timestamp> {
     // webpki has no getter for it, but names it when it rejects the certificate at the end of time.
-    let (parsed, end_of_time) = (EndEntityCert::try_from(certificate).ok()?, UnixTime::since_unix_epoch(Duration::MAX));
+    let parsed = EndEntityCert::try_from(certificate).ok()?;
+    let end_of_time = UnixTime::since_unix_epoch(Duration::MAX);
     match parsed.verify_for_usage(&[], &[], &[], end_of_time, KeyUsage::server_auth(), None, None) {
         Err(webpki::Error::CertExpired { not_after, .. }) => Some(Timestamp(not_after.as_secs().cast_signed() * 1000)),
         _ => None,

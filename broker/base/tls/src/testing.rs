@@ -57,7 +57,8 @@ impl TestAuthority {
     /// As [`issue`](Self::issue), at another time.
     #[must_use]
     pub fn issue_at(&self, file: &str, names: &[&str], now: Timestamp) -> PathBuf {
-        let (mut params, key) = (params("test", now, 1), KeyPair::generate().expect("a key"));
+        let mut params = params("test", now, 1);
+        let key = KeyPair::generate().expect("a key");
         params.subject_alt_names = names.iter().map(|name| alternative_name(name)).collect();
         let certificate = params.signed_by(&key, &self.authority.0).expect("it is signed");
         let path = self.folder.join(file);
@@ -68,7 +69,8 @@ impl TestAuthority {
     /// Writes a certificate of version 1, and a key. The other end rejects the version before it checks anything else.
     #[must_use]
     pub fn issue_version_1(&self, file: &str) -> PathBuf {
-        let (path, key) = (self.folder.join(file), KeyPair::generate().expect("a key").serialize_pem());
+        let path = self.folder.join(file);
+        let key = KeyPair::generate().expect("a key").serialize_pem();
         write_private_file(&path, [VERSION_1, &key].concat().as_bytes()).expect("the folder takes it");
         path
     }
@@ -93,7 +95,8 @@ impl TestAuthority {
         let builder = builder.expect("the provider has them").with_root_certificates(roots);
         let config = match certificate.map(|path| PemFile::read(path).expect("it exists")) {
             Some(file) => {
-                let (chain, key) = (file.certificates().expect("valid"), file.key().expect("valid"));
+                let chain = file.certificates().expect("valid");
+                let key = file.key().expect("valid");
                 // Unchecked, so that it also sends a certificate that rustls cannot read.
                 let key = CertifiedKey::new(chain, provider().key_provider.load_private_key(key).expect("a key"));
                 builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key)))

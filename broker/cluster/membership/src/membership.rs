@@ -136,7 +136,9 @@ impl Membership {
 
     /// None also if no node responds: their addresses may have changed too, or they run an older version.
     async fn problem_of_new_address(&self) -> Option<String> {
-        let (image, host, node) = (self.metadata.image(), &self.metadata.host, self.metadata.node());
+        let image = self.metadata.image();
+        let host = &self.metadata.host;
+        let node = self.metadata.node();
         if image.nodes.get(node)?.details.address == host.options.advertise {
             return None;
         }
@@ -162,7 +164,8 @@ impl Membership {
     /// Returns when the image shows the resignations. One is skipped if its row has changed meanwhile.
     async fn resign_lost(&self, node: NodeId) {
         loop {
-            let (directory, image) = (self.directory.clone(), self.metadata.image());
+            let directory = self.directory.clone();
+            let image = self.metadata.image();
             let Some(command) = run_blocking(move || resignation_of_lost(&directory, &image, node)).await else {
                 return;
             };
@@ -174,7 +177,8 @@ impl Membership {
     async fn publish_listeners(self: Arc<Self>) {
         // Only after the registration does the image have all commands of earlier starts.
         let Ok(()) = self.ready().await else { return };
-        let (metadata, node) = (&self.metadata, self.metadata.node());
+        let metadata = &self.metadata;
+        let node = self.metadata.node();
         let kafka = &metadata.host.options.kafka_listeners;
         while metadata.image().nodes.get(node).is_some_and(|own| own.kafka_listeners != *kafka)
             && self.wait_until(|| metadata.image().nodes.feature_level() >= UPKEEP_LEVEL).await
@@ -289,7 +293,8 @@ impl Membership {
     /// Ends this node's incarnation, so that other replicas lead. Returns at once if no other node could.
     #[boxed]
     pub async fn hand_over(&self) {
-        let (image, node) = (self.metadata.image(), self.metadata.node());
+        let image = self.metadata.image();
+        let node = self.metadata.node();
         let has_successor = image.nodes.members().any(|(id, other)| id != node && other.is_live);
         let is_ready = self.stage.read(|stage| *stage == NodeStage::Ready);
         if !has_successor || !is_ready || self.has_handed_over.swap(true, Ordering::AcqRel) {
@@ -327,7 +332,8 @@ impl Membership {
         }
         self.metadata.quorum.stop();
         if is_old_copy {
-            let (image, deadline) = (self.metadata.image(), self.after(STOP_TIMEOUTS));
+            let image = self.metadata.image();
+            let deadline = self.after(STOP_TIMEOUTS);
             let others = image.nodes.members().filter(|(node, _)| *node != self.metadata.node());
             join_all(others.map(|(node, _)| host.peers.call(node, &ReportOldCopy, deadline))).await;
         }
@@ -339,7 +345,8 @@ impl Membership {
         while self.metadata.node() == NodeId(0) {
             self.pause().await;
         }
-        let (node, mut warn_at) = (self.metadata.node(), None);
+        let node = self.metadata.node();
+        let mut warn_at = None;
         let start_ends_at = self.after(START_TIMEOUTS);
         while !self.node.is_closing() {
             let next_round = self.after(1);
@@ -386,7 +393,8 @@ impl Membership {
     /// Gives this node's address to all others. Their responses say if it no longer belongs to the cluster. Fails with the
     /// reasons if all calls fail.
     async fn greet_all(&self, has_just_started: bool) -> Result<(), String> {
-        let (image, options) = (self.metadata.image(), &self.metadata.host.options);
+        let image = self.metadata.image();
+        let options = &self.metadata.host.options;
         let members = image.nodes.members().filter(|(node, _)| *node != self.metadata.node());
         let mut addresses: BTreeMap<_, _> = members.map(|(_, node)| (&node.details.address, false)).collect();
         addresses.extend(options.join.iter().map(|address| (address, true)));

@@ -154,7 +154,8 @@ pub fn follow_image_async<T: ?Sized + Send + Sync + 'static, F: Future<Output = 
     part: &Arc<T>,
     follow: impl Fn(Arc<T>) -> F + Send + 'static,
 ) {
-    let (part, changes) = (Arc::downgrade(part), metadata.changes());
+    let part = Arc::downgrade(part);
+    let changes = metadata.changes();
     tokio::spawn(async move {
         let _vital = Vital;
         while let Some(part) = part.upgrade() {

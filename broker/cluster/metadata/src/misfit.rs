@@ -120,7 +120,8 @@ impl Image {
     /// What a restore means for the result of a processor, with the remedy; none if it fits.
     #[must_use]
     pub fn restore_warning(&self, name: &ProcessorName) -> Option<String> {
-        let (misfits, stages) = (self.misfits_of(name), self.stages(name));
+        let misfits = self.misfits_of(name);
+        let stages = self.stages(name);
         let discarded = stages.iter().filter_map(|stage| self.states.get(stage)).find(|it| it.restored.is_some());
         let cause = match discarded {
             Some(_) => "a restore has discarded its state",

@@ -201,7 +201,8 @@ impl Image {
     }
 
     fn check_level(&self, details: &NodeDetails) -> Result<(), NodeRefusal> {
-        let (level, needed) = (details.feature_level, self.nodes.feature_level());
+        let level = details.feature_level;
+        let needed = self.nodes.feature_level();
         if level < needed { Err(NodeRefusal::OldVersion { level, needed }) } else { Ok(()) }
     }
 

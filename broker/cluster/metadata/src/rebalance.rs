@@ -199,7 +199,8 @@ impl Image {
             {
                 let done = RebalanceState::Done(RebalanceProgress::default());
                 let state = if moves.is_empty() { done } else { RebalanceState::Running };
-                let (nodes, moves) = (nodes.clone(), moves.clone());
+                let nodes = nodes.clone();
+                let moves = moves.clone();
                 Rebalance { number, state, is_automatic, bytes_per_second, nodes, moves, begun: 0 }
             }
             (&RebalanceChange::Limit(bytes_per_second), Some(running)) => Rebalance { bytes_per_second, ..running },
@@ -236,7 +237,8 @@ impl Image {
 
     fn change_moved_rows(&mut self, moves: &[Move], decide: fn(&Move, RowView<'_>) -> Option<ReplicaChange>) {
         let entries = moves.iter().filter_map(|planned| {
-            let (view, topic) = (self.view_of(planned)?, self.topics[&planned.topic].id);
+            let view = self.view_of(planned)?;
+            let topic = self.topics[&planned.topic].id;
             Some(RowChange {
                 topic,
                 partition: planned.partition,

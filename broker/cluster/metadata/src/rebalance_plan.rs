@@ -38,7 +38,9 @@ impl Image {
     /// Plans a rebalance. The nodes in `full` get no copy. It may compute for some seconds.
     #[must_use]
     pub fn plan_rebalance(&self, sizes: PartitionSizes<'_>, full: &[NodeId]) -> RebalancePlan {
-        let (bundles, mut loads, mut partitions) = (self.bundles(), Vec::new(), Vec::new());
+        let bundles = self.bundles();
+        let mut loads = Vec::new();
+        let mut partitions = Vec::new();
         for (topic, bundle) in bundles.iter().enumerate() {
             // A retiring partition goes away by itself.
             for (partition, row) in bundle[0].1.rows().filter(|(_, row)| row.stage == Stage::Active) {
@@ -53,7 +55,8 @@ impl Image {
         for ((to, load), partition) in best.filter(|((to, load), _)| *to != load.replicas) {
             let copies = to.iter().filter(|node| !load.replicas.contains(node)).count() as u64;
             for (name, topic) in bundles[load.topic].iter().filter(|(_, it)| self.view(it, partition).is_some()) {
-                let (from, bytes) = (load.replicas.clone(), copies * sizes(topic.id, partition));
+                let from = load.replicas.clone();
+                let bytes = copies * sizes(topic.id, partition);
                 moves.push(Move { topic: TopicName::clone(name), partition, from, to: to.clone(), bytes });
             }
         }
@@ -117,7 +120,8 @@ impl Image {
 /// Small moves first, and the nodes that get a copy in turns: a move that waits for its node holds up all later ones.
 fn in_order(mut moves: Vec<Move>) -> Vec<Move> {
     moves.sort_by_key(|planned| planned.bytes);
-    let (mut turns, mut rounds) = (BTreeMap::<NodeId, usize>::new(), vec![Vec::new()]);
+    let mut turns = BTreeMap::<NodeId, usize>::new();
+    let mut rounds = vec![Vec::new()];
     for planned in moves {
         // The first round has the moves that copy nothing.
         let turn = planned.added().next().map_or(0, |node| *turns.entry(node).and_modify(|it| *it += 1).or_insert(1));

@@ -48,7 +48,8 @@ impl Image {
                 return Err(Refusal::Assignment(format!("node {node} is named twice")));
             }
         }
-        let (got, expected) = (replicas.len(), topic.rules().factor().min(self.nodes.members().count()));
+        let got = replicas.len();
+        let expected = topic.rules().factor().min(self.nodes.members().count());
         if got != expected {
             return Err(Refusal::Assignment(format!(
                 "expected {expected} replicas, not {got}; the topic's replication.factor decides their number"
@@ -73,7 +74,8 @@ impl Image {
         count: u32,
         assignments: &[Vec<NodeId>],
     ) -> Result<(), Refusal> {
-        let (got, expected) = (assignments.len(), count.saturating_sub(topic.active_count()) as usize);
+        let got = assignments.len();
+        let expected = count.saturating_sub(topic.active_count()) as usize;
         if got != 0 && got != expected {
             return Err(Refusal::Assignment(format!("expected one for each of {expected} new partitions, not {got}")));
         }
@@ -84,7 +86,9 @@ impl Image {
     /// keeps its replicas if it has a log.
     pub(crate) fn resize(&self, topic: &mut TopicImage, count: u32, new: NewReplicas<'_>) {
         let NewReplicas { assignments, is_spread } = new;
-        let (active, count, factor) = (topic.active_count() as usize, count as usize, topic.rules().factor());
+        let active = topic.active_count() as usize;
+        let count = count as usize;
+        let factor = topic.rules().factor();
         for partition in topic.partitions.iter_mut().take(active).skip(count) {
             let partition = Arc::make_mut(partition);
             (partition.stage, partition.version) = (Stage::Retiring, partition.version + 1);
@@ -103,7 +107,8 @@ impl Image {
             };
             match topic.partitions.get_mut(index) {
                 Some(old) => {
-                    let (leader_epoch, version) = (LeaderEpoch(old.leader_epoch.0 + 1), old.version + 1);
+                    let leader_epoch = LeaderEpoch(old.leader_epoch.0 + 1);
+                    let version = old.version + 1;
                     *old = Arc::new(PartitionImage {
                         stage: Stage::Active,
                         leader_epoch,
@@ -120,7 +125,8 @@ impl Image {
 
     /// Changes the rows whose minimum differs from that under the old settings.
     pub(crate) fn follow_minimum(&self, old: &TopicImage, topic: &mut TopicImage) {
-        let (old_rules, rules) = (old.rules(), topic.rules());
+        let old_rules = old.rules();
+        let rules = topic.rules();
         for row in topic.partitions.iter_mut().filter(|row| row.minimum(old_rules) != row.minimum(rules)) {
             *row = Arc::new(RowView { row, rules, nodes: &self.nodes }.change_minimum());
         }
@@ -129,7 +135,8 @@ impl Image {
     /// Offers each partition with a log to `change`.
     pub(crate) fn change_all_rows(&mut self, change: &dyn Fn(RowView<'_>) -> Option<PartitionImage>) {
         self.topics.change_all(|_, topic| {
-            let (rules, nodes) = (topic.rules(), &*self.nodes);
+            let rules = topic.rules();
+            let nodes = &*self.nodes;
             let changed = topic.rows().filter_map(|(index, row)| Some((index, change(RowView { row, rules, nodes })?)));
             for (index, row) in changed.collect::<Vec<_>>() {
                 Arc::make_mut(topic).partitions[index.0 as usize] = Arc::new(row);
@@ -143,11 +150,12 @@ impl Image {
         entries: &[RowChange<T>],
         change: fn(RowView<'_>, &RowChange<T>) -> Option<PartitionImage>,
     ) -> Applied {
-        let (mut topics, mut changed) = (BTreeMap::new(), 0);
+        let mut topics = BTreeMap::new();
+        let mut changed = 0;
         for entry in entries {
             let Some((name, topic)) = self.topics.by_id(entry.topic) else { continue };
-            let (index, topic) =
-                (entry.partition.0 as usize, topics.entry(name.clone()).or_insert_with(|| topic.clone()));
+            let index = entry.partition.0 as usize;
+            let topic = topics.entry(name.clone()).or_insert_with(|| topic.clone());
             if let Some(row) = topic.partitions.get(index).filter(|row| row.stage != Stage::Dropped)
                 && let Some(next) = change(RowView { row, rules: topic.rules(), nodes: &self.nodes }, entry)
             {

@@ -143,7 +143,8 @@ impl TierRow {
             TierChange::Publish { start, end, last_epoch, bytes, ref manifest } => {
                 let falls = Some(start) < self.start || end < self.end;
                 let is_whole = if manifest.is_some() { start < end } else { start == end };
-                let (start, manifest) = (Some(start), manifest.clone());
+                let start = Some(start);
+                let manifest = manifest.clone();
                 let next = Self { version, start, end, last_epoch, bytes, manifest, has_dead_entries: false };
                 (is_whole && (is_compacted || !falls)).then_some(next)
             }
@@ -192,7 +193,8 @@ impl Image {
     /// What the replicas of a partition must know of its tier. `topic` is one of this image.
     #[must_use]
     pub fn tier_marks(&self, topic: &TopicImage, partition: PartitionIndex) -> TierMarks {
-        let (index, stored) = (partition.0 as usize, self.stored.get(&topic.id));
+        let index = partition.0 as usize;
+        let stored = self.stored.get(&topic.id);
         let Some(row) = stored.and_then(|stored| stored.tiers.get(index)) else { return TierMarks::default() };
         let is_tiered = stored.is_some_and(|stored| stored.has_tier) && !topic.is_compacted();
         let range = row.start.map(|start| StoredRange { start, end: row.end, last_epoch: row.last_epoch });
@@ -220,7 +222,8 @@ impl Image {
 
     /// Makes the rows of a new or changed topic match its settings and partitions.
     pub(crate) fn follow_topic(&mut self, topic: &TopicImage) {
-        let (has_tier, has_table) = (TierConfig::is_on(&topic.config), TableConfig::is_on(&topic.config));
+        let has_tier = TierConfig::is_on(&topic.config);
+        let has_table = TableConfig::is_on(&topic.config);
         if !has_tier && !has_table && !self.stored.contains_key(&topic.id) {
             return;
         }

@@ -65,7 +65,8 @@ impl Topics {
     fn count_rows(&mut self, old: Option<&TopicImage>, new: Option<&TopicImage>) {
         let [old, new] = [old, new].map(|topic| topic.map_or(&[][..], |topic| &topic.partitions));
         for index in 0..old.len().max(new.len()) {
-            let (old, new) = (old.get(index), new.get(index));
+            let old = old.get(index);
+            let new = new.get(index);
             if old.map(Arc::as_ptr) != new.map(Arc::as_ptr) {
                 old.inspect(|row| self.loads.remove(row));
                 new.inspect(|row| self.loads.add(row));

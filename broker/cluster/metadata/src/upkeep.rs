@@ -88,7 +88,8 @@ impl Image {
 
 /// The minimum is a majority. It is set only when it lowers the default: before, it would stop partitions that still grow.
 fn follow_voters(name: &TopicName, topic: &TopicImage, factor: usize) -> Option<Command> {
-    let (is_raised, majority) = (factor > limits::REPLICATION_FACTOR_DEFAULT as usize, factor / 2 + 1);
+    let is_raised = factor > limits::REPLICATION_FACTOR_DEFAULT as usize;
+    let majority = factor / 2 + 1;
     let has_grown = topic.config.contains_key(MIN_INSYNC_REPLICAS)
         || topic.rows().all(|(_, row)| row.replicas.len() - row.adding.len() > majority);
     let wanted = [is_raised.then_some(factor), (is_raised && has_grown).then_some(majority)];

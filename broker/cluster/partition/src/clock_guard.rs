@@ -257,7 +257,8 @@ fn load(storage: &dyn Storage, path: &Path) -> Result<Option<SavedTime>, Storage
 
 /// Writes the time to another file and renames it, so that the old one stays until then.
 fn store(storage: &dyn Storage, data_dir: &Path, saved: &SavedTime) -> Result<(), StorageError> {
-    let (new, path) = (data_dir.join(NEW_FILE), data_dir.join(FILE));
+    let new = data_dir.join(NEW_FILE);
+    let path = data_dir.join(FILE);
     let bytes = serde_json::to_vec(saved).expect("plain data has a JSON form");
     let file = storage.open(&new).map_err(StorageError::at("create", &new))?;
     file.set_len(0).map_err(StorageError::at("cut", &new))?;
@@ -304,7 +305,8 @@ mod tests {
         for jump in [MONTH, -MONTH] {
             set(&clock, jump);
             clock.advance(HOUR);
-            let (wall, expected) = (clock.now(), Timestamp(clock.now().0 - jump));
+            let wall = clock.now();
+            let expected = Timestamp(clock.now().0 - jump);
             assert_eq!(guard.range(), TimeRange { earliest: wall.min(expected), latest: wall.max(expected) });
             assert_eq!(guard.doubted_difference_ms(), Some(jump));
             set(&clock, -jump);

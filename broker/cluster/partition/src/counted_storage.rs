@@ -88,7 +88,8 @@ impl Storage for CountedStorage {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        let (_call, _sync) = (self.hangs.begin_call(), self.syncs.begin());
+        let _call = self.hangs.begin_call();
+        let _sync = self.syncs.begin();
         self.storage.sync_dir(dir)
     }
 }
@@ -121,7 +122,8 @@ impl File for CountedFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let (_call, _sync) = (self.hangs.begin_call(), self.syncs.begin());
+        let _call = self.hangs.begin_call();
+        let _sync = self.syncs.begin();
         self.file.sync_data()
     }
 }

@@ -175,7 +175,8 @@ impl LogDirectory {
         trust_clean_marker: bool,
     ) -> Result<(PartitionLog, Recovery), OpenError> {
         self.journal().map_or(Ok(()), |journal| journal.restore_waiting(identity))?;
-        let (storage, now) = (self.storage.clone(), self.time_range().latest);
+        let storage = self.storage.clone();
+        let now = self.time_range().latest;
         #[cfg(feature = "sim")]
         return PartitionLog::open_with_faults(storage, path, identity, options, now, trust_clean_marker, self.faults);
         #[cfg(not(feature = "sim"))]

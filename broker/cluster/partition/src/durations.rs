@@ -91,8 +91,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_sync_is_pending_until_it_returns_and_then_counts_in_its_bucket() {
-        let (timer, second) = (SyncTimer::default(), Duration::from_secs(1));
-        let (first, twin) = (timer.begin(), timer.begin());
+        let timer = SyncTimer::default();
+        let second = Duration::from_secs(1);
+        let first = timer.begin();
+        let twin = timer.begin();
         advance(second).await;
         let last = timer.begin();
         drop(twin);

@@ -63,9 +63,11 @@ impl HangDetector {
     }
 
     pub(crate) fn start(self: &Arc<Self>) -> HangChecks {
-        let (this, (stop, stopped)) = (self.clone(), mpsc::channel());
+        let this = self.clone();
+        let (stop, stopped) = mpsc::channel();
         let thread = thread::Builder::new().name("disk-check".to_owned()).spawn(move || {
-            let (_vital, mut age) = (Vital, 0);
+            let _vital = Vital;
+            let mut age = 0;
             while stopped.recv_timeout(this.limit / CHECKS) == Err(RecvTimeoutError::Timeout) {
                 age = this.check(age);
             }
@@ -118,7 +120,8 @@ mod tests {
     #[test]
     fn a_disk_hangs_after_enough_checks_although_other_calls_return_and_only_until_the_call_returns() {
         // The limit has passed at once, as for a process that was paused.
-        let (detector, mut age) = (HangDetector::new(Duration::ZERO), 0);
+        let detector = HangDetector::new(Duration::ZERO);
+        let mut age = 0;
         let call = detector.begin_call();
         for check in 0..3 * CHECKS {
             drop(detector.begin_call());
@@ -132,7 +135,9 @@ mod tests {
 
     #[test]
     fn a_disk_that_is_always_busy_with_slow_calls_does_not_hang() {
-        let (detector, mut age, mut calls) = (HangDetector::new(Duration::ZERO), 0, VecDeque::new());
+        let detector = HangDetector::new(Duration::ZERO);
+        let mut age = 0;
+        let mut calls = VecDeque::new();
         for _ in 0..10 * CHECKS {
             calls.push_back(detector.begin_call());
             age = detector.check(age);

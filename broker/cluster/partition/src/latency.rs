@@ -42,7 +42,8 @@ impl Latencies {
     #[must_use]
     pub fn p99_since(&self, earlier: &Self) -> Option<Duration> {
         let mut counts = self.0.iter().zip(&earlier.0).map(|(now, before)| now - before);
-        let (total, mut slower) = (counts.clone().sum::<u64>(), 0);
+        let total = counts.clone().sum::<u64>();
+        let mut slower = 0;
         let bucket = counts.rposition(|count| {
             slower += count;
             slower > total / 100

@@ -335,7 +335,8 @@ impl Partition {
             tokio::task::yield_now().await;
             return Ok(chunk);
         }
-        let (partition, directory) = (self.clone(), self.directory.clone());
+        let partition = self.clone();
+        let directory = self.directory.clone();
         // A task, because the future of a stream whose client does not read would keep its permit.
         let read = run_to_completion(async move {
             let _permit = directory.file_reads().acquire().await.expect("it is never closed");

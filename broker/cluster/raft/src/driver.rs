@@ -176,13 +176,15 @@ impl Timers<'_> {
     /// Returns the time of the next check.
     fn follow(&mut self, metrics: &Metrics) -> Instant {
         self.leading_since = None;
-        let (now, options) = (Instant::now(), &self.member.options);
+        let now = Instant::now();
+        let options = &self.member.options;
         let silent_at = self.member.contacts.lock().leader.map(|at| at + options.election_timeout);
         if let Some(silent_at) = silent_at.filter(|at| now < *at) {
             self.member.set_leader(metrics.current_leader);
             if let Some(leader) = metrics.current_leader.filter(|_| self.heartbeat_at <= now) {
                 self.heartbeat_at = now + options.election_timeout / 2;
-                let (member, check_in) = (self.member.clone(), Request::CheckIn(self.node));
+                let member = self.member.clone();
+                let check_in = Request::CheckIn(self.node);
                 tokio::spawn(async move { drop(member.call(leader, check_in, None).await) });
             }
             self.campaign.abort_all();

@@ -142,7 +142,8 @@ impl Member {
         let progress: Progress = stored.applied.as_deref().map(decode).transpose()?.unwrap_or_default();
         let mut log = Log { head, entries: BTreeMap::new() };
         for bytes in &stored.entries {
-            let (entry, index) = (decode::<Entry>(bytes)?, log.last().next_index());
+            let entry = decode::<Entry>(bytes)?;
+            let index = log.last().next_index();
             if entry.log_id.index != index {
                 return Err(format!("entry {index} of the metadata log is missing"));
             }

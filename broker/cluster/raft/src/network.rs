@@ -98,7 +98,8 @@ impl Member {
                 Some(Response::Vote(response))
             }
             Request::Snapshot { vote, progress } => {
-                let (host, bytes) = (self.host.clone(), state?);
+                let host = self.host.clone();
+                let bytes = state?;
                 let state = run_blocking(move || host.decode(&bytes)).await;
                 let state = state.map_err(|error| self.fail(format!("a snapshot of the metadata: {error}"))).ok()?;
                 let installed = raft.install_full_snapshot(vote, Machine { progress, state }.into_snapshot()).await;
@@ -131,7 +132,8 @@ impl Member {
     fn credited_last(&self, last: Option<LogId>) -> Option<LogId> {
         // Locked first. Otherwise a snapshot could replace entries that the state below has not applied, also a change of the voters.
         let log = self.log.lock();
-        let (node, machine) = (self.status.read(|status| status.node), self.machine());
+        let node = self.status.read(|status| status.node);
+        let machine = self.machine();
         let applied = machine.progress.last;
         let unapplied = log.entries.range(applied.next_index()..).map(|(_, entry)| {
             let kind = match &entry.payload {
@@ -141,7 +143,8 @@ impl Member {
             };
             (entry.log_id, kind)
         });
-        let (is_applied_voter, unapplied) = (is_voter(machine.members(), node), &Vec::from_iter(unapplied));
+        let is_applied_voter = is_voter(machine.members(), node);
+        let unapplied = &Vec::from_iter(unapplied);
         VoterLog { applied, is_applied_voter, unapplied }.credited_last(last)
     }
 

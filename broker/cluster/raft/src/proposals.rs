@@ -121,7 +121,8 @@ impl Proposer {
 
     /// The only voter has no deadline: it waits for nothing but its disk.
     async fn until_deadline<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        let (now, unit) = (Instant::now(), self.member.options.election_timeout);
+        let now = Instant::now();
+        let unit = self.member.options.election_timeout;
         let since = self.member.status.read(|status| status.leader.map_or(status.leader_changed_at, |_| now));
         let expired = async {
             sleep_until((since + unit * WAIT_TIMEOUTS).max(now + unit * WAIT_TIMEOUTS_MIN)).await;

@@ -69,7 +69,8 @@ impl Quorum {
 
     /// Raft uses the last members in the log, committed or not.
     fn newest_members(&self) -> Membership {
-        let (machine, log) = (self.member.machine(), self.member.log.lock());
+        let machine = self.member.machine();
+        let log = self.member.log.lock();
         log.members_after(machine.progress.last).unwrap_or(machine.members()).clone()
     }
 
@@ -86,7 +87,8 @@ impl Quorum {
         change: &mut dyn FnMut(Arc<dyn State>) -> Result<Arc<dyn State>, String>,
     ) -> Result<(), String> {
         assert!(self.proposer.get().is_none(), "the quorum has started");
-        let (mut machine, mut log) = (self.member.machine(), self.member.log.lock());
+        let mut machine = self.member.machine();
+        let mut log = self.member.log.lock();
         log.entries.range(machine.progress.last.next_index()..).try_for_each(|(_, entry)| machine.apply(entry))?;
         machine.state = change(machine.state)?;
         let vote = Vote::new_committed(log.head.vote.unwrap_or_default().leader_id.term + 1, node.0);
@@ -149,7 +151,8 @@ impl Quorum {
 
     /// Answers a request that [`Host::send`] got on another node. Fails if the request cannot be read.
     pub fn serve(&self, request: Vec<Bytes>) -> Call<Bytes, String> {
-        let (member, mut parts) = (self.member.clone(), request.into_iter());
+        let member = self.member.clone();
+        let mut parts = request.into_iter();
         Box::pin(async move {
             let request = decode(&parts.next().unwrap_or_default())?;
             Ok(encode(&member.respond(request, parts.next()).await.unwrap_or(Response::Rejected)).into())
@@ -181,7 +184,8 @@ impl Quorum {
         let Some(raft) = self.member.raft() else { return BTreeSet::new() };
         let metrics = raft.metrics().borrow().clone();
         let needed = metrics.last_log_index.map(|last| last.saturating_sub(LAG_ENTRIES_MAX));
-        let (contacts, limit) = (self.member.contacts.lock(), self.member.options.election_timeout);
+        let contacts = self.member.contacts.lock();
+        let limit = self.member.options.election_timeout;
         let followers = metrics
             .replication
             .iter()
@@ -193,7 +197,8 @@ impl Quorum {
     /// At the leader: whether a member responds now, and stores the present log within an election timeout. One that has just
     /// failed still counts as [caught up](Self::caught_up).
     pub fn probe(&self, NodeId(node): NodeId) -> Pin<Box<dyn Future<Output = bool> + Send>> {
-        let (member, needed) = (self.member.clone(), self.member.log.lock().last());
+        let member = self.member.clone();
+        let needed = self.member.log.lock().last();
         Box::pin(async move {
             let deadline = Instant::now() + member.options.election_timeout;
             let Ok(Response::Accepted) = member.call(node, Request::Ping, None).await else { return false };
@@ -214,7 +219,9 @@ impl Quorum {
     ///
     /// A follower rejects candidates while it has a leader. So the votes of the leader and its successor must be a majority.
     pub fn hand_over(&self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-        let (member, leader, voters) = (self.member.clone(), self.leader(), self.members().voters);
+        let member = self.member.clone();
+        let leader = self.leader();
+        let voters = self.members().voters;
         let is_possible = voters.len() == 3 && voters.is_subset(&self.caught_up());
         let successor = voters.into_iter().find(|voter| is_possible && Some(*voter) != leader);
         Box::pin(async move {

@@ -112,7 +112,8 @@ impl RaftStateMachine<Types> for StateStorage {
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
-        let (mut machine, entries) = (self.member.machine(), Vec::from_iter(entries));
+        let mut machine = self.member.machine();
+        let entries = Vec::from_iter(entries);
         // On a thread of requests, a large command would delay them, and leave its rows scattered over the memory that they use.
         let (applied, machine) =
             run_for(&Principal::broker(), CpuWork::Unpack, entries.iter().map(command_bytes).sum(), move || {

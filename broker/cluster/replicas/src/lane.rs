@@ -98,7 +98,8 @@ impl Lane {
             sleep_until(Instant::now() + ADDED_DELAY).await;
         });
         let mut keys: Vec<_> = self.partitions.lock().keys().copied().collect();
-        let (mut unanswered, mut continues) = (Unanswered::new(), None);
+        let mut unanswered = Unanswered::new();
+        let mut continues = None;
         let rate = if self.kind == LaneKind::CatchingUp { replicas.throttle.rate(replicas) } else { None };
         loop {
             let call = FetchCall { continues, ..self.begin_fetch(replicas, &keys, end, rate, &mut unanswered) };
@@ -167,7 +168,8 @@ impl Throttle {
         unanswered: &mut Unanswered,
     ) -> Vec<PartitionKey> {
         let mut paid_at = self.paid_at.lock().await;
-        let (bytes, rate) = (parts.iter().map(Bytes::len).sum::<usize>(), self.rate(replicas));
+        let bytes = parts.iter().map(Bytes::len).sum::<usize>();
+        let rate = self.rate(replicas);
         let cost = rate.map(|rate| Duration::from_secs_f64(bytes as f64 / rate as f64));
         *paid_at = Instant::now().max(*paid_at) + cost.unwrap_or_default();
         let stored = store(replies, parts, unanswered).await;

@@ -139,7 +139,8 @@ impl Replicas {
 
     /// What replication has done since the start.
     pub fn stats(&self) -> ReplicationStats {
-        let (counters, state) = (self.directory.counters(), self.state.lock());
+        let counters = self.directory.counters();
+        let state = self.state.lock();
         let catching_up = state.lanes.iter().filter(|((_, kind), _)| *kind == LaneKind::CatchingUp);
         ReplicationStats {
             catching_up: catching_up.map(|(_, lane)| lane.len() as u64).sum(),
@@ -154,7 +155,8 @@ impl Replicas {
 
     /// The limit of the running rebalance. It is lifted while a partition lacks a replica that this node copies.
     fn rebalance_limit(&self) -> Option<u64> {
-        let (limit, node) = (self.metadata.image().running_rebalance()?.bytes_per_second, self.metadata.node());
+        let limit = self.metadata.image().running_rebalance()?.bytes_per_second;
+        let node = self.metadata.node();
         let state = self.state.lock();
         let mut copying = state.replicas.values().map(|replica| &replica.row).filter(|row| !row.isr.contains(&node));
         copying

@@ -53,7 +53,9 @@ pub(crate) async fn run(replicas: Arc<Replicas>) {
 /// soon get the newer row. Blocks.
 fn collect(replicas: &Replicas, applied: &Versions) -> (Vec<Command>, Versions) {
     let all: Vec<_> = replicas.state.lock().replicas.values().cloned().collect();
-    let (mut resignations, mut sets, mut versions) = (Vec::new(), Vec::new(), Versions::new());
+    let mut resignations = Vec::new();
+    let mut sets = Vec::new();
+    let mut versions = Versions::new();
     let mut elections = Vec::new();
     for Replica { partition: replica, row, .. } in all {
         let key @ (topic, partition) = replica.key();

@@ -78,8 +78,8 @@ impl Replicas {
         call: &FetchCall,
         catch_up: impl Future<Output = Result<(), ClusterError>>,
     ) -> bool {
-        let (lane, contact) =
-            ((call.fetcher.node, call.lane), Duration::from_millis(self.directory.timing().contact_ms));
+        let lane = (call.fetcher.node, call.lane);
+        let contact = Duration::from_millis(self.directory.timing().contact_ms);
         let was_silent = self.fetched_at.lock().get(&lane).is_some_and(|at| at.elapsed() >= contact);
         let counts = !was_silent || matches!(timeout(contact / 4, catch_up).await, Ok(Ok(())));
         self.fetched_at.lock().insert(lane, Instant::now());
@@ -143,7 +143,8 @@ impl Sessions {
     }
 
     fn put(&self, call: &FetchCall, session: Session) {
-        let (mut sessions, lane) = (self.0.lock(), (call.fetcher.node, call.lane));
+        let mut sessions = self.0.lock();
+        let lane = (call.fetcher.node, call.lane);
         // A fetch that the follower has given up can end after its successor.
         if sessions.get(&lane).is_none_or(|(last, _)| *last < call.fetcher) {
             sessions.insert(lane, (call.fetcher, session));
@@ -162,7 +163,8 @@ impl Session {
     async fn take_replies(&mut self, call: &FetchCall) -> (FetchReplies, Vec<Bytes>) {
         let mut keys: Vec<_> = self.ready.iter().copied().collect();
         let mut bytes_left = call.bytes_max.min(limits::REPLICA_FETCH_BYTES_MAX);
-        let (mut partitions_left, mut share_bytes) = (usize::MAX, bytes_left);
+        let mut partitions_left = usize::MAX;
+        let mut share_bytes = bytes_left;
         match call.lane {
             // Equal shares, and another partition is first each time: one batch can be larger than a share.
             LaneKind::InSync => {
@@ -177,7 +179,8 @@ impl Session {
                 keys.sort_by_cached_key(|key| (!self.waiting[key].is_internal, self.waiting[key].lag()));
             }
         }
-        let (mut replies, mut parts) = (Vec::new(), Vec::new());
+        let mut replies = Vec::new();
+        let mut parts = Vec::new();
         for key in keys {
             if !replies.is_empty() && (bytes_left == 0 || partitions_left == 0) {
                 break;

@@ -96,8 +96,10 @@ impl Search {
             let rack = nodes.rack(*id);
             ids.iter().position(|other| rack.is_some() && nodes.rack(*other) == rack).unwrap_or(node)
         });
-        let (mut topics, mut counts) = (vec![Vec::new(); topic_count], vec![vec![0; ids.len()]; topic_count]);
-        let (mut held, mut bytes) = (vec![BTreeSet::new(); ids.len()], vec![0; ids.len()]);
+        let mut topics = vec![Vec::new(); topic_count];
+        let mut counts = vec![vec![0; ids.len()]; topic_count];
+        let mut held = vec![BTreeSet::new(); ids.len()];
+        let mut bytes = vec![0; ids.len()];
         for (index, part) in parts.iter().enumerate() {
             topics[part.topic].push(index);
             for &node in &part.to {
@@ -108,7 +110,8 @@ impl Search {
         }
         let mean_bytes = bytes.iter().sum::<i64>() / ids.len().max(1) as i64;
         let takes_copies = ids.iter().map(|id| !full.contains(id)).collect();
-        let (racks, checks) = (racks.collect(), Checks::new());
+        let racks = racks.collect();
+        let checks = Checks::new();
         Self { racks, takes_copies, parts, topics, held, counts, bytes, mean_bytes, checks }
     }
 
@@ -229,14 +232,16 @@ impl Search {
 
     /// Whether each byte that the step adds to the copying removes a byte of imbalance.
     fn is_worth(&self, Step { source, target, part, back }: Step) -> bool {
-        let (part, back) = (&self.parts[part], back.map(|back| &self.parts[back]));
+        let part = &self.parts[part];
+        let back = back.map(|back| &self.parts[back]);
         let gain = self.gain(source, target, part.bytes - back.map_or(0, |back| back.bytes));
         gain > 0 && gain >= part.cost(source, target) + back.map_or(0, |back| back.cost(target, source))
     }
 
     /// How much less imbalance the two nodes have after these bytes have moved.
     fn gain(&self, source: usize, target: usize, bytes: i64) -> i64 {
-        let (source, target) = (self.bytes[source], self.bytes[target]);
+        let source = self.bytes[source];
+        let target = self.bytes[target];
         self.imbalance(source) + self.imbalance(target)
             - self.imbalance(source - bytes)
             - self.imbalance(target + bytes)

@@ -179,7 +179,8 @@ impl RowView<'_> {
 
     /// The replicas that the partition should have instead of these. A copy on a leaving node stays if no node can replace it.
     fn improve(&self, target: &[NodeId], leaving: &[NodeId], placement: &mut Placement<'_>) -> Vec<NodeId> {
-        let (row, factor) = (self.row, self.rules.factor());
+        let row = self.row;
+        let factor = self.rules.factor();
         let mut better: Vec<_> = target.iter().copied().filter(|node| !leaving.contains(node)).collect();
         while better.len() > factor {
             let worst = (better.iter().copied())

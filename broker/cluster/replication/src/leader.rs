@@ -164,14 +164,16 @@ impl Leader {
         let others = row.replicas.iter().copied().filter(|node| *node != self.node);
         let followers = others.map(|node| {
             let incarnation = nodes.get(node).map(|node| node.incarnation).unwrap_or_default();
-            let (is_live, is_in_sync) = (nodes.is_live(node), row.isr.contains(&node));
+            let is_live = nodes.is_live(node);
+            let is_in_sync = row.isr.contains(&node);
             let known = (self.follower(node).copied())
                 .filter(|known| {
                     (is_live && known.incarnation == incarnation) || PlantedFault::FormerIncarnation.is_planted()
                 })
                 .unwrap_or(Progress { node, fetched_at: now, ..Progress::default() });
             let complete_at = if known.is_in_sync { known.complete_at } else { now };
-            let (is_draining, is_eligible) = (nodes.is_draining(node), row.eligible.contains(&node));
+            let is_draining = nodes.is_draining(node);
+            let is_eligible = row.eligible.contains(&node);
             Progress { incarnation, is_live, is_draining, is_in_sync, is_eligible, complete_at, ..known }
         });
         self.followers = followers.collect();

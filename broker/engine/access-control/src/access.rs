@@ -88,7 +88,8 @@ impl Access {
     /// Needs [`follow_image`](Self::follow_image) after each change of the metadata.
     pub fn new(options: &AccessOptions, metadata: Arc<dyn Metadata>, clock: Arc<dyn Clock>) -> Self {
         let operator = options.operator_token.as_ref().map(|token| {
-            let (principal, verifier) = (Principal::operator().to_string(), token.verifier(String::new()));
+            let principal = Principal::operator().to_string();
+            let verifier = token.verifier(String::new());
             (token.id, Arc::new(Credential { principal, created_at: clock.now(), expires: None, verifier }))
         });
         Self {
@@ -152,7 +153,8 @@ impl Access {
 
     /// Checks that the client has a valid login, if it needs one.
     pub fn check_login(&self, who: &Principal) -> Result<(), Denied> {
-        let (image, now) = (&self.metadata.image().access, self.now());
+        let image = &self.metadata.image().access;
+        let now = self.now();
         let checked =
             if self.needs_login_in(image) { image.check_login(who, now) } else { image.check_without_login(who, now) };
         checked.map_err(|cause| self.reject(Denied::new(who, Operation::Describe, Resource::Cluster, cause)))
@@ -163,7 +165,8 @@ impl Access {
     pub async fn until_denied(&self, who: &Principal, check: AccessCheck<'_>) -> Denied {
         loop {
             // Both before the check, so that no change and no expiry comes in between.
-            let (seen, left) = (self.version(), self.time_left(who));
+            let seen = self.version();
+            let left = self.time_left(who);
             if let Err(denied) = check() {
                 return denied;
             }

@@ -169,7 +169,8 @@ fn main() {
             let started = Instant::now();
             queue.load();
             let load = started.elapsed();
-            let (bytes, keys) = (queue.memory.used_bytes(), queue.log.len());
+            let bytes = queue.memory.used_bytes();
+            let keys = queue.log.len();
             println!(
                 "  {million:2} million: {rate:10.0} records/s, {bytes:9} bytes, {keys:4} keys, a load takes {load:.1?}"
             );

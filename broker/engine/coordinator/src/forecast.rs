@@ -99,7 +99,8 @@ impl LogEnd {
     #[must_use]
     pub fn outlook(&self, reading: &Reading, retention: Option<&Retention>) -> Outlook {
         let next = reading.next.max(self.start);
-        let (lag, written) = (self.end.0.saturating_sub(next.0), self.appends.rate(self.now));
+        let lag = self.end.0.saturating_sub(next.0);
+        let written = self.appends.rate(self.now);
         let catch_up = match (reading.rate, written) {
             _ if lag == 0 => CatchUp::KEEPS_UP,
             // A reader that had nothing to read has not stopped.

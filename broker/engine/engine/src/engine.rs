@@ -341,7 +341,8 @@ impl Parts {
         if let Some(error) = results.into_iter().find_map(Result::err) {
             return Err(CloseError(error.to_string()));
         }
-        let (storage, data_dir) = (&**context.directory.storage(), &context.data_dir);
+        let storage = &**context.directory.storage();
+        let data_dir = &context.data_dir;
         if let Some(journal) = context.directory.journal()
             && journal.close().map_err(|error| CloseError(error.to_string()))?
         {

@@ -122,7 +122,8 @@ impl ModuleChanges {
         wasm: Bytes,
         activate: bool,
     ) -> Result<PutModule, ModuleError> {
-        let (modules, bytes) = (self.context.modules.clone(), wasm.clone());
+        let modules = self.context.modules.clone();
+        let bytes = wasm.clone();
         let digest = run_blocking(move || ModuleDigest::of(&bytes)).await;
         modules.begin_upload(digest);
         let put = self.compile_and_store(who, name, wasm, digest, activate).await;
@@ -151,7 +152,8 @@ impl ModuleChanges {
         {
             return self.get(&name).await;
         }
-        let (active, version) = (Some(version), self.context.modules.resolve(&module)?.1);
+        let active = Some(version);
+        let version = self.context.modules.resolve(&module)?.1;
         let change = Change { who, name: name.clone(), version, number, active, wasm: None, upload: None, trial_ms };
         let module = self.change(change).await?;
         Ok(self.info(&self.available_votes().await, &name, &module))
@@ -241,7 +243,9 @@ impl ModuleChanges {
         digest: ModuleDigest,
         activate: bool,
     ) -> Result<PutModule, ModuleError> {
-        let (this, named, bytes) = (self.clone(), name.clone(), wasm.clone());
+        let this = self.clone();
+        let named = name.clone();
+        let bytes = wasm.clone();
         let version = run_blocking(move || this.compile(&named, &bytes, digest)).await?;
         let new = version_image(version.describe(), self.context.directory.now())?;
         let image = self.context.metadata.image();
@@ -320,7 +324,8 @@ impl ModuleChanges {
                 // Another principal may have created the module during the upload.
                 self.context.authorize_put(who, Resource::Module(name), exists)?;
                 check_module_share(&self.context.metadata.image(), who, name)?;
-                let (version, activate) = (ModuleVersionImage::clone(version), active.is_some());
+                let version = ModuleVersionImage::clone(version);
+                let activate = active.is_some();
                 Command::PutModule { name: name.clone(), owner: who.without_login(), version, activate }
             }
         };

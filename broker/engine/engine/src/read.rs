@@ -127,7 +127,8 @@ pub(crate) async fn fetch(
     let room = Room { records: request.max_records.max(1), bytes: request.max_bytes };
     let mut wanted = if filter.is_some() { room.within_a_call() } else { room };
     let mut deadline = Deadline::new(request.wait, filter.is_some());
-    let (woken, mut backoff) = (Arc::new(Notify::new()), BUSY_BACKOFF);
+    let woken = Arc::new(Notify::new());
+    let mut backoff = BUSY_BACKOFF;
     let mut is_confirmed = false;
     // The last read, if it has only moved the position.
     let mut progress = None;

@@ -153,7 +153,9 @@ impl Context {
         let is_certain = number.is_some() && !(request.normalize && request.schema.kind == SchemaType::Protobuf);
         if !is_certain && !versions.is_empty() {
             let schemas = self.schemas.clone();
-            let (registry, subject, request) = (registry.clone(), subject.clone(), request.clone());
+            let registry = registry.clone();
+            let subject = subject.clone();
+            let request = request.clone();
             match compile(who, move || schemas.find(&registry, &subject, &request, purpose)).await {
                 Ok(found) => number = found,
                 Err(error) if number.is_none() => return Err(error),
@@ -298,7 +300,9 @@ impl Context {
         request: SchemaRequest,
         only: Option<(u32, SchemaId)>,
     ) -> Result<(Candidate, Vec<String>), RegistryError> {
-        let (schemas, registry, subject) = (self.schemas.clone(), registry.clone(), subject.clone());
+        let schemas = self.schemas.clone();
+        let registry = registry.clone();
+        let subject = subject.clone();
         let compared = compile(who, move || {
             let candidate = request.parse(&registry, &subject)?;
             let conflicts = schemas.conflicts(&registry, &subject, &candidate.schema, only);

@@ -100,7 +100,9 @@ impl TopicChanges {
     async fn follow_topics(self: &Arc<Self>, names: Vec<TopicName>) -> bool {
         let change = self.changes.clone().read_owned().await;
         let followed = self.blocking(move |this| {
-            let (_change, context, mut matches) = (change, &this.context, true);
+            let _change = change;
+            let context = &this.context;
+            let mut matches = true;
             for name in names {
                 // In a cluster, a node whose disk has failed must still give up its leaderships and find the new leaders.
                 if context.is_closing() || (context.directory.fenced().is_some() && context.is_alone()) {
@@ -260,7 +262,9 @@ impl TopicChanges {
     ) -> Result<Arc<Topic>, TopicError> {
         self.context.catch_up().await?;
         let turn = self.switch_turn(name, &change).await;
-        let (changes, who, name) = (self.clone(), who.clone(), name.clone());
+        let changes = self.clone();
+        let who = who.clone();
+        let name = name.clone();
         let altered = run_to_completion(async move {
             let _turn = turn;
             changes.alter(&who, &name, &change).await
@@ -363,7 +367,9 @@ impl TopicChanges {
         name: &TopicName,
         if_version: Option<(TopicId, u64)>,
     ) -> Result<(), TopicError> {
-        let (this, who, name) = (self.clone(), who.clone(), name.clone());
+        let this = self.clone();
+        let who = who.clone();
+        let name = name.clone();
         run_to_completion(async move { this.remove(|| this.delete_topic_files(&who, &name, if_version)).await }).await
     }
 

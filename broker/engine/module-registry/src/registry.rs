@@ -292,7 +292,9 @@ impl Modules {
         version: &Arc<ModuleVersionImage>,
     ) -> Result<Arc<dyn ModuleVersion>, ModuleError> {
         self.host()?;
-        let (this, digest, slot) = (self.clone(), version.digest, self.slot(version.digest));
+        let this = self.clone();
+        let digest = version.digest;
+        let slot = self.slot(version.digest);
         let _loading = slot.loading.lock().await;
         if let Some(version) = self.loaded(digest) {
             return Ok(version);
@@ -360,7 +362,8 @@ impl Modules {
     /// The bytes of a version. If its file is missing or damaged, the cluster's copy replaces it.
     #[boxed]
     pub async fn wasm(self: &Arc<Self>, version: &ModuleVersionImage) -> Result<Bytes, ModuleError> {
-        let (this, digest) = (self.clone(), version.digest);
+        let this = self.clone();
+        let digest = version.digest;
         let file = run_blocking(move || this.read_file(digest)).await;
         if file.is_ok() || !self.is_shared(version) {
             return Ok(file?);

@@ -72,7 +72,8 @@ impl Trial {
         &self,
         check: impl FnOnce(&dyn ModuleVersion) -> Result<(), ModuleConfigError>,
     ) -> Result<(), ModuleConfigError> {
-        let (module, TrialImage { version, previous, .. }) = (&self.module, &self.image);
+        let module = &self.module;
+        let TrialImage { version, previous, .. } = &self.image;
         check(&*self.previous).map_err(|error| match error {
             ModuleConfigError::Busy(_) => error,
             error => ModuleConfigError::Refused {
@@ -102,7 +103,8 @@ impl Trial {
 
     /// Asks for the rollback, if the user may cause one. Each user brings a config, with which it could make any version fail.
     fn report(&self, fault: &ModuleCallError) {
-        let (ModuleUser { modules, by, topics, .. }, name) = (&self.user, &self.module.name);
+        let ModuleUser { modules, by, topics, .. } = &self.user;
+        let name = &self.module.name;
         let by = match by {
             Some(by @ (ModuleUse::Processor(_) | ModuleUse::Webhook(_)))
                 if self.may(self.user.who(), Operation::Alter, name) =>
@@ -124,7 +126,8 @@ impl Trial {
 
     /// A topic stores no owner, so its owners are all principals and groups that may make the module its validator.
     fn may_owners_alter(&self, topic: &TopicName) -> bool {
-        let (access, name) = (&self.user.modules.access, &self.module.name);
+        let access = &self.user.modules.access;
+        let name = &self.module.name;
         access.image().subjects.keys().map(|subject| Principal::named(subject.as_str())).all(|who| {
             let changes =
                 [Operation::Create, Operation::Alter].map(|it| access.check(&who, it, Resource::Topic(topic)));

@@ -122,7 +122,8 @@ impl ModuleUser {
         work: ModuleWork,
         job: impl FnOnce() -> R + Send + 'static,
     ) -> Result<R, ModuleBusy> {
-        let (user, all) = (self.clone(), versions.to_vec());
+        let user = self.clone();
+        let all = versions.to_vec();
         let caller = ModuleCaller { who: self.who.without_login(), use_id: self.use_id };
         let (sender, receiver) = oneshot::channel();
         let waiting = Arc::new(());
@@ -179,7 +180,8 @@ impl Drop for LogTrace {
 
 impl LogTraces {
     fn find(&self, version: &Arc<dyn ModuleVersion>) -> Arc<Mutex<LogTopics>> {
-        let (mut all, address) = (self.0.lock(), Arc::as_ptr(version).addr());
+        let mut all = self.0.lock();
+        let address = Arc::as_ptr(version).addr();
         if !all.contains_key(&address) {
             all.retain(|_, log| log.lock().version.strong_count() > 0);
             let log = LogTopics { version: Arc::downgrade(version), running: Vec::new(), spans: VecDeque::new() };

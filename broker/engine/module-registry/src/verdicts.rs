@@ -60,7 +60,8 @@ pub struct JudgedFront {
 /// As [`judge`], for as many of the first records as a time slice and the memory for outputs allow. If a call fails, the parts
 /// become smaller, down to the record on which the module fails, or until there is no room for a further call.
 pub fn judge_front(transform: &dyn Transform, cpu: &dyn Fn() -> Duration, batch: CallBatch) -> JudgedFront {
-    let (mut slice, mut verdicts) = (TimeSlice::new(cpu, batch, transform.first_call_records()), Vec::new());
+    let mut slice = TimeSlice::new(cpu, batch, transform.first_call_records());
+    let mut verdicts = Vec::new();
     let mut emitted_bytes = 0;
     loop {
         let part = match slice.next_call() {
@@ -279,7 +280,8 @@ mod tests {
     /// The calls of each job, if every record takes `each`.
     fn calls(records: usize, each: Duration) -> Vec<Vec<usize>> {
         let cpu = Cell::new(Duration::from_secs(7));
-        let (mut rest, mut jobs) = (Some(batch(records)), Vec::new());
+        let mut rest = Some(batch(records));
+        let mut jobs = Vec::new();
         while let Some(batch) = rest {
             let clock = || cpu.get();
             let mut slice = TimeSlice::new(&clock, batch, levada_model::limits::MODULE_SLICE_RECORDS_FIRST);

@@ -64,9 +64,11 @@ mod tests {
 
     #[test]
     fn a_full_cache_drops_the_least_recently_used_schema_and_never_confuses_two_with_one_id() {
-        let (kind, text) = (SchemaType::Avro, Arc::<str>::from("\"long\""));
+        let kind = SchemaType::Avro;
+        let text = Arc::<str>::from("\"long\"");
         let schema = Arc::new(Schema::parse(kind, text.clone(), &[], Strictness::New).expect("valid"));
-        let (digest, guid) = (ModuleDigest::of(b""), guid(&text, &[]));
+        let digest = ModuleDigest::of(b"");
+        let guid = guid(&text, &[]);
         let source = Arc::new(SchemaImage { kind, text, references: Vec::new(), digest, guid, is_revised: false });
         let mut cache = Cache::new(2 * schema.size_bytes());
         for id in [1, 2] {

@@ -187,7 +187,8 @@ impl Schemas {
         only: Option<(u32, SchemaId)>,
     ) -> Vec<String> {
         let settings = registry.settings_of(Some(subject));
-        let (level, policy) = (settings.compatibility.unwrap_or_default(), settings.policy.unwrap_or_default());
+        let level = settings.compatibility.unwrap_or_default();
+        let policy = settings.policy.unwrap_or_default();
         if !level.is_backward() && !level.is_forward() {
             return Vec::new();
         }

@@ -106,7 +106,8 @@ impl Decoder {
             }
         });
         let wire_format = schemas.wire_format(topic);
-        let (schemas, topic) = (schemas.clone(), topic.clone());
+        let schemas = schemas.clone();
+        let topic = topic.clone();
         Self { schemas, registry, topic, scopes, found: Default::default(), wire_format, wanted: None, work_bytes: 0 }
     }
 
@@ -267,7 +268,8 @@ impl Decoder {
         give_way();
         let index = self.find(part, framed.key)?;
         let Found { id, schema, .. } = &self.found[part as usize][index];
-        let (start, mut rest) = (out.len(), framed.rest);
+        let start = out.len();
+        let mut rest = framed.rest;
         let read = schema.read_message(&mut rest).and_then(|message| {
             let payload = framed.payload.unwrap_or(rest);
             let with_length =

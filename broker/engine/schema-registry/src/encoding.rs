@@ -139,7 +139,8 @@ impl Schemas {
     ) -> Result<(T, Faults), ClusterError> {
         let mut has_learned = false;
         loop {
-            let (mut encoder, work) = (Encoder::new(self, topic, config), work.clone());
+            let mut encoder = Encoder::new(self, topic, config);
+            let work = work.clone();
             let faults;
             (faults, records) = run_schema_work(who, bytes, move || (work(&mut encoder, &mut records), records)).await;
             let missing: BTreeSet<_> = faults.iter().filter_map(|(_, fault)| fault.cause.missing()).collect();
@@ -182,7 +183,8 @@ impl Encoder {
         let latest = RecordPart::BOTH.map(|part| {
             Subject::all_of(&self.decoder.topic, part).find_map(|subject| self.decoder.registry.latest(&subject))
         });
-        let (mut faults, count) = (Vec::new(), records.len());
+        let mut faults = Vec::new();
+        let count = records.len();
         for (index, record) in records.iter_mut().enumerate() {
             let own = encoding.records.get(&index);
             let encoded = RecordPart::BOTH.into_iter().try_for_each(|part| {

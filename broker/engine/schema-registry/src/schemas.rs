@@ -92,7 +92,8 @@ impl Schemas {
 
     /// Sentences about the latest schemas of a topic: one is missing, it has warnings, or it has moved keys.
     pub async fn notes(self: &Arc<Self>, who: &Principal, topic: &TopicName, config: &TopicConfig) -> Vec<String> {
-        let (registry, mut notes) = (self.registry(), Vec::new());
+        let registry = self.registry();
+        let mut notes = Vec::new();
         for part in RecordPart::BOTH {
             let subject = Subject::of(topic, part);
             let Some(id) = registry.latest(&subject) else {
@@ -130,7 +131,8 @@ impl Schemas {
         if let Some(schema) = self.cached(registry, id) {
             return Ok(schema);
         }
-        let (this, registry) = (self.clone(), registry.clone());
+        let this = self.clone();
+        let registry = registry.clone();
         run_for(who, CpuWork::Parse, usize::MAX, move || this.compiled(&registry, id)).await
     }
 
@@ -174,7 +176,8 @@ impl Schemas {
 
     /// Notes that these schemas need no catch-up for a minute.
     pub(crate) fn remember(&self, keys: &BTreeSet<Option<SchemaKey>>) {
-        let (mut missing, now) = (self.missing.lock(), Instant::now());
+        let mut missing = self.missing.lock();
+        let now = Instant::now();
         if missing.len() > MISSING_MAX {
             missing.clear();
         }

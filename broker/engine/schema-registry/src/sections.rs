@@ -55,7 +55,8 @@ impl Schemas {
     /// The schemas that the parts with a subject lack, and those that would be the first ones of other parts. For the latter, only
     /// the first record of each section is read.
     fn missing_in(&self, decoder: Option<&Decoder>, sections: &[CallSection]) -> [BTreeSet<Option<SchemaKey>>; 2] {
-        let (mut missing, mut first) = (BTreeSet::new(), BTreeSet::new());
+        let mut missing = BTreeSet::new();
+        let mut first = BTreeSet::new();
         let newest = self.registry().last_id.0.saturating_add(NEW_IDS_MAX);
         for part in RecordPart::BOTH {
             let Some(decoder) = decoder.filter(|decoder| decoder.decodes(part)) else {
@@ -78,7 +79,9 @@ impl Decoder {
     /// the work has reached that number before.
     pub fn decode_section(&mut self, stored: &CallSection, work_bytes_max: usize) -> DecodedSection {
         let mut records = Vec::with_capacity(stored.records.len() * 2);
-        let (mut record_count, mut faults, mut rest) = (0, Vec::new(), None);
+        let mut record_count = 0;
+        let mut faults = Vec::new();
+        let mut rest = None;
         let mut texts = [Vec::new(), Vec::new()];
         for record in stored.read() {
             // The reader of the section reports that.
@@ -87,7 +90,9 @@ impl Decoder {
                 rest = Some(record.offset);
                 break;
             }
-            let (mut parts, mut fault, mut removed) = ([record.key, record.value], None, Vec::new());
+            let mut parts = [record.key, record.value];
+            let mut fault = None;
+            let mut removed = Vec::new();
             for ((part, bytes), text) in RecordPart::BOTH.into_iter().zip(&mut parts).zip(&mut texts) {
                 let Some(stored) = bytes.filter(|_| self.decodes(part)) else { continue };
                 text.clear();

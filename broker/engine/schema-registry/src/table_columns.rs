@@ -41,7 +41,8 @@ impl Schemas {
     ) -> TableColumns {
         let all = setting.columns().to_vec();
         let by_lowercase = all.iter().zip(0..).map(|(column, index)| (column.name.to_lowercase(), index)).collect();
-        let (mut columns, mut warnings) = (Columns { setting, all, by_lowercase }, Vec::new());
+        let mut columns = Columns { setting, all, by_lowercase };
+        let mut warnings = Vec::new();
         for id in value_versions(registry, topic) {
             let shape = self.compiled(registry, id).map(|schema| schema.connect_shape(Message::default()));
             let causes = match shape.map(|shape| if has_older_node { shape.into_stored() } else { shape }) {

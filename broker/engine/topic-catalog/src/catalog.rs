@@ -393,7 +393,8 @@ impl TopicState {
     pub fn new(image: Arc<TopicImage>, config: TopicConfig, partitions: Vec<Option<Arc<PartitionHandle>>>) -> Self {
         let partitioner = config.partitioner.as_ref().map(|named| Arc::new(extension(named)));
         let validator = config.validator.as_ref().map(|named| Arc::new(extension(named).emitting(Emits::Nothing)));
-        let (active_count, are_earlier_appends_decided) = (image.active_count(), AtomicBool::new(false));
+        let active_count = image.active_count();
+        let are_earlier_appends_decided = AtomicBool::new(false);
         let min_insync_replicas = image.rules().min_insync_replicas;
         Self {
             active_count,

@@ -122,7 +122,8 @@ impl PartitionHandle {
     }
 
     fn store_error(&self, error: &StoreError) -> ColdReadError {
-        let (partition, reason) = (self.index(), error.to_string());
+        let partition = self.index();
+        let reason = error.to_string();
         self.warn(match error.is_damage() {
             true => ColdReadError::Damaged { partition, reason },
             false => ColdReadError::Unavailable { partition, reason },
@@ -149,7 +150,8 @@ impl PartitionHandle {
     /// When the load has failed. A later call begins a new one.
     pub fn try_load(&self, from: Offset) -> Result<bool, ColdReadError> {
         let Some(objects) = self.objects_at(from).filter(|objects| from >= objects.start) else { return Ok(true) };
-        let (mut loads, now) = (self.loads.lock(), Instant::now());
+        let mut loads = self.loads.lock();
+        let now = Instant::now();
         loads.retain(|load| load.result.as_ref().is_none_or(|(_, until)| now < *until));
         if let Some(load) = loads.iter_mut().find(|load| load.from == from) {
             let Some((result, until)) = &mut load.result else { return Ok(false) };

@@ -141,7 +141,10 @@ impl PartitionHandle {
         isolation: Isolation,
         max_bytes: u64,
     ) -> Result<Offset, QueryError> {
-        let (log_start, mut first, mut missing, mut bytes_left) = (self.log_start(), end, count, max_bytes);
+        let log_start = self.log_start();
+        let mut first = end;
+        let mut missing = count;
+        let mut bytes_left = max_bytes;
         while missing > 0 && first > log_start {
             let step = Offset(first.0.saturating_sub(missing)).max(log_start)..first;
             first = step.start;
@@ -151,7 +154,8 @@ impl PartitionHandle {
                     return Ok(step.start);
                 }
                 let chunk = self.read(from, limits::READ_BYTES_DEFAULT, step.end, isolation).await?;
-                let (mut aborted, mut bytes) = (AbortedBatches::of(&chunk.aborted), 0);
+                let mut aborted = AbortedBatches::of(&chunk.aborted);
+                let mut bytes = 0;
                 for header in chunk.batches.iter().map(|batch| batch.header()) {
                     bytes += header.size_bytes as u64;
                     if header.is_control() || aborted.holds(header) {

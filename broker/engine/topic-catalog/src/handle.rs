@@ -381,7 +381,8 @@ impl PartitionHandle {
         is_idempotent: bool,
         mut attempt: impl FnMut(Leader) -> F,
     ) -> Result<T, ClusterError> {
-        let (mut backoff, mut possible) = (RETRY_BACKOFF, false);
+        let mut backoff = RETRY_BACKOFF;
+        let mut possible = false;
         loop {
             let leader = self.view.read().leader();
             let result = match leader {

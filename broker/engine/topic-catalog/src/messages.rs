@@ -237,7 +237,8 @@ impl AppendOptions {
 
     /// The append of these batches for the leader of `epoch`. It has its own copy, because the log stamps offsets into it.
     pub(crate) fn append(self, batches: &Bytes, epoch: LeaderEpoch) -> Result<NewAppend, BatchError> {
-        let (mut bytes, mut batches) = (BytesMut::from(&batches[..]), Vec::new());
+        let mut bytes = BytesMut::from(&batches[..]);
+        let mut batches = Vec::new();
         while !bytes.is_empty() {
             batches.push(BatchBuf::parse(&mut bytes)?);
         }

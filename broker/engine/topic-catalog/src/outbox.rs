@@ -186,7 +186,8 @@ impl PartitionHandle {
         let here = here.filter(|(replica, epoch)| {
             outbox.is_all_in(*epoch) && (!is_replicated || replica.appends_in() == Some(*epoch))
         });
-        let (batches, is_idempotent) = (append.batches.len(), is_idempotent(&append));
+        let batches = append.batches.len();
+        let is_idempotent = is_idempotent(&append);
         if let Some((replica, _)) = &here
             && !(is_replicated && is_idempotent)
         {
@@ -210,7 +211,9 @@ impl PartitionHandle {
             None if batches == 1 => (append.batches.remove(0).stamp(Offset(0), LeaderEpoch(0)).bytes().clone(), None),
             None => (copy_of(&append.batches), None),
         };
-        let ((reply, results), is_unsent, deadline) = (oneshot::channel(), pending.is_none(), leader_deadline());
+        let (reply, results) = oneshot::channel();
+        let is_unsent = pending.is_none();
+        let deadline = leader_deadline();
         let queued =
             QueuedAppend { options, bytes, batches, is_idempotent, deadline, pending, is_unsent, doubt: None, reply };
         self.enqueue(&mut outbox, queued);

@@ -162,7 +162,9 @@ impl PartitionHandle {
 
     /// An in-sync follower in this node's rack, unless the leader is there.
     fn follower_in_rack(&self) -> Option<NodeId> {
-        let (image, own, row) = (self.routes.metadata.image(), self.routes.metadata.node(), self.row());
+        let image = self.routes.metadata.image();
+        let own = self.routes.metadata.node();
+        let row = self.row();
         let rack = image.nodes.rack(own)?;
         let near = row.isr.iter().copied().filter(|node| *node != own && image.nodes.rack(*node) == Some(rack));
         near.max_by_key(|node| Some(*node) == row.leader).filter(|node| Some(*node) != row.leader)
@@ -322,7 +324,8 @@ impl PartitionHandle {
 
 /// Waits a moment until a follower may be read up to `end`. It has the records, and learns next that they are committed.
 pub(crate) async fn reaches_soon(replica: &Partition, end: Offset, isolation: Isolation) -> bool {
-    let (woken, deadline) = (Arc::new(Notify::new()), Instant::now() + FOLLOWER_WAIT);
+    let woken = Arc::new(Notify::new());
+    let deadline = Instant::now() + FOLLOWER_WAIT;
     loop {
         let _waiter = replica.waiters().register(isolation, Offset(end.0.saturating_sub(1)), &woken);
         let has_reached = replica.bound(isolation) >= end;

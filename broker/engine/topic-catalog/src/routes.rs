@@ -127,7 +127,8 @@ impl Routes {
         request: Request,
         parts: Vec<Bytes>,
     ) -> Result<(Reply, Vec<Bytes>), ClusterError> {
-        let (kind, (reply, replied)) = (request.query.queue(), oneshot::channel());
+        let kind = request.query.queue();
+        let (reply, replied) = oneshot::channel();
         {
             let mut queues = self.queues.lock();
             let queue = queues.entry((node, kind)).or_default();
@@ -167,7 +168,9 @@ impl Routes {
     }
 
     async fn call(&self, node: NodeId, kind: QueueKind, taken: Vec<WaitingRequest>) {
-        let (mut call, mut parts, mut callers) = (PartitionCalls(Vec::new()), Vec::new(), Vec::new());
+        let mut call = PartitionCalls(Vec::new());
+        let mut parts = Vec::new();
+        let mut callers = Vec::new();
         for waiting in taken {
             call.0.push((waiting.request, waiting.parts.len()));
             parts.extend(waiting.parts);

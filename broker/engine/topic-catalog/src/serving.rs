@@ -35,12 +35,14 @@ impl Catalog {
         &self,
         request: PeerRequest<PartitionCalls>,
     ) -> (<PartitionCalls as PeerCall>::Response, Vec<Bytes>) {
-        let (mut parts, threads, mut served) =
-            (request.parts.into_iter(), Semaphore::new(CALL_THREADS_MAX), Vec::new());
+        let mut parts = request.parts.into_iter();
+        let threads = Semaphore::new(CALL_THREADS_MAX);
+        let mut served = Vec::new();
         for (request, count) in request.call.0 {
             served.push(self.serve(request, parts.by_ref().take(count).collect(), &threads));
         }
-        let (mut replies, mut parts) = (Vec::new(), Vec::new());
+        let mut replies = Vec::new();
+        let mut parts = Vec::new();
         for result in join_all(served).await {
             let count = result.as_ref().map_or(0, |(_, own)| own.len());
             let reply = result.map(|(reply, own)| {
@@ -122,8 +124,8 @@ impl PartitionHandle {
         let answer = match query {
             Query::Append(options) => Ok(Answer::Appended(self.store(&replica, epoch, options, parts).await?)),
             Query::Read { from, max_bytes, bound, isolation } => {
-                let (max_bytes, bound) =
-                    (max_bytes.min(limits::FORWARD_CALL_BYTES_MAX), bound.min(replica.bound(isolation)));
+                let max_bytes = max_bytes.min(limits::FORWARD_CALL_BYTES_MAX);
+                let bound = bound.min(replica.bound(isolation));
                 let read = match replica.check_available() {
                     Err(error) => Err(error.into()),
                     // The caller's marks are from before an unclean election.
@@ -236,7 +238,8 @@ impl PartitionHandle {
                 found.map(|(offset, time)| Answer::Record(offset, time))
             }
             LogQuery::OffsetOfLast { count, end, isolation, max_bytes } => {
-                let (end, is_committed) = (end.min(replica.bound(isolation)), isolation == Isolation::ReadCommitted);
+                let end = end.min(replica.bound(isolation));
+                let is_committed = isolation == Isolation::ReadCommitted;
                 Some(Answer::Offset(replica.reader().offset_of_last(count, end, is_committed, max_bytes)?))
             }
             LogQuery::EpochAt(offset) => replica.reader().epoch_at(offset).map(|epoch| Answer::Epoch(epoch, offset)),

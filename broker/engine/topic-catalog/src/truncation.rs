@@ -62,7 +62,8 @@ impl PartitionHandle {
 
     /// Proposes the new start if the partition has a tier, and gives the replica the marks that result.
     async fn raise_stored_start(&self, replica: &Partition, before: Offset) -> Result<(), PartitionError> {
-        let (image, (topic, partition)) = (self.routes.metadata.image(), replica.key());
+        let image = self.routes.metadata.image();
+        let (topic, partition) = replica.key();
         self.follow_tier(replica, &image);
         let Some(row) = image.tier(topic, partition).filter(|_| replica.tier().is_tiered) else { return Ok(()) };
         if before <= row.start.unwrap_or_else(|| replica.local_start()) {

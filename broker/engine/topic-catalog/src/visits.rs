@@ -19,7 +19,8 @@ pub struct Visits {
 impl Visits {
     /// The topics to visit now, each once, by name.
     pub fn next(&mut self, catalog: &Catalog) -> Vec<Arc<Topic>> {
-        let (all, active) = (catalog.topics(), catalog.routes.directory.counters().active_topics.end_round());
+        let all = catalog.topics();
+        let active = catalog.routes.directory.counters().active_topics.end_round();
         let mut topics: Vec<_> = active.into_iter().filter_map(|id| all.by_id(id)).cloned().collect();
         let mut later = all.after(self.last.as_ref()).peekable();
         let mut last = None;

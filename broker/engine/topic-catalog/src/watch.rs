@@ -89,7 +89,8 @@ impl Watches {
     async fn run(self: Arc<Self>, routes: Arc<Routes>, node: NodeId, added: Arc<Notify>) {
         let mut backoff = RETRY_BACKOFF;
         loop {
-            let (began, added) = (Instant::now(), added.notified());
+            let began = Instant::now();
+            let added = added.notified();
             let Some((partitions, poll)) = self.next_poll(node) else { return };
             let response = tokio::select! {
                 biased;
@@ -112,7 +113,9 @@ impl Watches {
 
     /// None if the watch has no partitions. Then it is removed.
     fn next_poll(&self, node: NodeId) -> Option<(Vec<Arc<PartitionHandle>>, WatchMarks)> {
-        let (mut watches, mut partitions, mut poll) = (self.0.lock(), Vec::new(), Vec::new());
+        let mut watches = self.0.lock();
+        let mut partitions = Vec::new();
+        let mut poll = Vec::new();
         watches.get_mut(&node)?.partitions.retain(|_, partition| {
             let Some(partition) = partition.upgrade() else { return false };
             let Some(entry) = partition.poll_entry(node) else { return false };
@@ -132,7 +135,9 @@ impl Catalog {
     /// Answers the long poll of another node. These marks are committed, so the leader need not be settled.
     #[boxed]
     pub async fn serve_watch(&self, WatchMarks(watched): WatchMarks) -> MovedMarks {
-        let (woken, mut waiters, mut wait) = (Arc::new(Notify::new()), Vec::new(), POLL_WAIT);
+        let woken = Arc::new(Notify::new());
+        let mut waiters = Vec::new();
+        let mut wait = POLL_WAIT;
         for (target, known) in &watched {
             match (self.find(*target), known) {
                 (Some(partition), Some([_, last_stable, high_watermark])) => waiters.extend([

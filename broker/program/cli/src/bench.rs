@@ -146,7 +146,8 @@ async fn create_topic(command: &BenchProduce, client: &Client) -> anyhow::Result
     match client.create_topic(&command.topic, command.partitions, config).await {
         Err(error) if error.problem().is_some_and(|problem| problem.code == ErrorCode::TopicExists) => {
             let topic = client.topic(&command.topic).await?;
-            let (found, partitions) = (&topic.effective_config["durability"], topic.partition_count);
+            let found = &topic.effective_config["durability"];
+            let partitions = topic.partition_count;
             anyhow::ensure!(
                 found == durability && partitions == command.partitions,
                 "topic {} exists with durability {found} and {partitions} partitions; choose another one with --topic",
@@ -214,7 +215,8 @@ fn random_value(bytes: u64) -> String {
 
 /// How many of the records this connection sends.
 fn share(records: u64, connections: u32, connection: u32) -> u64 {
-    let (connections, connection) = (u64::from(connections), u64::from(connection));
+    let connections = u64::from(connections);
+    let connection = u64::from(connection);
     records / connections + u64::from(connection < records % connections)
 }
 

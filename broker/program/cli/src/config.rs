@@ -598,8 +598,8 @@ fn read(path: &Path) -> anyhow::Result<Table> {
         // The error would quote the line, which can have a key of S3.
         error.set_input(None);
         let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
-        let (line, column) =
-            (before.split('\n').count(), before.chars().rev().take_while(|it| *it != '\n').count() + 1);
+        let line = before.split('\n').count();
+        let column = before.chars().rev().take_while(|it| *it != '\n').count() + 1;
         let is_curly = text[before.len()..].starts_with(['‘', '’', '“', '”', '„']);
         let cause = if is_curly { "TOML has no curly quotes; use straight ones".to_owned() } else { error.to_string() };
         anyhow::bail!("line {line}, column {column}: {}", in_plain_words(cause.trim_end()));

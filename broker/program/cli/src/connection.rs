@@ -68,7 +68,8 @@ impl Connection {
 
     /// The client with the user's credential. If the user has given none, also one with the operator token of a local broker.
     fn clients(&self) -> anyhow::Result<(Client, Option<Client>)> {
-        let (token, identity) = (token::read(self.token_file.as_deref())?, self.identity()?);
+        let token = token::read(self.token_file.as_deref())?;
+        let identity = self.identity()?;
         let local = Client::loopback_target(&self.url).and_then(|(ip, port)| LocalBroker::find(ip, port));
         let self_signed = local.as_ref().map(|local| authority_file(&local.data_dir));
         let ca_file = self.ca_file.clone().or(self_signed.filter(|path| path.exists()));
@@ -91,7 +92,8 @@ impl Connection {
             }
         })?;
         let operator = local.filter(|_| token.is_none() && identity.is_none()).map(|local| {
-            let (token, address) = (Some(local.files.token.expose()), Some(local.address));
+            let token = Some(local.files.token.expose());
+            let address = Some(local.address);
             Client::with_options(&self.url, ClientOptions { token, address, ..options })
         });
         Ok((client, operator.transpose()?))

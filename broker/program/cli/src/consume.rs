@@ -221,7 +221,8 @@ impl TopicReader<'_> {
     /// Reads the records before the offset `end`.
     async fn read_partition(&self, partition: u32, end: u64, printer: &mut RecordPrinter) -> anyhow::Result<()> {
         let mut offset = self.from.to_owned();
-        let (mut was_connected, mut backoff) = (false, Backoff::default());
+        let mut was_connected = false;
+        let mut backoff = Backoff::default();
         let mut waiting = Waiting::default();
         while printer.left > 0 {
             let query = FetchQuery {
@@ -354,7 +355,8 @@ impl RecordPrinter {
             RecordStyle::Value(template) => {
                 for (part, decoded) in RecordPart::BOTH.iter().zip(&record.decoded) {
                     if let Some(Err(error)) = decoded {
-                        let (partition, offset) = (record.partition, record.offset);
+                        let partition = record.partition;
+                        let offset = record.offset;
                         note(format!("warning: the {part} of {topic} {partition}:{offset} is not decoded: {error}"));
                     }
                 }

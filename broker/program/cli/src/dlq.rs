@@ -160,7 +160,8 @@ fn list_text(topics: &[DlqTopic]) -> String {
             ],
             None => [const { String::new() }; 3],
         };
-        let (records, to_redrive) = (topic.records.to_string(), topic.to_redrive.to_string());
+        let records = topic.records.to_string();
+        let to_redrive = topic.to_redrive.to_string();
         [topic.topic.clone(), topic.partition_count.to_string(), records, to_redrive, newest, origin, error]
     });
     table(headings, rows)

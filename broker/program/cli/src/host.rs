@@ -74,7 +74,9 @@ impl Limits {
                 return Err(Usage(format!("invalid value {ms} for --module-{flag}-ms-max: expected {min} to {max}")));
             }
         }
-        let (bytes, min, max) = (self.instance_memory_bytes, MODULE_MEMORY_BYTES.start(), MODULE_MEMORY_BYTES.end());
+        let bytes = self.instance_memory_bytes;
+        let min = MODULE_MEMORY_BYTES.start();
+        let max = MODULE_MEMORY_BYTES.end();
         if MODULE_MEMORY_BYTES.contains(&bytes) {
             return Ok(());
         }

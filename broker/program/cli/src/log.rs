@@ -53,7 +53,8 @@ pub(crate) fn run(command: LogCommand, printer: Printer) -> anyhow::Result<ExitC
     }
     let journal = journal_of(path)?;
     if let Some((path, contents)) = journal.as_ref().filter(|(_, contents)| !contents.entries.is_empty()) {
-        let (path, count) = (path.display(), contents.entries.len());
+        let path = path.display();
+        let count = contents.entries.len();
         note(format!(
             "{path} has {count} appends that the segments may lack after a power failure; they are not listed here: \
              start the broker and stop it, which writes them to the segments"
@@ -442,13 +443,15 @@ fn damage(
     to: Option<Offset>,
     detail: String,
 ) -> DamageLine<'_> {
-    let (from_offset, to_offset) = (from.map(|from| from.0), to.map(|to| to.0));
+    let from_offset = from.map(|from| from.0);
+    let to_offset = to.map(|to| to.0);
     DamageLine { file, position, size_bytes, from_offset, to_offset, detail }
 }
 
 /// Checks the records of a batch with a right CRC. A producer may have sent records that cannot be read.
 fn verify_records<'a>(path: &'a Path, position: u64, batch: &Batch, report: &mut Report<'a>) {
-    let (from, to) = (Some(batch.header().base_offset), Some(batch.header().next_offset()));
+    let from = Some(batch.header().base_offset);
+    let to = Some(batch.header().next_offset());
     if batch.header().is_lost() {
         let detail = "damaged records were removed with --accept-loss".to_owned();
         report.accepted_losses.push(damage(path, position, batch.bytes().len() as u64, from, to, detail));

@@ -162,7 +162,8 @@ fn main() -> ExitCode {
 }
 
 async fn run(cli: Cli) -> anyhow::Result<ExitCode> {
-    let (connection, printer) = (cli.connection, Printer::new(cli.output.format()));
+    let connection = cli.connection;
+    let printer = Printer::new(cli.output.format());
     match cli.command {
         Command::Serve(command) => serve::run(*command, printer).await,
         Command::Cluster(command) => cluster::run(command, &connection, printer).await,

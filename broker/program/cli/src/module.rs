@@ -231,7 +231,8 @@ fn users_text(module: &Module) -> String {
 /// A further line about the trial of a module, if it has one.
 fn trial_line(module: &Module) -> String {
     let Some(ModuleTrial { version, previous, state, ends_at, reason }) = &module.trial else { return String::new() };
-    let (end, reason) = (time_text(*ends_at), one_line(reason.as_deref().unwrap_or_default().as_bytes()));
+    let end = time_text(*ends_at);
+    let reason = one_line(reason.as_deref().unwrap_or_default().as_bytes());
     let state = match state {
         TrialState::Running => format!("running until {end}; version {previous} repeats the calls that fail"),
         TrialState::Passed => format!("passed at {end}"),
@@ -268,7 +269,8 @@ fn list(modules: &[Module], printer: &mut Printer) -> anyhow::Result<()> {
             Some(TrialState::RolledBack) => " (rolled back)",
             Some(TrialState::Passed) | None => "",
         };
-        let (version, versions) = (format!("{}{trial}", module.active_version), module.versions.len().to_string());
+        let version = format!("{}{trial}", module.active_version);
+        let versions = module.versions.len().to_string();
         [module.name.clone(), worlds, version, versions, module.used_by.len().to_string()]
     });
     Ok(printer.list(modules, table(["MODULE", "WORLDS", "ACTIVE", "VERSIONS", "USERS"], rows))?)
@@ -323,7 +325,9 @@ fn text(module: &Module, stats: Option<&ModuleStats>) -> String {
 
 async fn logs(command: Logs, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
     // The version whose log is printed, its next line, and how many of its lines the broker has deleted.
-    let (mut version, mut next, mut dropped) = (0, 0, 0);
+    let mut version = 0;
+    let mut next = 0;
+    let mut dropped = 0;
     let mut ticks = interval(POLL_INTERVAL);
     loop {
         ticks.tick().await;

@@ -222,7 +222,8 @@ fn list(processors: &[Processor], printer: &mut Printer) -> anyhow::Result<()> {
     }
     let rows = processors.iter().map(|processor| {
         let lag: u64 = processor.tasks.iter().map(|task| task.lag).sum();
-        let (name, state) = (processor.name.clone(), processor.state.as_str().to_owned());
+        let name = processor.name.clone();
+        let state = processor.state.as_str().to_owned();
         [name, state, processor.version.to_string(), lag.to_string()]
     });
     printer.list(processors, table(["PROCESSOR", "STATE", "VERSION", "LAG"], rows))?;
@@ -277,7 +278,8 @@ fn tasks(tasks: &[ProcessorTask]) -> String {
         let numbers = [task.position, task.lag, task.records_in, task.records_out, task.skipped, task.errors];
         let [position, lag, records_in, records_out, skipped, errors] = numbers.map(|number| number.to_string());
         let stream_time = task.stream_time.map_or_else(|| "-".to_owned(), time_text);
-        let (partition, late) = (task.partition.to_string(), task.dropped_late.to_string());
+        let partition = task.partition.to_string();
+        let late = task.dropped_late.to_string();
         [task.topic.clone(), partition, position, lag, records_in, records_out, skipped, errors, late, stream_time]
     });
     let waiting = tasks.iter().filter_map(|task| {

@@ -136,7 +136,8 @@ pub(crate) async fn run(
         note("reading lines from the terminal; press Ctrl-D to end");
     }
     let (read, mut items) = mpsc::channel(LINES_WAITING_MAX);
-    let (args, input) = (command.input, bar.wrap_read(input));
+    let args = command.input;
+    let input = bar.wrap_read(input);
     // Reading blocks.
     tokio::task::spawn_blocking(move || {
         if let Err(error) = args.read(input, |item| read.blocking_send(Ok(item)).is_ok()) {

@@ -79,7 +79,8 @@ impl StoreArgs {
     fn open(&self) -> Result<Option<StoreRoot>, Usage> {
         let Some(url) = &self.store_url else { return Ok(None) };
         let opened = url.parse().and_then(|url| {
-            let (endpoint, region) = (self.store_endpoint.clone(), self.store_region.clone());
+            let endpoint = self.store_endpoint.clone();
+            let region = self.store_region.clone();
             let credentials = self.store_credentials.parse()?;
             StoreRoot::open(&StoreOptions { endpoint, region, credentials, ..StoreOptions::new(url) })
         });

@@ -151,7 +151,8 @@ async fn infer(client: &Client, topic: &Topic) -> anyhow::Result<TableSchema> {
     let Topic { name: topic, partitions, .. } = topic;
     let sizes: Vec<_> = partitions.iter().map(|it| it.last_stable_offset.saturating_sub(it.log_start_offset)).collect();
     let tail = tail_for(&sizes);
-    let (mut from, mut left) = (format!("tail:{tail}"), records_in(&sizes, tail));
+    let mut from = format!("tail:{tail}");
+    let mut left = records_in(&sizes, tail);
     while left > 0 {
         let page = client.fetch_topic(topic, &from, Some(left), 0).await?;
         if page.records.is_empty() {

@@ -86,7 +86,9 @@ mod tests {
     #[test]
     fn a_directory_stays_locked_without_its_lock_file_and_under_other_names() {
         let parent = tempfile::tempdir().expect("a directory");
-        let (dir, link, moved) = (parent.path().join("d"), parent.path().join("link"), parent.path().join("moved"));
+        let dir = parent.path().join("d");
+        let link = parent.path().join("link");
+        let moved = parent.path().join("moved");
         let lock = DirectoryLock::acquire(&dir).expect("it is new");
         assert!(!is_free(&dir));
         fs::remove_file(dir.join(LOCK_FILE)).expect("removed");

@@ -63,7 +63,8 @@ impl JwtSettings {
 impl JwtKeys {
     /// Reads the file for the first time.
     pub(crate) fn open(settings: &JwtSettings) -> Result<Self, OptionError> {
-        let (path, rules) = (settings.keys.clone(), settings.rules()?);
+        let path = settings.keys.clone();
+        let rules = settings.rules()?;
         let current = read(&path, &rules).map_err(|rule| OptionError::new("--jwt-keys", path.display(), rule))?;
         warn_of_unusable_keys(&path, &current.1);
         Ok(Self { path, rules, current: RwLock::new(current), reported: Mutex::default() })

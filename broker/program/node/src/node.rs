@@ -174,7 +174,8 @@ pub async fn start_with(
     }
     let files = OpenFiles::divide(options.server.max_connections, options.kafka.listen.is_some());
     let logs_max = files.logs_max;
-    let (for_clients, tls) = (ForClients::default(), Tls::start(&options)?);
+    let for_clients = ForClients::default();
+    let tls = Tls::start(&options)?;
     let kafka = options
         .kafka_options()?
         .zip(files.kafka)
@@ -207,8 +208,10 @@ pub async fn start_with(
     let jwt = jwt_keys.map(|keys| keys as Arc<dyn JwtVerifier>);
     let access = AccessOptions { mode: options.login_mode(), operator_token: Some(token), jwt };
     let engine_options = engine_options(&options, cluster, access, store, &lock, logs_max)?;
-    let (engine, (waits, gives_up)) = (server.engine_for_peers(), oneshot::channel());
-    let (settings, backups) = (options.engine.clone(), options.store.backups);
+    let engine = server.engine_for_peers();
+    let (waits, gives_up) = oneshot::channel();
+    let settings = options.engine.clone();
+    let backups = options.store.backups;
     let allowed = options.webhook_entries()?;
     let opening = tokio::task::spawn_blocking(move || open(prepare(engine_options)?, &settings, backups, allowed));
     let opening = Some(tokio::spawn(publish_engine(opening, Arc::clone(&engine), for_clients, gives_up)));

@@ -202,7 +202,8 @@ impl NodeOptions {
 
 impl EngineSettings {
     fn check(&self) -> Result<(), OptionError> {
-        let (memory_bytes, delay) = (self.compaction_memory_bytes, self.group_initial_rebalance_delay);
+        let memory_bytes = self.compaction_memory_bytes;
+        let delay = self.group_initial_rebalance_delay;
         OptionError::check_number("--num-partitions", self.num_partitions as usize, 1..=PARTITIONS_MAX as usize)?;
         let timeouts = Duration::from_millis(*TRANSACTION_TIMEOUT_MS.start())
             ..=Duration::from_millis(TRANSACTION_TIMEOUT_MS_CEILING);
@@ -247,7 +248,8 @@ mod tests {
     fn any_listener_beyond_loopback_turns_the_login_on_unless_it_is_off() {
         let local = ["127.0.0.1:0", "127.0.0.2:0", "[::1]:0", "[::ffff:127.0.0.1]:0"];
         for address in local.into_iter().chain(["0.0.0.0:0", "[::]:0", "192.0.2.1:0", "[::ffff:192.0.2.1]:0"]) {
-            let (mut http, mut kafka) = (NodeOptions::default(), NodeOptions::default());
+            let mut http = NodeOptions::default();
+            let mut kafka = NodeOptions::default();
             http.server.listen = address.parse().expect("an address");
             kafka.kafka.listen = Some(format!("127.0.0.1:0,second={address}"));
             let auto = if local.contains(&address) { LoginMode::WithPrincipals } else { LoginMode::On };

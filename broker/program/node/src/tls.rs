@@ -72,7 +72,8 @@ impl TlsSettings {
 impl Tls {
     /// Reads the files, and from then on reloads them. Blocks.
     pub(crate) fn start(options: &NodeOptions) -> Result<Self, TlsError> {
-        let (settings, folder) = (&options.tls, options.data_dir.join(FOLDER));
+        let settings = &options.tls;
+        let folder = options.data_dir.join(FOLDER);
         let nodes = Arc::new(NodeTls::open(folder.join(NODE_KEY_FILE))?);
         let source = match settings.certificate.clone().zip(settings.key.clone()) {
             Some((chain, key)) => Some(CertificateSource::Files { chain, key }),
@@ -82,7 +83,8 @@ impl Tls {
         };
         let clients =
             source.map(|source| Acceptor::new(source, settings.client_authorities.clone(), SystemClock.now()));
-        let (expiry, has_failed) = (Gauge::default(), Gauge::default());
+        let expiry = Gauge::default();
+        let has_failed = Gauge::default();
         let mut tls = Self { clients: clients.transpose()?, nodes, expiry, has_failed, reloading: JoinSet::new() };
         if let Some(acceptor) = &tls.clients {
             tls.reloading.spawn(reload(acceptor.clone(), tls.expiry.clone(), tls.has_failed.clone()));
@@ -101,7 +103,8 @@ impl Tls {
 }
 
 async fn reload(acceptor: Acceptor, expiry: Gauge, has_failed: Gauge) {
-    let (_vital, mut last_error) = (Vital, None);
+    let _vital = Vital;
+    let mut last_error = None;
     loop {
         expiry.set(acceptor.expires().0 / 1000);
         sleep_until(Instant::now() + Duration::from_millis(KEY_RELOAD_INTERVAL_MS)).await;

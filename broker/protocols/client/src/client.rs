@@ -149,7 +149,8 @@ impl Client {
     /// Sends a request. A response without success (2xx) is an error. A request that a quota has rejected without an effect is
     /// sent again after its `Retry-After`.
     pub(crate) async fn send(&self, mut request: RequestBuilder) -> Result<Response, ClientError> {
-        let (deadline, mut backoff) = (Instant::now() + QUOTA_WAIT_MAX, Backoff::default());
+        let deadline = Instant::now() + QUOTA_WAIT_MAX;
+        let mut backoff = Backoff::default();
         loop {
             // The copy shares the bytes of the body. A stream has no copy.
             let copy = request.try_clone();

@@ -200,7 +200,8 @@ impl Client {
     }
 
     fn record_request(&self, topic: &str, partition: u32, offset: u64) -> Result<RequestBuilder, ClientError> {
-        let (partition, offset) = (partition.to_string(), offset.to_string());
+        let partition = partition.to_string();
+        let offset = offset.to_string();
         self.request(Method::GET, &["v1", "topics", topic, "partitions", &partition, "records", &offset])
     }
 }

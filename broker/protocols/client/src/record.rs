@@ -290,7 +290,8 @@ fn read_part(
     schema_id: Option<IgnoredAny>,
     error: Option<String>,
 ) -> Result<Part, serde_json::Error> {
-    let (text, bytes) = (text.map(Bytes::from), base64.map(decode).transpose()?);
+    let text = text.map(Bytes::from);
+    let bytes = base64.map(decode).transpose()?;
     if schema_id.is_some() && error.is_none() {
         return Ok((bytes, Some(Ok(text.unwrap_or(Bytes::from_static(b"null"))))));
     }

@@ -64,7 +64,8 @@ impl TransactionalProducer {
         if let Some(last) = self.open.clone() {
             self.end_unconfirmed(&last).await?;
         }
-        let (client, producer) = (&self.client, self.producer);
+        let client = &self.client;
+        let producer = self.producer;
         let id = retry(self.retry_for, || client.begin_transaction(producer)).await?;
         self.open = Some(id.clone());
         Ok(Transaction { owner: self, id, sequences: BTreeMap::new(), is_unsure: false })
@@ -123,7 +124,8 @@ impl Transaction<'_> {
         records: &[NewRecord],
         may_be_stored: &AtomicBool,
     ) -> Result<Vec<Placed>, ClientError> {
-        let (client, id) = (&self.owner.client, self.id.as_str());
+        let client = &self.owner.client;
+        let id = self.id.as_str();
         let first = records.first().and_then(|first| first.partition);
         let common = first.filter(|first| records.iter().all(|record| record.partition == Some(*first)));
         let placed = match common {
@@ -155,7 +157,8 @@ impl Transaction<'_> {
         let may_be_added = AtomicBool::new(false);
         // As in `produce`: a late attempt must not follow offsets that are added after it.
         self.is_unsure = true;
-        let (client, id) = (&self.owner.client, self.id.as_str());
+        let client = &self.owner.client;
+        let id = self.id.as_str();
         let added = retry(self.owner.retry_for, || async {
             note_effect(client.add_transaction_offsets(id, offsets).await, &may_be_added)
         })

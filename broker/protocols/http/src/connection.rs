@@ -94,8 +94,10 @@ impl Acceptor {
         permits: Arc<Permits>,
         peers: PeerEndpoint,
     ) -> Self {
-        let (http, times) = (http(options), Times::new(options));
-        let (tls, node_tls) = (options.tls.clone(), options.node_tls.clone());
+        let http = http(options);
+        let times = Times::new(options);
+        let tls = options.tls.clone();
+        let node_tls = options.node_tls.clone();
         Self {
             service,
             phase,
@@ -197,7 +199,8 @@ impl Acceptor {
     ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         stream.set_nodelay(true)?;
         limit_unsent(&stream)?;
-        let (local, remote) = (stream.local_addr()?.ip(), stream.peer_addr()?.ip());
+        let local = stream.local_addr()?.ip();
+        let remote = stream.peer_addr()?.ip();
         let activity = Arc::new(Activity::new(&self.open));
         let _listed = self.open.list(&activity);
         let mut check = interval(self.times.check_interval());

@@ -163,8 +163,10 @@ impl Metrics {
         let mut registry = Registry::with_prefix("levada");
         let requests = Family::default();
         let durations = Family::new_with_constructor(histogram as fn() -> Histogram);
-        let (in_flight, connections) = (Gauge::default(), Gauge::default());
-        let (websockets, subscriptions) = (Gauge::default(), Gauge::default());
+        let in_flight = Gauge::default();
+        let connections = Gauge::default();
+        let websockets = Gauge::default();
+        let subscriptions = Gauge::default();
         registry.register("http_requests", "Requests with a response", requests.clone());
         registry.register(
             "http_request_duration_seconds",
@@ -180,7 +182,8 @@ impl Metrics {
         registry.register("http_refused_streams", help, refused_streams.clone());
         registry.register("websockets", "Open WebSockets, which are also counted as connections", websockets.clone());
         registry.register("websocket_subscriptions", "Subscriptions through WebSockets", subscriptions.clone());
-        let (failed_logins, exceeded_quotas) = (Counter::default(), Family::<QuotaLabels, Counter>::default());
+        let failed_logins = Counter::default();
+        let exceeded_quotas = Family::<QuotaLabels, Counter>::default();
         registry.register("http_failed_logins", "Credentials that were rejected", failed_logins.clone());
         registry.register("http_exceeded_quotas", "Requests that a quota has rejected", exceeded_quotas.clone());
         for quota in Quota::ALL {
@@ -222,7 +225,8 @@ impl Metrics {
 
     /// Counts a response.
     pub(crate) fn responded(&self, method: &Method, route: Option<MatchedPath>, status: StatusCode, took: Duration) {
-        let (method, route) = (MethodLabel::from(method), Route(route));
+        let method = MethodLabel::from(method);
+        let route = Route(route);
         let labels = RouteLabels { method, route: route.clone() };
         self.durations.get_or_create(&labels).observe(took.as_secs_f64());
         self.requests.get_or_create(&RequestLabels { method, route, status: status.as_u16() }).inc();
@@ -307,8 +311,11 @@ fn backend_registry(
     Backend { engine, processors, queries, backup_service, tables, .. }: &Backend,
     topics: &TopicMetrics,
 ) -> Registry {
-    let (stats, replication, streams) = (engine.stats(), engine.replication_stats(), processors.stats());
-    let (modules, sql) = (engine.module_usage().unwrap_or_default(), queries.stats());
+    let stats = engine.stats();
+    let replication = engine.replication_stats();
+    let streams = processors.stats();
+    let modules = engine.module_usage().unwrap_or_default();
+    let sql = queries.stats();
     let serving = u64::from(engine.health() == Health::Serving);
     let mut registry = Registry::with_prefix("levada");
     for (name, help, value) in [

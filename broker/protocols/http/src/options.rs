@@ -90,7 +90,8 @@ impl OptionError {
         if range.contains(&value) {
             return Ok(());
         }
-        let (least, most) = (range.start().as_millis(), range.end().as_millis());
+        let least = range.start().as_millis();
+        let most = range.end().as_millis();
         Err(Self::new(name, value.as_millis(), format!("expected a number from {least} to {most}")))
     }
 }

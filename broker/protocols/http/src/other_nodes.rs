@@ -38,7 +38,8 @@ impl PeerCall for ReadStreams {
 impl ReadStreams {
     /// The answer of this node.
     pub(crate) fn answer(&self, state: &AppState, backend: &Backend) -> (Vec<Reader>, u64) {
-        let (streams, node) = (state.readers().all(), backend.engine.node_id());
+        let streams = state.readers().all();
+        let node = backend.engine.node_id();
         let mut all = streams.iter().flat_map(|stream| stream.listed(self.0.as_ref(), node));
         (all.by_ref().take(READERS_LISTED_MAX).collect(), all.count() as u64)
     }

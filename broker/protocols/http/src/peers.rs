@@ -48,7 +48,8 @@ impl http_body::Body for MessageBody {
 /// Reads a whole body, with one copy. Even a single piece is copied: it is a part of the connection's buffer, and a small batch in
 /// the tail cache would keep all of that.
 async fn read_body(body: Incoming, bytes_max: usize) -> Result<Bytes, axum::BoxError> {
-    let (mut body, mut pieces) = (Limited::new(body, bytes_max), Vec::new());
+    let mut body = Limited::new(body, bytes_max);
+    let mut pieces = Vec::new();
     while let Some(frame) = body.frame().await {
         pieces.extend(frame?.into_data().ok());
     }

@@ -46,7 +46,8 @@ pub(crate) fn processor_name(error: &NameError) -> Problem {
 
 /// A field of the body with an invalid value; `detail` is about this field alone.
 pub(crate) fn invalid_field(pointer: impl Into<String>, detail: impl Into<String>) -> Problem {
-    let (pointer, detail) = (pointer.into(), detail.into());
+    let pointer = pointer.into();
+    let detail = detail.into();
     let named = if pointer.is_empty() { detail.clone() } else { format!("{pointer}: {detail}") };
     Problem::new(ErrorCode::InvalidField, named).at(pointer, detail)
 }

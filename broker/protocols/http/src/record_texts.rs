@@ -97,13 +97,16 @@ impl TopicTexts {
         {
             return None;
         }
-        let (partition, from, next_offset) = (fetched.partition, fetched.from, fetched.next_offset);
+        let partition = fetched.partition;
+        let from = fetched.from;
+        let next_offset = fetched.next_offset;
         let batches = fetched.batches.iter().filter(|batch| !batch.header().is_control());
         let decoder = fetched.decoder.as_deref();
         let texts = match batches.clone().map(|batch| self.find(partition, batch, decoder)).collect() {
             Some(texts) => texts,
             None => {
-                let (this, batches) = (Arc::clone(self), batches.cloned().collect::<Vec<_>>());
+                let this = Arc::clone(self);
+                let batches = batches.cloned().collect::<Vec<_>>();
                 let work_bytes = fetched.unpacking_bytes().min(READ_TEXT_BYTES_MAX);
                 let decoder = decoder.cloned();
                 let is_decoded = decoder.is_some();
@@ -160,12 +163,14 @@ impl TopicTexts {
         decoder: Option<&Decoder>,
         bytes_max: usize,
     ) -> Option<Arc<BatchText>> {
-        let (header, count) = (*batch.header(), batch.header().record_count as usize);
+        let header = *batch.header();
+        let count = batch.header().record_count as usize;
         let usual_bytes = header.size_bytes + count * (RECORD_TEXT_BYTES + self.name.as_str().len());
         if count > READ_RECORDS_MAX || usual_bytes > bytes_max {
             return None;
         }
-        let (mut text, mut records) = (Vec::with_capacity(usual_bytes), Vec::with_capacity(count));
+        let mut text = Vec::with_capacity(usual_bytes);
+        let mut records = Vec::with_capacity(count);
         let mut writer = RecordWriter::with(partition, decoder, None);
         for stored in batch.records().ok()? {
             let stored = stored.ok().filter(|stored| text.len() + stored.record.size_bytes() <= bytes_max)?;
@@ -213,7 +218,8 @@ impl TextRead {
         mut is_allowed: impl FnMut(usize) -> bool,
     ) -> (usize, TextSlice) {
         let (text, left) = &mut self.texts[0];
-        let (first, mut range) = (left.start, text.range_of(left.start));
+        let first = left.start;
+        let mut range = text.range_of(left.start);
         left.start += 1;
         while left.start < left.end && range.len() < enough_bytes && is_allowed(text.range_of(left.start).len()) {
             range.end = text.range_of(left.start).end;

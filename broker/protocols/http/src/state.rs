@@ -77,7 +77,8 @@ struct Shared {
 
 impl AppState {
     pub(crate) fn new(options: &ServerOptions, backend: Arc<SetOnce<Backend>>) -> Self {
-        let (body_timeout, ping_interval) = (options.body_timeout, options.ws_ping_interval);
+        let body_timeout = options.body_timeout;
+        let ping_interval = options.ws_ping_interval;
         Self(Arc::new(Shared {
             backend,
             engine_for_peers: Arc::default(),

@@ -105,7 +105,10 @@ impl RequestHeader {
     /// If the frame is too short, or the client id is not a text.
     pub fn decode(frame: BytesMut) -> Result<(Self, BytesMut), DecodeError> {
         let mut input = Decoder::new(frame, 0, false);
-        let (key, version, correlation_id, client_id) = (input.read()?, input.read()?, input.read()?, input.read()?);
+        let key = input.read()?;
+        let version = input.read()?;
+        let correlation_id = input.read()?;
+        let client_id = input.read()?;
         Ok((Self { key, version, correlation_id, client_id }, input.into_rest()))
     }
 }

@@ -228,7 +228,9 @@ impl Connection<'_> {
         mut input: Input<'_>,
         begun: mpsc::Sender<Exchange<'a>>,
     ) -> Result<(), ConnectionError> {
-        let (shared, mut sizes, mut counted) = (self.shared, FrameSizes::default(), None);
+        let shared = self.shared;
+        let mut sizes = FrameSizes::default();
+        let mut counted = None;
         self.count(&mut counted)?;
         while !shared.draining.initialized()
             && let Ok(place) = begun.reserve().await
@@ -269,13 +271,15 @@ impl Connection<'_> {
 
     /// A request gets memory only when the login and the quotas allow it.
     async fn next_frame(&self, input: &mut Input<'_>, sizes: FrameSizes) -> Result<(Frame, Throttle), ConnectionError> {
-        let (Self { shared, engine, .. }, login) = (self, &self.session.login);
+        let Self { shared, engine, .. } = self;
+        let login = &self.session.login;
         let start = read_start(shared, input, login.expects_raw_frame()).await?;
         if !api::is_open(start.api) && login.is_missing(engine) {
             return Err(login.missing_for(start.api.name));
         }
         // After a large request, the next one of this connection counts as large too. So the reserve is for the other connections.
-        let (who, bytes) = (login.who(), start.length.max(sizes.last_produce));
+        let who = login.who();
+        let bytes = start.length.max(sizes.last_produce);
         let throttle = Throttle::pass(engine, who, start.api, bytes, IDLE_MAX).await?;
         Ok((read_frame(shared, input, start, who, sizes.largest).await?, throttle))
     }
@@ -287,7 +291,8 @@ impl Connection<'_> {
         throttle: &Throttle,
         input: &mut Input<'_>,
     ) -> Result<Option<Exchange<'_>>, ConnectionError> {
-        let (frame_bytes, is_produce) = (bytes.len(), api.key == produce::Request::API.key);
+        let frame_bytes = bytes.len();
+        let is_produce = api.key == produce::Request::API.key;
         self.shared.metrics.requests.get_or_create(&[("api", api.name)]).inc();
         let permits = limits::KAFKA_INFLIGHT_BYTES_MAX.min(if is_produce { frame_bytes } else { usize::MAX });
         let window = self.window.acquire_many(permits as u32).await.expect("the semaphore is never closed");
@@ -296,7 +301,8 @@ impl Connection<'_> {
         } else {
             RequestHeader::decode(bytes).map_err(ConnectionError::Header)?
         };
-        let (Self { engine, session, .. }, client_id) = (self, client_id.unwrap_or_default());
+        let Self { engine, session, .. } = self;
+        let client_id = client_id.unwrap_or_default();
         tracing::trace!(peer = %session.peer, client_id, api = api.name, version, "a Kafka request begins");
         let mut call = Call {
             engine,
@@ -331,7 +337,8 @@ impl Connection<'_> {
                 () = has_left, if expects_response => return Ok(None),
             }
         } else {
-            let (handler, wait) = (api::handle(&call, api, body, &mut memory)?, Wait::of(api));
+            let handler = api::handle(&call, api, body, &mut memory)?;
+            let wait = Wait::of(api);
             tokio::select! {
                 biased;
                 response = handler => PendingResponse::Complete(response),
@@ -339,7 +346,8 @@ impl Connection<'_> {
                 _ = self.shared.draining.wait(), if wait == Wait::ForMembers => return Ok(None),
             }
         };
-        let (version, read_memory) = (call.version, call.read_memory.into_inner());
+        let version = call.version;
+        let read_memory = call.read_memory.into_inner();
         throttle.charge(frame_bytes, read_memory.as_ref().map_or(0, HeldBytes::bytes));
         Ok(Some(Exchange {
             api,

@@ -94,7 +94,8 @@ impl KafkaListener {
 
 impl Connections {
     async fn run(mut self, sockets: Vec<TcpListener>) {
-        let (_vital, mut endpoint) = (levada_model::Vital, 0);
+        let _vital = levada_model::Vital;
+        let mut endpoint = 0;
         loop {
             tokio::select! {
                 biased;
@@ -128,7 +129,9 @@ impl Connections {
             self.tasks.join_next().await;
         }
         self.accepted += 1;
-        let (shared, silent, number) = (self.shared.clone(), self.silent.clone(), self.accepted);
+        let shared = self.shared.clone();
+        let silent = self.silent.clone();
+        let number = self.accepted;
         // Locked first, so that the task cannot remove its entry before it exists.
         let mut entries = self.silent.lock();
         let task = self.tasks.spawn(async move {

@@ -266,7 +266,8 @@ impl Mechanism {
 }
 
 fn challenge(engine: &Engine, mechanism: ScramMechanism, start: ScramStart) -> (ScramChallenge, Option<ScramKeys>) {
-    let (keys, invented) = (engine.scram_keys(&start.user, mechanism), invent_salt(engine, mechanism, &start.user));
+    let keys = engine.scram_keys(&start.user, mechanism);
+    let invented = invent_salt(engine, mechanism, &start.user);
     let (salt, iterations) =
         keys.as_ref().map_or((&invented[..], SCRAM_ITERATIONS), |keys| (&keys.salt[..], keys.iterations));
     (start.challenge(&Uuid::new_v4().simple().to_string(), salt, iterations), keys)

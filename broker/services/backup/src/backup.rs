@@ -96,7 +96,9 @@ pub(crate) async fn back_up(
     let backup = backup.put(&store).await?;
     let finished = StoreChange::FinishBackup { store: store.id(), backup };
     engine.propose(&Principal::broker(), Command::ChangeStore(finished)).await?;
-    let (size_bytes, partitions_behind, processors_behind) = (backup.size_bytes, behind.len(), behind_processors.len());
+    let size_bytes = backup.size_bytes;
+    let partitions_behind = behind.len();
+    let processors_behind = behind_processors.len();
     tracing::info!(%id, size_bytes, partitions_behind, processors_behind, "a backup was made");
     Ok((BackupMade { id, time, behind, behind_processors, bad: Vec::new() }, store))
 }
@@ -169,7 +171,8 @@ async fn open_store(engine: &EngineHandle) -> Result<Store, BackupError> {
 
 /// The marks of all partitions, by topic id and partition.
 async fn read_marks(engine: &EngineHandle) -> Vec<Mark> {
-    let (image, mut reads) = (engine.image(), Vec::new());
+    let image = engine.image();
+    let mut reads = Vec::new();
     for topic in image.topics.values() {
         reads.extend(topic.rows().map(|(partition, _)| Mark::read(engine, topic.id, partition)));
     }

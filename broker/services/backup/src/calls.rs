@@ -53,8 +53,10 @@ impl BackupService {
         self.authorize(who)?;
         // Without a quorum, the node's own image is the best answer.
         _ = timeout(DESCRIBE_WAIT, self.engine.catch_up()).await;
-        let (image, root) = (self.engine.image(), self.engine.store().map(|store| &store.root));
-        let (own, id) = (image.store.as_deref(), image.store.as_ref().map(|own| own.id));
+        let image = self.engine.image();
+        let root = self.engine.store().map(|store| &store.root);
+        let own = image.store.as_deref();
+        let id = image.store.as_ref().map(|own| own.id);
         let error = async {
             match root.filter(|_| uses_store(&self.engine, &image)) {
                 None => None,

@@ -77,7 +77,8 @@ impl<'a> Check<'a> {
         progress: &(dyn Fn(u64, u64) + Sync),
     ) -> Result<Findings, StoreError> {
         let topics = select_topics(images, only);
-        let (mut findings, mut done) = (Findings::default(), 0);
+        let mut findings = Findings::default();
+        let mut done = 0;
         let total = topics.iter().map(|topic| topic.rows.len() as u64).sum();
         for some in topics.chunks(CALLS_MAX) {
             for found in join_all(some.iter().map(|topic| self.topic(topic))).await {
@@ -153,7 +154,8 @@ impl<'a> Check<'a> {
         topic: Option<&TopicName>,
         is_downloaded: bool,
     ) -> Result<Findings, StoreError> {
-        let (mut findings, mut unread) = (Findings::default(), Vec::new());
+        let mut findings = Findings::default();
+        let mut unread = Vec::new();
         for (key, Needed { content, bytes, error }) in reached {
             let found = listed.binary_search_by(|it| it.key.cmp(&key)).ok().map(|index| listed[index].bytes);
             findings.objects += 1;
@@ -249,7 +251,8 @@ fn select_topics<'a>(images: &[&'a Image], only: Option<&BTreeSet<TopicId>>) -> 
     for image in images {
         let ids = image.stored.keys().filter(|id| only.is_none_or(|only| only.contains(id)));
         for (name, topic) in ids.filter_map(|id| image.topics.by_id(*id)) {
-            let (id, is_compacted) = (topic.id, topic.is_compacted());
+            let id = topic.id;
+            let is_compacted = topic.is_compacted();
             let all = topics.entry((name, id)).or_insert(TopicRows { id, name, is_compacted, rows: Vec::new() });
             for (index, row) in Row::all_of(image, id).into_iter().enumerate() {
                 if all.rows.get(index) != Some(&row) && !matches!(row, Row::Table(_, TableRow { commit: None, .. })) {

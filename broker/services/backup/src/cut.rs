@@ -43,7 +43,8 @@ impl OpenCut {
     #[boxed]
     pub(crate) async fn take(engine: &EngineHandle, wait: Duration) -> Self {
         set_internal_tiers(engine).await;
-        let (id, image) = (random_id(), engine.image());
+        let id = random_id();
+        let image = engine.image();
         let compacted = written_topics(&image).filter(|topic| topic.is_compacted()).map(|topic| topic.id).collect();
         let hold = BackupStep::Hold { id, keep: wait + KEEP_MARGIN, compacted };
         let holding = engine.take_backup_step(hold, BackupStep::HOLD_ANSWER_WAIT).await;
@@ -103,7 +104,8 @@ impl OpenCut {
             for (partition, row) in topic.rows() {
                 let Some((_, before)) = earlier.and_then(|it| it.rows().find(|(index, _)| *index == partition)) else {
                     // It is new, so all its records are from after the cut.
-                    let (topic, start) = (topic.id, row.start_at);
+                    let topic = topic.id;
+                    let start = row.start_at;
                     positions.set_mark(Mark {
                         topic,
                         partition,

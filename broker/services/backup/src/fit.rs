@@ -19,15 +19,16 @@ pub(crate) struct Fit<'a> {
 impl Fit<'_> {
     /// The log start and the end of a partition, as its mark has them.
     pub(crate) fn marked(self, topic: &TopicImage, partition: PartitionIndex) -> Range<Offset> {
-        let (mark, first) =
-            (self.backup.positions.mark(topic.id, partition), topic.partitions[partition.0 as usize].start_at);
+        let mark = self.backup.positions.mark(topic.id, partition);
+        let first = topic.partitions[partition.0 as usize].start_at;
         let log_start = mark.map_or(first, |mark| mark.log_start.max(first));
         log_start..mark.map_or(log_start, |mark| mark.high_watermark.max(log_start))
     }
 
     /// The offsets that a restore takes from the store; none if the partition has no objects yet, or no tier.
     pub(crate) fn stored(self, topic: &TopicImage, partition: PartitionIndex) -> Option<Range<Offset>> {
-        let (row, marked) = (self.backup.image.tier(topic.id, partition)?, self.marked(topic, partition));
+        let row = self.backup.image.tier(topic.id, partition)?;
+        let marked = self.marked(topic, partition);
         // The row of a compacted topic does not follow its log start.
         let start = row.start?.max(marked.start);
         let end = if self.is_cut(topic.id, partition) { row.end.min(marked.end) } else { row.end };
@@ -66,13 +67,15 @@ impl Fit<'_> {
 
     /// What is wrong if a processor continues at its positions, apart from what it reads of other processors.
     pub(crate) fn misfits(self, name: &ProcessorName) -> BTreeSet<Misfit> {
-        let (image, mut misfits) = (&self.backup.image, BTreeSet::new());
+        let image = &self.backup.image;
+        let mut misfits = BTreeSet::new();
         let spec = &image.processors[name].spec;
         let mut may_write = spec.has_state();
         for source in spec.sources.iter().map(|source| &source.topic) {
             let Some(topic) = image.topics.get(source) else { continue };
             for (partition, _) in topic.rows() {
-                let (offsets, first) = (self.offsets(topic, partition), self.marked(topic, partition).start);
+                let offsets = self.offsets(topic, partition);
+                let first = self.marked(topic, partition).start;
                 let position = self.position(name, topic.id, partition).map_or(first, |next| next.max(first));
                 may_write |= position < offsets.end;
                 if position < offsets.start {
@@ -132,7 +135,8 @@ impl Fit<'_> {
 
     /// None if the processor has not begun in this partition.
     fn position(self, name: &ProcessorName, topic: TopicId, partition: PartitionIndex) -> Option<Offset> {
-        let (Backup { positions, image, .. }, group) = (self.backup, GroupName::of_processor(name));
+        let Backup { positions, image, .. } = self.backup;
+        let group = GroupName::of_processor(name);
         let mut offsets = positions.groups.iter().filter(|it| it.name == group).flat_map(|it| &it.offsets);
         let committed = offsets.find(|(at, committed)| {
             (at.topic, at.partition) == (topic, partition) && split_reset_epoch(committed).1 == image.reset_epoch(name)

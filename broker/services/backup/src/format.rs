@@ -89,7 +89,9 @@ struct Header {
 impl Backup {
     /// Stores the backup.
     pub(crate) async fn put(self, store: &Store) -> Result<FinishedBackup, StoreError> {
-        let (id, time, key) = (self.id, self.time, names::backup(self.id, BackupKind::Backup));
+        let id = self.id;
+        let time = self.time;
+        let key = names::backup(self.id, BackupKind::Backup);
         let encoded = run_blocking(move || in_background(|| self.encode())).await;
         let bytes =
             encoded.map_err(|error| StoreError::Unavailable { url: store.url_of(&key), cause: error.to_string() })?;
@@ -207,7 +209,8 @@ impl BackupObject {
 
 /// The readable backups of a store, newest first.
 pub(crate) async fn summaries(store: &Store) -> Result<Vec<FinishedBackup>, StoreError> {
-    let (mut objects, mut summaries) = (BackupObject::list(store).await?, Vec::new());
+    let mut objects = BackupObject::list(store).await?;
+    let mut summaries = Vec::new();
     objects.retain(|object| object.kind == BackupKind::Backup && object.size_bytes > 0);
     for objects in objects.chunks(CALLS_MAX) {
         for summary in join_all(objects.iter().map(|object| object.summary(store))).await {
@@ -230,7 +233,8 @@ fn add_frame(bytes: Vec<u8>, text: &[u8]) -> io::Result<Vec<u8>> {
 
 /// The text of the first frame, and the bytes after it.
 fn read_frame(bytes: &[u8], bytes_max: u64) -> io::Result<(Vec<u8>, &[u8])> {
-    let (mut decoder, mut text) = (Decoder::with_buffer(bytes)?.single_frame(), Vec::new());
+    let mut decoder = Decoder::with_buffer(bytes)?.single_frame();
+    let mut text = Vec::new();
     if decoder.by_ref().take(bytes_max + 1).read_to_end(&mut text)? as u64 > bytes_max {
         return Err(io::Error::other(format!("its text has more than {bytes_max} bytes")));
     }

@@ -110,10 +110,12 @@ async fn reach_tier(
     partition: PartitionIndex,
     row: &TierRow,
 ) -> Result<Reached, StoreError> {
-    let (tier, mut reached) = (store.tier(topic, partition), Reached::new());
+    let tier = store.tier(topic, partition);
+    let mut reached = Reached::new();
     let Some(manifest) = &row.manifest else { return Ok(reached) };
     let content = Content::Manifest(topic, partition, row.start.unwrap_or_default()..row.end);
-    let (key, contents) = (tier.key_of(manifest), tier.contents(manifest, Offset(0)).await);
+    let key = tier.key_of(manifest);
+    let contents = tier.contents(manifest, Offset(0)).await;
     let contents = match contents {
         Err(error) if error.is_damage() => {
             return Ok([(key, Needed { content, bytes: None, error: Some(error) })].into());
@@ -128,7 +130,8 @@ async fn reach_tier(
         );
     }
     for object in contents.objects {
-        let (key, bytes) = (tier.key_of(&object.name), Some(object.file_bytes()));
+        let key = tier.key_of(&object.name);
+        let bytes = Some(object.file_bytes());
         reached.insert(key, Needed { content: Content::Records(topic, partition, object), bytes, error: None });
     }
     Ok(reached)

@@ -85,7 +85,8 @@ pub(crate) async fn verify(
 impl Repairs<'_> {
     /// A version hint is in no manifest, and no backup needs it. But only the next commit of its table would write it again.
     async fn write_missing_hints(&self) -> Result<Vec<BadObject>, BackupError> {
-        let (image, mut written) = (self.health.engine.image(), Vec::new());
+        let image = self.health.engine.image();
+        let mut written = Vec::new();
         for (name, topic) in image.topics.iter().filter(|_| image.owns_store()) {
             let Some(commit) = image.table(topic.id).and_then(|row| row.commit.as_ref()) else { continue };
             let key = names::version_hint(topic.id);

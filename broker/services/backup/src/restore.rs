@@ -142,7 +142,8 @@ pub async fn restore(options: RestoreOptions, progress: OnProgress<'_>) -> Resul
         rows.extend(try_join_all(trims.iter().map(|trim| trim.write(&store))).await?);
     }
     plan.set_trimmed(rows);
-    let (plan, now) = (Arc::new(plan), clock.now());
+    let plan = Arc::new(plan);
+    let now = clock.now();
     let directory = Arc::new(run_blocking(move || NewDirectory::create(storage, data_dir, clock)).await?);
     let writer = Writer {
         store: &store,
@@ -178,7 +179,8 @@ impl Writer<'_> {
             // All end before an error is returned, so that none writes to the directory after it is cleared.
             join_all(downloads.iter().map(|it| self.download_log(it))).await.into_iter().collect::<Result<(), _>>()?;
         }
-        let (plan, directory) = (self.plan.clone(), self.directory.clone());
+        let plan = self.plan.clone();
+        let directory = self.directory.clone();
         run_blocking(move || directory.store_groups(&plan.image, &plan.groups, &|at| plan.end_of(at))).await?;
 
         let claim = claim(self.store, self.plan.report.backup).await?;
@@ -191,7 +193,8 @@ impl Writer<'_> {
 
     /// The new cluster knows the skipped objects, and its tables go without their bad files.
     async fn write_metadata(&self, generation: u64) -> Result<(), RestoreError> {
-        let (mut image, bad) = (self.plan.image.clone(), &self.plan.report.bad_objects);
+        let mut image = self.plan.image.clone();
+        let bad = &self.plan.report.bad_objects;
         let mut own =
             StoreImage { last_backup: Some(self.plan.backup), ..StoreImage::new(self.store.id(), generation) };
         if !bad.is_empty() {
@@ -223,10 +226,12 @@ impl Writer<'_> {
         let mut objects = self.list_objects(&tier, download).await?;
         // A manifest lists truncated objects until the next upload.
         objects.retain(|object| object.end > start);
-        let (base, directory) = (objects.first().map_or(start, |first| first.base), self.directory.clone());
+        let base = objects.first().map_or(start, |first| first.base);
+        let directory = self.directory.clone();
         let mut log = run_blocking(move || directory.create_log(&topic, partition, base)).await?;
         if objects.is_empty() {
-            let (end, epoch) = (row.end, row.last_epoch.unwrap_or_default());
+            let end = row.end;
+            let epoch = row.last_epoch.unwrap_or_default();
             log = run_blocking(move || log.append_lost(end, epoch).map(|()| log)).await?;
         }
         let mut left = row.bytes;

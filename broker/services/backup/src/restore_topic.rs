@@ -68,7 +68,8 @@ impl BackupService {
         who: &Principal,
         request: RestoreTopic,
     ) -> Result<RestoredTopic, RestoreTopicError> {
-        let (engine, check) = (&self.engine, &|| check_access(&self.engine, who, &request));
+        let engine = &self.engine;
+        let check = &|| check_access(&self.engine, who, &request);
         check().map_err(|denied| BackupError::Denied(engine.reject(denied)))?;
         let preparing = async { (self.restoring.lock().await, prepare(engine, &request).await) };
         let (turn, prepared) = tokio::select! {
@@ -77,7 +78,9 @@ impl BackupService {
             denied = engine.until_denied(who, check) => return Err(BackupError::Denied(denied).into()),
         };
         let Prepared { spec, logs, mut report } = prepared?;
-        let (id, has_logs, unfit) = (spec.id, logs.is_some(), spec.misfits.clone());
+        let id = spec.id;
+        let has_logs = logs.is_some();
+        let unfit = spec.misfits.clone();
         engine.add_restored_topic(who, spec, logs).await?;
         drop(turn);
         report.warnings.extend(misfits::warnings(&engine.image(), &unfit));
@@ -101,7 +104,8 @@ async fn prepare(engine: &EngineHandle, request: &RestoreTopic) -> Result<Prepar
     let store = check_request(engine, request).await?;
     let ownership = check_owner(engine, &store).await?;
     let source = Source::find(&store, &ownership, request).await?;
-    let (id, backup) = (TopicId(random_id()), source.backup.id);
+    let id = TopicId(random_id());
+    let backup = source.backup.id;
     let mut topic = TopicImage { id, ..TopicImage::clone(&source.topic) };
     if request.keeps_expired {
         topic.config.insert("retention.ms".to_owned(), (-1).into());
@@ -167,7 +171,8 @@ async fn check_request(engine: &EngineHandle, request: &RestoreTopic) -> Result<
 
 /// Names all missing objects before the copy begins. Only the copy finds changed bytes.
 async fn check_objects(store: &Store, source: &Source) -> Result<(), RestoreTopicError> {
-    let (suspects, only) = (BTreeSet::new(), BTreeSet::from([source.topic.id]));
+    let suspects = BTreeSet::new();
+    let only = BTreeSet::from([source.topic.id]);
     let check = Check::new(store, Depth::Sizes, &suspects);
     let found = check.topics(&[&source.backup.image], Some(&only), &|_, _| ()).await?.bad_objects();
     let bad: Vec<_> = found.iter().filter(|bad| bad.kind != ObjectKind::Table).map(ToString::to_string).collect();

@@ -80,7 +80,8 @@ pub(crate) async fn check_owner_once(engine: EngineHandle) {
 /// Runs until the metadata close. The interval counts from the last backup, so restarts and failovers delay none.
 pub(crate) async fn back_up_regularly(health: Arc<Health>, options: BackupOptions) {
     let engine = health.engine.clone();
-    let (started, mut backoff) = (Instant::now(), STORE_BACKOFF);
+    let started = Instant::now();
+    let mut backoff = STORE_BACKOFF;
     while wait_for_duty(&engine).await {
         let mut wait = options.backup_interval.saturating_sub(backup_age(&engine).unwrap_or_else(|| started.elapsed()));
         if wait.is_zero() {
@@ -99,10 +100,12 @@ pub(crate) async fn back_up_regularly(health: Arc<Health>, options: BackupOption
 /// Runs until the metadata close. The first sweep comes early, for a node that restarts more often than it would sweep.
 pub(crate) async fn sweep_regularly(health: Arc<Health>, options: BackupOptions) {
     let engine = health.engine.clone();
-    let (period, mut backoff) = (options.backup_keep / SWEEPS_PER_KEEP, STORE_BACKOFF);
+    let period = options.backup_keep / SWEEPS_PER_KEEP;
+    let mut backoff = STORE_BACKOFF;
     sleep_until(Instant::now() + period.min(options.backup_interval)).await;
     while wait_for_duty(&engine).await {
-        let (begun, store) = (Instant::now(), store_of(&engine, &engine.image()));
+        let begun = Instant::now();
+        let store = store_of(&engine, &engine.image());
         if let Some(store) = store {
             let mut result = sweep(&engine, &store, options.backup_keep).await;
             // Also if nothing can be deleted, but not with each retry, and not just after a backup has checked.

@@ -36,7 +36,8 @@ pub(crate) async fn sweep(engine: &EngineHandle, store: &Store, keep: Duration) 
     engine.propose(&Principal::broker(), Command::ChangeStore(StoreChange::ForgetBefore { base: base.id })).await?;
     store.put(&names::backup(base.id, BackupKind::Floor), Bytes::new()).await?;
     let sweep = Sweep { engine, store, base };
-    let (mut deleted, mut failure) = (0, None);
+    let mut deleted = 0;
+    let mut failure = None;
     for topic in list_topics(store).await? {
         match sweep.sweep_topic(topic).await {
             Ok(count) => deleted += count,
@@ -57,7 +58,8 @@ impl Sweep<'_> {
         if rows.is_empty() && has_topic(&self.engine.image(), topic) {
             return Ok(0);
         }
-        let (listed, mut garbage) = (list_topic(self.store, topic).await?, Vec::new());
+        let listed = list_topic(self.store, topic).await?;
+        let mut garbage = Vec::new();
         if listed.is_empty() {
             return Ok(0);
         }

@@ -75,7 +75,9 @@ impl Pipeline {
 
 impl OperatorPlan {
     fn new(document: &ProcessorSpec, spec: &AggregationSpec) -> Result<Self, InvalidDocument> {
-        let (has_plain_key, mut aggregate, mut join) = (spec.sink_key == SinkKey::Group, None, None);
+        let has_plain_key = spec.sink_key == SinkKey::Group;
+        let mut aggregate = None;
+        let mut join = None;
         let (options, columns, form) = match &spec.aggregate {
             kind if let Some(plan) = over_plan(kind)? => {
                 let options = match kind {
@@ -131,7 +133,8 @@ impl Aggregation {
     pub(crate) fn new(document: &ProcessorSpec, user: ModuleUser) -> Result<Option<Self>, InvalidDocument> {
         let Some(spec) = &document.aggregation else { return Ok(None) };
         let OperatorPlan { options: operator, form, after, aggregate, join } = OperatorPlan::new(document, spec)?;
-        let (aggregator, after) = (AggregatorSource::new(document, spec, aggregate), Arc::new(after));
+        let aggregator = AggregatorSource::new(document, spec, aggregate);
+        let after = Arc::new(after);
         Ok(Some(Self {
             spec: spec.clone(),
             options: window_options(spec),
@@ -229,8 +232,10 @@ impl Aggregation {
                 false => (output.record.key.as_deref(), output.record.value.as_deref(), &*output.record.headers),
             };
             let group = str::from_utf8(&output.group).expect("the scan has checked it");
-            let (offset, time) = (output.offset, output.timestamp);
-            let (advances_to, is_held) = (output.advances_to(ahead_ms), output.is_held());
+            let offset = output.offset;
+            let time = output.timestamp;
+            let advances_to = output.advances_to(ahead_ms);
+            let is_held = output.is_held();
             let origin = if reads_origin { output.origin_place() } else { None };
             KeyedRecord { group, offset, origin, time, advances_to, is_held, key, value, headers, role: role(output) }
         });
@@ -256,7 +261,8 @@ impl Aggregation {
             None => "late for a window: raise grace_ms, or sort the input by time",
         };
         counts.findings.count(cause, WarningRule::Many, outcome.late.len() as u64, || {
-            let (output, stream_time) = (&outputs[outcome.late[0].index], outcome.late[0].stream_time);
+            let output = &outputs[outcome.late[0].index];
+            let stream_time = outcome.late[0].stream_time;
             let span = span_text(stream_time.0.abs_diff(output.timestamp.0));
             (locate(output), format!("its time is {span} before the stream time"))
         });

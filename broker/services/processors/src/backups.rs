@@ -33,7 +33,8 @@ impl Processors {
     }
 
     async fn hold(self: &Arc<Self>, id: Uuid, keep: Duration, compacted: &[TopicId]) -> Option<()> {
-        let (engine, began) = (&self.engine, Instant::now());
+        let engine = &self.engine;
+        let began = Instant::now();
         let deadline = began + BackupStep::HOLD_ANSWER_WAIT - Duration::from_millis(500);
         timeout_at(deadline, engine.catch_up()).await.ok()?.ok()?;
         let mut limits = Vec::new();
@@ -43,7 +44,8 @@ impl Processors {
         self.holds.begin(id, limits);
         self.end_in_time(id, began, keep);
         _ = timeout_at(began + DRAIN_WAIT_MAX, self.holds.drained()).await;
-        let (tickets, image) = (self.holds.close(id), engine.image());
+        let tickets = self.holds.close(id);
+        let image = engine.image();
         let definitions = image.processors.keys().filter_map(|name| Definition::find(&image, name));
         let at_rest = join_all(definitions.map(|definition| self.bring_to_rest(definition, &tickets, deadline))).await;
         self.holds.note_at_rest(id, at_rest.into_iter().flatten().collect());
@@ -100,7 +102,8 @@ impl Processors {
 
     /// Takes the later steps for a backup that does not.
     fn end_in_time(self: &Arc<Self>, id: Uuid, began: Instant, keep: Duration) {
-        let (processors, holds) = (Arc::downgrade(self), self.holds.clone());
+        let processors = Arc::downgrade(self);
+        let holds = self.holds.clone();
         spawn_task(&Handle::current(), async move {
             sleep_until(began + BackupStep::HOLD_MAX).await;
             holds.release(id);

@@ -75,7 +75,8 @@ impl TaskLocation {
 
 impl Definition {
     pub(crate) fn find(metadata: &Image, name: &ProcessorName) -> Option<Self> {
-        let (image, state) = (metadata.processors.get(name)?.clone(), metadata.states.get(name).cloned());
+        let image = metadata.processors.get(name)?.clone();
+        let state = metadata.states.get(name).cloned();
         let aggregator = image.spec.aggregator().and_then(|(named, _)| {
             let module = metadata.modules.get(&named.name)?;
             Some(module.version(named.version.unwrap_or(module.active))?.digest)
@@ -211,7 +212,8 @@ fn locate_window_tasks(
     name: &ProcessorName,
     state: &StateImage,
 ) -> (BTreeMap<TaskId, TaskLocation>, Arc<[Arc<PartitionImage>]>) {
-    let (layout, source) = (&state.layout, metadata.topics.get(&state.spec.sources[0].topic));
+    let layout = &state.layout;
+    let source = metadata.topics.get(&state.spec.sources[0].topic);
     let log = &metadata.topics[&StateLayout::change_log_name(name)];
     let input = metadata.topics.get(&StateLayout::groups_name(name)).or(source);
     let windows = (0..layout.task_count).map(|index| (TaskId::Window(PartitionIndex(index)), input, index as usize));

@@ -158,17 +158,21 @@ impl MemoryRun {
         spec: &ProcessorSpec,
         mode: RunMode,
     ) -> Result<Self, ProcessorError> {
-        let (is_dry_run, own_spec, own_user) = (matches!(mode, RunMode::DryRun { .. }), spec.clone(), user.clone());
+        let is_dry_run = matches!(mode, RunMode::DryRun { .. });
+        let own_spec = spec.clone();
+        let own_user = user.clone();
         // Patterns can take long to compile.
         let compile = move || {
             let pipelines = own_spec.sources.iter().map(|source| Pipeline::new(&own_spec, &source.topic));
             (pipelines.collect::<Result<Vec<_>, _>>(), Aggregation::new(&own_spec, own_user))
         };
-        let ((pipelines, aggregation), mut steps) = (slices.run(compile).await, Vec::new());
+        let (pipelines, aggregation) = slices.run(compile).await;
+        let mut steps = Vec::new();
         for (source, pipeline) in spec.sources.iter().zip(pipelines?) {
             steps.push((source.topic.clone(), Steps::new(engine, user, Arc::new(pipeline), is_dry_run).await?));
         }
-        let (tally, mut operator) = (Arc::new(Mutex::new(Tally::new(is_dry_run))), None);
+        let tally = Arc::new(Mutex::new(Tally::new(is_dry_run)));
+        let mut operator = None;
         if let Some(aggregation) = aggregation? {
             let after = Steps::new(engine, user, aggregation.after.clone(), is_dry_run).await?;
             let aggregator = load_aggregator(engine, &aggregation, None, is_dry_run).await?;
@@ -281,7 +285,9 @@ impl MemoryRun {
         if !has_work && !operator.state.lock().prepare(&|index| self.inputs[index].is_open(), moment.time) {
             return Ok(RunStep::Ended);
         }
-        let (state, tally, rows_max) = (operator.state.clone(), self.tally.clone(), operator.after.slice_records());
+        let state = operator.state.clone();
+        let tally = self.tally.clone();
+        let rows_max = operator.after.slice_records();
         let job = move |aggregator: &dyn Aggregator| state.lock().work(aggregator, moment, rows_max, &mut tally.lock());
         let results = match operator.aggregator.version() {
             Some(_) => {
@@ -320,7 +326,8 @@ impl MemoryRun {
     async fn run_steps(&mut self, index: usize) -> Result<RunStep, RunError> {
         let Input { steps, role, batches, .. } = &mut self.inputs[index];
         let section = &batches[0].sections[0];
-        let (partition, role) = ((section.topic.clone(), section.partition), *role);
+        let partition = (section.topic.clone(), section.partition);
+        let role = *role;
         let mut judged = self.steps[*steps].1.run_next(&self.slices, batches).await?;
         let mut tally = self.tally.lock();
         tally.note_partition(index, partition);
@@ -465,7 +472,8 @@ impl MemoryRun {
     /// The keys of a stateful module, in order.
     pub(crate) async fn keys(&self) -> Result<Vec<StateEntry>, ProcessorError> {
         let Some(operator) = &self.operator else { return Ok(Vec::new()) };
-        let (state, topic) = (operator.state.clone(), self.steps[0].0.clone());
+        let state = operator.state.clone();
+        let topic = self.steps[0].0.clone();
         let keys = operator.aggregator.run(ModuleWork::Read, move |aggregator| {
             state.lock().keys(Calls { aggregator, moment: DRY_RUN_MOMENT, topic: &topic, partition: PartitionIndex(0) })
         });
@@ -501,7 +509,8 @@ pub(crate) async fn load_aggregator(
     digest: Option<ModuleDigest>,
     is_dry_run: bool,
 ) -> Result<LoadedAggregator, ProcessorError> {
-    let (loaded, engine) = (aggregation.load(engine, digest).await.map_err(ProcessorError::busy)?, engine.clone());
+    let loaded = aggregation.load(engine, digest).await.map_err(ProcessorError::busy)?;
+    let engine = engine.clone();
     match is_dry_run {
         true => run_blocking(move || loaded.for_dry_run(&engine)).await.map_err(ProcessorError::busy),
         false => Ok(loaded),

@@ -158,7 +158,8 @@ impl NodeReports {
         let log = self.merged_log(call.name);
         let nodes = self.engine.other_nodes().into_iter().chain([self.engine.node()]);
         let pages = join_all(nodes.map(|node| self.new_lines(&log, node))).await;
-        let (mut copied, mut lines) = (log.copied.lock(), Vec::new());
+        let mut copied = log.copied.lock();
+        let mut lines = Vec::new();
         for (node, from, mut page) in pages.into_iter().flatten() {
             let last = copied.entry(node).or_default();
             // Otherwise another reader was first.

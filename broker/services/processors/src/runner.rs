@@ -166,7 +166,8 @@ impl Runner {
 
     /// If tasks have left this node, stops all tasks, and forgets those that have left.
     async fn release_moved(&mut self, engine: &EngineHandle, next: &Definition) {
-        let (node, current) = (engine.node(), self.current.clone());
+        let node = engine.node();
+        let current = self.current.clone();
         let moved = BTreeSet::from_iter(current.iter().flat_map(|current| current.moved_tasks(node, Some(next))));
         self.unfenced.retain(|task| !moved.contains(task));
         self.unfenced.extend(next.moved_tasks(node, current.as_ref()));

@@ -90,7 +90,8 @@ impl QueryService {
         request: SqlRequest,
         is_read_only: bool,
     ) -> Result<SqlLines, QueryError> {
-        let (who, request) = (who.clone(), Arc::new(request));
+        let who = who.clone();
+        let request = Arc::new(request);
         let mut script = Script { who, request, lines: SqlChunk::default(), is_partial: false, start: None };
         let lines = self.run_script(&mut script, is_read_only).await;
         lines.map_err(|cause| QueryError::in_text(cause, &script.request.sql, script.is_partial))
@@ -130,10 +131,15 @@ impl QueryService {
     async fn plan(&self, script: &Script, statement: &Arc<Statement>) -> Result<(Planned, Vec<String>), QueryCause> {
         self.engine.catch_up().await?;
         let fields = self.sampled_fields(&script.who, statement).await;
-        let (engine, who, request) = (self.engine.clone(), script.who.clone(), script.request.clone());
-        let (statement, set) = (statement.clone(), script.start.clone());
+        let engine = self.engine.clone();
+        let who = script.who.clone();
+        let request = script.request.clone();
+        let statement = statement.clone();
+        let set = script.start.clone();
         let plan = move || {
-            let (params, start, idle_ms) = (&request.params, request.from.clone(), request.idle_ms);
+            let params = &request.params;
+            let start = request.from.clone();
+            let idle_ms = request.idle_ms;
             let has_older_node = engine.image().nodes.feature_level() < PAYLOAD_LEVEL;
             let settings =
                 Settings { params, start, idle_ms, now_ms: engine.now().0, sampled_fields: &fields, has_older_node };
@@ -152,7 +158,9 @@ impl QueryService {
     /// See [`Settings::sampled_fields`]. A topic that cannot be read has none.
     #[boxed]
     async fn sampled_fields(&self, who: &Principal, statement: &Arc<Statement>) -> Vec<(String, Vec<String>)> {
-        let (engine, principal, statement) = (self.engine.clone(), who.clone(), statement.clone());
+        let engine = self.engine.clone();
+        let principal = who.clone();
+        let statement = statement.clone();
         let find = move || topics_to_sample(&statement, &Catalog::new(&engine, &principal, &engine.image()));
         // That may have to compile a schema, or to parse views.
         let image = self.engine.image();

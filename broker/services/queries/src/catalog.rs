@@ -236,7 +236,8 @@ impl plan::Catalog for Catalog<'_> {
     }
 
     fn schema(&self, topic: &str, part: RecordPart, named: &NamedSchema) -> Result<Option<SchemaFacts>, String> {
-        let (registry, name) = (&self.image.registry, TopicName::new(topic).map_err(|error| error.to_string())?);
+        let registry = &self.image.registry;
+        let name = TopicName::new(topic).map_err(|error| error.to_string())?;
         let is_visible = self.topic(topic).is_some() || self.sees(Resource::Topic(&name));
         let id = match named.id.map(SchemaId) {
             Some(id) if self.sees_schema(id) => Some(id),

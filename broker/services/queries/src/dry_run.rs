@@ -55,7 +55,9 @@ pub(crate) async fn run(
     let trial = Trial { schema, part: subject.part(), report, work_bytes: 0 };
     let Trial { schema, mut report, .. } = trial.read(service, who, &topic, from).await?;
 
-    let (own, principal, subject) = (engine.clone(), who.clone(), subject.clone());
+    let own = engine.clone();
+    let principal = who.clone();
+    let subject = subject.clone();
     let find = move || breaks::find(&Catalog::new(&own, &principal, &own.image()), &topic, &subject, &schema);
     report.breaks = service.processors.slices(who).run(find).await;
     // No result outlives the permission.
@@ -71,7 +73,8 @@ impl Trial {
         topic: &Arc<Topic>,
         from: StartPosition,
     ) -> Result<Self, QueryCause> {
-        let (engine, state) = (&service.engine, topic.state_full());
+        let engine = &service.engine;
+        let state = topic.state_full();
         refresh_marks(state.partitions()).await?;
         for partition in state.partitions() {
             let mut next = engine.resolve_position(topic, partition, from).await?;
@@ -101,7 +104,9 @@ impl Trial {
             self.report.read += 1;
             let decoded_before = decoder.as_ref().map_or(0, Decoder::work_bytes);
             if let Err(reason) = self.try_record(&record, decoder.as_mut()) {
-                let (topic, partition, offset) = (topic.to_string(), record.partition.0, record.offset.0);
+                let topic = topic.to_string();
+                let partition = record.partition.0;
+                let offset = record.offset.0;
                 self.report.failed.push(DryRunFailure { topic, partition, offset, key: None, timer: None, reason });
             }
             self.work_bytes += decoder.as_ref().map_or(0, Decoder::work_bytes) - decoded_before;
@@ -111,10 +116,12 @@ impl Trial {
 
     /// A tombstone passes, and so does a record without a key.
     fn try_record(&mut self, record: &CallRecord<'_>, decoder: Option<&mut Decoder>) -> Result<(), String> {
-        let (part, parts) = (self.part, [record.key, record.value]);
+        let part = self.part;
+        let parts = [record.key, record.value];
         self.work_bytes += parts.iter().flatten().map(|bytes| bytes.len()).sum::<usize>();
         let Some(stored) = parts[part as usize] else { return Ok(()) };
-        let (mut decoded, header) = (Vec::new(), record.last_header(part.frame_header()));
+        let mut decoded = Vec::new();
+        let header = record.last_header(part.frame_header());
         let written_with = decoder.map(|decoder| decoder.decode(part, stored, header, &mut decoded));
         let (text, message) = match written_with.transpose().map_err(|fault| fault.to_string())?.flatten() {
             Some(written_with) => (&decoded[..], written_with.message),

@@ -148,7 +148,8 @@ impl KeyIndexes {
             index = run_to_completion(self.clone().catch_up(topic.clone(), form.clone(), index)).await?;
         }
         let Some(keys) = keys else { return self.find_all(who, topic, index).await };
-        let (is_small, has_file) = (keys.len() <= IN_PLACE_MAX, index.file.is_some());
+        let is_small = keys.len() <= IN_PLACE_MAX;
+        let has_file = index.file.is_some();
         let keys = keys.to_vec();
         let read = move || (index.places_of(&keys), index);
         let (places, mut index) = match (is_small, has_file) {
@@ -228,7 +229,8 @@ impl KeyIndexes {
                     index.start_again(at);
                     continue;
                 }
-                let (this, mut form) = (self.clone(), form.clone());
+                let this = self.clone();
+                let mut form = form.clone();
                 let is_small = records.batch.record_count() <= IN_PLACE_MAX && !index.must_sweep() && !form.decodes();
                 let add = move || {
                     index.add(at, &records, &mut form, &this.hasher);

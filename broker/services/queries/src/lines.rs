@@ -82,7 +82,8 @@ impl SqlLines {
         if progress.cursor.is_some() {
             first.push(&progress.line());
         }
-        let ((sender, chunks), (fail, failure)) = (mpsc::channel(1), oneshot::channel());
+        let (sender, chunks) = mpsc::channel(1);
+        let (fail, failure) = oneshot::channel();
         let sent = (Instant::now(), progress.clone());
         let lines = Self {
             first: Some(first),

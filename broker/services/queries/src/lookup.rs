@@ -23,7 +23,8 @@ pub(crate) async fn look_up(
     key: &[u8],
 ) -> Result<Option<Fetched>, QueryCause> {
     let form = KeyForm::decoded(&service.engine, topic);
-    let (mut own, given) = (form.clone(), key.to_vec());
+    let mut own = form.clone();
+    let given = key.to_vec();
     let key = run_schema_work(who, key.len(), move || own.key(&given, None).into_owned()).await;
     let mut compact = Vec::new();
     if let Some(record) = json::check(&key).ok().filter(|json| form.decodes() && json.starts_with(['{', '['])) {
@@ -43,7 +44,8 @@ async fn find(
     form: &KeyForm,
     key: Vec<u8>,
 ) -> Result<Option<Fetched>, QueryCause> {
-    let (keys, mut removed) = ([service.indexes.hasher.hash(&key)], None);
+    let keys = [service.indexes.hasher.hash(&key)];
+    let mut removed = None;
     loop {
         let found =
             timeout(Duration::from_millis(SQL_INDEX_WAIT_MS), service.indexes.find(who, topic, form, Some(&keys)));

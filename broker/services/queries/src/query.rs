@@ -76,7 +76,8 @@ async fn start_task(
     permissions: Arc<Permissions>,
 ) -> Result<SqlLines, QueryCause> {
     let place = service.take_place(&script.who)?;
-    let (request, share) = (&script.request, service.indexes.memory.for_query(&script.who));
+    let request = &script.request;
+    let share = service.indexes.memory.for_query(&script.who);
     let wait = Duration::from_millis(request.wait_ms.unwrap_or(SQL_WAIT_MS).min(SQL_WAIT_MS_MAX));
     let mut stages = Stages::new(service, &permissions, (&plan, specs), wait, share.bytes_max()).await?;
     stages.sources.open(request.cursor.as_deref()).await?;
@@ -92,7 +93,8 @@ async fn start_task(
     }
 
     let (response, lines, fail) = SqlLines::of_query(first, plan.is_push, stages.progress(), permissions.clone());
-    let (service, results) = (service.clone(), Results::new(&plan, request.interval_ms));
+    let service = service.clone();
+    let results = Results::new(&plan, request.interval_ms);
     let query =
         Query { service, stages, results, lines, is_push: plan.is_push, warned: Vec::new(), share, _place: place };
     spawn_task(&Handle::current(), query.run_while_wanted(permissions, fail));
@@ -154,7 +156,8 @@ impl Query {
             }
         }
         self.warn();
-        let (read, skipped) = (self.stages.progress().read, self.stages.skipped());
+        let read = self.stages.progress().read;
+        let skipped = self.stages.skipped();
         self.lines.chunk.push(&SqlLine::End { rows: self.results.row_count(), read, skipped });
         self.lines.send().await;
         Ok(())

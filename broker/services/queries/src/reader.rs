@@ -20,7 +20,9 @@ pub(crate) struct Reader {
 
 impl Reader {
     pub(crate) fn new(topic: &Arc<Topic>, partition: &Arc<PartitionHandle>, next: Offset) -> Self {
-        let (topic, partition, seen) = (topic.clone(), partition.clone(), marks(partition));
+        let seen = marks(partition);
+        let topic = topic.clone();
+        let partition = partition.clone();
         Self { topic, partition, next, seen, has_read: false, may_lack_tombstone: false }
     }
 

@@ -22,7 +22,8 @@ pub(crate) async fn sample_if_readable(service: &QueryService, who: &Principal, 
 
 /// None if the topic is missing, or the principal may not read it.
 pub(crate) async fn readable_topic(service: &QueryService, who: &Principal, topic: &str) -> Option<Arc<Topic>> {
-    let (engine, topic) = (&service.engine, TopicName::new(topic).ok()?);
+    let engine = &service.engine;
+    let topic = TopicName::new(topic).ok()?;
     engine.image().topics.get(&topic)?;
     // The statement may not need this permission, so its lack is not audited.
     engine.check_access(who, Operation::Read, Resource::Topic(&topic)).ok()?;
@@ -75,7 +76,8 @@ async fn last_records(
     refresh_marks(state.partitions()).await?;
     let with_records = state.partitions().filter(|it| it.is_available() && it.last_stable_offset() > it.log_start());
     let partitions: Vec<_> = with_records.take(records).collect();
-    let (mut sample, count) = (Sample::default(), partitions.len().max(1));
+    let mut sample = Sample::default();
+    let count = partitions.len().max(1);
     let size = ReadSize { records: records.div_ceil(count), bytes: SAMPLE_BYTES_MAX / count };
     for partition in partitions {
         let from = processors.engine().resolve_position(topic, partition, StartPosition::Tail(size.records as u64));

@@ -77,8 +77,8 @@ pub(crate) fn check_fields(request: &SqlRequest, statements: &[Statement]) -> Re
             "params have more than {SQL_TEXT_BYTES_MAX} bytes together: send fewer or smaller values"
         )));
     }
-    let (marks, values) =
-        (statements.iter().map(|statement| statement.parameters).sum::<usize>(), request.params.len());
+    let marks = statements.iter().map(|statement| statement.parameters).sum::<usize>();
+    let values = request.params.len();
     let (field, reason) = if marks != values {
         ("params", format!("it has {values} values, and the text has {marks} `?`: give one value for each"))
     } else if request.from.as_deref().is_some_and(|from| named_start(from).is_none()) {

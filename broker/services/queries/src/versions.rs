@@ -84,7 +84,8 @@ async fn check(
 ) -> Vec<String> {
     let Some(topic) = readable_topic(service, who, topic).await else { return Vec::new() };
     let last = if format == ValueFormatWord::Protobuf { last_message(service, who, &topic).await } else { None };
-    let (engine, topic) = (service.engine.clone(), topic.name().clone());
+    let engine = service.engine.clone();
+    let topic = topic.name().clone();
     let find = move || {
         let columns = columns().into_iter().filter(|column| column.role == ColumnRole::Value).collect();
         let reading = Reading { topic, message, columns };
@@ -96,7 +97,8 @@ async fn check(
 
 /// The schema and the Protobuf message of one of the last values.
 async fn last_message(service: &QueryService, who: &Principal, topic: &Arc<Topic>) -> Option<(SchemaId, String)> {
-    let (engine, state) = (&service.engine, topic.state_full());
+    let engine = &service.engine;
+    let state = topic.state_full();
     let mut decoder = engine.schemas().decoder(topic.name(), state.config.schema_decode)?;
     let partition = state.partitions().find(|it| it.is_available() && it.last_stable_offset() > it.log_start())?;
     let from =
@@ -130,7 +132,8 @@ impl Reading {
 
     /// The warnings for the columns that some versions give, and others do not.
     fn other_versions(&self, engine: &EngineHandle) -> Vec<String> {
-        let (image, subject) = (engine.image(), Subject::of(&self.topic, RecordPart::Value));
+        let image = engine.image();
+        let subject = Subject::of(&self.topic, RecordPart::Value);
         let live = image.registry.subjects.get(&subject).into_iter().flat_map(|it| it.live_versions().rev());
         let versions = live.take(VERSIONS_MAX).filter_map(|(number, id)| {
             let schema = engine.schemas().compiled(&image.registry, id).ok()?;
@@ -138,7 +141,8 @@ impl Reading {
             Some((number, self.misfits(&values), values))
         });
         let versions: Vec<_> = versions.collect();
-        let (mut warnings, mut paths) = (Vec::new(), Vec::new());
+        let mut warnings = Vec::new();
+        let mut paths = Vec::new();
         for (number, found, values) in &versions {
             for Misfit { path, types } in found {
                 levada_model::give_way();

@@ -66,7 +66,8 @@ impl TableService {
     /// The tables whose topics `who` may read, by name.
     #[must_use]
     pub fn table_names(&self, who: &Principal) -> Vec<TopicName> {
-        let (engine, image) = (&self.engine, self.engine.image());
+        let engine = &self.engine;
+        let image = self.engine.image();
         let names = image.topics.keys().filter(|name| topic_with_table(&image, name).is_some());
         names.filter(|name| engine.check_access(who, Operation::Read, Resource::Topic(name)).is_ok()).cloned().collect()
     }
@@ -87,7 +88,8 @@ impl TableService {
     /// Reads the metadata of a table's last commit from the store, if `who` may read its topic.
     #[boxed]
     pub async fn load_table(&self, who: &Principal, name: &TopicName) -> Result<LoadedTable, CatalogError> {
-        let (engine, id) = (&self.engine, self.find_table(who, name).await?);
+        let engine = &self.engine;
+        let id = self.find_table(who, name).await?;
         let deadline = Instant::now() + FIRST_COMMIT_WAIT;
         loop {
             let image = engine.image();

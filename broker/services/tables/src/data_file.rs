@@ -52,7 +52,8 @@ impl DataFile {
     ) -> Self {
         let allowed_bytes = (offsets as usize).saturating_mul(OFFSET_BYTES).min(FULL_BYTES - STEP_BYTES) + STEP_BYTES;
         let memory = memory.reserve(allowed_bytes + 2 * table.merge_bytes() as usize).await;
-        let (writer, text) = (table.writer(), Vec::new());
+        let writer = table.writer();
+        let text = Vec::new();
         Self { writer, positions, decoder, text, memory, allowed_bytes, unchecked_bytes: 0, full_in: None }
     }
 
@@ -68,7 +69,8 @@ impl DataFile {
     }
 
     fn add(&mut self, fetched: &Fetched) -> Result<(), TableError> {
-        let (partition, mut offsets) = (fetched.partition, fetched.from..fetched.next_offset);
+        let partition = fetched.partition;
+        let mut offsets = fetched.from..fetched.next_offset;
         self.positions.skip_to(partition, offsets.start);
         for batch in fetched.batches.iter().filter(|batch| !batch.header().is_control()) {
             if let Some(next) = self.add_batch(partition, batch, &offsets)? {
@@ -92,7 +94,8 @@ impl DataFile {
         offsets: &Range<Offset>,
     ) -> Result<Option<Offset>, TableError> {
         let header = batch.header();
-        let (mut next, mut records) = (header.base_offset.max(offsets.start), batch.records());
+        let mut next = header.base_offset.max(offsets.start);
+        let mut records = batch.records();
         loop {
             let record = match records.as_mut().map(Iterator::next) {
                 Ok(Some(Ok(record))) => record,
@@ -105,7 +108,8 @@ impl DataFile {
             };
             give_way();
             if offsets.contains(&record.offset) {
-                let (offset, timestamp) = (record.offset, record.timestamp);
+                let offset = record.offset;
+                let timestamp = record.timestamp;
                 self.add_record(
                     RecordPlace { partition, offset, epoch: header.leader_epoch, timestamp },
                     &record.record,

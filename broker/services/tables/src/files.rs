@@ -117,7 +117,8 @@ pub async fn without_objects(
     let change = Change { now, lost_files: Some(lost_files), ..Change::default() };
     let commit = table.commit(change, &mut || names::stem(row.version)).expect("it writes no data file");
     folder.put_all(&commit.files).await?;
-    let (rows, bad_rows) = (commit.table.rows(), commit.table.bad_rows());
+    let rows = commit.table.rows();
+    let bad_rows = commit.table.bad_rows();
     let skipped = last.skipped + last.rows.saturating_sub(rows);
     let metadata = metadata_name(&commit.metadata_path).to_owned();
     Ok(TableRow { version: row.version + 1, commit: Some(TableCommit { metadata, rows, bad_rows, skipped, ..last }) })
@@ -162,7 +163,9 @@ impl Folder {
     async fn open_earlier(&self, commit: &TableCommit, dropped: usize) -> Result<Table, TaskError> {
         let mut files = Files::new();
         loop {
-            let (location, path, known) = (self.location(), metadata_path(commit), files.clone());
+            let location = self.location();
+            let path = metadata_path(commit);
+            let known = files.clone();
             match compute(move || Table::open_earlier(&location, &path, &known, dropped)).await {
                 Err(TableError::Missing(paths)) => files.append(&mut self.get_all(&paths).await?),
                 opened => return Ok(opened?),

@@ -59,7 +59,8 @@ impl Positions {
     /// Asks the leaders for their marks. It moves each position back to what an unclean election or a restore has left, and
     /// forward to the log start.
     pub(crate) async fn check(&mut self, topic: &TopicImage, nodes: &Nodes, state: &TopicState) -> Readable {
-        let (mut readable, mut known) = (Readable { partitions: Vec::new(), error: None }, Vec::new());
+        let mut readable = Readable { partitions: Vec::new(), error: None };
+        let mut known = Vec::new();
         for (at, row) in self.all.iter().zip(&topic.partitions) {
             match state.partition(at.partition) {
                 // The others would wait for its election.

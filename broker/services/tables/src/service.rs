@@ -90,7 +90,8 @@ impl Service for TableService {
         let (Some(running), Ok(runtime)) = (running.as_mut(), Handle::try_current()) else { return true };
         // Read while the list is locked, so that no later image was followed before.
         let image = self.engine.image();
-        let (mut before, mut followed) = (std::mem::take(running), self.followed.lock());
+        let mut before = std::mem::take(running);
+        let mut followed = self.followed.lock();
         let mut changed: BTreeSet<_> = before.keys().copied().collect();
         // A table begins with a change of its topic, too.
         changed.extend(image.topics.changes(&followed).filter_map(|(_, _, topic)| Some(topic?.id)));

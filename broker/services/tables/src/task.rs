@@ -156,7 +156,8 @@ impl Task {
         let is_due = self.caught_up_at.is_none_or(|at| at.elapsed() >= interval);
         let expired_before = turn.config.retention_ms.filter(|_| is_due);
         let expired_before = expired_before.map(|ms| Timestamp(self.engine.earliest_time().0.saturating_sub(ms)));
-        let (positions, state) = (Positions::new(&turn.image, turn.row.commit.as_ref()), turn.topic.state_full());
+        let positions = Positions::new(&turn.image, turn.row.commit.as_ref());
+        let state = turn.topic.state_full();
         let lag = positions.lag(&state);
         let has_work = lag >= self.file_offsets
             || (is_due && (lag > 0 || self.read_error.is_some() || positions.may_be_invalid(&turn.image, &state)))
@@ -228,7 +229,9 @@ impl Task {
         let columns = match self.columns.take() {
             Some((known, columns)) if known == versions => columns,
             _ => {
-                let (schemas, name, config) = (self.engine.schemas().clone(), self.name.clone(), config.clone());
+                let schemas = self.engine.schemas().clone();
+                let name = self.name.clone();
+                let config = config.clone();
                 compute(move || schemas.table_columns(&registry, &name, &config.schema, has_older_node)).await
             }
         };
@@ -269,10 +272,13 @@ impl Task {
         self.read_error = reads.end().err().map(|error| error.to_string());
         let offsets = positions.moved_since(&before);
         let commit = if writer.rows() > 0 || table.needs_commit(expired_before) {
-            let (now, layout) = (self.engine.now(), turn.layout);
+            let now = self.engine.now();
+            let layout = turn.layout;
             let change = Change { now, data: Some(writer), offsets, expired_before, layout, ..Change::default() };
             let opened = self.write_files(turn, table, change).await?;
-            let (rows, bad_rows, metadata) = (opened.table.rows(), opened.table.bad_rows(), opened.metadata.clone());
+            let rows = opened.table.rows();
+            let bad_rows = opened.table.bad_rows();
+            let metadata = opened.metadata.clone();
             // It is used only if the row gets its name.
             self.opened = Some(opened);
             Some(TableCommit { metadata, rows, bad_rows, positions: positions.all, skipped: positions.skipped })
@@ -298,7 +304,8 @@ impl Task {
             Err(error) if error.is_damage() => merge_error = Some(error.to_string()),
             Err(error) => return Err(error.into()),
         }
-        let (version, rows) = (turn.row.version, change.data.as_ref().map_or(0, DataWriter::rows));
+        let version = turn.row.version;
+        let rows = change.data.as_ref().map_or(0, DataWriter::rows);
         let commit = compute(move || table.commit(change, &mut || names::stem(version))).await?;
         turn.folder.put_all(&commit.files).await?;
         let merge_error = merge_error.or(commit.merge_error.map(|error| error.to_string()));

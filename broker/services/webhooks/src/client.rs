@@ -144,7 +144,8 @@ impl Endpoint for HttpEndpoint {
             match timeout(self.options.timeout, request.send()).await {
                 Ok(Ok(response)) => {
                     *self.refused_at.lock() = None;
-                    let (status, retry_after) = (response.status(), response.headers().get(RETRY_AFTER).cloned());
+                    let status = response.status();
+                    let retry_after = response.headers().get(RETRY_AFTER).cloned();
                     // The status decides, whatever follows it.
                     let _ = timeout(BODY_WAIT_MAX, discard_body(response)).await;
                     Reply::Status { status, retry_after }

@@ -213,7 +213,8 @@ impl DeliveryContext {
         let Some(event) = self.event_of(record).await else {
             return Outcome::Failed(Failure::unsent("this node does not know the partition's leader yet".to_owned()));
         };
-        let (partition, stored) = (event.partition, &record.stored);
+        let partition = event.partition;
+        let stored = &record.stored;
         let seed = event.message_id(&self.queue, 0);
         let result = tokio::select! {
             biased;
@@ -266,7 +267,8 @@ impl DeliveryContext {
     }
 
     async fn post(&self, id: String, partition: PartitionIndex, output: RecordRef) -> Option<Failure> {
-        let (form, now) = (self.form.clone(), self.engine.now());
+        let form = self.form.clone();
+        let now = self.engine.now();
         let bytes = output.record.size_bytes();
         let (headers, body) =
             run_for(&self.webhook.owner, CpuWork::Parse, bytes, move || form.fill(&id, partition, &output, now)).await;

@@ -113,7 +113,8 @@ impl Intake {
 
     /// Begins the deliveries of the next records, if some come.
     async fn receive(&mut self, context: &Arc<DeliveryContext>, max_records: usize) -> Result<(), Stop> {
-        let (engine, queue) = (context.engine.clone(), context.queue.clone());
+        let engine = context.engine.clone();
+        let queue = context.queue.clone();
         let owner = engine.owner(&context.webhook.owner);
         // An empty response shows at once that a stop has ended.
         let tests_stop = self.lane == Lane::New && context.status.lock().stops_in_a_row > 0;

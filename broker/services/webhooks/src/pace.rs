@@ -187,7 +187,8 @@ mod tests {
 
     #[test]
     fn retry_after_lasts_at_most_an_hour_and_outlasts_the_success_of_another_request() {
-        let (mut pace, now) = (Pace::new(), Instant::now());
+        let mut pace = Pace::new();
+        let now = Instant::now();
         assert!(pace.begin(Lane::New, now));
         pace.retry_after(Lane::New, Duration::MAX, now);
         pace.end(Lane::New, Finding::Works, now);

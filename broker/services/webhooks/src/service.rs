@@ -80,8 +80,10 @@ impl WebhookService {
         let (wanted, mut changes) = watch::channel(Some(webhook.clone()));
         let status = Arc::new(SharedStatus::new(self.senders.engine.clone()));
         self.senders.engine.add_own_worker(queue, Arc::<SharedStatus>::downgrade(&status));
-        let (senders, tasks) = (self.senders.clone(), self.tasks.clone());
-        let (queue, shared) = (queue.clone(), status.clone());
+        let senders = self.senders.clone();
+        let tasks = self.tasks.clone();
+        let queue = queue.clone();
+        let shared = status.clone();
         let handle = runtime.spawn(async move {
             while let Some(webhook) = next_version(&tasks, &queue, &mut changes) {
                 senders.send(&queue, webhook, &shared, changes.changed()).await;

@@ -128,7 +128,8 @@ impl<'a> Decoder<'a> {
             }
         }
         self.0 = self.skip(1)?.0.strip_prefix(SYNC_MARKER)?;
-        let (records, mut block) = (self.count()?, Vec::new());
+        let records = self.count()?;
+        let mut block = Vec::new();
         DeflateDecoder::new(self.bytes()?).take(BLOCK_BYTES_MAX).read_to_end(&mut block).ok()?;
         Some((layout?, records, block))
     }

@@ -61,7 +61,8 @@ impl Column {
     }
 
     pub(crate) fn cells(&self, kind: Physical) -> impl Iterator<Item = Cell<'_>> {
-        let (mut numbers, mut start) = (self.numbers.iter(), 0);
+        let mut numbers = self.numbers.iter();
+        let mut start = 0;
         self.levels.iter().map(move |level| match (if *level == 1 { numbers.next() } else { None }, kind) {
             (None, _) => Cell::Null,
             (Some(number), Physical::BOOLEAN) => Cell::Boolean(*number == 1),
@@ -82,7 +83,8 @@ impl Column {
                 self.write_as(writer, |bits| f64::from_bits(bits.cast_unsigned()))
             }
             ColumnWriter::ByteArrayColumnWriter(writer) => {
-                let (bytes, mut start) = (Bytes::from(std::mem::take(&mut self.bytes)), 0);
+                let bytes = Bytes::from(std::mem::take(&mut self.bytes));
+                let mut start = 0;
                 self.write_as(writer, |end| {
                     ByteArray::from(bytes.slice(std::mem::replace(&mut start, end as usize)..end as usize))
                 })
@@ -108,7 +110,8 @@ impl Column {
         writer: &mut ColumnWriterImpl<'_, T>,
         mut value: impl FnMut(i64) -> T::T,
     ) -> Result<()> {
-        let (mut numbers, mut values) = (self.numbers.iter(), Vec::with_capacity(STEP_ROWS));
+        let mut numbers = self.numbers.iter();
+        let mut values = Vec::with_capacity(STEP_ROWS);
         for levels in self.levels.chunks(STEP_ROWS) {
             give_way();
             let count = levels.iter().filter(|level| **level == 1).count();
@@ -120,7 +123,8 @@ impl Column {
     }
 
     fn read_as<T: DataType>(&mut self, mut reader: ColumnReaderImpl<T>, cell: fn(&T::T) -> Cell<'_>) -> Result<()> {
-        let (mut levels, mut values) = (Vec::new(), Vec::new());
+        let mut levels = Vec::new();
+        let mut values = Vec::new();
         while let (rows @ 1.., _, _) = reader.read_records(STEP_ROWS, Some(&mut levels), None, &mut values)? {
             give_way();
             // A required column has no levels.

@@ -133,7 +133,8 @@ impl FileBuilder {
 /// # Errors
 /// If the file is damaged.
 pub fn read_rows(path: &str, content: Bytes) -> Result<Vec<Map<String, Value>>, TableError> {
-    let (file, mut rows) = (open(path, content)?, Vec::new());
+    let file = open(path, content)?;
+    let mut rows = Vec::new();
     for index in 0..file.num_row_groups() {
         let group = file.get_row_group(index).and_then(|group| read_row_group(&*group));
         rows.extend(group.map_err(|error| TableError::damaged(path, error))?);

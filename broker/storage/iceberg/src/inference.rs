@@ -136,7 +136,8 @@ fn type_of(member: &str) -> Option<ColumnType> {
 
 /// Whether a word of the name is "id" or ends with it, as in `ID`, `order_id`, `idOrder` and `userid`, and not in `amountPaid`.
 fn is_id(name: &str) -> bool {
-    let (mut words, mut before) = (String::new(), ' ');
+    let mut words = String::new();
+    let mut before = ' ';
     for char in name.chars() {
         if before.is_lowercase() && char.is_uppercase() {
             words.push(' ');
@@ -195,7 +196,8 @@ mod tests {
 
     #[test]
     fn a_column_of_the_table_keeps_its_name_and_type_while_its_values_fit() {
-        let (integer, number) = (json!({"type": "integer"}), json!({"type": "number"}));
+        let integer = json!({"type": "integer"});
+        let number = json!({"type": "number"});
         let mut properties = json!({"N": integer, "id": number, "empty": integer, "_pos": integer, "price": integer});
         let mut inference = Inference::new(TableSchema::parse(&json!({ "properties": properties })).expect("valid"));
         inference.add(br#"{"n":1,"id":2,"empty":null,"_pos":3,"price":4.5}"#);

@@ -112,7 +112,8 @@ impl Entry {
         let snapshot = SnapshotRef { id: input.skip(1)?.long()?, sequence: input.skip(1)?.long()? };
         let path = path_of(input.skip(3)?.text()?);
         input.text()?;
-        let (rows, bytes) = (input.count()?, input.count()?);
+        let rows = input.count()?;
+        let bytes = input.count()?;
         if layout == Layout::WithColumnSizes {
             input.skip(2)?;
         }
@@ -136,7 +137,9 @@ impl Manifest {
     }
 
     fn read(input: &mut Decoder<'_>, _: Layout) -> Option<Self> {
-        let (path, bytes, sequence) = (path_of(input.text()?), input.count()?, input.skip(2)?.long()?);
+        let path = path_of(input.text()?);
+        let bytes = input.count()?;
+        let sequence = input.skip(2)?.long()?;
         let snapshot = SnapshotRef { id: input.skip(1)?.long()?, sequence };
         input.skip(6)?;
         Some(Self { path, bytes, snapshot, entries: Vec::new() })

@@ -45,7 +45,8 @@ pub(crate) struct Snapshot {
 
 impl Metadata {
     pub(crate) fn new(location: &str, table_uuid: Uuid) -> Self {
-        let (location, schemas) = (location.to_owned(), vec![Schema::first()]);
+        let location = location.to_owned();
+        let schemas = vec![Schema::first()];
         Self {
             table_uuid,
             location,

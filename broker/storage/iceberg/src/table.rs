@@ -144,7 +144,8 @@ impl Table {
     /// Sets the columns of later writers and of the next commit. A column with a new type is a new column, unless it has
     /// JSON text. After [`keep_columns`](Self::keep_columns), it only adds those with new names.
     pub fn set_schema(&mut self, schema: &TableSchema) {
-        let (current, mut last_id) = (self.metadata.schema(), self.metadata.last_column_id);
+        let current = self.metadata.schema();
+        let mut last_id = self.metadata.last_column_id;
         let next = match self.metadata.properties.contains_key(KEEPS_COLUMNS) {
             true => current.extended(schema.columns(), &mut last_id),
             false => current.next(schema.columns(), &mut last_id),
@@ -191,7 +192,8 @@ impl Table {
     /// # Errors
     /// Only if the Parquet library fails.
     pub fn commit(&self, change: Change, stem: &mut dyn FnMut() -> String) -> Result<Commit, TableError> {
-        let (metadata, manifests) = ((*self.metadata).clone(), self.manifests.clone());
+        let metadata = (*self.metadata).clone();
+        let manifests = self.manifests.clone();
         let mut draft = Draft { metadata, manifests, files: Vec::new(), layout: change.layout, stem };
         // Engines reject a history whose time goes back, and the clocks of nodes differ.
         draft.metadata.last_updated_ms = change.now.0.max(self.metadata.last_updated_ms);
@@ -321,7 +323,8 @@ impl Draft<'_> {
 
     /// Keeps the full manifests that lose no file, and fills new ones. Returns the entries that are left.
     fn rewrite_manifests(&mut self, snapshot: SnapshotRef, is_removed: &dyn Fn(&Entry) -> bool) -> Vec<Entry> {
-        let (mut open, mut large) = (Vec::new(), Vec::new());
+        let mut open = Vec::new();
+        let mut large = Vec::new();
         for manifest in std::mem::take(&mut self.manifests) {
             if manifest.entries.len() >= MANIFEST_FILES
                 && manifest.entries.iter().all(|entry| entry.status == Status::Existing && !is_removed(entry))

@@ -92,7 +92,8 @@ impl DataWriter {
         // The columns of a value that is no JSON object, and of a tombstone, are null.
         others.iter_mut().for_each(|column| column.fill_up(row + 1));
         let partition = i64::from(place.partition.0);
-        let (offset, timestamp) = (place.offset.0.cast_signed(), place.timestamp.0.saturating_mul(1_000));
+        let offset = place.offset.0.cast_signed();
+        let timestamp = place.timestamp.0.saturating_mul(1_000);
         let cells = [
             Cell::Integer(partition),
             Cell::Integer(offset),
@@ -138,7 +139,8 @@ impl Properties {
     /// fit.
     fn fill(&mut self, value: &[u8], is_decoded: bool, columns: &mut [Column]) -> Result<bool, String> {
         let mut members = vec![Choice::Missing; self.fields.len()];
-        let (mut is_whole, mut position) = (true, 0);
+        let mut is_whole = true;
+        let mut position = 0;
         scan_object(value, &mut |member| {
             position += 1;
             let name = member.name();
@@ -154,7 +156,8 @@ impl Properties {
             }
         })?;
         // A row of nulls would look like a tombstone.
-        let (mut has_cell, mut errors) = (false, Vec::new());
+        let mut has_cell = false;
+        let mut errors = Vec::new();
         for ((field, choice), column) in self.fields.iter().zip(&members).zip(columns) {
             let name = &field.name;
             match choice.get() {

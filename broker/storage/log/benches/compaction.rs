@@ -36,8 +36,8 @@ struct Run {
 }
 
 fn main() {
-    let (bytes, keys) =
-        (number_from_env("LEVADA_BENCH_MIB", 1024) * MIB, number_from_env("LEVADA_BENCH_KEYS", 1_000_000));
+    let bytes = number_from_env("LEVADA_BENCH_MIB", 1024) * MIB;
+    let keys = number_from_env("LEVADA_BENCH_KEYS", 1_000_000);
     let turns = number_from_env("LEVADA_BENCH_TURNS", 3);
     println!("{} MiB, {keys} keys, values of {VALUE_BYTES} bytes, {BATCH_RECORDS} records a batch", bytes / MIB);
     println!("| turn | way | MB/s | of copy | passes | MiB after | peak of allocations, MiB |");

@@ -223,7 +223,8 @@ impl Producers {
         match marker {
             None => producer.push(header, base_offset, times.answered),
             Some(Marker { end, coordinator_epoch }) => {
-                let (epoch, timestamp) = (header.producer_epoch, times.answered);
+                let epoch = header.producer_epoch;
+                let timestamp = times.answered;
                 producer.open_since = None;
                 producer.marker =
                     Some(RememberedMarker { epoch, end, coordinator_epoch, offset: base_offset, timestamp });
@@ -523,7 +524,8 @@ impl Producer {
         judging: Judging,
     ) -> Result<Verdict, AppendError> {
         if let Some(last) = self.marker {
-            let (got, current) = (marker.coordinator_epoch, last.coordinator_epoch);
+            let got = marker.coordinator_epoch;
+            let current = last.coordinator_epoch;
             if got < current {
                 return Err(AppendError::CoordinatorFenced { producer_id: id, got, current });
             }

@@ -173,7 +173,9 @@ impl Cache {
         state.slots.insert(wanted.key, Slot::Loading(outcome.clone()));
         state.loading += 1;
         drop(state);
-        let (cache, key, since) = (self.clone(), wanted.key, Instant::now());
+        let cache = self.clone();
+        let key = wanted.key;
+        let since = Instant::now();
         let load = Load { cache, key, outcome: outcome.clone(), since, reserved_bytes: 0 };
         spawn_task(&Handle::current(), load.run(wanted.bytes.min(self.bytes_max), (wanted.get)()));
         Found::Loading(outcome)

@@ -104,7 +104,8 @@ impl Library {
     fn put_with(&self, uploads: Arc<dyn ObjectStore>, path: &str, payload: PutPayload) -> Answer<'_, ()> {
         let path = self.locate(path);
         self.transfers.run(Box::pin(async move {
-            let (path, bytes) = (path?, payload.content_length());
+            let path = path?;
+            let bytes = payload.content_length();
             let mut put = async move { uploads.put_opts(&path, payload, PutOptions::default()).await }.boxed();
             // The first poll hashes all bytes for the signature. On a thread of the transfers, that would stop other calls.
             let (early, put) =
@@ -143,7 +144,8 @@ impl Backend for Library {
     }
 
     fn get<'a>(&'a self, path: &'a str, range: Option<Range<u64>>) -> Answer<'a, Bytes> {
-        let (reads, path) = (self.reads.clone(), self.locate(path));
+        let reads = self.reads.clone();
+        let path = self.locate(path);
         self.transfers.run(Box::pin(async move {
             let options = GetOptions { range: range.map(GetRange::Bounded), ..GetOptions::default() };
             let found = match reads.get_opts(&path?, options).await {
@@ -159,10 +161,12 @@ impl Backend for Library {
     }
 
     fn list<'a>(&'a self, directory: &'a str) -> Answer<'a, Vec<Listed>> {
-        let (reads, directory) = (self.reads.clone(), self.locate(directory));
+        let reads = self.reads.clone();
+        let directory = self.locate(directory);
         self.transfers.run(Box::pin(async move {
             let directory = directory?;
-            let (mut objects, mut listed) = (reads.list(Some(&directory)), Vec::new());
+            let mut objects = reads.list(Some(&directory));
+            let mut listed = Vec::new();
             while let Some(object) = objects.next().await.transpose()? {
                 let rest = object.location.as_ref().strip_prefix(directory.as_ref());
                 if let Some(key) = rest.and_then(|rest| rest.strip_prefix('/')) {
@@ -174,7 +178,8 @@ impl Backend for Library {
     }
 
     fn list_directories<'a>(&'a self, directory: &'a str) -> Answer<'a, Vec<String>> {
-        let (reads, directory) = (self.reads.clone(), self.locate(directory));
+        let reads = self.reads.clone();
+        let directory = self.locate(directory);
         self.transfers.run(Box::pin(async move {
             let listing = reads.list_with_delimiter(Some(&directory?)).await?;
             Ok(listing.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect())

@@ -219,7 +219,8 @@ fn parse_region(source: &str, text: &str) -> Result<String, OptionsError> {
 fn parse_endpoint(source: &str, text: &str) -> Result<String, OptionsError> {
     let text = clean(source, text)?;
     let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
-    let (scheme, rest) = (scheme.to_ascii_lowercase(), rest.trim_end_matches('/'));
+    let scheme = scheme.to_ascii_lowercase();
+    let rest = rest.trim_end_matches('/');
     let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
     let rule = if rest.contains('@') {
         "an endpoint has no keys; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"

@@ -138,7 +138,8 @@ impl Tier {
     #[boxed]
     pub async fn download(&self, object: &Entry) -> Result<ReadChunk, StoreError> {
         let bytes = self.get_exactly(&object.name, 0..object.file_bytes()).await?;
-        let (owner, entry) = (self.owner, object.clone());
+        let owner = self.owner;
+        let entry = object.clone();
         let chunk =
             run_for(&Principal::broker(), CpuWork::Check, bytes.len(), move || decode_object(&bytes, owner, &entry))
                 .await;
@@ -187,18 +188,21 @@ impl Tier {
     }
 
     async fn load_object(&self, entry: Entry) -> Result<Object, StoreError> {
-        let (key, bytes) = (cache_key(&entry, Part::Footer), entry.footer_bytes as usize);
+        let key = cache_key(&entry, Part::Footer);
+        let bytes = entry.footer_bytes as usize;
         let footer = self.store.cache().load(Wanted { key, bytes, get: &|| self.footer_get(&entry) }).await?;
         Ok(Object { entry, footer: downcast(footer) })
     }
 
     async fn load_block(&self, object: &Object, block: usize) -> Result<Arc<Vec<Batch>>, StoreError> {
-        let (key, bytes) = (object.block_key(block), object.block_bytes(block));
+        let key = object.block_key(block);
+        let bytes = object.block_bytes(block);
         self.store.cache().load(Wanted { key, bytes, get: &|| self.block_get(object, block) }).await.map(downcast)
     }
 
     fn manifest_get(&self, name: &str) -> Get {
-        let (tier, name) = (self.clone(), name.to_owned());
+        let tier = self.clone();
+        let name = name.to_owned();
         Box::pin(async move {
             let (manifest, _) = tier.get_manifest(&name).await?;
             let bytes = manifest.memory_bytes();
@@ -207,10 +211,13 @@ impl Tier {
     }
 
     fn footer_get(&self, entry: &Entry) -> Get {
-        let (tier, entry) = (self.clone(), entry.clone());
+        let tier = self.clone();
+        let entry = entry.clone();
         Box::pin(async move {
             let bytes = tier.get_exactly(&entry.name, entry.bytes..entry.file_bytes()).await?;
-            let (owner, name, size) = (tier.owner, entry.name.clone(), bytes.len());
+            let owner = tier.owner;
+            let name = entry.name.clone();
+            let size = bytes.len();
             let footer =
                 run_for(&Principal::broker(), CpuWork::Unpack, size, move || Footer::decode(&bytes, owner, &entry))
                     .await;
@@ -219,7 +226,8 @@ impl Tier {
     }
 
     fn block_get(&self, object: &Object, block: usize) -> Get {
-        let (tier, Object { entry, footer }) = (self.clone(), object.clone());
+        let tier = self.clone();
+        let Object { entry, footer } = object.clone();
         Box::pin(async move {
             let bytes = tier.get_exactly(&entry.name, footer.positions_of(block)).await?;
             let size = bytes.len();
@@ -235,7 +243,8 @@ impl Tier {
     #[boxed]
     async fn get_manifest(&self, name: &str) -> Result<(Manifest, u64), StoreError> {
         let bytes = self.store.get(&self.key_of(name)).await?;
-        let (owner, size) = (self.owner, bytes.len());
+        let owner = self.owner;
+        let size = bytes.len();
         let manifest =
             run_for(&Principal::broker(), CpuWork::Unpack, size, move || Manifest::decode(&bytes, owner)).await;
         Ok((manifest.map_err(|cause| self.damaged(name, &cause))?, size as u64))

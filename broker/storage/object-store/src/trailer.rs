@@ -12,7 +12,8 @@ pub(crate) const BYTES: usize = 12;
 
 /// Appends the trailer to a JSON text.
 pub(crate) fn seal(mut json: Vec<u8>) -> Bytes {
-    let (length, crc) = (u32::try_from(json.len()).expect("far below 4 GiB"), crc32c(&json));
+    let length = u32::try_from(json.len()).expect("far below 4 GiB");
+    let crc = crc32c(&json);
     json.put_u32(length);
     json.put_u32(crc);
     json.put_slice(&MAGIC);

@@ -194,7 +194,9 @@ impl Version {
         if config["refuse"] == json!(true) || self.document["refuses"] == json!(true) || has_refused_member {
             return Err(ModuleConfigError::Refused { reason: "the test asked for it".to_owned() });
         }
-        let (host, document, journal) = (self.host.clone(), self.document.clone(), self.journal.clone());
+        let host = self.host.clone();
+        let document = self.document.clone();
+        let journal = self.journal.clone();
         journal.lock().stats.instances += 1;
         Ok(Configured { host, document, config, journal })
     }

@@ -89,7 +89,8 @@ impl<N: OpenNode> ClusterOf<N> {
     /// Adds a machine with an empty disk, on which no node runs yet.
     pub fn add_machine(&self) -> u32 {
         let clock = Arc::new(MachineClock { begun: self.begun, jumped_ms: AtomicI64::new(0) });
-        let (disk, mut machines) = (SimStorage::new(clock.clone()), self.machines.lock());
+        let disk = SimStorage::new(clock.clone());
+        let mut machines = self.machines.lock();
         let node = machines.len() as u32 + 1;
         machines.insert(node, Machine { disk, clock, process: None, is_ready: false, id: None, pause: Vec::new() });
         node
@@ -123,7 +124,8 @@ impl<N: OpenNode> ClusterOf<N> {
     /// Starts a node that is down. The task ends when the node serves clients, or has failed.
     pub fn launch(&self, node: u32) -> JoinHandle<Result<(), String>> {
         tracing::info!(target: "sim", node, "start");
-        let (process, mut options) = (self.network.begin_process(node), self.options(node));
+        let process = self.network.begin_process(node);
+        let mut options = self.options(node);
         options.cluster.peers = Some(Arc::new(process.clone()));
         let before = self.with(node, |machine| machine.process.replace(process.clone()));
         assert!(before.is_none(), "node {node} still runs");

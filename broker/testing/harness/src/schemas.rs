@@ -66,8 +66,8 @@ impl Orders {
 }
 
 pub async fn register(engine: &Engine, subject: &str, kind: SchemaType, text: &str) -> SchemaId {
-    let (subject, new) =
-        (Subject::new(subject).expect("a subject"), NewSchema { kind, text: text.into(), references: Vec::new() });
+    let subject = Subject::new(subject).expect("a subject");
+    let new = NewSchema { kind, text: text.into(), references: Vec::new() };
     engine.register_schema(&me(), &subject, new).await.expect("the schema is registered").id
 }
 

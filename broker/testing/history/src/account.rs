@@ -99,7 +99,8 @@ impl<'a> Account<'a> {
                 }
             }
             Event::OffsetAsked(number, group, partition, offset) => {
-                let (group, partition) = (group.clone(), partition.clone());
+                let group = group.clone();
+                let partition = partition.clone();
                 let offset = *offset;
                 self.adds.push(Add { transaction: *number, group, partition, offset, asked: at, acknowledged: None });
             }

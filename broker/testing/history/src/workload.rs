@@ -141,7 +141,8 @@ impl<B: Broker> Workload<B> {
 
     async fn store(&self, dice: &mut Dice) {
         let number = self.begun(None);
-        let (partition, value) = (dice.pick(&self.setting.partitions), Value { transaction: number, number: 0 });
+        let partition = dice.pick(&self.setting.partitions);
+        let value = Value { transaction: number, number: 0 };
         self.history.note(Event::SendAsked(partition.clone(), vec![value]));
         self.history.note(Event::EndAsked(number, TransactionOutcome::Commit));
         match self.broker.store(partition, value).await {

@@ -110,7 +110,8 @@ mod tests {
     fn the_order_of_merged_parts_does_not_matter() {
         let parts = [seen(2, 5.0, 10), seen(3, 6.0, 30), seen(1, 6.0, 20), Seen::default()];
         for (one, other) in [(0, 1), (1, 0), (1, 2), (2, 1), (3, 0), (0, 3)] {
-            let (mut one_first, mut other_first) = (parts[one].clone(), parts[other].clone());
+            let mut one_first = parts[one].clone();
+            let mut other_first = parts[other].clone();
             assert!(StrongestQuake.merge(&mut one_first, parts[other].clone()) == Ok(()));
             assert!(StrongestQuake.merge(&mut other_first, parts[one].clone()) == Ok(()));
             assert_eq!(one_first, other_first);

@@ -90,7 +90,8 @@ impl<'a> EventReader<'a> {
 
     fn integer(&mut self) -> Result<i64, Fault> {
         let sign = if self.take("-") { -1 } else { 1 };
-        let (mut number, mut digits) = (0_i64, 0);
+        let mut number = 0_i64;
+        let mut digits = 0;
         while let Some(digit @ b'0'..=b'9') = self.0.as_bytes().get(digits) {
             number = number.wrapping_mul(10).wrapping_add(i64::from(digit - b'0'));
             digits += 1;

@@ -94,7 +94,8 @@ fn records(bytes: &[u8]) -> Result<Vec<Record<'_>>, LayoutError> {
 #[test]
 fn batches_are_read_as_the_contract_says() {
     each("batch.json", "vectors", |name, vector| {
-        let (hex, batch) = (bytes(&vector["hex"]), &vector["batch"]);
+        let hex = bytes(&vector["hex"]);
+        let batch = &vector["batch"];
         let records = records(&hex).expect(name);
         let sections = list(&batch["sections"]).iter();
         let expected =
@@ -131,7 +132,8 @@ fn batches_are_written_as_the_contract_says() {
                 .iter()
                 .zip(&owned)
                 .map(|(record, (key, value, headers))| {
-                    let (offset, delta) = (u64(&record["offset"]), i64(&record["timestamp_delta"]));
+                    let offset = u64(&record["offset"]);
+                    let delta = i64(&record["timestamp_delta"]);
                     (offset, delta, key.as_deref(), value.as_deref(), borrowed(headers))
                 })
                 .collect();
@@ -144,7 +146,8 @@ fn batches_are_written_as_the_contract_says() {
 #[test]
 fn keys_are_read_and_written_as_the_contract_says() {
     each("keys.json", "vectors", |name, vector| {
-        let (hex, keys) = (bytes(&vector["hex"]), &vector["keys"]);
+        let hex = bytes(&vector["hex"]);
+        let keys = &vector["keys"];
         let mut read = Vec::new();
         Keys::parse(&hex).expect(name).each(|record| read.push(record.clone())).expect(name);
         assert_eq!(read.len(), list(&keys["records"]).len(), "{name}");
@@ -163,7 +166,8 @@ fn keys_are_read_and_written_as_the_contract_says() {
 #[test]
 fn groups_are_read_and_written_as_the_contract_says() {
     each("groups.json", "vectors", |name, vector| {
-        let (hex, groups) = (bytes(&vector["hex"]), &vector["groups"]);
+        let hex = bytes(&vector["hex"]);
+        let groups = &vector["groups"];
         let read = read_groups(&hex).expect(name);
         assert_eq!(read.len(), list(&groups["groups"]).len(), "{name}");
         let mut written = Groups::head(call(groups), read.len());

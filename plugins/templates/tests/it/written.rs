@@ -64,7 +64,8 @@ fn the_toolchain_of_a_script_language_finds_its_world_and_the_packages_that_it_n
             let files = written.iter().filter(|file| file.parent() == Some(Path::new(folder)));
             files.map(|file| fs::read_to_string(dir.path().join(file)).expect("readable")).collect()
         };
-        let (own, package) = (text_of(""), text_of("levada/wit"));
+        let own = text_of("");
+        let package = text_of("levada/wit");
         let name = own.split([' ', '"']).find(|word| word.starts_with(world.name()) && word.ends_with("-module"));
         assert!(package.contains(&format!("world {} {{", name.expect("a world"))), "{world} in {language}");
         let has_first = text_of("levada/wit/deps/plugin").contains("package levada:plugin@0.1.0;");
@@ -76,7 +77,8 @@ fn the_toolchain_of_a_script_language_finds_its_world_and_the_packages_that_it_n
 fn a_project_has_the_whole_sdk_and_the_whole_contract() {
     let dir = tempfile::tempdir().expect("a folder");
     write_project(dir.path(), "m", World::Transform, Language::Rust).expect("written");
-    let (mut source, mut copy) = (BTreeSet::new(), BTreeSet::new());
+    let mut source = BTreeSet::new();
+    let mut copy = BTreeSet::new();
     for folder in ["sdk/src", "wit"] {
         files_below(&plugins().join(folder), &plugins(), &mut source);
         files_below(&dir.path().join("levada").join(folder), &dir.path().join("levada"), &mut copy);

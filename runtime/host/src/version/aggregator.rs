@@ -45,7 +45,8 @@ impl Aggregator for ModuleAggregator {
     }
 
     fn fold(&self, groups: &Groups, batch: &CallBatch, each_record: bool) -> Result<Vec<Bytes>, ModuleCallError> {
-        let ((groups_bytes, _), (bytes, call)) = (encode(groups)?, self.extension.encode(batch)?);
+        let (groups_bytes, _) = encode(groups)?;
+        let (bytes, call) = self.extension.encode(batch)?;
         // A record takes time in each of its windows.
         let call = Call {
             units: call.units.max(groups.fold_answers(true)),
@@ -79,7 +80,8 @@ impl Aggregator for ModuleAggregator {
     }
 
     fn result(&self, groups: &Groups) -> Result<Vec<Option<Bytes>>, ModuleCallError> {
-        let ((bytes, call), expected) = (encode(groups)?, groups.groups.len());
+        let (bytes, call) = encode(groups)?;
+        let expected = groups.groups.len();
         let decode = |answers| Ok(decode_values(answers, expected, &ModuleResultLimits::default())?);
         let are_alike = groups.groups.windows(2).all(|pair| pair[0].window.is_some() == pair[1].window.is_some());
         match self.json_accumulators(groups, bytes.len()).filter(|_| are_alike) {
@@ -108,7 +110,8 @@ impl Aggregator for ModuleAggregator {
     }
 
     fn subtract(&self, groups: &Groups, batch: &CallBatch) -> Result<Vec<Bytes>, ModuleCallError> {
-        let ((groups_bytes, _), (bytes, call)) = (encode(groups)?, self.extension.encode(batch)?);
+        let (groups_bytes, _) = encode(groups)?;
+        let (bytes, call) = self.extension.encode(batch)?;
         self.accumulators(call, groups, groups.groups.len(), move |store, exports| {
             exports.subtract.call(store, (&groups_bytes[..], &bytes[..]))
         })

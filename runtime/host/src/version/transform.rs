@@ -57,7 +57,8 @@ impl Transform for ModuleTransform {
 impl ModuleTransform {
     fn transform_json(&self, batch: &CallBatch, records: String) -> Result<Verdicts, ModuleCallError> {
         check_size(records.len())?;
-        let (count, moment) = (batch.record_count(), batch.moment);
+        let count = batch.record_count();
+        let moment = batch.moment;
         self.extension.call(
             Call::of_batch(batch, records.len()),
             || only_record(batch),

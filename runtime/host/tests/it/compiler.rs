@@ -25,7 +25,8 @@ fn compiling() -> Bench {
 
 #[test]
 fn its_modules_run_and_count_instructions_like_those_of_the_compiler_in_process() {
-    let (apart, within) = (compiling(), Bench::new());
+    let apart = compiling();
+    let within = Bench::new();
     let wasm = Guest::new().build();
     let counts = [&apart, &within].map(|bench| {
         let module = bench.module(&wasm);
@@ -95,7 +96,8 @@ fn known_modules_are_loaded_while_another_compiles() {
     let bench = Bench::new();
     let digest = bench.module(&wasm).describe().digest;
     // A compiler that runs until the end of this test.
-    let (directory, fifo) = (bench.directory.path().join("compiled"), bench.directory.path().join("fifo"));
+    let directory = bench.directory.path().join("compiled");
+    let fifo = bench.directory.path().join("fifo");
     let wait = format!("mkfifo {0} && cat {0}", fifo.display());
     let arguments = ["-c".into(), wait.into()].into();
     let compiler = Compiler::Process { program: "/bin/sh".into(), arguments };

@@ -8,7 +8,8 @@ use sha2::{Digest, Sha256};
 #[test]
 fn the_files_of_the_published_contract_are_unchanged() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../plugins/wit");
-    let (mut paths, mut found) = (vec![root.clone()], Vec::new());
+    let mut paths = vec![root.clone()];
+    let mut found = Vec::new();
     while let Some(path) = paths.pop() {
         if path.is_dir() {
             paths.extend(fs::read_dir(path).expect("a directory").map(|entry| entry.expect("an entry").path()));

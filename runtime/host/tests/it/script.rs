@@ -193,7 +193,8 @@ const PREVIEW_1: &str =
 
 #[test]
 fn a_module_that_imports_everything_runs_and_finds_nothing() {
-    let (mut imports, mut calls) = (String::new(), String::new());
+    let mut imports = String::new();
+    let mut calls = String::new();
     for function in PREVIEW_1.split_whitespace() {
         let (name, parameters) = function.split_once(':').expect("a name and types");
         let types: Vec<_> = parameters.chars().map(|letter| if letter == 'i' { "i32" } else { "i64" }).collect();

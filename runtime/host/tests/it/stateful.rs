@@ -20,7 +20,9 @@ fn timer<'a>(key: &'a str, state: &'a str) -> Event<'a> {
 }
 
 fn record<'a>(key: &'a str, value: &'a str) -> Event<'a> {
-    let (partition, offset, value) = (PartitionIndex(3), Offset(8), Some(value.as_bytes()));
+    let partition = PartitionIndex(3);
+    let offset = Offset(8);
+    let value = Some(value.as_bytes());
     let record = EventRecord { topic: "bank", partition, offset, key: None, value, headers: &[] };
     Event { state: None, record: Some(record), ..timer(key, "") }
 }
@@ -67,7 +69,8 @@ fn a_module_of_the_sdk_gets_every_part_of_its_events_and_its_reactions_arrive() 
     assert_eq!(version.transform("{}").err(), Some(ModuleConfigError::World { world: ModuleWorld::Transform }));
     let module = stateful(&version);
 
-    let (odd, echo) = ("\"},{\\\n\u{e9}", r#"{"does": "echo"}"#);
+    let odd = "\"},{\\\n\u{e9}";
+    let echo = r#"{"does": "echo"}"#;
     let headers =
         [Header { name: odd.to_owned(), value: None }, Header { name: "a".to_owned(), value: Some(odd.into()) }];
     let plain = record(odd, echo).record.expect("a record");

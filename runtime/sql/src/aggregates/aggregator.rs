@@ -179,13 +179,16 @@ impl SqlAggregator {
         let mut faults = Faults::new(batch.moment.time);
         let mut answers = Answers::new(self.layout(), groups.fold_answers(each_record));
         if let (Some(module), Some(call)) = (&self.module, &self.plan.input.module) {
-            let (inner, batch) = (module_groups(groups)?, call.batch(batch, &self.plan.input.decoder, &mut faults)?);
+            let inner = module_groups(groups)?;
+            let batch = call.batch(batch, &self.plan.input.decoder, &mut faults)?;
             answers.set_module_parts(match change {
                 Change::Add => module.fold(&inner, &batch, each_record)?,
                 Change::Subtract | Change::SubtractOldest => module.subtract(&inner, &batch)?,
             })?;
         }
-        let (records, mut state, mut row) = (rows_of(batch)?, self.new_state(), Vec::new());
+        let records = rows_of(batch)?;
+        let mut state = self.new_state();
+        let mut row = Vec::new();
         for group in &groups.groups {
             match change {
                 Change::Add if group.accumulators.is_empty() => state.clear(),
@@ -231,7 +234,8 @@ impl SqlAggregator {
         faults: &mut Faults,
         out: &mut Vec<u8>,
     ) -> Result<bool, ModuleCallError> {
-        let (Plan { input, columns, having, .. }, start) = (&*self.plan, out.len());
+        let Plan { input, columns, having, .. } = &*self.plan;
+        let start = out.len();
         faults.begin(Offset(self.next_result.fetch_add(1, Ordering::Relaxed)));
         row.clear();
         read_keys(group.key, &input.keys, state.has_string_key, row, faults);
@@ -274,13 +278,17 @@ impl Aggregator for SqlAggregator {
         let count = groups.groups.len();
         let of_module = self.module.as_ref().map(|module| counted(module.result(&module_groups(groups)?)?, count));
         let of_module = of_module.transpose()?.unwrap_or_default();
-        let (mut faults, mut state, mut row) = (Faults::new(groups.moment.time), self.new_state(), Vec::new());
-        let (mut out, mut ranges) = (Vec::with_capacity(count * 64), Vec::with_capacity(count));
+        let mut faults = Faults::new(groups.moment.time);
+        let mut state = self.new_state();
+        let mut row = Vec::new();
+        let mut out = Vec::with_capacity(count * 64);
+        let mut ranges = Vec::with_capacity(count);
         for (index, group) in groups.groups.iter().enumerate() {
             levada_model::give_way();
             self.read_only_accumulator(group, &mut state)?;
             let module = of_module.get(index).and_then(Option::as_deref);
-            let (start, group) = (out.len(), ResultOf { key: &group.key, window: group.window, module });
+            let start = out.len();
+            let group = ResultOf { key: &group.key, window: group.window, module };
             ranges.push(self.write_row(&state, group, &mut row, &mut faults, &mut out)?.then_some(start..out.len()));
         }
         gather(&mut self.faults().of_results, faults.take());
@@ -290,7 +298,9 @@ impl Aggregator for SqlAggregator {
 
     fn merge(&self, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
         let mut answers = self.merge_answers(groups)?;
-        let (layout, mut state, mut later) = (&self.plan.input.layout, self.new_state(), self.new_state());
+        let layout = &self.plan.input.layout;
+        let mut state = self.new_state();
+        let mut later = self.new_state();
         for group in &groups.groups {
             state.clear();
             for accumulator in &group.accumulators {
@@ -309,7 +319,8 @@ impl Aggregator for SqlAggregator {
     }
 
     fn migrate(&self, from_version: u32, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
-        let (mut answers, mut state) = (Answers::new(self.layout(), groups.groups.len()), self.new_state());
+        let mut answers = Answers::new(self.layout(), groups.groups.len());
+        let mut state = self.new_state();
         match &self.module {
             Some(module) => answers.set_module_parts(module.migrate(from_version, &module_groups(groups)?)?)?,
             None if from_version == STATE_VERSION => (),
@@ -345,7 +356,9 @@ impl RangeFold for SqlAggregator {
             let read = accumulator.map_or(Ok(()), |it| state.read(it, layout));
             read.and_then(|()| check_no_set(state)).map_err(|error| error.of("a window"))?;
         }
-        let (mut faults, mut row, mut added) = (Faults::new(batch.moment.time), Vec::new(), Vec::new());
+        let mut faults = Faults::new(batch.moment.time);
+        let mut row = Vec::new();
+        let mut added = Vec::new();
         for (record, range) in rows_of(batch)?.into_iter().zip(ranges) {
             let mut state = self.new_state();
             self.apply(Change::Add, &mut state, record, &mut row, &mut Tails::None, &mut faults)?;
@@ -398,7 +411,8 @@ impl<'a> Answers<'a> {
 
     #[inline]
     pub(super) fn push(&mut self, state: &GroupState, key: &str) -> Result<(), ModuleCallError> {
-        let (start, module) = (self.bytes.len(), self.module_parts.get(self.ranges.len()));
+        let start = self.bytes.len();
+        let module = self.module_parts.get(self.ranges.len());
         state
             .write(self.layout, module.map(|part| &part[..]), &mut self.bytes)
             .map_err(|error| of_group(error, key))?;

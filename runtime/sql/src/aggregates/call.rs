@@ -226,7 +226,8 @@ impl AggregateCall {
         let computed = match &self.parts {
             Parts::Count(count) => return count_value(state.counts[*count]),
             Parts::Truths { function, count } => {
-                let (all, true_ones) = (state.counts[*count], state.counts[count + 1]);
+                let all = state.counts[*count];
+                let true_ones = state.counts[count + 1];
                 return match function {
                     _ if all == 0 => Ok(Value::Null),
                     Aggregate::BoolOr => Ok(Value::Boolean(true_ones > 0)),
@@ -305,7 +306,8 @@ impl ListCall {
             }
             Output::Length => count_value(list.different()),
             Output::Array(length) | Output::Repeated(length) => {
-                let (mut values, mut bytes) = (Vec::new(), 0_usize);
+                let mut values = Vec::new();
+                let mut bytes = 0_usize;
                 while values.len() < length
                     && let Some((count, value)) = entries.next().transpose()?
                 {

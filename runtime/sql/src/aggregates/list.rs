@@ -120,7 +120,8 @@ impl ValueList {
         if matches!(rule.keep, Keep::First(count) if index >= count) {
             return Ok(());
         }
-        let (start, end) = (self.start(index), self.bytes.len());
+        let start = self.start(index);
+        let end = self.bytes.len();
         put(&mut self.bytes, number);
         value.write_json(&mut self.bytes);
         self.bytes.push(b'\n');
@@ -173,7 +174,8 @@ impl ValueList {
     /// The result has no tail.
     pub(super) fn merge(&mut self, later: &Self, rule: &ListRule) -> Result<(), StateError> {
         let earlier = std::mem::take(self);
-        let (mut a, mut b) = (0, 0);
+        let mut a = 0;
+        let mut b = 0;
         while a < earlier.len() || b < later.len() {
             let order = match rule.order {
                 _ if b == later.len() => Ordering::Less,
@@ -252,7 +254,8 @@ impl ValueList {
 
     /// The index of the value in a sorted list, or else the index at which it belongs.
     pub(super) fn search(&self, value: &Value<'_>, rule: &ListRule) -> Result<Result<usize, usize>, StateError> {
-        let (mut low, mut high) = (0, self.len());
+        let mut low = 0;
+        let mut high = self.len();
         while low < high {
             let middle = low.midpoint(high);
             match rule.compare(&self.get(middle, rule)?.1, value) {

@@ -29,8 +29,11 @@ impl ModuleCall {
         decoder: &RowDecoder,
         faults: &mut Faults,
     ) -> Result<CallBatch, ModuleCallError> {
-        let (mut records, mut sections) = (batch.records(), Vec::new());
-        let (mut row, mut value, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut records = batch.records();
+        let mut sections = Vec::new();
+        let mut row = Vec::new();
+        let mut value = Vec::new();
+        let mut bytes = 0;
         for section in &batch.sections {
             let mut writer = SectionWriter::default();
             for record in records.by_ref().take(section.record_count as usize) {

@@ -185,14 +185,17 @@ impl<'a> GroupScope<'a> {
             [(name, Type::Json)] => Some(bind(&Expr::column(name, Span::default()), &mut decoder)?),
             _ => None,
         };
-        let (calls, slots, layout) = (Vec::new(), Vec::new(), Layout { subtracts, ..Layout::default() });
+        let calls = Vec::new();
+        let slots = Vec::new();
+        let layout = Layout { subtracts, ..Layout::default() };
         let input = Input { decoder, keys, json_key, calls, module: None, layout, slots };
         let named = Vec::new();
         Ok(Self { input, input_columns: columns, is_windowed, module: None, named, has_all_calls: false })
     }
 
     fn finish(mut self, items: &[SelectItem], having: Option<&Expr>) -> Result<AggregatePlan, SqlError> {
-        let (mut columns, mut types) = (Vec::new(), Vec::<(String, Type)>::new());
+        let mut columns = Vec::new();
+        let mut types = Vec::<(String, Type)>::new();
         for (index, item) in items.iter().enumerate() {
             let (name, expr) = named_value(item, index)?;
             if types.iter().any(|column| column.0 == name) {
@@ -216,7 +219,8 @@ impl<'a> GroupScope<'a> {
     fn built_in_call(&mut self, call: &Expr) -> Result<Option<Slot>, SqlError> {
         let ExprKind::Call { name, arguments, .. } = &call.kind else { return Ok(None) };
         let Some(function) = functions::aggregate(name, arguments.len(), call.span)? else { return Ok(None) };
-        let (Input { decoder, calls, layout, .. }, text) = (&mut self.input, call.to_string());
+        let Input { decoder, calls, layout, .. } = &mut self.input;
+        let text = call.to_string();
         if let Some(index) = calls.iter().position(|known| known.text == text) {
             return Ok(Some(Slot::Call(index)));
         }

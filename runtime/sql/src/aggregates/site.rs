@@ -148,7 +148,8 @@ impl CallSite<'_> {
             }
         };
         let ty = bind(value, self.scope)?.ty().clone();
-        let (discrete, continuous) = (Cut::Discrete(fraction), Cut::Continuous(fraction));
+        let discrete = Cut::Discrete(fraction);
+        let continuous = Cut::Continuous(fraction);
         let (argument, item, cut, ty) = match (self.function, &ty) {
             (Aggregate::ApproxPercentile, _) => (self.number(value)?, Item::Rounded, discrete, Type::Double),
             (Aggregate::PercentileDisc, _) | (Aggregate::Median, Type::String | Type::Boolean) => {
@@ -357,7 +358,8 @@ impl CallSite<'_> {
         match self.constant(index)? {
             Value::Int(length) if LENGTHS.contains(&length) => Ok(length as usize),
             _ => {
-                let (argument, last) = (&self.arguments[index], LENGTHS.end());
+                let argument = &self.arguments[index];
+                let last = LENGTHS.end();
                 let detail = format!("invalid number of values {argument}: expected a constant from 1 to {last}");
                 Err(SqlError::invalid(argument.span, detail))
             }

@@ -67,7 +67,8 @@ impl Split {
 
     /// The index of the list that has this value, or that gets it.
     pub(super) fn list_for(self, value: &Value<'_>, state: &GroupState, layout: &Layout) -> Result<usize, StateError> {
-        let (lower, rule) = (&state.lists[self.lower], &layout.lists[self.lower]);
+        let lower = &state.lists[self.lower];
+        let rule = &layout.lists[self.lower];
         let is_lower = match self.cut {
             Cut::Hashes if lower.different() < HASHES_MAX => true,
             _ => lower.len() > 0 && rule.compare(&lower.get(0, rule)?.1, value).is_le(),
@@ -85,7 +86,8 @@ impl Split {
         while let Some((from, to, wanted)) = self.next_move(state, layout)? {
             levada_model::give_way();
             let (count, value) = state.lists[from].first(&layout.lists[from])?.ok_or(StateError::Damaged)?;
-            let (count, value) = (count.min(wanted), value.into_owned());
+            let count = count.min(wanted);
+            let value = value.into_owned();
             state.whole_list(from, layout, tails).subtract(&value, count)?;
             let mut to = state.whole_list(to, layout, tails);
             to.add(&value, count)?;
@@ -116,7 +118,8 @@ impl Split {
 
     /// The list that must give its first value, the list that gets it, and at most how many times.
     fn next_move(self, state: &GroupState, layout: &Layout) -> Result<Option<(usize, usize, u64)>, StateError> {
-        let (lower, upper) = (self.lower, self.lower + 1);
+        let lower = self.lower;
+        let upper = self.lower + 1;
         let (lower_size, upper_size) = self.sizes(state, layout)?;
         let size = lower_size + upper_size;
         let rank = match self.cut {

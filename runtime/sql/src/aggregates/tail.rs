@@ -56,7 +56,8 @@ impl GroupTails {
 impl WholeList<'_, '_> {
     /// Adds a value so many times.
     pub(super) fn add(&mut self, value: &Value<'_>, count: u64) -> Result<(), StateError> {
-        let (place, different) = (self.head.search(value, self.rule)?, self.head.different());
+        let place = self.head.search(value, self.rule)?;
+        let different = self.head.different();
         if self.is_in_tail(place) {
             let text = if self.shown() > 0 { value.to_json() } else { String::new() };
             self.add_to_tail(self.key(value), count, text.as_bytes())?;
@@ -79,7 +80,8 @@ impl WholeList<'_, '_> {
 
     /// Subtracts a value so many times, and returns how many values have moved to the head.
     pub(super) fn subtract(&mut self, value: &Value<'_>, count: u64) -> Result<usize, StateError> {
-        let (place, different) = (self.head.search(value, self.rule)?, self.head.different());
+        let place = self.head.search(value, self.rule)?;
+        let different = self.head.different();
         if self.is_in_tail(place) {
             self.subtract_from_tail(value, count)?;
             return self.change_total(value, -i128::from(count), different).map(|()| 0);

@@ -48,7 +48,8 @@ fn batch(first_offset: usize, values: &[impl ToString]) -> CallBatch {
 }
 
 fn group(accumulators: &[Bytes], records: usize) -> Groups {
-    let (accumulators, records) = (accumulators.to_vec(), (0..records as u32).collect());
+    let accumulators = accumulators.to_vec();
+    let records = (0..records as u32).collect();
     Groups { moment: MOMENT, groups: vec![Group { key: "7".to_owned(), window: None, accumulators, records }] }
 }
 
@@ -68,7 +69,8 @@ fn row(aggregator: &SqlAggregator, accumulator: Bytes) -> String {
 /// The result of one call after some values are added, and others are added and subtracted. Both are lists with spaces.
 fn value(ty: &str, call: &str, kept: &str, removed: &str) -> String {
     let aggregator = aggregator(ty, &format!("{call} AS v"), !removed.is_empty());
-    let (kept, removed): (Vec<_>, Vec<_>) = (kept.split_whitespace().collect(), removed.split_whitespace().collect());
+    let kept: Vec<_> = kept.split_whitespace().collect();
+    let removed: Vec<_> = removed.split_whitespace().collect();
     let mut accumulator = fold(&aggregator, &[], &batch(0, &[&removed[..], &kept].concat())).expect("it folds");
     for value in removed {
         accumulator = subtract(&aggregator, accumulator, &batch(0, &[value])).expect("it subtracts");
@@ -151,8 +153,8 @@ fn aggregates_of_unusual_values_are_exact() {
 #[test]
 fn a_value_that_is_no_number_is_counted_once_and_named() {
     for (ty, subject) in [("JSON", "SUM(x)"), ("DOUBLE", "x")] {
-        let (aggregator, batch) =
-            (aggregator(ty, "SUM(x) AS s, COUNT(*) AS n", true), batch(5, &["1.5", r#""7,5""#, "[]"]));
+        let aggregator = aggregator(ty, "SUM(x) AS s, COUNT(*) AS n", true);
+        let batch = batch(5, &["1.5", r#""7,5""#, "[]"]);
         let mut windows = group(&[], 3);
         windows.groups.push(windows.groups[0].clone());
         let accumulator = aggregator.fold(&windows, &batch, false).expect("it folds").remove(0);
@@ -244,7 +246,8 @@ fn a_wrong_aggregation_says_what_to_write() {
 
 #[test]
 fn a_group_beyond_a_limit_fails_the_call() {
-    let (numbers, long): (Vec<_>, _) = ((0..=1_000).collect(), format!("\"{}\"", "a".repeat(100_000)));
+    let numbers: Vec<_> = (0..=1_000).collect();
+    let long = format!("\"{}\"", "a".repeat(100_000));
     for call in ["COLLECT_LIST(x)", "COLLECT_SET(x)", "HISTOGRAM(x)"] {
         let aggregator = aggregator("INT", call, false);
         let full = fold(&aggregator, &[], &batch(0, &numbers[..1_000])).expect("it fits");
@@ -307,7 +310,8 @@ fn only_new_aggregates_and_clauses_need_a_newer_node() {
 fn a_damaged_accumulator_gives_no_panic() {
     let calls = "COUNT(*), SUM(x), STDDEV_SAMP(x), MIN(x), TOPK(x, 3), HISTOGRAM(x), COLLECT_LIST(x), MEDIAN(x), \
         SUM(DISTINCT x), APPROX_COUNT_DISTINCT(x), STRING_AGG(x ORDER BY x)";
-    let (aggregator, batch) = (aggregator("JSON", calls, true), batch(0, &["1e20", "-1e-20"]));
+    let aggregator = aggregator("JSON", calls, true);
+    let batch = batch(0, &["1e20", "-1e-20"]);
     let intact = fold(&aggregator, &[], &batch).expect("it folds");
     for place in 0..intact.len() {
         assert!(aggregator.result(&group(&[intact.slice(..place)], 0)).is_err(), "cut at {place}");
@@ -360,7 +364,8 @@ fn naive_row(rows: &[Option<i64>]) -> Json {
     sorted.sort_unstable();
     let mut different = sorted.clone();
     different.dedup();
-    let (count, sum) = (sorted.len() as i64, sorted.iter().sum::<i64>());
+    let count = sorted.len() as i64;
+    let sum = sorted.iter().sum::<i64>();
     let spread = count * sorted.iter().map(|x| x * x).sum::<i64>() - sum * sum;
     let histogram = sorted.chunk_by(i64::eq).map(|equal| (equal[0].to_string(), json!(equal.len())));
     let values = different.iter().map(Some).chain(rows.contains(&None).then_some(None));
@@ -397,8 +402,8 @@ fn folding_in_pieces_merging_and_subtracting_equal_a_recomputation() {
         let texts: Vec<_> = rows.iter().map(|x| json!(x)).collect();
 
         // Records go to random panes, which are then merged in another order than that of the offsets.
-        let (mut panes, mut state) =
-            (vec![fold(&stream, &[], &batch(0, &texts[..0])).expect("it folds"); 3], stream.new_state());
+        let mut panes = vec![fold(&stream, &[], &batch(0, &texts[..0])).expect("it folds"); 3];
+        let mut state = stream.new_state();
         for (offset, text) in texts.iter().enumerate() {
             let pane = below(&mut random, 3);
             panes[pane] = fold(&stream, &panes[pane..=pane], &batch(offset, &[text])).expect("it folds");
@@ -408,7 +413,8 @@ fn folding_in_pieces_merging_and_subtracting_equal_a_recomputation() {
                 .expect("it adds");
         }
         let merged = row(&stream, stream.merge(&group(&panes, 0)).expect("it merges").remove(0));
-        let (mut expected, values) = (naive_row(&rows), rows.iter().flatten().collect::<Vec<_>>());
+        let mut expected = naive_row(&rows);
+        let values = rows.iter().flatten().collect::<Vec<_>>();
         (expected["first"], expected["last"]) =
             (json!(values.first()), json!(values[values.len().saturating_sub(2)..]));
         assert_eq!(merged.parse::<Json>().expect("JSON"), expected, "seed {seed}");

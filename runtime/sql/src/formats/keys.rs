@@ -211,7 +211,8 @@ impl KeyLayout {
     /// With schemas, Kafka Connect writes `{"schema":…,"payload":…}`. That is no envelope if a column has one of these names.
     fn connect_payload<'a>(&self, key: &'a str) -> Option<&'a str> {
         let mut members = json::members(key);
-        let (schema, payload) = (members.next().filter(|first| first.0 == "schema")?, members.next()?);
+        let schema = members.next().filter(|first| first.0 == "schema")?;
+        let payload = members.next()?;
         let is_column = self
             .columns
             .iter()
@@ -294,7 +295,9 @@ pub(crate) fn write_partition_key(values: &[Value<'_>], out: &mut Vec<u8>) {
 
 /// The group key in the key of a window's row, and the window's start and end.
 pub(crate) fn read_window(key: &[u8]) -> Result<(Cow<'_, str>, [i64; 2]), Failure> {
-    let (mut group, mut start, mut end) = (None, None, None);
+    let mut group = None;
+    let mut start = None;
+    let mut end = None;
     let scanned = json::scan(key, &mut |member| match &*member.name() {
         "key" => group = json::string(member.value),
         "window_start" => start = member.value.parse().ok(),

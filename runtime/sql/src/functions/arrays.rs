@@ -140,7 +140,8 @@ fn length(call: &mut Call<'_>) -> Result<Function, SqlError> {
 fn contains(call: &mut Call<'_>) -> Result<Function, SqlError> {
     array_and_element(call)?;
     Ok(Function::new(Type::Boolean, |args| {
-        let (values, wanted) = (args.array(0).unwrap_or_default(), args.value(1));
+        let values = args.array(0).unwrap_or_default();
+        let wanted = args.value(1);
         spend_comparisons(args, values.len(), from_ref(&wanted))?;
         Ok(Value::Boolean(values.iter().any(|value| value.compare(&wanted).is_eq())))
     }))
@@ -150,7 +151,8 @@ fn concat(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.expect_array(0)?;
     call.expect_array(1)?;
     Ok(Function::new(call.unify(0..2)?, |args| {
-        let (first, second) = (args.value(0), args.value(1));
+        let first = args.value(0);
+        let second = args.value(1);
         check_bytes(first.size_bytes() + second.size_bytes())?;
         Ok(match (first, second) {
             (Value::Array(first), Value::Array(second)) => {
@@ -190,7 +192,8 @@ fn sort(call: &mut Call<'_>) -> Result<Function, SqlError> {
         _ => Err("unknown direction: expected 'ASC' or 'DESC'".to_owned()),
     })?;
     Ok(Function::new(ty, move |args| {
-        let (values, is_descending) = (args.array(0)?, *is_descending.get(args)?);
+        let values = args.array(0)?;
+        let is_descending = *is_descending.get(args)?;
         spend_sort(args, &values)?;
         let keys: Vec<_> = values.iter().map(|value| value.borrowed().into_sort_key()).collect();
         let order = sorted_indexes(&keys, &|a, b| match is_descending && !a.is_null() && !b.is_null() {
@@ -215,7 +218,8 @@ fn extreme(call: &mut Call<'_>, wanted: Ordering) -> Result<Function, SqlError> 
 
 fn remove(call: &mut Call<'_>) -> Result<Function, SqlError> {
     Ok(Function::new(array_and_element(call)?, |args| {
-        let (values, removed) = (args.array(0)?, args.value(1));
+        let values = args.array(0)?;
+        let removed = args.value(1);
         spend_comparisons(args, values.len(), from_ref(&removed))?;
         Ok(Value::Array(values.iter().filter(|value| value.compare(&removed).is_ne()).cloned().collect()))
     }))
@@ -226,7 +230,8 @@ fn slice(call: &mut Call<'_>) -> Result<Function, SqlError> {
     expect_types(call, 1, &[Type::BigInt, Type::BigInt])?;
     Ok(Function::new(ty, |args| {
         let values = args.array(0)?;
-        let (from, to) = (args.int(1).unwrap_or(1), args.int(2).unwrap_or(values.len() as i64));
+        let from = args.int(1).unwrap_or(1);
+        let to = args.int(2).unwrap_or(values.len() as i64);
         let range = usize::try_from(from.saturating_sub(1)).ok().zip(usize::try_from(to).ok());
         range.and_then(|(start, end)| values.get(start..end)).map(|part| Value::Array(part.into())).ok_or(Failure::Null)
     }))

@@ -108,7 +108,8 @@ fn try_cast(call: &mut Call<'_>) -> Result<Function, SqlError> {
     };
     let ty = parse_type(text).map_err(|error| error.at(call.syntax[1].span))?;
     call.operands[0].check_cast(&ty)?;
-    let (label, conversion) = (call.label(), Conversion::Cast(ty.clone()));
+    let label = call.label();
+    let conversion = Conversion::Cast(ty.clone());
     Ok(Function::new(ty.clone(), move |args| {
         let value = args.some(0)?;
         let is_stated = args.faults().stated_times.get(&value, &ty).is_some();

@@ -275,7 +275,8 @@ fn interval(call: &mut Call<'_>) -> Result<Function, SqlError> {
 }
 
 fn truncate(call: &mut Call<'_>) -> Result<Function, SqlError> {
-    let (unit, zone) = (unit(call)?, zone(call, 2)?);
+    let unit = unit(call)?;
+    let zone = zone(call, 2)?;
     call.operands[1].expect_timestamp()?;
     Ok(Function::new(Type::Timestamp, move |args| {
         unit.get(args)?.bucket_start(args.int(1)?, &*zone.get(args)?).map(Value::Timestamp)
@@ -403,7 +404,8 @@ fn add_interval(call: &mut Call<'_>, sign: i64) -> Result<Function, SqlError> {
 
 fn convert_zone(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.operands[0].expect_timestamp()?;
-    let (from, to) = (zone(call, 1)?, zone(call, 2)?);
+    let from = zone(call, 1)?;
+    let to = zone(call, 2)?;
     Ok(Function::new(Type::Timestamp, move |args| {
         let moment = from_local(args.int(0)?, &*from.get(args)?)?;
         to_local(moment, &*to.get(args)?).map(Value::Timestamp)

@@ -123,7 +123,8 @@ fn from_bytes(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.expect(0, &Type::Bytes)?;
     let encoding = encoding(call, 1)?;
     Ok(Function::new(Type::String, move |args| {
-        let (bytes, encoding) = (args.bytes(0)?, *encoding.get(args)?);
+        let bytes = args.bytes(0)?;
+        let encoding = *encoding.get(args)?;
         let mut text = encoding.encode(&bytes)?;
         if matches!(encoding, Encoding::Hex) {
             text.make_ascii_uppercase();
@@ -134,9 +135,11 @@ fn from_bytes(call: &mut Call<'_>) -> Result<Function, SqlError> {
 
 fn encode(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.expect(0, &Type::String)?;
-    let (from, to) = (encoding(call, 1)?, encoding(call, 2)?);
+    let from = encoding(call, 1)?;
+    let to = encoding(call, 2)?;
     Ok(Function::new(Type::String, move |args| {
-        let (text, from) = (args.text(0)?, *from.get(args)?);
+        let text = args.text(0)?;
+        let from = *from.get(args)?;
         let digits = text.strip_prefix("0x").filter(|_| matches!(from, Encoding::Hex));
         let bytes = from.decode(digits.unwrap_or(&text).into())?;
         Ok(Value::String(to.get(args)?.encode(&bytes)?.into()))
@@ -166,7 +169,8 @@ fn extract_json_field(call: &mut Call<'_>) -> Result<Function, SqlError> {
             .ok_or_else(|| "invalid path: expected one such as $.a.b[0] or $['a b'], without wildcards".to_owned())
     })?;
     Ok(Function::new(Type::String, move |args| {
-        let (text, path) = (args.text(0)?, path.get(args)?);
+        let text = args.text(0)?;
+        let path = path.get(args)?;
         let mut found = json::check(text.as_bytes()).map_err(|_| Failure::Invalid("expected JSON"))?;
         for step in path.iter() {
             let member = json::members(found).filter(|(name, _)| name == step).last().map(|(_, value)| value);
@@ -202,7 +206,8 @@ fn decode_hex(text: &str) -> Option<Vec<u8>> {
 
 /// The names and positions of a path.
 fn parse_path(path: &str) -> Option<Vec<String>> {
-    let (mut rest, mut steps) = (path.trim().strip_prefix('$')?, Vec::new());
+    let mut rest = path.trim().strip_prefix('$')?;
+    let mut steps = Vec::new();
     while !rest.is_empty() {
         let step;
         (step, rest) = match rest.as_bytes() {

@@ -150,7 +150,8 @@ fn concat(call: &mut Call<'_>) -> Result<Function, SqlError> {
 
 /// The members of these objects. Each name has its first place, and its last value.
 fn merged<'a>(objects: impl IntoIterator<Item = &'a str>) -> Vec<(Cow<'a, str>, Value<'a>)> {
-    let (mut members, mut places) = (Vec::new(), HashMap::new());
+    let mut members = Vec::new();
+    let mut places = HashMap::new();
     for (name, value) in objects.into_iter().flat_map(json::members) {
         let place = *places.entry(name.clone()).or_insert(members.len());
         if place == members.len() {

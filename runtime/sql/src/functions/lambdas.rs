@@ -48,7 +48,8 @@ fn transform(call: &mut Call<'_>) -> Result<Function, SqlError> {
     }
     let element = call.expect_array(0)?;
     Ok(Function::new(Type::Array(call.lambda(1, &[element])?.into()), |args| {
-        let (values, mut bytes) = (args.array(0)?, 0);
+        let values = args.array(0)?;
+        let mut bytes = 0;
         let results = values.iter().map(|value| {
             let result = args.apply(1, [value.clone()])?;
             bytes += result.size_bytes();
@@ -63,7 +64,8 @@ fn transform_map(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.lambda(1, &parameters)?;
     call.expect(1, &Type::String)?;
     Ok(Function::new(Type::Map(call.lambda(2, &parameters)?.into()), |args| {
-        let (mut entries, mut bytes) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut bytes = 0;
         for (key, value) in &*args.map(0)? {
             let entry = [Value::String(key.clone()), value.clone()];
             let Value::String(key) = args.apply(1, entry.clone())? else {

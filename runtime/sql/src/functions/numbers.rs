@@ -235,7 +235,10 @@ fn geo_distance(call: &mut Call<'_>) -> Result<Function, SqlError> {
         }
     })?;
     Ok(Function::new(Type::Double, move |args| {
-        let (lat1, lon1, lat2, lon2) = (args.double(0)?, args.double(1)?, args.double(2)?, args.double(3)?);
+        let lat1 = args.double(0)?;
+        let lon1 = args.double(1)?;
+        let lat2 = args.double(2)?;
+        let lon2 = args.double(3)?;
         if lat1.abs().max(lat2.abs()) > 90.0 || lon1.abs().max(lon2.abs()) > 180.0 {
             return Err(Failure::Invalid("expected latitudes from -90 to 90, and longitudes from -180 to 180"));
         }

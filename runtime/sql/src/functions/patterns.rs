@@ -60,7 +60,8 @@ fn has_match(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.expect(0, &Type::String)?;
     let pattern = pattern(call, 1)?;
     Ok(Function::new(Type::Boolean, move |args| {
-        let (text, regex) = (args.text(0)?, pattern.get(args)?);
+        let text = args.text(0)?;
+        let regex = pattern.get(args)?;
         let is_found = regex.matches(&text, false).next(args.faults())?.is_some();
         Ok(Value::Boolean(is_found))
     }))
@@ -71,10 +72,13 @@ fn extract(call: &mut Call<'_>, is_all: bool) -> Result<Function, SqlError> {
     expect_types(call, 1, &[Type::String, Type::BigInt])?;
     let ty = if is_all { Type::Array(Type::String.into()) } else { Type::String };
     Ok(Function::new(ty, move |args| {
-        let (regex, text) = (pattern.get(args)?, args.text(1)?);
+        let regex = pattern.get(args)?;
+        let text = args.text(1)?;
         let group = if args.len() == 3 { args.int(2)? } else { 0 };
         let group = usize::try_from(group).ok().filter(|group| *group < regex.group_count()).ok_or(NO_GROUP)?;
-        let (mut matches, mut values, mut bytes) = (regex.matches(&text, group > 0), Vec::new(), 0);
+        let mut matches = regex.matches(&text, group > 0);
+        let mut values = Vec::new();
+        let mut bytes = 0;
         while let Some(found) = matches.next(args.faults())? {
             let part = found.group(group);
             bytes += part.map_or(0, str::len).max(size_of::<u64>());
@@ -93,9 +97,12 @@ fn replace(call: &mut Call<'_>) -> Result<Function, SqlError> {
     let pattern = pattern(call, 1)?;
     expect_types(call, 0, &[const { Type::String }; 3])?;
     Ok(Function::new(Type::String, move |args| {
-        let (text, regex, replacement) = (args.text(0)?, pattern.get(args)?, args.text(2)?);
+        let text = args.text(0)?;
+        let regex = pattern.get(args)?;
+        let replacement = args.text(2)?;
         let mut matches = regex.matches(&text, replacement.contains('$') && regex.group_count() > 1);
-        let (mut out, mut copied) = (String::new(), 0);
+        let mut out = String::new();
+        let mut copied = 0;
         while let Some(found) = matches.next(args.faults())? {
             args.spend(replacement.len() / 4)?;
             append(&mut out, &text[copied..found.range.start])?;

@@ -275,7 +275,8 @@ fn capitalize(text: &str) -> String {
 fn repeat(call: &mut Call<'_>) -> Result<Function, SqlError> {
     expect_types(call, 0, &[Type::String, Type::BigInt])?;
     Ok(Function::new(Type::String, |args| {
-        let (text, count) = (args.text(0)?, at_least_zero(args.int(1)?));
+        let text = args.text(0)?;
+        let count = at_least_zero(args.int(1)?);
         check_bytes(text.len().saturating_mul(count))?;
         Ok(Value::String(if text.is_empty() { text } else { text.repeat(count).into() }))
     }))
@@ -305,7 +306,8 @@ fn substring(call: &mut Call<'_>) -> Result<Function, SqlError> {
     let unit = Unit::of(call, 0..1)?;
     expect_types(call, 1, &[Type::BigInt, Type::BigInt])?;
     Ok(Function::new(unit.ty(), move |args| {
-        let (text, position) = (unit.get(args, 0)?, args.int(1)?);
+        let text = unit.get(args, 0)?;
+        let position = args.int(1)?;
         let skipped = if position < 0 { unit.count(&text) as i64 + position } else { position - 1 };
         let start = unit.bytes_of(&text, at_least_zero(skipped));
         let length = if args.len() == 3 {
@@ -327,7 +329,8 @@ fn concat(call: &mut Call<'_>, has_separator: bool) -> Result<Function, SqlError
     let unit = Unit::of(call, 0..call.len())?;
     Ok(Function::new(unit.ty(), move |args| {
         let separator = if has_separator { unit.get(args, 0)? } else { Cow::default() };
-        let (mut out, mut before) = (Vec::new(), &[][..]);
+        let mut out = Vec::new();
+        let mut before = &[][..];
         for index in usize::from(has_separator)..args.len() {
             let Ok(part) = unit.get(args, index) else { continue };
             check_bytes(out.len() + before.len() + part.len())?;
@@ -342,7 +345,9 @@ fn concat(call: &mut Call<'_>, has_separator: bool) -> Result<Function, SqlError
 fn replace(call: &mut Call<'_>) -> Result<Function, SqlError> {
     expect_types(call, 0, &[const { Type::String }; 3])?;
     Ok(Function::new(Type::String, |args| {
-        let (text, old, new) = (args.text(0)?, args.text(1)?, args.text(2)?);
+        let text = args.text(0)?;
+        let old = args.text(1)?;
+        let new = args.text(2)?;
         let count = text.matches(&*old).count();
         check_bytes((text.len() - count * old.len()).saturating_add(count.saturating_mul(new.len())))?;
         Ok(Value::String(if count == 0 { text } else { text.replace(&*old, &new).into() }))
@@ -386,12 +391,15 @@ fn find_occurrence(text: &str, part: &str, position: i64, occurrence: i64) -> Op
 fn split(call: &mut Call<'_>) -> Result<Function, SqlError> {
     let unit = Unit::of(call, 0..2)?;
     Ok(Function::new(Type::Array(unit.ty().into()), move |args| {
-        let (text, delimiter) = (unit.get(args, 0)?, unit.get(args, 1)?);
+        let text = unit.get(args, 0)?;
+        let delimiter = unit.get(args, 1)?;
         let ends: &mut dyn Iterator<Item = usize> = match delimiter.is_empty() {
             true => &mut unit.starts(&text).skip(1),
             false => &mut memmem::find_iter(&text, &*delimiter),
         };
-        let (mut parts, mut start, mut bytes) = (Vec::new(), 0, 0);
+        let mut parts = Vec::new();
+        let mut start = 0;
+        let mut bytes = 0;
         for end in ends.chain([text.len()]) {
             bytes += (end - start).max(size_of::<u64>());
             check_bytes(bytes)?;
@@ -406,7 +414,9 @@ fn pad(call: &mut Call<'_>, is_at_start: bool) -> Result<Function, SqlError> {
     let unit = Unit::of(call, [0, 2].into_iter())?;
     call.expect(1, &Type::BigInt)?;
     Ok(Function::new(unit.ty(), move |args| {
-        let (text, length, padding) = (unit.get(args, 0)?, args.int(1)?, unit.get(args, 2)?);
+        let text = unit.get(args, 0)?;
+        let length = args.int(1)?;
+        let padding = unit.get(args, 2)?;
         if length < 0 || padding.is_empty() {
             return Ok(Value::Null);
         }

@@ -214,7 +214,9 @@ fn format_timestamp(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.operands[0].expect_timestamp()?;
     let (pattern, zone) = pattern_and_zone(call)?;
     Ok(Function::new(Type::String, move |args| {
-        let (ms, pattern, zone) = (args.int(0)?, pattern.get(args)?, zone.get(args)?);
+        let ms = args.int(0)?;
+        let pattern = pattern.get(args)?;
+        let zone = zone.get(args)?;
         Ok(Value::String(pattern.format(ms, &zone)?.into()))
     }))
 }
@@ -261,7 +263,9 @@ fn parse_timestamp(call: &mut Call<'_>, ty: Type) -> Result<Function, SqlError> 
     call.expect(0, &Type::String)?;
     let (pattern, zone) = pattern_and_zone(call)?;
     Ok(Function::new(ty.clone(), move |args| {
-        let (text, pattern, zone) = (args.text(0)?, pattern.get(args)?, zone.get(args)?);
+        let text = args.text(0)?;
+        let pattern = pattern.get(args)?;
+        let zone = zone.get(args)?;
         Value::Timestamp(pattern.parse(&text, &zone)?).cast(&ty)
     }))
 }

@@ -120,7 +120,8 @@ fn port(call: &mut Call<'_>) -> Result<Function, SqlError> {
 fn parameter(call: &mut Call<'_>) -> Result<Function, SqlError> {
     expect_types(call, 0, &[Type::String, Type::String])?;
     Ok(Function::new(Type::String, |args| {
-        let (text, wanted) = (args.text(0)?, args.text(1)?);
+        let text = args.text(0)?;
+        let wanted = args.text(1)?;
         let query = Url::parse(&text)?.query.ok_or(Failure::Null)?;
         let mut parameters = query.split('&').map(|parameter| split_off(parameter, '='));
         let found = parameters.find(|(name, _)| percent_decode_str(name).eq(wanted.bytes()));

@@ -157,7 +157,8 @@ fn trim(call: &mut Call<'_>, ends: Ends) -> Result<Function, SqlError> {
 fn end(call: &mut Call<'_>, is_left: bool) -> Result<Function, SqlError> {
     expect_types(call, 0, &[Type::String, Type::BigInt])?;
     Ok(Function::new(Type::String, move |args| {
-        let (text, count) = (args.text(0)?, args.int(1)?);
+        let text = args.text(0)?;
+        let count = args.int(1)?;
         let length = text.chars().count() as i64;
         let kept = if count < 0 { (length + count).max(0) } else { count };
         Ok(characters(text, if is_left { 0..kept } else { length - kept..length }))
@@ -167,7 +168,8 @@ fn end(call: &mut Call<'_>, is_left: bool) -> Result<Function, SqlError> {
 fn substring(call: &mut Call<'_>) -> Result<Function, SqlError> {
     expect_types(call, 0, &[Type::String, Type::BigInt, Type::BigInt])?;
     Ok(Function::new(Type::String, |args| {
-        let (text, position) = (args.text(0)?, args.int(1)?);
+        let text = args.text(0)?;
+        let position = args.int(1)?;
         let from = if position < 0 { text.chars().count() as i64 + position } else { position - 1 };
         let to = if args.len() == 3 { from.saturating_add(args.int(2)?) } else { i64::MAX };
         Ok(characters(text, from.min(to)..from.max(to)))
@@ -177,7 +179,9 @@ fn substring(call: &mut Call<'_>) -> Result<Function, SqlError> {
 fn split_part(call: &mut Call<'_>) -> Result<Function, SqlError> {
     expect_types(call, 0, &[Type::String, Type::String, Type::BigInt])?;
     Ok(Function::new(Type::String, |args| {
-        let (text, delimiter, position) = (args.text(0)?, args.text(1)?, args.int(2)?);
+        let text = args.text(0)?;
+        let delimiter = args.text(1)?;
+        let position = args.int(2)?;
         // An empty delimiter gives each character, and an empty part at each end.
         let mut parts = text.split(&*delimiter).filter(|part| !part.is_empty() || !delimiter.is_empty());
         let index = if position < 0 { parts.clone().count() as i64 + position } else { position - 1 };
@@ -206,7 +210,9 @@ fn split_index(call: &mut Call<'_>) -> Result<Function, SqlError> {
 fn split_to_map(call: &mut Call<'_>) -> Result<Function, SqlError> {
     expect_types(call, 0, &[const { Type::String }; 3])?;
     Ok(Function::new(Type::Map(Type::String.into()), |args| {
-        let (text, between_entries, after_key) = (args.text(0)?, args.text(1)?, args.text(2)?);
+        let text = args.text(0)?;
+        let between_entries = args.text(1)?;
+        let after_key = args.text(2)?;
         if between_entries.is_empty() || after_key.is_empty() || between_entries == after_key {
             return Err(Failure::Null);
         }
@@ -224,7 +230,8 @@ fn split_to_map(call: &mut Call<'_>) -> Result<Function, SqlError> {
 fn position(call: &mut Call<'_>) -> Result<Function, SqlError> {
     expect_types(call, 0, &[Type::String, Type::String])?;
     Ok(Function::new(Type::Int, |args| {
-        let (text, part) = (args.text(0)?, args.text(1)?);
+        let text = args.text(0)?;
+        let part = args.text(1)?;
         Ok(Value::Int(text.find(&*part).map_or(0, |start| text[..start].chars().count() as i64 + 1)))
     }))
 }

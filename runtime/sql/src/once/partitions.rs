@@ -45,7 +45,8 @@ impl Operator for Partitions {
     fn add(&mut self, _: usize, rows: &mut VecDeque<OnceRow>, step: &mut Step<'_>) -> Result<(), SqlError> {
         let (Some(row), plan) = (rows.pop_front(), &self.plan) else { return Ok(()) };
         step.begin();
-        let (values, mut group) = (plan.decode(&row.value, step.faults), Vec::new());
+        let values = plan.decode(&row.value, step.faults);
+        let mut group = Vec::new();
         plan.write_group(&values, &mut group, step.faults);
         let place = self.places.get(&group[..]).copied().unwrap_or_else(|| {
             // Both tables may be half empty.
@@ -54,11 +55,13 @@ impl Operator for Partitions {
             self.waiting.push_back(Rows { rows: Vec::with_capacity(1), kept: 0 });
             self.waiting.len() - 1
         });
-        let (partition, limit) = (&mut self.waiting[place], plan.top().map_or(usize::MAX, |top| top.limit as usize));
+        let partition = &mut self.waiting[place];
+        let limit = plan.top().map_or(usize::MAX, |top| top.limit as usize);
         if plan.keeps_first_rows() && partition.rows.len() >= limit {
             return Ok(());
         }
-        let (order, position) = (plan.order_key(&values, step.faults).into(), plan.position(&values, step.faults));
+        let order = plan.order_key(&values, step.faults).into();
+        let position = plan.position(&values, step.faults);
         let new = OrderedRow { order, position, peers: 0, row: row.copy() };
         self.bytes += new.memory_bytes();
         partition.rows.push(new);

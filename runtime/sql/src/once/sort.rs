@@ -68,7 +68,8 @@ impl Sort {
             self.has_misordered_times |= are_misordered(&values, &self.rows[self.end - 1].values);
             return;
         }
-        let (key, value) = (row.key.as_deref().map(Bytes::copy_from_slice), [shown, "}"].concat().into());
+        let key = row.key.as_deref().map(Bytes::copy_from_slice);
+        let value = [shown, "}"].concat().into();
         let values = values.into_iter().map(Value::into_owned).collect();
         let row = SortedRow { values, row: OnceRow { time: row.time, key, value } };
         self.bytes += row.memory_bytes();
@@ -94,7 +95,8 @@ impl Sort {
 
     /// The row without its hidden members and its closing brace, and the values of the keys.
     fn read<'a>(&self, row: &'a str) -> (&'a str, Vec<Value<'a>>) {
-        let (mut shown, mut values) = ("{", vec![Value::Null; self.plan.keys.len()]);
+        let mut shown = "{";
+        let mut values = vec![Value::Null; self.plan.keys.len()];
         for (name, json) in json::members(row) {
             for (key, value) in self.plan.keys.iter().zip(&mut values).filter(|(key, _)| key.column == name) {
                 *value = Value::from_json(json, &key.sql_type).unwrap_or_default().into_sort_key();

@@ -92,7 +92,8 @@ impl Cursors {
         levada_model::give_way();
         faults.begin(offset);
         let PlacedRow { row, peers, position } = partition.row(self.next)?;
-        let (current, mut out) = (Current { plan, index: self.next, peers, position, offset }, open_row(&row));
+        let current = Current { plan, index: self.next, peers, position, offset };
+        let mut out = open_row(&row);
         if peers != self.peers.0 {
             self.peers = (peers, self.next);
         }
@@ -128,7 +129,8 @@ impl FrameCursor {
         partition: &mut dyn Partition,
         faults: &mut Faults,
     ) -> Result<(), ModuleCallError> {
-        let (old_start, old_end) = (self.start, self.end);
+        let old_start = self.start;
+        let old_end = self.end;
         while self.end < partition.len() && current.compare(self.end, frame, frame.end, partition)?.is_le() {
             self.end += 1;
         }
@@ -207,7 +209,8 @@ fn value_of(
     partition: &dyn Partition,
     faults: &mut Faults,
 ) -> Result<Value<'static>, ModuleCallError> {
-    let (index, count) = (current.index, partition.len());
+    let index = current.index;
+    let count = partition.len();
     let (source, value) = match function {
         Function::Rank(ranking) => {
             return Ok(Value::Int(ranking.number(index, first_peer, current.peers).cast_signed()));
@@ -234,7 +237,8 @@ fn value_of(
 
 /// The first tiles have one row more than the others.
 fn tile(index: u64, count: u64, tiles: u64) -> u64 {
-    let (size, larger) = (count / tiles, count % tiles);
+    let size = count / tiles;
+    let larger = count % tiles;
     match index.checked_sub(larger * (size + 1)) {
         None => index / (size + 1) + 1,
         Some(rest) => larger + rest / size + 1,

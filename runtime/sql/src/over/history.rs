@@ -31,7 +31,8 @@ struct Shelf<'a> {
 pub(super) fn apply(plan: &OverPlan, call: OrderedCall<'_>, faults: &mut Faults) -> Result<(), ModuleCallError> {
     let (mut cursors, mut peers) =
         read_state(plan, &call.state.bytes).map_err(|error| error.of("the state of OVER"))?;
-    let (first, kept_from) = (cursors.next, first_needed(plan, &cursors));
+    let first = cursors.next;
+    let kept_from = first_needed(plan, &cursors);
     let mut sorted = Vec::new();
     for change in call.changes {
         faults.begin(change.offset);
@@ -156,7 +157,8 @@ fn pinned_rows(plan: &OverPlan) -> u64 {
 
 /// The cursors, and the number of the next set of peers.
 fn read_state(plan: &OverPlan, bytes: &[u8]) -> Result<(Cursors, u64), StateError> {
-    let (mut cursors, mut reader) = (Cursors::new(plan), Reader(bytes));
+    let mut cursors = Cursors::new(plan);
+    let mut reader = Reader(bytes);
     if bytes.is_empty() {
         return Ok((cursors, 0));
     }

@@ -73,7 +73,8 @@ pub(super) fn apply(
         let new = Leaders::read(call.entries, set, top)?;
         let now = call.changes.last().map_or(Timestamp(0), |change| change.time);
         for position in 0..old.positions.len().max(new.positions.len()) {
-            let (before, after) = (old.at(position), new.at(position));
+            let before = old.at(position);
+            let after = new.at(position);
             if shown(before) == shown(after) {
                 continue;
             }
@@ -128,7 +129,8 @@ impl Entry {
     fn read(key: &[u8], value: &[u8]) -> Result<Self, StateError> {
         let mut reader = Reader(value);
         let order_bytes = usize::try_from(reader.number()?).ok().filter(|bytes| *bytes <= key.len());
-        let (count, time) = (reader.number()?, Timestamp(reader.number()?.cast_signed()));
+        let count = reader.number()?;
+        let time = Timestamp(reader.number()?.cast_signed());
         Ok(Self { key: key.to_vec(), order_bytes: order_bytes.ok_or(StateError::Damaged)?, count, time })
     }
 
@@ -159,8 +161,11 @@ impl Entry {
 
 impl Leaders {
     fn read(entries: &dyn Entries, set: EntrySet, top: Top) -> Result<Self, ModuleCallError> {
-        let (mut leaders, mut result) = (Self::default(), Ok(()));
-        let (mut before_peers, mut groups, mut bytes) = (0, 0, 0);
+        let mut leaders = Self::default();
+        let mut result = Ok(());
+        let mut before_peers = 0;
+        let mut groups = 0;
+        let mut bytes = 0;
         entries.scan(set, &[], &mut |key, value| {
             let entry = match Entry::read(key, value) {
                 Ok(entry) => entry,

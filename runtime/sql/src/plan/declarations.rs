@@ -44,7 +44,8 @@ pub(super) fn create(create: &Create, catalog: &dyn Catalog, settings: &Settings
 }
 
 pub(super) fn function(create: &CreateFunction) -> Result<FunctionDeclaration, SqlError> {
-    let (name, (module, module_span)) = (&create.name, &create.module);
+    let name = &create.name;
+    let (module, module_span) = &create.module;
     // The permissions on the module of this name apply to the function.
     ModuleName::new(&name.text).map_err(|error| SqlError::invalid(name.span, error.to_string()))?;
     if is_of_first_release(&name.text)
@@ -120,7 +121,8 @@ fn with_columns(
     }
     declaration.row.format = properties.format(RowFormat::default())?;
     declaration.schemas = properties.schemas(declaration.row.format)?;
-    let (mut definitions, span) = (create.columns.clone(), create.name.span);
+    let mut definitions = create.columns.clone();
+    let span = create.name.span;
     schemas::copy_columns(declaration, &mut definitions, catalog, span)?;
     let columns: Vec<_> = definitions.iter().cloned().map(Column::of).collect();
     if create.is_table && !create.columns.is_empty() && !columns.iter().any(|column| column.is_key) {

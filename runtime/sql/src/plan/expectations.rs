@@ -112,7 +112,8 @@ impl PathFinder<'_> {
                 continue;
             };
             // A single variable is an element of the first argument.
-            let (outer, element) = (self.variables.len(), path.as_ref().filter(|_| parameters.len() == 1));
+            let outer = self.variables.len();
+            let element = path.as_ref().filter(|_| parameters.len() == 1);
             self.variables.extend(parameters.iter().map(|variable| (variable.clone(), element.cloned())));
             self.add(body);
             self.variables.truncate(outer);

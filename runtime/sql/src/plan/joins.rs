@@ -167,7 +167,8 @@ fn columns_from(needed: &[&Name], sources: SourceSet, names: &Names<'_>) -> Resu
 
 /// A source as a side. It renames the columns that are needed, and drops all others before they reach the state.
 fn side_rows(rows: Relation, index: usize, needed: &[&Name], names: &Names<'_>) -> Result<Relation, SqlError> {
-    let (mut outputs, mut columns) = (Outputs::default(), Vec::new());
+    let mut outputs = Outputs::default();
+    let mut columns = Vec::new();
     for name in needed {
         if let Some(origin) = names.origin(name).filter(|origin| origin.source == Some(index)) {
             let kind = ExprKind::Column { source: None, name: origin.name.clone() };

@@ -259,9 +259,11 @@ impl Selection<'_, '_> {
     /// `shown` has the columns of `USING`, which `*` has already.
     fn add_all(&mut self, index: usize, shown: &[&str], span: Span) -> Result<(), SqlError> {
         let source = self.names.sources[index].clone();
-        let (is_join, [prefixes_columns, prefixes_fields]) = (self.names.is_join(), self.prefixes);
+        let is_join = self.names.is_join();
+        let [prefixes_columns, prefixes_fields] = self.prefixes;
         let alias = (is_join && prefixes_fields).then(|| Name::exact(&source.alias));
-        let (prefix, first) = (prefix_text(alias.as_ref()), self.named.len());
+        let prefix = prefix_text(alias.as_ref());
+        let first = self.named.len();
         let spread = |fields, item| Spread { fields, item, source: Some(index), prefix: prefix.clone() };
         if let Some(stored) = source.stored.as_ref().filter(|_| source.is_open()) {
             let item = match is_join {
@@ -287,7 +289,8 @@ impl Selection<'_, '_> {
             }
         }
         for (number, inner) in source.spreads.iter().enumerate() {
-            let (at, whole) = ((first + inner.at).min(self.named.len()), prefix.clone() + &inner.prefix);
+            let at = (first + inner.at).min(self.named.len());
+            let whole = prefix.clone() + &inner.prefix;
             let item = SelectItem::Fields {
                 value: self.names.spread_of(index, number, span),
                 prefix: whole.strip_suffix('_').map(Name::exact),

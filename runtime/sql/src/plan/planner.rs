@@ -113,8 +113,10 @@ impl<'a> Planner<'a> {
         select.add_partition_columns()?;
         target.map(|columns| select.fit_into(columns)).transpose()?;
         let meanings = self.meanings_of(&select);
-        let (open_fields, limit) = (select.open_fields(), select.ending_limit());
-        let (has_new_text_key, relation) = (select.makes_key(), select.build(wish)?);
+        let open_fields = select.open_fields();
+        let limit = select.ending_limit();
+        let has_new_text_key = select.makes_key();
+        let relation = select.build(wish)?;
         temporal::check_joins(&relation, &self)?;
         let shape = &relation.shape;
         let is_table = shape.kind == Kind::Table || (shape.kind == Kind::Growing && wish != Wish::Stream);

@@ -57,7 +57,8 @@ pub(super) struct Properties<'a>(&'a [Property]);
 impl<'a> Properties<'a> {
     pub(super) fn new(list: &'a [Property], allowed: &[&str]) -> Result<Self, SqlError> {
         for (index, property) in list.iter().enumerate() {
-            let (name, word) = (&property.name, property.name.text.to_ascii_uppercase());
+            let name = &property.name;
+            let word = property.name.text.to_ascii_uppercase();
             let error = if Self(&list[..index]).get(&word).is_some() {
                 SqlError::invalid(name.span, format!("{word} is set twice: remove one"))
             } else if allowed.contains(&word.as_str()) {

@@ -48,7 +48,8 @@ pub(super) fn insert(
     catalog: &dyn Catalog,
     settings: &Settings<'_>,
 ) -> Result<Plan, SqlError> {
-    let (mut target, properties) = (catalog::target(name, catalog)?, Properties::new(properties, &OF_QUERIES)?);
+    let mut target = catalog::target(name, catalog)?;
+    let properties = Properties::new(properties, &OF_QUERIES)?;
     let columns = target.written_columns()?;
     let declared = Some(&columns[..]).filter(|_| target.row.columns.is_some() && !target.is_table());
     let tree = Planner::new(catalog, settings, Mode::Persistent).tree(query, Wish::Stream, declared)?;
@@ -88,7 +89,8 @@ fn start<'a>(properties: Properties<'a>, settings: &'a Settings<'_>) -> &'a str 
 
 /// How a query writes the result that it declares. None if its records are in that form already.
 pub(super) fn sink_row(tree: &Tree, declared: &ProcessorRow, settings: &Settings<'_>) -> Option<SinkRow> {
-    let (format, timed) = (declared.format, timed_row(declared, settings));
+    let format = declared.format;
+    let timed = timed_row(declared, settings);
     let is_plain = format.value == ValueFormatWord::Json && !format.unwrapped && format.key == tree.key_format;
     let keeps_key = !tree.has_new_key || tree.key.is_empty();
     if is_plain && keeps_key && format.key != KeyFormatWord::None {
@@ -102,7 +104,8 @@ fn timed_row(declared: &ProcessorRow, settings: &Settings<'_>) -> SinkRow {
     if settings.has_older_node {
         return SinkRow::default();
     }
-    let (timestamp, timestamp_format) = (declared.timestamp.clone(), declared.timestamp_format.clone());
+    let timestamp = declared.timestamp.clone();
+    let timestamp_format = declared.timestamp_format.clone();
     SinkRow { timestamp, timestamp_format, ..SinkRow::default() }
 }
 
@@ -157,7 +160,8 @@ fn apply(properties: Properties<'_>, idle_ms: Option<u64>, stages: &mut [Stage])
         (_, ms) => ms.or(idle_ms),
     };
     let history_ms = history.map(Property::duration_ms).transpose()?;
-    let (late_topic, on_error) = (properties.topic("LATE_TOPIC")?, properties.on_error()?);
+    let late_topic = properties.topic("LATE_TOPIC")?;
+    let on_error = properties.on_error()?;
     for Stage { document, .. } in stages {
         document.on_error.clone_from(&on_error);
         if closes_by_time(document) {

@@ -116,7 +116,8 @@ impl Relation {
 
     /// A relation over this one, with the same shape, and with these columns after its own.
     pub(super) fn then(self, operation: Operation, added: impl IntoIterator<Item = Column>) -> Self {
-        let (columns, shape) = (self.columns.iter().cloned().chain(added).collect(), self.shape.clone());
+        let columns = self.columns.iter().cloned().chain(added).collect();
+        let shape = self.shape.clone();
         Self { operation, inputs: vec![self], columns, shape }
     }
 
@@ -132,7 +133,8 @@ impl Relation {
     ) -> Result<Self, SqlError> {
         let explodes =
             outputs.values().iter().any(|value| trees::find_call(value, &|name| name.is("EXPLODE")).is_some());
-        let (columns, mut shape) = (outputs.columns(names)?, self.shape.project(&outputs));
+        let columns = outputs.columns(names)?;
+        let mut shape = self.shape.project(&outputs);
         if explodes && shape.is_table() {
             shape = Shape { times: shape.times, ..Shape::of_kind(Kind::Rows) };
         }
@@ -174,7 +176,8 @@ impl Relation {
 
     /// All its relations, each after its inputs, from left to right.
     pub(super) fn inputs_first(&self) -> Vec<&Self> {
-        let (mut all, mut waiting) = (Vec::new(), vec![self]);
+        let mut all = Vec::new();
+        let mut waiting = vec![self];
         while let Some(relation) = waiting.pop() {
             all.push(relation);
             waiting.extend(&relation.inputs);

@@ -66,7 +66,8 @@ impl Sample {
     #[must_use]
     pub fn check_declaration(&self, Declaration { topic, row, .. }: &Declaration) -> Vec<String> {
         let Ok(Layout { columns, .. }) = Layout::new(row) else { return Vec::new() };
-        let (mut fields, mut paths) = (Vec::new(), Vec::new());
+        let mut fields = Vec::new();
+        let mut paths = Vec::new();
         for column in columns.iter().filter(|it| it.role == ColumnRole::Value && !row.format.reads_stored()[1]) {
             let name = if row.format.unwrapped { Name::exact(WHOLE_VALUE) } else { column.name.clone() };
             paths.extend(expectations::paths_in(std::slice::from_ref(&name), &column.sql_type));
@@ -95,7 +96,8 @@ impl Sample {
     fn unknown_fields(&self, source: &str, fields: &[Name], paths: &[FieldPath], are_operands: bool) -> Vec<String> {
         let names: Vec<_> = self.names.iter().map(String::as_str).collect();
         let values: Vec<_> = self.records.iter().filter_map(|record| record.json.as_deref()).collect();
-        let (mut unknown, nested) = (Vec::new(), OnceCell::new());
+        let mut unknown = Vec::new();
+        let nested = OnceCell::new();
         for field in fields.iter().filter(|field| !names.is_empty() && field.find(names.iter().copied()) == Ok(None)) {
             let error = if are_operands {
                 field.unknown_operand("field", &names)
@@ -155,12 +157,14 @@ impl Sample {
 impl SampleRecord {
     /// Whether the first key column has the value of the field of its name. None if one of them is missing.
     fn has_key_as_field(&self, layout: &KeyLayout) -> Option<bool> {
-        let ((name, sql_type), mut key) = (&layout.columns[0], Vec::new());
+        let (name, sql_type) = &layout.columns[0];
+        let mut key = Vec::new();
         layout.read(self.key.as_deref()?, &mut key).ok()?;
         let choice = Choice::among(json::members(self.json.as_deref()?), name, false);
         let field = choice.get().ok()??;
         let field = Value::from_json(field, sql_type).ok().filter(|field| !field.is_null())?;
-        let (mut of_key, mut of_field) = (Vec::new(), Vec::new());
+        let mut of_key = Vec::new();
+        let mut of_field = Vec::new();
         write_text_key(&key[..1], &mut of_key);
         write_text_key(&[field], &mut of_field);
         Some(of_key == of_field)

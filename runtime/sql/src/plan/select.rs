@@ -171,7 +171,8 @@ impl<'a> Select<'a> {
         self.outputs = Outputs::default();
         for (column, value) in target.iter().zip(values) {
             let value = value.unwrap_or(Expr { kind: ExprKind::Null, span: self.query.span });
-            let (text, from) = (value.to_string(), self.names.result_type(&value)?);
+            let text = value.to_string();
+            let from = self.names.result_type(&value)?;
             let value = trees::convert(value, &from, &column.sql_type);
             self.partition.iter_mut().filter(|part| part.to_string() == text).for_each(|part| *part = value.clone());
             self.outputs.push(column.name.clone(), value)?;
@@ -246,7 +247,8 @@ impl<'a> Select<'a> {
 
     /// The values of `GROUP BY` or `PARTITION BY`, each once, and the index of each item among them.
     fn resolve_key(&mut self, items: &[Expr]) -> Result<(Vec<Expr>, Vec<usize>), SqlError> {
-        let (mut key, mut places) = (Outputs::default(), Vec::new());
+        let mut key = Outputs::default();
+        let mut places = Vec::new();
         for item in items {
             let value = self.resolve_item(item)?;
             key.carry(&value)?;

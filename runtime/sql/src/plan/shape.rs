@@ -85,7 +85,8 @@ impl Shape {
 
     /// Of a stream or table, with the names that the declaration has. A table without key columns has the key `ROWKEY`.
     pub(super) fn of_declaration(declaration: &Declaration, span: Span) -> Result<Self, SqlError> {
-        let (row, columns) = (&declaration.row, declaration.columns()?);
+        let row = &declaration.row;
+        let columns = declaration.columns()?;
         let mut shape = Self::of_kind(if declaration.is_table() { Kind::Table } else { Kind::Stream(Declared(())) });
         let keys = columns.iter().filter(|column| column.is_key);
         shape.key = keys.map(|it| KeyPart::new(vec![Expr::column(&it.name, span)], it.sql_type.clone())).collect();

@@ -100,7 +100,8 @@ impl<'a> Stages<'a> {
 
     /// `drafts` has those of its inputs.
     fn draft(&mut self, relation: &Relation, mut drafts: Vec<Draft>) -> Result<Draft, SqlError> {
-        let (inputs, is_bounded) = (&relation.inputs[..], self.mode == Mode::Bounded);
+        let inputs = &relation.inputs[..];
+        let is_bounded = self.mode == Mode::Bounded;
         let mut draft = match &relation.operation {
             Operation::Scan(scan) => self.scan(scan),
             Operation::Filter(conditions) => self.filter(drafts.remove(0), &inputs[0], conditions)?,
@@ -126,7 +127,8 @@ impl<'a> Stages<'a> {
             Operation::Rank(call, top) => {
                 let mut draft =
                     self.for_groups(drafts.remove(0), top.subtracts, Some(stage_row(&inputs[0].columns, false)))?;
-                let (input, limit) = (columns_text(&inputs[0].columns, false), top.limit.min(SQL_TOP_ROWS_MAX) as u32);
+                let input = columns_text(&inputs[0].columns, false);
+                let limit = top.limit.min(SQL_TOP_ROWS_MAX) as u32;
                 draft.document.rank =
                     Some(ProcessorRank { input, call: calls_text([call]), limit, subtract: top.subtracts });
                 draft
@@ -167,7 +169,8 @@ impl<'a> Stages<'a> {
     }
 
     fn project(&mut self, draft: Draft, input: &Relation, items: &[SelectItem]) -> Result<Draft, SqlError> {
-        let (mut draft, columns) = (self.for_steps(draft, input)?, Some(List(items).to_string()));
+        let mut draft = self.for_steps(draft, input)?;
+        let columns = Some(List(items).to_string());
         let steps = draft.steps(self.kind_of(input));
         match steps.last_mut() {
             Some(ProcessorStep::Select(filter)) if filter.columns.is_none() => filter.columns = columns,
@@ -185,7 +188,9 @@ impl<'a> Stages<'a> {
     }
 
     fn join(&mut self, drafts: Vec<Draft>, relation: &Relation, join: &Join) -> Result<Draft, SqlError> {
-        let (mut joined, mut sides, mut key_mark) = (Draft::default(), Vec::new(), "");
+        let mut joined = Draft::default();
+        let mut sides = Vec::new();
+        let mut key_mark = "";
         for (index, (draft, input)) in drafts.into_iter().zip(&relation.inputs).enumerate() {
             let row =
                 if join.reads_table[index] { keyed_row(input, key_mark) } else { stage_row(&input.columns, false) };
@@ -222,7 +227,8 @@ impl<'a> Stages<'a> {
             let mut draft = self.without_state(draft, Some(stage_row(&input.columns, is_table)))?;
             union.filters_table |= draft.filters_table;
             let ProcessorDocument { sources, inputs, row, steps, .. } = &mut draft.document;
-            let (row, steps) = (row.take().unwrap_or_default(), std::mem::take(steps));
+            let row = row.take().unwrap_or_default();
+            let steps = std::mem::take(steps);
             if inputs.is_empty() {
                 union.document.inputs.push(ProcessorInput { topic: sources[0].topic.clone(), row, steps });
             } else {
@@ -385,7 +391,8 @@ fn open_table() -> ProcessorRow {
 /// The `HAVING` of an aggregate with some conditions on its results. None if they need more than its columns.
 fn merged_having(calls: &SqlAggregate, conditions: &[Expr]) -> Option<String> {
     let items = parse_select_list(calls.columns.as_ref()?).ok()?;
-    let (mut merged, mut bytes) = (Vec::from_iter(calls.having.as_deref().map(parse_expression).transpose().ok()?), 0);
+    let mut merged = Vec::from_iter(calls.having.as_deref().map(parse_expression).transpose().ok()?);
+    let mut bytes = 0;
     for mut condition in conditions.iter().cloned() {
         let replaced = rewrite(&mut condition, &mut |expr, _| {
             let Some(name) = expr.as_column() else { return Ok(false) };

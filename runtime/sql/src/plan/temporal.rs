@@ -21,7 +21,8 @@ pub(super) fn reject_first(query: &Query) -> Result<(), SqlError> {
 /// Checks the time of a join that has these words, and notes the join for [`check_joins`].
 pub(super) fn check_time(query: &Query, clause: &Join, names: &mut Names<'_>) -> Result<(), SqlError> {
     let Some(time) = &clause.source.as_of else { return Ok(()) };
-    let (planner, time) = (names.planner, names.resolve(time)?);
+    let planner = names.planner;
+    let time = names.resolve(time)?;
     planner.temporal_joins.borrow_mut().push(clause.span);
     let origin = time.as_column().and_then(|column| names.origin(column));
     let of_first = origin.filter(|origin| origin.source.is_none_or(|index| index == 0)).zip(query.from.as_ref());

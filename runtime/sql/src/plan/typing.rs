@@ -81,7 +81,8 @@ impl Module {
 
 impl Typing<'_> {
     fn call(&self, call: &Expr, name: &Name, arguments: &[Expr], is_in_lambda: bool) -> Result<Option<Type>, SqlError> {
-        let (names, has_groups) = (self.names, self.place >= Place::InOver);
+        let names = self.names;
+        let has_groups = self.place >= Place::InOver;
         let mut inner = Typing { names, place: Place::Condition };
         if names.is_grouping(name) {
             let error = || {

@@ -130,7 +130,9 @@ fn group_by_call(query: &mut Query, catalog: &dyn Catalog) -> Result<(), SqlErro
         if catalog::find_function(name, catalog)?.is_some() {
             continue;
         }
-        let (function, time, window) = (name.text.to_ascii_uppercase(), time.clone(), window?);
+        let function = name.text.to_ascii_uppercase();
+        let time = time.clone();
+        let window = window?;
         if query.window.is_some() || !query.group_by.remove(&[index]) {
             let detail = "each group needs the same window: write it once, outside ROLLUP and its like";
             return Err(SqlError::invalid(window.span, detail));

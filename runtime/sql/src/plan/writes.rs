@@ -62,7 +62,8 @@ pub(super) fn insert(
 ) -> Result<Plan, SqlError> {
     let inserter = Inserter::new(name, names, catalog)?;
     let planner = Planner::new(catalog, settings, Mode::Bounded);
-    let (mut records, mut evaluator) = (Vec::new(), Evaluator::new(&planner));
+    let mut records = Vec::new();
+    let mut evaluator = Evaluator::new(&planner);
     for (row, span) in rows {
         if row.len() != inserter.places.len() {
             let detail =
@@ -100,7 +101,8 @@ pub(super) fn delete(
     names.add_stored(name, &Source::stored(name.clone()))?;
     let shape = Shape::of_declaration(&target, name.span)?.resolve(0, &mut names);
     let conditions = names.condition(condition)?;
-    let (mut choices, mut evaluator) = (Vec::new(), Evaluator::new(&planner));
+    let mut choices = Vec::new();
+    let mut evaluator = Evaluator::new(&planner);
     for part in &shape.key {
         let values = conditions.iter().find_map(|condition| choices_of(condition, &part.values[0]));
         let Some(values) = values.filter(|_| conditions.len() == shape.key.len()) else {
@@ -138,7 +140,8 @@ impl Inserter {
     fn new(name: &Name, names: &[Name], catalog: &dyn Catalog) -> Result<Self, SqlError> {
         let target = catalog::target(name, catalog)?;
         let (layout, schemas) = layout_of(&target, catalog, name.span)?;
-        let (columns, written) = (target.columns()?, target.in_selected_order(target.written_columns()?));
+        let columns = target.columns()?;
+        let written = target.in_selected_order(target.written_columns()?);
         let all: Vec<_> = written.iter().map(|column| Name::exact(&column.name)).collect();
         if names.is_empty() && all.is_empty() {
             let detail =

@@ -41,7 +41,8 @@ impl RowCall {
         let list = list.iter().map(|argument| bind(argument, &mut chain)).collect::<Result<_, _>>()?;
         let slots = chain.compute(list);
         let arguments = chain.into_program(KeyEnd::Dropped, ValueEnd::Arguments(slots), GroupEnd::None);
-        let (returns, mut columns) = (parse_type(&call.returns)?, columns.clone());
+        let returns = parse_type(&call.returns)?;
+        let mut columns = columns.clone();
         columns.named.push((call.column.clone(), returns.clone()));
         Ok(Self { step, arguments, column: call.column.clone(), returns, columns })
     }
@@ -71,14 +72,16 @@ impl RowCall {
         &'a self,
         batch: &'a CallBatch,
     ) -> Result<(Run<'a>, Vec<CallRecord<'a>>, Option<CallBatch>), MalformedRecord> {
-        let (mut run, mut rows) = (Run::new(&self.arguments, batch.moment.time), Vec::new());
+        let mut run = Run::new(&self.arguments, batch.moment.time);
+        let mut rows = Vec::new();
         for record in batch.records() {
             levada_model::give_way();
             let record = record?;
             run.push_record(&record)?;
             rows.extend((run.outputs.list.len() > rows.len()).then_some(record));
         }
-        let (mut writer, mut first) = (SectionWriter::default(), None);
+        let mut writer = SectionWriter::default();
+        let mut first = None;
         for (row, draft) in rows.iter().zip(&run.outputs.list).filter(|_| !run.outcome.is_too_large) {
             let Some(value) = draft.value.clone() else { continue };
             writer.push(row.offset, row.timestamp, None, Some(&run.outputs.bytes[value]), &[]);
@@ -89,7 +92,8 @@ impl RowCall {
     }
 
     fn finish(&self, mut run: Run<'_>, rows: &[CallRecord<'_>], verdicts: Vec<Verdict>) -> RowOutcome {
-        let (arguments, mut verdicts) = (std::mem::take(&mut run.outputs), verdicts.into_iter());
+        let arguments = std::mem::take(&mut run.outputs);
+        let mut verdicts = verdicts.into_iter();
         let Outputs { bytes, list, .. } = arguments;
         for (row, draft) in rows.iter().zip(list) {
             run.faults.begin(row.offset);
@@ -106,7 +110,8 @@ impl RowCall {
                     run.outputs.list.push(Draft { key, value, ..draft });
                 }
                 Err(reason) => {
-                    let (step, is_too_large) = (Some(self.step), run.faults.too_large().is_some());
+                    let step = Some(self.step);
+                    let is_too_large = run.faults.too_large().is_some();
                     run.outcome.rejected.push(RowRejection { offset: row.offset, step, reason, is_too_large });
                 }
             }

@@ -119,9 +119,11 @@ impl RowChain {
         let Layout { columns, key, value } = Layout::new(row)?;
         let is_text_key = key.format == KeyFormatWord::Text;
         let mut chain = Self::new(row.kind == RowKindWord::Table, Some(key));
-        let (mut keys, mut values) = (0.., 0..);
+        let mut keys = 0..;
+        let mut values = 0..;
         for column in &columns {
-            let (name, ty) = (&column.name.text, &column.sql_type);
+            let name = &column.name.text;
+            let ty = &column.sql_type;
             let has_twin =
                 columns.iter().any(|other| other.name.text != *name && differs_only_by_case(&other.name.text, name));
             let place = match (&column.role, value) {
@@ -379,7 +381,8 @@ impl RowChain {
     }
 
     fn project(&mut self, list: &[SelectItem]) -> Result<(), SqlError> {
-        let (mut items, mut computations) = (Vec::new(), Vec::new());
+        let mut items = Vec::new();
+        let mut computations = Vec::new();
         self.explodes = Some(Vec::new());
         for (index, item) in list.iter().enumerate() {
             match item {

@@ -92,7 +92,8 @@ impl RowChain {
         if self.is_unchanged {
             return self.into_program(key, ValueEnd::Unchanged, group);
         }
-        let (mut parts, mut names) = (Vec::new(), Vec::new());
+        let mut parts = Vec::new();
+        let mut names = Vec::new();
         for item in std::mem::take(&mut self.items) {
             match item {
                 Item::Column(Column { name, slot, .. }) => {

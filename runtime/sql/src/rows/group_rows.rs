@@ -86,7 +86,8 @@ impl RowProgram {
         }
         let Operation::Compute(_, array) = self.operations.remove(index) else { unreachable!("it was just found") };
         let Node::Array(elements) = array.into_node() else { unreachable!("it is an array") };
-        let (mut slots, mut computations) = (Vec::new(), Vec::new());
+        let mut slots = Vec::new();
+        let mut computations = Vec::new();
         for element in elements {
             slots.push(element.slot().unwrap_or_else(|| {
                 computations.push(Operation::Compute(self.slots, element));

@@ -38,7 +38,8 @@ impl RowJoin {
         let (left_on, left_types, left) = check_side(&join.left)?;
         let (right_on, right_types, right) = check_side(&join.right)?;
         if left_types.len() != right_types.len() || left_types.is_empty() {
-            let (left, right) = (left_types.len(), right_types.len());
+            let left = left_types.len();
+            let right = right_types.len();
             return Err(invalid(format!(
                 "the keys of the join have {left} and {right} parts: both need the same, one or more"
             )));
@@ -51,7 +52,8 @@ impl RowJoin {
         if let Some((name, _)) = right.named.iter().find(|right| left.named.iter().any(|left| left.0 == right.0)) {
             return Err(invalid(format!("both sides of the join have the column {}: rename one", Name::exact(name))));
         }
-        let (named, is_table) = ([left.named, right.named].concat(), left.is_table && right.is_table);
+        let named = [left.named, right.named].concat();
+        let is_table = left.is_table && right.is_table;
         let key = left.key.filter(|_| join.is_foreign_key());
         Ok(Self {
             on: [left_on, right_on],
@@ -119,7 +121,8 @@ type CheckedSide = (Option<Vec<Expr>>, Vec<Type>, Columns);
 
 fn check_side(side: &JoinSide) -> Result<CheckedSide, SqlError> {
     let mut chain = follow_steps(RowChain::of_source(&side.row)?, &side.steps)?;
-    let (on, columns) = (side.on.as_deref().map(parse_expressions).transpose()?, chain.columns());
+    let on = side.on.as_deref().map(parse_expressions).transpose()?;
+    let columns = chain.columns();
     if columns.is_open {
         return Err(invalid(format!(
             "the side {} of the join has no columns: end its steps with a select",

@@ -123,8 +123,10 @@ impl<'a> Run<'a> {
         }
         self.input = input;
         self.faults.begin(input.offset);
-        let (outputs, bytes) = (self.outputs.list.len(), self.outputs.bytes.len());
-        let (group_rows, values) = (self.outputs.group_rows.len(), self.outputs.values.len());
+        let outputs = self.outputs.list.len();
+        let bytes = self.outputs.bytes.len();
+        let group_rows = self.outputs.group_rows.len();
+        let values = self.outputs.values.len();
         let result = self.read();
         let time = matches!(result, Ok(true)).then_some(self.input.timestamp);
         if self.program.reader.is_source {
@@ -400,7 +402,8 @@ impl<'a> Run<'a> {
 
     /// Writes the row, or a tombstone.
     fn write(&mut self, is_row: bool) {
-        let (program, slots) = (self.program, &self.slots);
+        let program = self.program;
+        let slots = &self.slots;
         let key = match &program.key {
             KeyEnd::Unchanged => self.outputs.copy(self.input.key),
             KeyEnd::Columns(layout, range) if is_row => {

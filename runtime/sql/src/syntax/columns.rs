@@ -103,7 +103,8 @@ impl Parser<'_> {
 
     fn fields(&mut self, levels: usize) -> Result<Vec<(String, Type)>, SqlError> {
         self.expect("<")?;
-        let (mut names, mut types) = (Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut types = Vec::new();
         while names.is_empty() || self.take(",") {
             if names.len() == SQL_COLUMNS_MAX {
                 let detail = format!("a STRUCT has at most {SQL_COLUMNS_MAX} fields: declare fewer, or write JSON");
@@ -122,7 +123,8 @@ impl Parser<'_> {
             newer::note();
             return Ok(DEFAULT_DECIMAL);
         }
-        let (precision, scale) = (self.whole_number()?, self.after(",", Self::whole_number)?.unwrap_or(0));
+        let precision = self.whole_number()?;
+        let scale = self.after(",", Self::whole_number)?.unwrap_or(0);
         self.expect(")")?;
         if !(1..=u64::from(DECIMAL_DIGITS_MAX)).contains(&precision) || scale > precision {
             let detail = format!(

@@ -138,7 +138,9 @@ impl Parser<'_> {
     /// Each item gives some sets. The sets of the clause are all their combinations.
     pub(super) fn groups(&mut self) -> Result<Groups, SqlError> {
         let start = self.peek().span;
-        let (mut groups, mut sets, mut has_sets) = (Groups::default(), vec![Vec::new()], false);
+        let mut groups = Groups::default();
+        let mut sets = vec![Vec::new()];
+        let mut has_sets = false;
         for item in self.short_list(Self::group_item)? {
             let choices: Vec<_> = match item {
                 GroupItem::Value(value) => vec![groups.add(vec![value])],

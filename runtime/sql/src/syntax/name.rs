@@ -103,7 +103,9 @@ impl Name {
             [] => Ok(None),
             [(index, _)] => Ok(Some(index)),
             [(_, a), (_, b), ..] => {
-                let (name, a, b) = (echo(&self.text), echo(a), echo(b));
+                let name = echo(&self.text);
+                let a = echo(a);
+                let b = echo(b);
                 Err(SqlError::invalid(self.span, format!("{name} can mean {a} or {b}: write it in the same case")))
             }
         }

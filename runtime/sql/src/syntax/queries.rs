@@ -209,7 +209,8 @@ impl Parser<'_> {
     }
 
     pub(super) fn query(&mut self) -> Result<Query, SqlError> {
-        let (start, outer_names) = (self.peek().span, self.named.len());
+        let start = self.peek().span;
+        let outer_names = self.named.len();
         if self.take("WITH") {
             self.with()?;
         }
@@ -295,7 +296,8 @@ impl Parser<'_> {
         operand: fn(&mut Self) -> Result<Query, SqlError>,
     ) -> Result<Query, SqlError> {
         let start = self.peek().span;
-        let (mut query, mut last) = (operand(self)?, None);
+        let mut query = operand(self)?;
+        let mut last = None;
         while let Some((_, kind)) = words.iter().find(|(word, _)| self.is_at(word)) {
             let span = self.advance().span;
             let is_all = !self.take("DISTINCT") && self.take("ALL");

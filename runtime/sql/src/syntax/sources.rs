@@ -204,7 +204,8 @@ impl Parser<'_> {
     }
 
     pub(super) fn joins(&mut self) -> Result<Vec<Join>, SqlError> {
-        let (mut joins, mut has_comma) = (Vec::new(), false);
+        let mut joins = Vec::new();
+        let mut has_comma = false;
         while [",", "CROSS", "JOIN", "INNER", "LEFT", "RIGHT", "FULL"].iter().any(|word| self.is_at(word)) {
             if joins.len() == SQL_JOINS_MAX {
                 let detail =

@@ -296,7 +296,8 @@ impl<'a> Parser<'a> {
     }
 
     fn statement(&mut self) -> Result<Statement, SqlError> {
-        let (start, earlier) = (self.peek().span, self.parameters);
+        let start = self.peek().span;
+        let earlier = self.parameters;
         self.reject(&UNSUPPORTED)?;
         let rules: [(&str, Rule<'a, StatementKind>); 13] = [
             ("SELECT", |parser| Ok(StatementKind::Select(parser.query()?.into()))),
@@ -394,7 +395,8 @@ impl<'a> Parser<'a> {
         self.expect("RETURNS")?;
         let returns = self.sql_type()?;
         self.expect("AS MODULE")?;
-        let (module, config) = (self.placed_string()?, self.after("CONFIG", Self::placed_string)?);
+        let module = self.placed_string()?;
+        let config = self.after("CONFIG", Self::placed_string)?;
         Ok(CreateFunction { name, is_aggregate, if_exists, parameters, returns, module, config })
     }
 
@@ -463,7 +465,8 @@ impl<'a> Parser<'a> {
 
     fn drop(&mut self) -> Result<StatementKind, SqlError> {
         let kind = self.after_word(Self::object_kind)?;
-        let (may_be_missing, name) = (self.take("IF EXISTS"), self.object_name()?);
+        let may_be_missing = self.take("IF EXISTS");
+        let name = self.object_name()?;
         let has_topic = matches!(kind, ObjectKind::Stream | ObjectKind::Table);
         let delete_topic = has_topic && self.after("DELETE TOPIC", |_| Ok(()))?.is_some();
         Ok(StatementKind::Drop { kind, name, may_be_missing, delete_topic })

@@ -46,7 +46,8 @@ impl Parser<'_> {
         if !self.is_at("( (") || !self.is_at_query() {
             return false;
         }
-        let (mut count, mut open) = (2, 1);
+        let mut count = 2;
+        let mut open = 1;
         while open > 0 && self.ahead(count).kind != TokenKind::End {
             open += i32::from(self.ahead(count).is("(")) - i32::from(self.ahead(count).is(")"));
             count += 1;

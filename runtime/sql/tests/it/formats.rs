@@ -31,8 +31,10 @@ fn write_and_read(columns: &str, format: &Json, row: &str) -> (Option<Vec<u8>>, 
 
 #[test]
 fn each_format_has_its_bytes_and_reads_them_back() {
-    let (one, two) = ("k STRING KEY, v INT", "k1 INT KEY, k2 STRING KEY, v STRING, w DOUBLE");
-    let (row_of_one, row_of_two) = (r#"{"k":"a\"é","v":7}"#, r#"{"k1":1,"k2":"a,b","v":"","w":null}"#);
+    let one = "k STRING KEY, v INT";
+    let two = "k1 INT KEY, k2 STRING KEY, v STRING, w DOUBLE";
+    let row_of_one = r#"{"k":"a\"é","v":7}"#;
+    let row_of_two = r#"{"k1":1,"k2":"a,b","v":"","w":null}"#;
     let cases: [(_, _, _, &[u8], &[u8]); 11] = [
         (one, json!({}), row_of_one, "a\"é".as_bytes(), row_of_one.as_bytes()),
         (one, json!({"key": "json", "unwrapped": true}), row_of_one, r#""a\"é""#.as_bytes(), b"7"),

@@ -8,7 +8,8 @@ use levada_sql_fuzz::plans;
 fn a_rejected_statement_has_a_place_and_a_remedy() {
     let mut wrong = Vec::new();
     for (marked, detail) in REJECTED.trim().lines().map(|line| line.rsplit_once(" => ").expect(line)) {
-        let (text, start) = (marked.replace(['«', '»'], ""), marked.find('«').expect(marked));
+        let text = marked.replace(['«', '»'], "");
+        let start = marked.find('«').expect(marked);
         let end = marked.find('»').expect(marked) - '«'.len_utf8();
         let span = Span { start: start as u32, end: end as u32 };
         match plans(&text, &Settings::default()).err() {

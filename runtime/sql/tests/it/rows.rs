@@ -258,7 +258,8 @@ fn a_joined_row_has_null_for_the_absent_side() {
     let [left, right] =
         ["a", "b"].map(|name| json!({"topic": name, "row": {"columns": format!("{name} INT")}, "on": name}));
     let join = RowJoin::new(&part(json!({"left": left, "right": right}))).expect("valid");
-    let (a, b) = (Some(&br#"{"a":1}"#[..]), Some(&br#"{"b":2}"#[..]));
+    let a = Some(&br#"{"a":1}"#[..]);
+    let b = Some(&br#"{"b":2}"#[..]);
     let rows = [(a, b), (a, None), (None, b)].map(|(left, right)| {
         let mut row = Vec::new();
         RowJoin::write(left, right, &mut row);

@@ -363,7 +363,8 @@ impl Grower<'_> {
 
     fn kind(&mut self) -> ExprKind {
         use Operator::{Add, Concat, Divide, Equal, IsDistinctFrom, IsNotDistinctFrom, Less, Multiply, Subtract};
-        let (choice, is_negated) = (self.0.next().map_or(0, |choice| choice % 24), self.pick(&[false, true]));
+        let choice = self.0.next().map_or(0, |choice| choice % 24);
+        let is_negated = self.pick(&[false, true]);
         match choice {
             0 => ExprKind::Number(self.pick(&["1", "-1", "1.", "-.5", "1e-3"]).to_owned()),
             1 => ExprKind::String(self.pick(&["", "'", "--", "a\nb"]).to_owned()),

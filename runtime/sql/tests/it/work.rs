@@ -30,8 +30,10 @@ fn each_kind_of_heavy_work_is_refused_and_can_be_interrupted() {
         many("ARRAY_LENGTH(ARRAY_SORT(list))"),
         format!("EXPLODE(list), {} IS NULL", many("ROWOFFSET + 1")),
     ] {
-        let (records, heavy) = (batch(&[&record]), format!("{first}, {heavy}"));
-        let (program, case) = (program(&heavy), &heavy[first.len()..][..20]);
+        let records = batch(&[&record]);
+        let heavy = format!("{first}, {heavy}");
+        let program = program(&heavy);
+        let case = &heavy[first.len()..][..20];
         let outcome = program.run(&records).expect("a valid batch");
         assert!(outcome.outputs.is_empty(), "{case}");
         assert!(problems(&outcome)[0].contains("it needs too much work for one record"), "{case}");
@@ -53,7 +55,8 @@ fn a_pattern_that_would_take_long_to_compile_is_refused_before_that() {
 #[test]
 fn ordinary_patterns_work_on_a_large_record() {
     let text = "GET /a/b.html 200 Câmara de Lobos ".repeat(25_000) + "ERROR 2026-01-31 ana@example.org";
-    let (large, small) = (format!(r#"{{"s":"{text}"}}"#), format!(r#"{{"s":"{}"}}"#, &text[..70_000]));
+    let large = format!(r#"{{"s":"{text}"}}"#);
+    let small = format!(r#"{{"s":"{}"}}"#, &text[..70_000]);
     for (record, call, result) in [
         (
             &large,

@@ -93,7 +93,8 @@ impl Joiner<'_> {
     /// Gives the current rows of the left rows that a group has.
     pub(super) fn list_referrers(&mut self, slot: Slot) {
         let group = self.store.group(slot);
-        let ((side, key), row) = (Side::of_group(&group.key), group.get(ROW).cloned());
+        let (side, key) = Side::of_group(&group.key);
+        let row = group.get(ROW).cloned();
         match (side, row, Side::Left.is_outer(self.kind)) {
             (Side::Left, Some(row), true) => self.outcome.pairs.push(Probe::stored(&row).pair(key, side, None)),
             (Side::Right, Some(row), _) => self.fan_out(slot, REFERRERS, Probe::stored(&row)),

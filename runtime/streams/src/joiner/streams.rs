@@ -14,7 +14,8 @@ use crate::types::LateRecord;
 impl Joiner<'_> {
     /// The partners of the record are at most `before` earlier and `after` later.
     pub(super) fn add_to_streams(&mut self, key: &str, side: Side, probe: Probe<'_>, (before, after): (i64, i64)) {
-        let (time, open_from) = (probe.time, self.progress.open_from);
+        let time = probe.time;
+        let open_from = self.progress.open_from;
         if time < open_from {
             self.outcome.late.push(LateRecord {
                 index: self.outcome.used,
@@ -47,7 +48,9 @@ impl Joiner<'_> {
         probe: Probe<'_>,
     ) -> Option<Bounds> {
         let group = self.store.group(slot);
-        let ((side, key), mut matched, mut rest) = (Side::of_group(&group.key), Vec::new(), None);
+        let (side, key) = Side::of_group(&group.key);
+        let mut matched = Vec::new();
+        let mut rest = None;
         for partner in group.parts.range(partners) {
             if !self.has_room_for_pair() {
                 rest = Some(partner.bounds);

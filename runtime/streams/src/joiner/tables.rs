@@ -7,7 +7,8 @@ use crate::store::{Bounds, Slot};
 
 impl Joiner<'_> {
     pub(super) fn add_to_table(&mut self, key: &str, probe: Probe<'_>) {
-        let (slot, bounds) = (self.open("", key), bounds_of(Side::Right));
+        let slot = self.open("", key);
+        let bounds = bounds_of(Side::Right);
         let old = self.store.group(slot).get(bounds);
         if old.is_none() && probe.row.is_none() {
             return;
@@ -27,7 +28,8 @@ impl Joiner<'_> {
     pub(super) fn add_to_tables(&mut self, key: &str, side: Side, probe: Probe<'_>) {
         let slot = self.open("", key);
         let group = self.store.group(slot);
-        let (had_own, other) = (group.get(bounds_of(side)).is_some(), group.get(bounds_of(side.other())));
+        let had_own = group.get(bounds_of(side)).is_some();
+        let other = group.get(bounds_of(side.other()));
         if !had_own && probe.row.is_none() {
             return;
         }

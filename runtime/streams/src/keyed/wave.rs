@@ -175,7 +175,8 @@ impl<'a> Wave<'a> {
         self.bytes += record.size_bytes();
         let found = self.by_slot.find(hash(slot), |key| self.keys[*key].slot == slot).copied();
         let key = found.unwrap_or_else(|| self.add_key(store, slot));
-        let (key, input) = (&mut self.keys[key], self.inputs.len());
+        let key = &mut self.keys[key];
+        let input = self.inputs.len();
         match key.next {
             Some(_) => self.inputs[key.last].next = Some(input),
             None => key.next = Some(input),
@@ -187,7 +188,8 @@ impl<'a> Wave<'a> {
     }
 
     fn add_key(&mut self, store: &Store, slot: Slot) -> usize {
-        let (group, index) = (store.group(slot), self.keys.len());
+        let group = store.group(slot);
+        let index = self.keys.len();
         let part = group.parts.last();
         self.bytes += group.key.as_bytes().len() + part.map_or(0, Part::size);
         self.keys.push(Key {
@@ -320,7 +322,8 @@ impl Wave<'_> {
 
     /// Applies the reaction to the next event of a key.
     fn apply(&mut self, index: usize, Reaction { state, timer, emit }: Reaction) {
-        let (due, fired) = (self.due(index), self.due_timer(index));
+        let due = self.due(index);
+        let fired = self.due_timer(index);
         let key = &mut self.keys[index];
         let input = key.next.map(|input| &self.inputs[input]);
         let place = input.map_or(0, |input| input.index);

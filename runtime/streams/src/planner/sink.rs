@@ -34,7 +34,8 @@ impl SinkChanges {
     /// Drops the needless tombstones among the rows, and removes empty groups.
     pub(crate) fn apply(self, store: &mut Store, rows: &mut Vec<Row>) {
         // Sessions that the plan has merged are not in the store any more.
-        let (mut sources, mut merged) = (self.sources.into_iter(), HashMap::new());
+        let mut sources = self.sources.into_iter();
+        let mut merged = HashMap::new();
         rows.retain(|row| {
             let (slot, bounds, before_plan) = sources.next().expect("each row has a source");
             let has_value = row.value.is_some();

@@ -60,8 +60,10 @@ impl Planner<'_> {
         input: Input,
         difference: i64,
     ) -> Result<Vec<GroupWindow>, ModuleCallError> {
-        let (slot, open_from) = (input.slot, self.progress.open_from);
-        let (enters, leaves) = (input.time.max(difference), input.time + difference + 1);
+        let slot = input.slot;
+        let open_from = self.progress.open_from;
+        let enters = input.time.max(difference);
+        let leaves = input.time + difference + 1;
         let mut late = Vec::new();
         if enters < open_from {
             late.extend(Bounds { start: enters - difference, end: enters }.window());

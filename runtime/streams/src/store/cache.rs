@@ -256,7 +256,8 @@ impl Store {
 
     /// The first of some keys that are not in memory.
     fn missing_keys(&self, keys: impl Iterator<Item = GroupKey>) -> Vec<GroupKey> {
-        let (mut missing, mut hits) = (Vec::new(), 0);
+        let mut missing = Vec::new();
+        let mut hits = 0;
         for key in keys {
             if self.find(&key).is_none() {
                 missing.push(key);

@@ -176,7 +176,8 @@ impl<'a> Checkpoint<'a> {
 
     /// Only of evicted groups: one in memory counts as changed when it loses a part.
     fn remove_expired_parts(&mut self, writer: &mut dyn FileWriter, count: usize) -> Result<(), FileError> {
-        let (store, mut keys) = (self.store, Vec::new());
+        let store = self.store;
+        let mut keys = Vec::new();
         store.saved.scan_ends((Bounds::MIN, ""), |bounds, key| {
             if bounds.end >= store.cache.gone_before || keys.len() == count {
                 return Break(());

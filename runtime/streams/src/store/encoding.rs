@@ -137,6 +137,7 @@ pub(crate) fn put_sized(bytes: &mut Vec<u8>, content: &[u8]) {
 }
 
 pub(crate) fn take_sized<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], TryGetError> {
-    let (requested, available) = (rest.try_get_u32_le()? as usize, rest.len());
+    let requested = rest.try_get_u32_le()? as usize;
+    let available = rest.len();
     rest.split_off(..requested).ok_or(TryGetError { requested, available })
 }

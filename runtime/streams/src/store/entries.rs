@@ -140,7 +140,8 @@ impl EntryLayers {
     }
 
     fn scan(&self, saved: &Saved, set: EntrySet, from: &[u8], visit: VisitEntry<'_>) {
-        let (start, end) = (entry_key(set, from), key_after(set));
+        let start = entry_key(set, from);
+        let end = key_after(set);
         let mut changes = self.changes_in(&start, &end).peekable();
         let mut wants_more = true;
         let mut visit_change = |key: &[u8], value: Option<&[u8]>| {

@@ -146,7 +146,8 @@ impl Part {
         bounds: Bounds,
         parts: impl Iterator<Item = &'a Self>,
     ) -> Self {
-        let (mut origin, mut handles) = (Origin::NONE, Vec::new());
+        let mut origin = Origin::NONE;
+        let mut handles = Vec::new();
         for part in parts {
             origin = origin.union(part.origin);
             handles.extend(part.handle(plan));

@@ -170,7 +170,8 @@ mod tests {
     #[test]
     fn insertions_and_removals_in_any_order_equal_those_of_a_list() {
         const COUNT: i64 = 3_001;
-        let (mut parts, mut list) = (Parts::default(), Vec::new());
+        let mut parts = Parts::default();
+        let mut list = Vec::new();
         // Each stride visits all numbers. One round adds them, and the next one removes them.
         for stride in [1, 1, COUNT - 1, COUNT - 1, 7, 1_234] {
             for step in 0..COUNT {

@@ -137,7 +137,8 @@ impl EntryAggregator for Tally {
         added: &[(Vec<u8>, Vec<u8>)],
         entries: &mut dyn Entries,
     ) -> Result<Bytes, ModuleCallError> {
-        let (mut merged, entries) = (Accumulator::read(accumulator), &mut Some(entries));
+        let mut merged = Accumulator::read(accumulator);
+        let entries = &mut Some(entries);
         for (value, count) in added {
             merged.add(&String::from_utf8_lossy(value), count[0].cast_signed(), entries);
         }
@@ -153,7 +154,8 @@ proptest! {
         options in prop_oneof![options(), sessions()], input in repeated_values(), script in script(), evictions in evictions(),
         rows_max in select(&[1, 2, 1_000][..]),
     ) {
-        let (records, kind) = (keyed(&input), OperatorOptions::Query(options));
+        let records = keyed(&input);
+        let kind = OperatorOptions::Query(options);
         let expected = run_script(&mut Task::with(kind, false), &Tally, &records, &[], &[], 1_000).rows;
         let mut task = with_entries(kind);
         assert_eq!(run_script(&mut task, &Tally, &records, &script, &evictions, rows_max).rows, expected);
@@ -215,7 +217,8 @@ fn a_state_that_has_entries_uses_them_before_they_are_allowed_again() {
 #[test]
 fn a_hopping_window_with_entries_is_computed_again_from_its_records() {
     let options = WindowOptions { windows: HOPPING, grace_ms: 0, emit: Emit::Final, offset_ms: 0 };
-    let (mut task, input) = (with_entries(OperatorOptions::Query(options)), events("k@6=a k@7=b k@11=c"));
+    let mut task = with_entries(OperatorOptions::Query(options));
+    let input = events("k@6=a k@7=b k@11=c");
     task.lines(&Tally, &keyed(&input));
     task.commit(b"");
     let entry = task.search(&Tally, all()).remove(1);
@@ -250,7 +253,8 @@ fn sessions() -> impl Strategy<Value = WindowOptions> {
 
 /// Many records share their times, and some fall between sessions.
 fn repeated_values() -> impl Strategy<Value = Vec<Event>> {
-    let (steps, delays) = (select(&[0, 0, 0, 0, 6][..]), select(&[0, 0, 0, 3, 9][..]));
+    let steps = select(&[0, 0, 0, 0, 6][..]);
+    let delays = select(&[0, 0, 0, 3, 9][..]);
     let values = select(&["a", "b", "c", "d", "e", "f", "g", "h", "fail"][..]);
     vec((select(&["k", "k", "k", "l"][..]), steps, delays, values), 0..60).prop_map(|events| {
         let mut now = 10;
@@ -269,7 +273,8 @@ fn change(
     change: i8,
     entries: MaybeEntries<'_, '_>,
 ) -> Result<Vec<Bytes>, ModuleCallError> {
-    let (records, mut answers) = (batch.records().collect::<Result<Vec<_>, _>>()?, Vec::new());
+    let records = batch.records().collect::<Result<Vec<_>, _>>()?;
+    let mut answers = Vec::new();
     for group in &groups.groups {
         let mut accumulator = group.accumulators.first().map(|bytes| Accumulator::read(bytes)).unwrap_or_default();
         for index in &group.records {

@@ -35,7 +35,9 @@ fn one_record_of_5000_that_traps_a_module_is_found_and_no_other_counts_twice() {
     with_modules([(CONCAT, "{}")], |[concat]| {
         // The bad record would close the window if it advanced stream time.
         let events = events(&format!("{} a@50=bad {} a@10", "a@1 ".repeat(3_210), "a@2 ".repeat(1_789)));
-        let (records, mut task, mut position) = (keyed(&events), Task::new(TUMBLING, Emit::Final), 0);
+        let records = keyed(&events);
+        let mut task = Task::new(TUMBLING, Emit::Final);
+        let mut position = 0;
         let error = loop {
             match task.operator.process(calls(concat), &records[position..]) {
                 Ok(outcome) => position += outcome.used,
@@ -51,7 +53,8 @@ fn one_record_of_5000_that_traps_a_module_is_found_and_no_other_counts_twice() {
 }
 
 fn with_modules<const N: usize>(modules: [(&'static [u8], &str); N], test: impl FnOnce([&dyn Aggregator; N])) {
-    let (directory, clock) = (tempfile::tempdir().expect("a directory"), Arc::new(ManualClock::at(Timestamp(0))));
+    let directory = tempfile::tempdir().expect("a directory");
+    let clock = Arc::new(ManualClock::at(Timestamp(0)));
     let host =
         Host::open(HostOptions::new(directory.path().join("compiled"), Compiler::InProcess, clock)).expect("a host");
     let aggregators = modules.map(|(wasm, config)| {
@@ -81,9 +84,11 @@ fn check_examples(count: &dyn Aggregator, sum: &dyn Aggregator, concat: &dyn Agg
 }
 
 fn check_example(example: &Value, aggregator: &dyn Aggregator) {
-    let (name, events) = (&example["name"], Vec::from_iter(list(&example["input"]).iter().filter_map(event)));
+    let name = &example["name"];
+    let events = Vec::from_iter(list(&example["input"]).iter().filter_map(event));
     let mut expected = list(&example["output"]).iter().map(|row| {
-        let (start, end) = (&row["window_start"], &row["window_end"]);
+        let start = &row["window_start"];
+        let end = &row["window_end"];
         format!("{} {start}..{end} {}@{}", row["key"], row["value"], row["timestamp"]).replace('"', "")
     });
     let [mut singly, mut together] = [(); 2].map(|()| Task::with(options(example), merges(aggregator)));

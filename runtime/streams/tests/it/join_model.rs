@@ -12,7 +12,9 @@ pub(crate) fn streams(
     [before, after, grace]: [i64; 3],
     records: &[KeyedRecord<'_>],
 ) -> (Vec<String>, Vec<usize>) {
-    let (mut pairs, mut late, mut stream_time) = (Vec::new(), Vec::new(), 0);
+    let mut pairs = Vec::new();
+    let mut late = Vec::new();
+    let mut stream_time = 0;
     // Each record with the time of its last partner, and whether it had one.
     let mut open = Vec::<(Record<'_>, i64, bool)>::new();
     for (index, record) in records.iter().enumerate().filter(|(_, record)| record.value.is_some()) {
@@ -65,7 +67,8 @@ pub(crate) fn stream_table(kind: JoinKind, records: &[KeyedRecord<'_>]) -> Vec<S
 /// For both joins of tables. It computes the result of a key before and after each record.
 pub(crate) fn tables(kind: JoinKind, is_foreign: bool, records: &[KeyedRecord<'_>]) -> Vec<String> {
     // A left row keeps its place while its foreign key is the same.
-    let (mut pairs, mut rows) = (Vec::new(), Vec::<Record<'_>>::new());
+    let mut pairs = Vec::new();
+    let mut rows = Vec::<Record<'_>>::new();
     for record in records {
         let before = rows.clone();
         let old = rows.iter().position(|row| row.group == record.group && is_left(row) == is_left(record));

@@ -120,7 +120,9 @@ fn a_row_with_many_partners_gives_each_pair_once_over_commits_and_restores() {
         let mut task = Task::with(join(shape, Left), true);
         let partners: String = (0..count).map(|n| format!("{}={n}@1 ", role.replace('#', &n.to_string()))).collect();
         task.lines(&Concat(1), &with_roles(&partners));
-        let (mut records, mut next, mut calls_count) = (&with_roles("R:k=x@2")[..], 0, 0);
+        let mut records = &with_roles("R:k=x@2")[..];
+        let mut next = 0;
+        let mut calls_count = 0;
         while !records.is_empty() || task.operator.has_backlog() {
             task.operator.set_plan_rows_max(count / 10);
             let outcome = task.operator.process(calls(&Concat(1)), records).expect("an outcome");
@@ -159,7 +161,8 @@ fn a_call_ends_at_its_limit_of_bytes_but_not_inside_an_offset() {
 fn the_state_of_a_join_of_streams_does_not_grow_with_its_keys() {
     let batches = if is_soak() { 10_000 } else { 12 };
     let mut operator = Operator::new(join(streams(500, 500, 500), Left), true);
-    let (mut pairs, mut sizes) = (0, Vec::new());
+    let mut pairs = 0;
+    let mut sizes = Vec::new();
     for batch in 0..batches {
         let text: String = (batch * 1_000..(batch + 1) * 1_000).map(|n| format!("L:{n:08}=a@{n} ")).collect();
         let allocated = allocation_counter::measure(|| {
@@ -201,7 +204,8 @@ fn a_sweep_divides_a_large_group_over_its_commits() {
     task.lines(&Concat(1), &with_roles(&text));
     task.commit(b"");
     task.operator.set_log_slack(160_000);
-    let (first, mut sizes) = (task.log[0].clone(), Vec::new());
+    let first = task.log[0].clone();
+    let mut sizes = Vec::new();
     task.commit(&vec![0; 500_000]);
     while task.log[0] == first {
         task.commit(b"");
@@ -268,7 +272,8 @@ fn is_soak() -> bool {
 fn check(options: OperatorOptions, text: &str, expected: &str) {
     let records = with_roles(text);
     assert_eq!(Task::with(options, true).lines(&Concat(1), &records).join(" "), expected, "{text}");
-    let (mut task, mut pairs) = (Task::with(options, true), Vec::new());
+    let mut task = Task::with(options, true);
+    let mut pairs = Vec::new();
     for record in records {
         pairs.extend(task.lines(&Concat(1), &[record]));
         task.commit(b"");

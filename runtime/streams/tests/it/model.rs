@@ -111,7 +111,9 @@ impl Model {
     }
 
     fn add_to_session(&mut self, event: &Event, gap: i64) -> bool {
-        let (mut start, mut end, mut records) = (event.1, event.1, Vec::new());
+        let mut start = event.1;
+        let mut end = event.1;
+        let mut records = Vec::new();
         for window in self.windows.keys().cloned().collect::<Vec<_>>() {
             if window.1 == event.0 && self.is_open(window.0) && (window.2 - gap..=window.0 + gap).contains(&event.1) {
                 (start, end) = (start.min(window.2), end.max(window.0));

@@ -25,7 +25,8 @@ proptest! {
     fn aborts_kills_and_evictions_change_no_pair(
         (options, text) in cases(), script in script(), evictions in evictions(), rows_max in select(&[1, 2, 3, 1_000][..]),
     ) {
-        let (mut task, records) = (Task::with(options, true), with_roles(&text));
+        let mut task = Task::with(options, true);
+        let records = with_roles(&text);
         let done = run_script(&mut task, &Concat(1), &records, &script, &evictions, rows_max);
         assert_eq!((done.rows, done.late), expected(options, &records));
         task.commit(b"");
@@ -69,7 +70,8 @@ fn cases() -> impl Strategy<Value = Case> {
 
 /// Times rise with jumps. Some records are out of order, tombstones, or too long to be stored in place.
 fn with_records(options: OperatorOptions, roles: &'static [&'static str]) -> BoxedStrategy<Case> {
-    let (keys, steps) = (select(&["a", "a", "a", "b", "B", ""][..]), select(&[0, 0, 0, 1, 1, 1, 2, 3, 30][..]));
+    let keys = select(&["a", "a", "a", "b", "B", ""][..]);
+    let steps = select(&[0, 0, 0, 1, 1, 1, 2, 3, 30][..]);
     let records = vec((select(roles), keys, steps, -30..20_i64, 0..6), 0..60).prop_map(move |records| {
         let mut now = 0;
         let records = records.into_iter().enumerate().map(|(index, (role, key, step, delay, form))| {

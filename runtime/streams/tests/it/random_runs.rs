@@ -150,13 +150,15 @@ pub(crate) fn run_script(
     evictions: &[Eviction],
     plan_rows_max: usize,
 ) -> Done {
-    let (mut done, mut committed, mut state) = (Done::default(), Done::default(), Vec::new());
+    let mut done = Done::default();
+    let mut committed = Done::default();
+    let mut state = Vec::new();
     for (index, (size, then)) in script.iter().enumerate() {
         task.operator.set_log_slack(0);
         task.operator.set_plan_rows_max(plan_rows_max);
         let before = done.clone();
-        let (eviction, batch) =
-            (evictions.get(index).copied().unwrap_or_default(), &records[..records.len().min(done.position + size)]);
+        let eviction = evictions.get(index).copied().unwrap_or_default();
+        let batch = &records[..records.len().min(done.position + size)];
         task.evict(eviction.bytes_before);
         if eviction.fails_after.is_some_and(|calls| file_fails(task, aggregator, &batch[done.position..], calls)) {
             assert_eq!(task.restart().expect("a valid log").len(), committed.position);
@@ -247,7 +249,8 @@ fn check_recomputation(mut options: WindowOptions, merges: bool, events: &[Event
     }
     let task = check_run(options, merges, events, &[], &[]);
     for entry in task.search(&Concat(1), all()) {
-        let (range, mut records) = (entry.offsets.clone().expect("offsets"), keyed(events));
+        let range = entry.offsets.clone().expect("offsets");
+        let mut records = keyed(events);
         records.retain(|record| range.contains(&record.offset));
         let mut again = Recomputation::new(options, task.operator.needs_merge(), &entry);
         let offsets = again.add(calls(&Concat(1)), &records).expect("offsets");

@@ -90,7 +90,8 @@ fn the_largest_times_and_lengths_do_not_overflow() {
 
 #[test]
 fn windows_that_one_record_closes_come_in_several_plans_and_survive_a_kill_between_them() {
-    let (count, mut task) = (NativeAggregator::Count.build(), Task::new(TUMBLING, Emit::Final));
+    let count = NativeAggregator::Count.build();
+    let mut task = Task::new(TUMBLING, Emit::Final);
     let input = many_keys(WINDOW_PLAN_ROWS_MAX + 500);
     task.process(&*count, &keyed(&input));
     let mut rows = task.operator.process(calls(&*count), &keyed(&events("z@500"))).expect("an outcome").rows;
@@ -111,7 +112,8 @@ fn a_plan_ends_at_the_number_of_rows_that_was_set() {
 
 #[test]
 fn a_record_in_too_many_sliding_windows_fails() {
-    let (count, difference_ms) = (NativeAggregator::Count.build(), 200_000);
+    let count = NativeAggregator::Count.build();
+    let difference_ms = 200_000;
     for (aggregator, windows_max) in [(&Concat(1) as &dyn Aggregator, WINDOWS_PER_RECORD_MAX), (&*count, 100_000)] {
         let mut task = Task::new(Windows::Sliding { difference_ms }, Emit::Final);
         // The test appends empty windows to a commit, which is quicker than records.
@@ -123,7 +125,8 @@ fn a_record_in_too_many_sliding_windows_fails() {
         }
         task.log.push(block.into());
         task.restart().expect("a valid log");
-        let (too_many, most) = (events(&format!("a@{windows_max}")), events(&format!("a@{}", windows_max - 1)));
+        let too_many = events(&format!("a@{windows_max}"));
+        let most = events(&format!("a@{}", windows_max - 1));
         let error = task.operator.process(calls(aggregator), &keyed(&too_many)).expect_err("too many");
         assert!(error.to_string().contains(&format!("{} sliding windows", windows_max + 1)), "{error}");
         assert_eq!(task.process(aggregator, &keyed(&most)).used, 1);
@@ -132,7 +135,8 @@ fn a_record_in_too_many_sliding_windows_fails() {
 
 #[test]
 fn records_with_the_same_offset_fail_together() {
-    let (events, mut task) = (events("a@1 a@2 a@3=fold"), Task::new(TUMBLING, Emit::Changes));
+    let events = events("a@1 a@2 a@3=fold");
+    let mut task = Task::new(TUMBLING, Emit::Changes);
     let mut records = keyed(&events);
     records[2].offset = Offset(1);
     assert_eq!(task.operator.process(calls(&Concat(1)), &records).expect("an outcome").used, 1);
@@ -199,8 +203,9 @@ fn a_closed_window_is_kept_for_one_more_length() {
 
 #[test]
 fn the_estimate_of_memory_is_close_to_what_is_allocated() {
-    let (count, input, mut task) =
-        (NativeAggregator::Count.build(), many_keys(12_000), Task::new(TUMBLING, Emit::Final));
+    let count = NativeAggregator::Count.build();
+    let input = many_keys(12_000);
+    let mut task = Task::new(TUMBLING, Emit::Final);
     let allocated = allocation_counter::measure(|| {
         task.process(&*count, &keyed(&input));
         task.commit(b"");
@@ -213,8 +218,9 @@ fn the_estimate_of_memory_is_close_to_what_is_allocated() {
 
 #[test]
 fn sweeps_keep_the_log_near_the_size_of_the_state() {
-    let (count, input, mut task) =
-        (NativeAggregator::Count.build(), many_keys(1_000), Task::new(Windows::None, Emit::Changes));
+    let count = NativeAggregator::Count.build();
+    let input = many_keys(1_000);
+    let mut task = Task::new(Windows::None, Emit::Changes);
     task.operator.set_log_slack(10_000);
     task.process(&*count, &keyed(&input));
     task.commit(b"");

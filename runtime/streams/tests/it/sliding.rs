@@ -107,7 +107,8 @@ fn an_exact_sum_of_fractions_rounds_once() {
 
 #[test]
 fn a_value_reaches_a_long_range_with_few_merges() {
-    let (mut items, merges) = (vec![0; 8_192], Cell::new(0));
+    let mut items = vec![0; 8_192];
+    let merges = Cell::new(0);
     merge_into_ranges(&mut items, (0..4_096).map(|start| (start..start + 4_096, 1)), |sum, value| {
         merges.set(merges.get() + 1);
         *sum += value;
@@ -129,7 +130,8 @@ proptest! {
         let options = WindowOptions { windows: Windows::Sliding { difference_ms }, grace_ms, emit: Emit::Final, offset_ms: 0 };
         let [single, ranges] = [false, true].map(|folds_ranges| {
             let inner = if is_exact { aggregator.clone().build_exact() } else { aggregator.clone().build() };
-            let (aggregator, mut task) = (Counting::new(inner, folds_ranges), Task::with(options, true));
+            let aggregator = Counting::new(inner, folds_ranges);
+            let mut task = Task::with(options, true);
             task.operator.set_plan_rows_max(plan_rows);
             let mut rows = Vec::new();
             for batch in keyed(&events).chunks(batch_size) {

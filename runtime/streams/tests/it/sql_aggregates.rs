@@ -81,7 +81,9 @@ fn a_row_that_stays_in_its_group_gives_one_change_and_an_empty_group_is_deleted(
 fn an_old_row_that_was_never_added_changes_nothing() {
     let mut task = Task::with(OperatorOptions::Subtracting, true);
     let records = with_roles("-:k=a +:k=b +:k=c -:k=d -:k=b");
-    let (mut next, mut skipped, mut failed) = (0, 0, Vec::new());
+    let mut next = 0;
+    let mut skipped = 0;
+    let mut failed = Vec::new();
     while next < records.len() {
         match task.operator.process(calls(&Having(99)), &records[next..]) {
             Ok(outcome) => (next, skipped) = (next + outcome.used, skipped + outcome.skipped),
@@ -104,7 +106,8 @@ proptest! {
         options in options(), mut events in events(), script in script(), evictions in evictions(),
     ) {
         events.retain(|(.., value)| value.as_ref().is_some_and(|value| value != "fold"));
-        let (records, mut in_sink) = (keyed(&events), BTreeSet::new());
+        let records = keyed(&events);
+        let mut in_sink = BTreeSet::new();
         let mut expected = Task::with(options, true).lines(&Having(2), &records);
         expected.retain(|row| {
             let (window, value) = row.rsplit_once(' ').expect("a value");
@@ -118,13 +121,15 @@ proptest! {
     fn subtraction_gives_the_aggregate_of_the_current_rows(
         text in table_changes(), having in 2..9_usize, script in script(), evictions in evictions(),
     ) {
-        let (mut task, records) = (Task::with(OperatorOptions::Subtracting, true), with_roles(&text));
+        let mut task = Task::with(OperatorOptions::Subtracting, true);
+        let records = with_roles(&text);
         let (expected, groups) = subtraction_model(&records, having);
         assert_eq!(run_script(&mut task, &Having(having), &records, &script, &evictions, 99).rows, expected);
         task.commit(b"");
         assert_eq!(task.operator.part_count(), groups.len());
         for entry in task.search(&Having(having), all()) {
-            let (offsets, mut again) = (entry.offsets.clone().expect("offsets"), Recomputation::new(RUNNING, false, &entry));
+            let offsets = entry.offsets.clone().expect("offsets");
+            let mut again = Recomputation::new(RUNNING, false, &entry);
             let own = records.iter().filter(|record| offsets.contains(&record.offset));
             again.add(calls(&Having(having)), &Vec::from_iter(own.copied())).expect("offsets");
             assert_eq!(again.value(calls(&Having(having))), Ok(entry.value));
@@ -167,7 +172,8 @@ proptest! {
 /// The old and new rows for random changes of five keys, in three groups. The fourth group is a deletion.
 pub(crate) fn table_changes() -> impl Strategy<Value = String> {
     vec((0..5_usize, 0..4), 0..40).prop_map(|changes| {
-        let (mut rows, mut text) = ([None; 5], String::new());
+        let mut rows = [None; 5];
+        let mut text = String::new();
         for (index, (key, group)) in changes.into_iter().enumerate() {
             if let Some((old_group, old)) = rows[key] {
                 text += &format!("{}:{old_group}=({old}) ", if old_group == group { '~' } else { '-' });
@@ -181,10 +187,12 @@ pub(crate) fn table_changes() -> impl Strategy<Value = String> {
 
 /// The rows, and the accumulators at the end.
 fn subtraction_model<'a>(records: &[KeyedRecord<'a>], having: usize) -> (Vec<String>, BTreeMap<&'a str, String>) {
-    let (mut rows, mut groups, mut in_sink) = (Vec::new(), BTreeMap::<_, String>::new(), BTreeSet::new());
+    let mut rows = Vec::new();
+    let mut groups = BTreeMap::<_, String>::new();
+    let mut in_sink = BTreeSet::new();
     for record in records {
-        let (text, row) =
-            (groups.entry(record.group).or_default(), String::from_utf8_lossy(record.value.expect("a row")));
+        let text = groups.entry(record.group).or_default();
+        let row = String::from_utf8_lossy(record.value.expect("a row"));
         *text = if record.role == Role::Row { format!("{text}{row}") } else { text.replace(&*row, "") };
         if record.role == Role::Replaced {
             continue;

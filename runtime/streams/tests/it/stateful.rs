@@ -122,7 +122,8 @@ fn a_failed_record_names_its_key_and_moves_no_time() {
 
 #[test]
 fn a_failed_timer_is_alone_in_its_outcome_and_an_undo_brings_it_back() {
-    let (mut task, module) = (task(0, None), module(1));
+    let mut task = task(0, None);
+    let module = module(1);
     task.lines(&module, &keyed(&events("a@0=T1 b@0=ST2/F c@0=T3")));
     task.operator.advance_to(Timestamp(10));
     let before = task.operator.process(calls(&module), &[]).expect("an outcome");
@@ -135,7 +136,9 @@ fn a_failed_timer_is_alone_in_its_outcome_and_an_undo_brings_it_back() {
 
 #[test]
 fn the_timers_before_one_record_take_several_runs() {
-    let (mut task, module, later) = (task(0, None), module(1), events("a@5000=x"));
+    let mut task = task(0, None);
+    let module = module(1);
+    let later = events("a@5000=x");
     task.lines(&module, &keyed(&events("a@0=ST1/E1")));
     let first = task.operator.process(calls(&module), &keyed(&later)).expect("an outcome");
     assert!(first.used == 0 && (1..1_000).contains(&first.emitted.len()));
@@ -148,7 +151,8 @@ fn the_timers_before_one_record_take_several_runs() {
 
 #[test]
 fn timers_without_end_fail_soon_and_leave_other_keys_alone() {
-    let (mut task, module) = (task(0, None), module(1));
+    let mut task = task(0, None);
+    let module = module(1);
     task.lines(&module, &keyed(&events("a@0=ST1/E1 b@0=T86400000")));
     task.operator.advance_to(Timestamp(86_400_000));
     let outcome = task.process(&module, &[]);
@@ -160,7 +164,8 @@ fn timers_without_end_fail_soon_and_leave_other_keys_alone() {
 
 #[test]
 fn more_timers_than_a_page_of_the_file_fire_once_each_unless_they_have_moved() {
-    let (mut task, module) = (task(0, None), module(1));
+    let mut task = task(0, None);
+    let module = module(1);
     let set = (0..5_000).map(|key| format!("k{key}@0=T10 "));
     task.lines(&module, &keyed(&events(&String::from_iter(set))));
     task.commit(b"");
@@ -262,7 +267,8 @@ fn check_run(
     run: impl FnOnce(&mut Task, &[KeyedRecord<'_>]) -> Vec<String>,
 ) {
     let events = Vec::from_iter(inputs.iter().map(|(event, ..)| event.clone()));
-    let (mut records, mut offset) = (keyed(&events), Offset(0));
+    let mut records = keyed(&events);
+    let mut offset = Offset(0);
     for (record, (_, is_held, is_joined)) in records.iter_mut().zip(inputs) {
         offset = offset.advance(u64::from(!is_joined));
         (record.offset, record.is_held) = (offset, *is_held);
@@ -284,7 +290,8 @@ fn check_run(
 
 impl Model {
     fn add(&mut self, record: &KeyedRecord<'_>) {
-        let (key, time) = (record.group, record.time.0);
+        let key = record.group;
+        let time = record.time.0;
         if time < 0 {
             return;
         }

@@ -111,7 +111,8 @@ impl Aggregator for Concat {
     }
 
     fn fold(&self, groups: &Groups, batch: &CallBatch, each_record: bool) -> Result<Vec<Bytes>, ModuleCallError> {
-        let (records, mut answers) = (batch.records().collect::<Result<Vec<_>, _>>()?, Vec::new());
+        let records = batch.records().collect::<Result<Vec<_>, _>>()?;
+        let mut answers = Vec::new();
         for group in &groups.groups {
             assert!(group.records.is_sorted_by(|one, next| one < next));
             let mut text = join(group, "fold")?;
@@ -347,7 +348,8 @@ pub(crate) fn with_roles(text: &str) -> Vec<KeyedRecord<'_>> {
             ("~:", _) => (key, Role::Replaced),
             _ => panic!("{record} has no role"),
         };
-        let (offset, time) = (Offset(offset), Timestamp(time.parse().expect("a time")));
+        let offset = Offset(offset);
+        let time = Timestamp(time.parse().expect("a time"));
         KeyedRecord {
             group,
             role,

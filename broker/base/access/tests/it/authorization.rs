@@ -124,7 +124,8 @@ proptest! {
 
     #[test]
     fn the_image_allows_what_the_model_allows(changes in vec(changes(), 0..60), name in select(PRINCIPALS), login in logins()) {
-        let (mut image, mut model) = (AccessImage::default(), Model::default());
+        let mut image = AccessImage::default();
+        let mut model = Model::default();
         for change in changes {
             if let Ok(changed) = image.with_changes(std::slice::from_ref(&change)) {
                 image = changed;
@@ -172,7 +173,9 @@ fn a_grant_to_everyone_needs_a_valid_login() {
 
 #[test]
 fn a_ticket_reads_only_its_topics_also_without_a_login() {
-    let (image, own, other) = (AccessImage::default(), topic("own"), topic("other"));
+    let image = AccessImage::default();
+    let own = topic("own");
+    let other = topic("other");
     let login = Login { expires: Some(Timestamp(NOW)), ticket_topics: Some(vec![own.clone()]), ..Login::default() };
     let ticket = Principal::new("anonymous", login, RequestSource::default());
     for (who, operation, topic, now, cause) in [

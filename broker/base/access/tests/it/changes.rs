@@ -59,7 +59,8 @@ fn a_new_session_removes_the_expired_ones_and_the_oldest_beyond_the_limit() {
 
 #[test]
 fn a_group_exists_only_while_it_has_a_grant_or_a_quota() {
-    let (group, limit) = (subject("group:g"), NonZeroU64::new(1));
+    let group = subject("group:g");
+    let limit = NonZeroU64::new(1);
     let both = image(&[
         AccessChange::Grant(group.clone(), reading("t")),
         AccessChange::SetQuota(group.clone(), Quota::Requests, limit),

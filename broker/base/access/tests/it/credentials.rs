@@ -39,7 +39,8 @@ fn a_token_has_its_id_its_secret_and_a_checksum() {
 #[test]
 fn a_mistyped_or_cut_token_matches_nothing_and_is_called_malformed() {
     let token = token(SecretKind::Token);
-    let (text, verifier) = (token.secret.expose(), token.verifier(String::new()));
+    let text = token.secret.expose();
+    let verifier = token.verifier(String::new());
     let stored = Credential { principal: "a".to_owned(), created_at: Timestamp(0), expires: None, verifier };
     assert!(stored.matches(text));
     for wrong in mistyped(text).chain((0..text.len()).map(|end| text[..end].to_owned())) {

@@ -217,7 +217,8 @@ fn unusable_keys_are_skipped_and_numbers_may_have_leading_zeros_and_padding() {
 
 #[test]
 fn the_header_selects_one_of_the_issuers_keys_and_brings_none() {
-    let (issuer, claims) = (issuer(&[1, 2], rules()), json!({}));
+    let issuer = issuer(&[1, 2], rules());
+    let claims = json!({});
     issuer.verify(&signed(2, &json!({ "alg": "EdDSA", "kid": "2" }), &claims), NOW).expect("the second key");
     for (seed, header, words) in [
         (2, json!({ "alg": "EdDSA", "kid": "1" }), "signature is wrong"),

@@ -38,7 +38,8 @@ fn put_token(id: u64, principal: &str, expires: Option<i64>) -> AccessChange {
 }
 
 fn put(id: u64, principal: &str, created_at: i64, expires: Option<i64>, verifier: Verifier) -> AccessChange {
-    let (created_at, expires) = (Timestamp(created_at), expires.map(Timestamp));
+    let created_at = Timestamp(created_at);
+    let expires = expires.map(Timestamp);
     AccessChange::PutCredential(
         CredentialId(id),
         Arc::new(Credential { principal: principal.to_owned(), created_at, expires, verifier }),

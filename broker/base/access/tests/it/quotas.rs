@@ -53,7 +53,8 @@ fn a_request_of_any_size_passes_and_the_next_waits_for_the_debt() {
 #[test]
 fn a_lower_quota_makes_no_debt_of_what_was_allowed_and_a_higher_one_shortens_the_wait() {
     for (used, new, wait_ms) in [(100.0, 1, 1), (300.0, 10, 2_001), (300.0, 200, 501)] {
-        let (mut balances, new) = (Balances::default(), NonZeroU64::new(new).expect("not zero"));
+        let mut balances = Balances::default();
+        let new = NonZeroU64::new(new).expect("not zero");
         balances.charge(Quota::Requests, HUNDRED, used, Tick(0));
         assert_eq!(balances.check(Quota::Requests, new, Tick(0)).expect_err("it is used up").wait.as_millis(), wait_ms);
         balances.check(Quota::Requests, new, Tick(wait_ms as u64 + 1)).expect("the wait is over");
@@ -64,7 +65,8 @@ fn a_lower_quota_makes_no_debt_of_what_was_allowed_and_a_higher_one_shortens_the
 
 #[test]
 fn small_requests_get_a_quarter_of_the_quota_while_a_large_one_is_paid_for() {
-    let (mut balances, mut passed) = (Balances::default(), 0);
+    let mut balances = Balances::default();
+    let mut passed = 0;
     balances.charge_incoming(HUNDRED, 10_000, Tick(0));
     for now in (0..10_000).step_by(100).map(Tick) {
         balances.check_incoming(HUNDRED, 26, now).expect_err("it is not small");
@@ -83,7 +85,9 @@ proptest! {
 
     #[test]
     fn what_has_passed_before_a_request_is_below_the_quota_for_that_time(steps in vec((0..300_u64, 1..200_u64), 1..100)) {
-        let (mut balances, mut now, mut passed) = (Balances::default(), 0, 0);
+        let mut balances = Balances::default();
+        let mut now = 0;
+        let mut passed = 0;
         for (pause, size) in steps {
             now += pause;
             if balances.check(Quota::BytesIn, HUNDRED, Tick(now)).is_ok() {

@@ -14,7 +14,8 @@ fn an_invitation_adds_one_key_and_only_before_its_end() {
     for (secret, now, is_accepted) in
         [(&other, 5, false), (&secret, 10, false), (&secret, 9, true), (&secret, 9, false)]
     {
-        let (before, directory) = (image.clone(), DirectoryId(Default::default()));
+        let before = image.clone();
+        let directory = DirectoryId(Default::default());
         let redeem = TrustChange::Redeem { secret: secret.clone(), now: Timestamp(now), directory, key: key.clone() };
         assert_eq!((image.apply(&redeem).is_ok(), image != before), (is_accepted, is_accepted), "at {now}");
     }
@@ -23,7 +24,8 @@ fn an_invitation_adds_one_key_and_only_before_its_end() {
 
 #[test]
 fn an_invitation_survives_wrapped_lines_and_a_shared_secret_is_none() {
-    let (cluster, addresses) = (ClusterId(Default::default()), vec!["a.example:1".to_owned()]);
+    let cluster = ClusterId(Default::default());
+    let addresses = vec!["a.example:1".to_owned()];
     let invitation = Invitation { cluster, addresses, nodes: Arc::default(), secret: "hidden".to_owned() };
     let text = invitation.to_text();
     let (start, end) = text.expose().split_at(40);

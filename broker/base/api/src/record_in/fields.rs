@@ -25,7 +25,8 @@ pub(super) fn read_record(
 ) -> Result<RecordIn, ReadError> {
     let mut record = RecordIn::default();
     let mut seen = Seen::default();
-    let (mut json, mut base64) = (None, [None, None]);
+    let mut json = None;
+    let mut base64 = [None, None];
     let expected = if topic.is_some() { "a record object with the field topic" } else { "a record object" };
     read_object(cursor, expected, |cursor, name| {
         let field = Field::named(name)

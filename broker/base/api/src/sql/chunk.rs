@@ -105,7 +105,8 @@ mod tests {
             r#"{"type":"warning","detail":"x"}"#,
             r#"{"type":"end","rows":1,"read":9,"skipped":0}"#,
         ];
-        let (mut lines, mut types) = (SqlChunk::default(), Vec::new());
+        let mut lines = SqlChunk::default();
+        let mut types = Vec::new();
         for text in texts {
             let line: SqlLine = serde_json::from_str(text).expect(text);
             assert_eq!(serde_json::to_string(&line).expect("plain data"), text);

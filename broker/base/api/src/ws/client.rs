@@ -268,7 +268,8 @@ impl<'f> Members<'f> {
 
     fn credit(&mut self) -> Result<ClientFrame, Problem> {
         let id = self.need("id")?;
-        let (records, bytes) = (self.take_whole("records")?, self.take_whole("bytes")?);
+        let records = self.take_whole("records")?;
+        let bytes = self.take_whole("bytes")?;
         if records.is_none() && bytes.is_none() {
             return Err(whole("expected records or bytes"));
         }

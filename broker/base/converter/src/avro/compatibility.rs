@@ -68,7 +68,8 @@ pub(crate) fn conflicts(reader: &Avro, writer: &Avro, names: [&str; 2]) -> Vec<S
 
 impl<'a> Comparison<'a> {
     fn compare(&mut self, reader_id: TypeId, writer_id: TypeId) {
-        let (reader, writer) = (&self.reader_types[reader_id], &self.writer_types[writer_id]);
+        let reader = &self.reader_types[reader_id];
+        let writer = &self.writer_types[writer_id];
         self.count(writer.label());
         match (reader, writer) {
             (_, Type::Union(union)) => union.branches.iter().for_each(|branch| self.add(reader_id, *branch, None)),

@@ -372,7 +372,8 @@ impl<'a> Encoder<'a> {
             return Err(Mismatch::too_large());
         }
         // The producer's digits choose a branch, and those of a default do not.
-        let (form, rounding) = (std::mem::replace(&mut self.form, Form::Default), self.tally.rounding);
+        let form = std::mem::replace(&mut self.form, Form::Default);
+        let rounding = self.tally.rounding;
         let result = self.value(field.type_id, default, depth);
         (self.form, self.tally.rounding) = (form, rounding);
         result.map_err(|mismatch| match form {

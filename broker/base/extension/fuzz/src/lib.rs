@@ -55,13 +55,16 @@ pub fn answer(bytes: &[u8]) -> [bool; 7] {
     assignment(&places);
     section(rest, *bytes.first().expect("there is one"));
     let text = String::from_utf8_lossy(rest);
-    let (reacted, migrated) = (reactions(&text, expected), states(&text, expected));
+    let reacted = reactions(&text, expected);
+    let migrated = states(&text, expected);
     [verdicts.is_ok(), json.is_some(), kept, accumulators.is_ok(), values.is_ok(), reacted, migrated]
 }
 
 /// Uses the text as the reactions to events, of which every second one is a timer.
 fn reactions(text: &str, expected: usize) -> bool {
-    let (partition, offset, time) = (PartitionIndex(0), Offset(0), Timestamp(10));
+    let partition = PartitionIndex(0);
+    let offset = Offset(0);
+    let time = Timestamp(10);
     let record = EventRecord { topic: "fuzz", partition, offset, key: None, value: None, headers: &[] };
     let timer = Event { key: "k", time, state: None, timer: None, record: None, must_reach: Some(Timestamp(1000)) };
     let events: Vec<_> = [Event { record: Some(record), ..timer }, timer].into_iter().cycle().take(expected).collect();
@@ -125,7 +128,8 @@ fn topic(topic: TopicId, name: &str) -> AssignorTopic {
 
 /// Uses the numbers as the result of an assignor, with a list of partitions for each member of a small group.
 fn assignment(numbers: &[u32]) {
-    let (a, b) = (TopicId(Uuid::from_u128(1)), TopicId(Uuid::from_u128(2)));
+    let a = TopicId(Uuid::from_u128(1));
+    let b = TopicId(Uuid::from_u128(2));
     let input = AssignorInput::new(vec![member("m", &[a, b]), member("n", &[b])], vec![topic(a, "a"), topic(b, "b")]);
     let lists = numbers.split(|number| *number == u32::MAX);
     let lists: Vec<Vec<_>> =

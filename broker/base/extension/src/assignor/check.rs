@@ -77,7 +77,8 @@ pub fn read_assignment(
         let mut partitions = Vec::new();
         for (place, partition) in list {
             let Some(topic) = input.topics.get(place as usize) else {
-                let (member, topics) = (member_id.clone(), input.topics.len());
+                let member = member_id.clone();
+                let topics = input.topics.len();
                 return Err(AssignmentError::UnknownTopic { member, place, topics });
             };
             partitions.push(TopicPartition { topic: topic.topic, partition: PartitionIndex(partition) });

@@ -69,7 +69,8 @@ impl<'a> CallRecord<'a> {
     #[inline]
     #[must_use]
     pub fn last_header(&self, name: &str) -> Option<&'a [u8]> {
-        let (mut at, mut found) = (0, None);
+        let mut at = 0;
+        let mut found = None;
         for _ in 0..varint::take(self.header_bytes, &mut at)? {
             let is_wanted = part(self.header_bytes, &mut at)?? == name.as_bytes();
             let value = part(self.header_bytes, &mut at)?;
@@ -223,7 +224,8 @@ impl SectionWriter {
             put_part(&mut self.headers, Some(header.name.as_bytes()));
             put_part(&mut self.headers, header.value.as_deref());
         }
-        let (timestamp_delta, offset_delta) = (timestamp.0.wrapping_sub(base_timestamp.0), offset.0 - base_offset.0);
+        let timestamp_delta = timestamp.0.wrapping_sub(base_timestamp.0);
+        let offset_delta = offset.0 - base_offset.0;
         put_raw(&mut self.records, timestamp_delta, offset_delta.cast_signed(), key, value, &self.headers);
         self.record_count += 1;
         self.record_count - 1

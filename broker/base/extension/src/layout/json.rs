@@ -196,7 +196,8 @@ impl<'de> Visitor<'de> for AtMost {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut sequence: A) -> Result<Self::Value, A::Error> {
-        let (mut verdicts, mut emitted) = (Vec::new(), 0);
+        let mut verdicts = Vec::new();
+        let mut emitted = 0;
         while let Some(judged) = sequence.next_element::<Judged<'de>>()? {
             let item = verdicts.len();
             if item == self.records {

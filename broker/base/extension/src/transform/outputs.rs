@@ -87,7 +87,8 @@ fn held_bytes(Record { key, value, headers }: &Record) -> usize {
 }
 
 fn held_instead(emitted: &EmittedRecord, input: &Record) -> usize {
-    let (key, value) = (emitted.key.as_ref().or_else(|| &input.key), emitted.value.as_ref().or_else(|| &input.value));
+    let key = emitted.key.as_ref().or_else(|| &input.key);
+    let value = emitted.value.as_ref().or_else(|| &input.value);
     held(key.as_deref(), value.as_deref(), emitted.headers.as_ref().or_else(|| &input.headers))
 }
 

@@ -27,7 +27,8 @@ fn a_config_error_in_a_call_fails_that_call() {
         ModuleCallError::from(refused),
         ModuleCallError::Failed { reason: "the module rejects the config: no".to_owned() }
     );
-    let (cause, reason) = (StopCause::Trap, "it trapped".to_owned());
+    let cause = StopCause::Trap;
+    let reason = "it trapped".to_owned();
     let stopped = ModuleConfigError::Stopped { cause, reason: reason.clone() };
     assert_eq!(ModuleCallError::from(stopped), ModuleCallError::Stopped { cause, reason });
     assert!(matches!(

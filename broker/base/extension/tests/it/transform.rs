@@ -221,7 +221,8 @@ fn a_timestamp_that_producers_may_not_use_is_rejected() {
 
 #[test]
 fn the_records_of_a_result_are_counted() {
-    let (mut room, record) = (OutputRoom::default(), Record::default());
+    let mut room = OutputRoom::default();
+    let record = Record::default();
     let hundred = Verdict::Emit(vec![input(); 100]);
     (0..1_000).for_each(|item| assert_eq!(room.take(item, &record, &hundred), Ok(())));
     let error = ModuleResultError::TooMany { item: 1_000, part: "records in all", got: 100_001, max: 100_000 };

@@ -33,7 +33,8 @@ impl Numbers {
         delimiter: u8,
         cells: impl Iterator<Item = (&'a String, &'a str)>,
     ) -> Self {
-        let (mut has_point, mut comma_columns) = (false, HashSet::new());
+        let mut has_point = false;
+        let mut comma_columns = HashSet::new();
         for (column, cell) in cells {
             match readings(cell, CellKind::Guessed) {
                 (Some(number), None) => has_point |= number.contains('.'),

@@ -94,7 +94,8 @@ fn declared_delimiter(sample: &[u8]) -> Option<u8> {
 /// the first row that cannot be read.
 fn read_rows(sample: &[u8], delimiter: u8, quoting: Quoting, from_line: u64) -> (Vec<Row>, Option<InputError>) {
     let mut reader = Rows::new(Source::new(sample), delimiter, quoting, usize::MAX);
-    let (mut rows, mut first_error) = (Vec::new(), None);
+    let mut rows = Vec::new();
+    let mut first_error = None;
     loop {
         let row = match reader.read() {
             Ok(Some(row)) => row,
@@ -157,7 +158,8 @@ fn usual_length(rows: &[Row]) -> (usize, usize) {
 fn find_header(rows: &[Row]) -> Result<&Row, InputError> {
     let top = &rows[..rows.len().min(TITLE_ROWS_MAX + 1)];
     let after_title = (1..top.len()).rev().find(|&index| {
-        let (title, row) = (&top[..index], &top[index]);
+        let title = &top[..index];
+        let row = &top[index];
         let is_apart = row.line > title[index - 1].line + 1 && !row.filled().any(is_number);
         title.iter().all(|title| {
             title.width() < row.width()

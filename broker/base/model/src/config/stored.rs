@@ -289,7 +289,8 @@ mod tests {
 
     #[test]
     fn changes_that_would_lose_or_misread_records_are_rejected() {
-        let (on, long) = (json!({TierConfig::ENABLE: true}), table(json!({"a": {"type": "integer"}})));
+        let on = json!({TierConfig::ENABLE: true});
+        let long = table(json!({"a": {"type": "integer"}}));
         let reserved = table(json!({"_deleted": {}, "a": {"$ref": "#/gone"}}));
         let deep = (0..limits::SETTING_DEPTH_MAX).fold(json!({}), |inner, _| json!({"a": inner}));
         for (old, new, expected) in [

@@ -42,7 +42,8 @@ pub(super) fn columns(root: &Value) -> Result<BTreeMap<&str, ColumnType>, Schema
 impl<'a> Resolver<'a> {
     /// The root, and all schemas that also describe the whole value.
     fn parts(&self) -> Result<Vec<&'a Value>, SchemaError> {
-        let (mut parts, mut done) = (vec![self.root], 0);
+        let mut parts = vec![self.root];
+        let mut done = 0;
         let mut known = BTreeSet::from([ptr::from_ref(self.root)]);
         while let Some(&part) = parts.get(done) {
             let target = part["$ref"].as_str().map(|reference| self.find(reference)).transpose();

@@ -123,7 +123,8 @@ async fn the_identity_of_a_client_is_the_only_name_of_a_certificate_that_the_aut
 async fn a_node_calls_only_known_keys_and_the_receiver_learns_the_callers_key() {
     let dir = tempfile::tempdir().unwrap();
     let [caller, receiver] = ["a.key", "b.key"].map(|name| Arc::new(NodeTls::open(dir.path().join(name)).unwrap()));
-    let (caller_key, receiver_key) = (caller.own_key().unwrap(), receiver.own_key().unwrap());
+    let caller_key = caller.own_key().unwrap();
+    let receiver_key = receiver.own_key().unwrap();
     assert_eq!(NodeTls::open(dir.path().join("a.key")).unwrap().own_key().unwrap(), caller_key);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let directory: DirectoryId = DirectoryId(Default::default());

@@ -89,7 +89,8 @@ impl Membership {
             return (response, Vec::new());
         }
         if request.parts.is_empty() {
-            let (image, address) = (self.metadata.image(), self.metadata.host.options.advertise.clone());
+            let image = self.metadata.image();
+            let address = self.metadata.host.options.advertise.clone();
             let controller = self.metadata.controller().and_then(|controller| image.nodes.get(controller));
             let controller_address = controller.map(|controller| controller.details.address.clone());
             return (QuorumResponse::Greeted { node: self.metadata.node(), address, controller_address }, Vec::new());
@@ -105,7 +106,8 @@ impl Membership {
 
     /// Checks that the sender and this node may take part in the quorum, and notes the sender's address.
     fn check_both_ends(&self, request: &PeerRequest<QuorumCall>) -> Result<(), QuorumResponse> {
-        let (host, call) = (&self.metadata.host, &request.call);
+        let host = &self.metadata.host;
+        let call = &request.call;
         let sender = request.sender.ok_or(QuorumResponse::Unavailable)?;
         if let Some(registered) = host.registration_of(sender).filter(|registered| call.history.lacks(registered)) {
             return Err(QuorumResponse::Registered(registered));
@@ -167,7 +169,9 @@ impl Membership {
         let image = self.metadata.image();
         if let Some((node, known)) = request.sender.and_then(|node| Some((node, image.nodes.get(node)?))) {
             tracing::warn!(%node, "a node was started with an old copy of its data directory");
-            let (incarnation, id, details) = (known.incarnation, RegistrationId(random_id()), known.details.clone());
+            let incarnation = known.incarnation;
+            let id = RegistrationId(random_id());
+            let details = known.details.clone();
             let registration = Registration { node, incarnation, id, details, kept: false };
             // If this fails, the copy is still never elected: it cannot register.
             drop(self.metadata.propose(Command::RegisterNode(registration)).await);

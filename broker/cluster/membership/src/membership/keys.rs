@@ -121,8 +121,10 @@ impl Membership {
 
     /// Takes the newest list of keys that the known nodes have. If one of them rejects this node's key, returns its reason.
     pub(super) async fn refresh_keys(&self) -> Option<String> {
-        let (host, image) = (&self.metadata.host, self.metadata.image());
-        let (tls, mut rejection) = (host.peers.tls().filter(|tls| tls.keys().version > 0)?, None);
+        let host = &self.metadata.host;
+        let image = self.metadata.image();
+        let tls = host.peers.tls().filter(|tls| tls.keys().version > 0)?;
+        let mut rejection = None;
         let members = image.nodes.members().map(|(_, node)| &node.details.address);
         for address in members.chain(&host.options.join).collect::<BTreeSet<_>>() {
             match host.peers.call_address(address, None, &ReadKeys, Vec::new(), self.after(1)).await {
@@ -151,7 +153,8 @@ impl Membership {
     /// The next key to remove, and the wait before that. An invited node gets some time to join. A removed node keeps its key until it
     /// has left the quorum, since it may have to hand over its vote.
     fn spare_key(&self) -> Option<(Duration, DirectoryId)> {
-        let (metadata, image) = (&self.metadata, self.metadata.image());
+        let metadata = &self.metadata;
+        let image = self.metadata.image();
         let spare = image.trust.nodes.keys.keys().filter_map(|directory| {
             match image.nodes.0.iter().find(|(_, node)| node.directory == *directory) {
                 Some((id, _)) if image.nodes.is_member(*id) || metadata.quorum.members().nodes.contains(id) => None,
@@ -195,8 +198,9 @@ impl Membership {
         if !self.node.is_ready() {
             return Err(JoinError::Later(PeerRejection::NotReady.to_string()));
         }
-        let (secret, now, trust) =
-            (Fingerprint::of(secret.as_bytes()), self.directory.clock().wall(), self.metadata.image().trust.clone());
+        let secret = Fingerprint::of(secret.as_bytes());
+        let now = self.directory.clock().wall();
+        let trust = self.metadata.image().trust.clone();
         if trust.nodes.keys.get(&directory) == Some(&key) {
             return Ok(trust.nodes.clone());
         }

@@ -60,7 +60,9 @@ async fn change_members(
     metadata: &ReplicatedMetadata,
     dead_since: &mut BTreeMap<NodeId, Instant>,
 ) -> Result<(), QuorumError> {
-    let (image, quorum, options) = (metadata.image(), &metadata.quorum, &metadata.host.options);
+    let image = metadata.image();
+    let quorum = &metadata.quorum;
+    let options = &metadata.host.options;
     let Members { nodes: members, voters, is_changing } = quorum.members();
     let wanted = image.nodes.members().map(|(node, _)| node).chain(voters.iter().copied()).collect();
     if members != wanted && !is_changing {

@@ -69,7 +69,8 @@ fn persist_map<K: Ord + Display, V: Eq + Serialize>(
     if Arc::ptr_eq(old, new) {
         return Ok(());
     }
-    let (mut table, mut old) = (write.open_table(table)?, old.iter().peekable());
+    let mut table = write.open_table(table)?;
+    let mut old = old.iter().peekable();
     for (key, value) in new.iter() {
         while let Some((removed, _)) = old.next_if(|(own, _)| *own < key) {
             table.remove(removed.to_string().as_bytes())?;

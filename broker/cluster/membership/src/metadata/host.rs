@@ -82,7 +82,8 @@ impl QuorumHost {
     /// The call for a node, or for an address whose node is not known.
     pub(crate) fn call_for(&self, node: Option<NodeId>) -> QuorumCall {
         let identity = self.identity.lock();
-        let (history, writes) = (identity.history.clone(), identity.writes.clone());
+        let history = identity.history.clone();
+        let writes = identity.writes.clone();
         let receiver_write = node.and_then(|node| identity.seen.get(&node).copied());
         let receiver = node.and_then(|node| self.registration_of(node));
         QuorumCall { address: self.options.advertise.clone(), history, receiver, writes, receiver_write }
@@ -196,7 +197,8 @@ impl Host for QuorumHost {
     }
 
     fn publish(&self, state: &Arc<dyn State>) {
-        let (old, new) = (self.image.load(), image_of(state));
+        let old = self.image.load();
+        let new = image_of(state);
         for (id, node) in &new.nodes.0 {
             // An unchanged address must not replace a newer one from a call.
             if old.nodes.get(*id).is_none_or(|old| old.details.address != node.details.address) {

@@ -50,7 +50,8 @@ impl ReplicatedMetadata {
     /// The whole log is applied, since each of its entries may have been acknowledged.
     fn recover_in_memory(&self, data_dir: &Path, id: ClusterId) -> Result<(NodeId, RecoveryLosses), OpenError> {
         // Only applied entries are in the stored image, and these are committed.
-        let (committed, member) = (self.image(), self.host.identity.lock().member);
+        let committed = self.image();
+        let member = self.host.identity.lock().member;
         let Some((_, node)) = member.filter(|(_, node)| committed.nodes.get(*node).is_some()) else {
             return Err(open_error(data_dir, "this node has never been in a cluster; recover from another node"));
         };

@@ -38,7 +38,8 @@ pub(super) fn load(read: &ReadTransaction) -> Result<Arc<RegistryImage>, String>
 
 /// Writes what differs between two images.
 pub(super) fn persist(write: &WriteTransaction, old: &Image, new: &Image) -> Result<(), redb::Error> {
-    let (old, new) = (&old.registry, &new.registry);
+    let old = &old.registry;
+    let new = &new.registry;
     if Arc::ptr_eq(old, new) || (old.is_unused() && new.is_unused()) {
         return Ok(());
     }

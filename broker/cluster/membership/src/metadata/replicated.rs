@@ -205,7 +205,8 @@ impl ReplicatedMetadata {
         if_revision: Option<u64>,
     ) -> impl Future<Output = Result<Option<Change>, MetadataError>> + use<> {
         let command = String::from_utf8(command.to_bytes()).expect("JSON is UTF-8");
-        let (host, quorum) = (self.host.clone(), self.quorum.clone());
+        let host = self.host.clone();
+        let quorum = self.quorum.clone();
         async move {
             let answer = quorum.propose(command.into(), if_revision).await;
             let Some(answer) = answer.map_err(|error| explain(&host, &quorum, error))? else { return Ok(None) };
@@ -345,7 +346,8 @@ fn explain(host: &QuorumHost, quorum: &Quorum, error: QuorumError) -> MetadataEr
 }
 
 fn no_quorum(host: &QuorumHost, quorum: &Quorum) -> ClusterError {
-    let (image, sets) = (host.image.load(), quorum.voter_sets());
+    let image = host.image.load();
+    let sets = quorum.voter_sets();
     let majorities = sets.iter().zip(["voters", "new voters"]).map(|(voters, kind)| {
         let names = voters.iter().map(|id| match image.nodes.get(*id) {
             Some(node) => format!("node {id} at {}", node.details.address),

@@ -131,7 +131,8 @@ impl ClusterRow {
         } else {
             CLUSTER_FORMAT
         };
-        let (cluster_id, next_producer_id) = (image.cluster_id, image.next_producer_id);
+        let cluster_id = image.cluster_id;
+        let next_producer_id = image.next_producer_id;
         encode(format, Self { cluster_id, next_producer_id, nodes: image.nodes.clone() })
     }
 

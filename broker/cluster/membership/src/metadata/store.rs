@@ -87,7 +87,8 @@ impl Store {
         }
         let database = database(FileBackend(file.clone())).map_err(|error| unreadable(data_dir, &error.to_string()))?;
         let contents = load(&database).map_err(|detail| unreadable(data_dir, &detail))?;
-        let (database, identity) = (Some((database, contents.up_to_date.clone())), contents.identity.clone());
+        let database = Some((database, contents.up_to_date.clone()));
+        let identity = contents.identity.clone();
         Ok((Self { file: Some(file), database, identity, has_journal: contents.has_journal }, contents))
     }
 
@@ -158,7 +159,8 @@ impl Store {
 
 fn write_log(transaction: &WriteTransaction, write: &Write) -> Result<(), redb::Error> {
     let mut log = transaction.open_table(LOG)?;
-    let (start, end) = (write.keep.start.to_be_bytes(), write.keep.end.to_be_bytes());
+    let start = write.keep.start.to_be_bytes();
+    let end = write.keep.end.to_be_bytes();
     log.retain_in(..start.as_slice(), |_, _| false)?;
     log.retain_in(end.as_slice().., |_, _| false)?;
     for (index, entry) in &write.entries {

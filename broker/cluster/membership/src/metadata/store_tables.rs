@@ -49,7 +49,8 @@ pub(super) fn persist(write: &WriteTransaction, old: &Image, new: &Image) -> Res
     if old.stored.is_empty() && new.stored.is_empty() {
         return Ok(());
     }
-    let (mut topics, mut tiers) = (write.open_table(TOPICS)?, write.open_table(TIERS)?);
+    let mut topics = write.open_table(TOPICS)?;
+    let mut tiers = write.open_table(TIERS)?;
     for (id, was, stored) in new.stored.changes(&old.stored) {
         let Some(stored) = stored else {
             topics.remove(&id.0.as_bytes()[..])?;

@@ -47,11 +47,13 @@ impl Draw<'_> {
         let mut digest = [text.as_bytes()[0]; 32];
         let mut references = Vec::new();
         if self.one_in(3) {
-            let (subject, version) = (self.schema_subject(), 1 + self.below::<u8>(2));
+            let subject = self.schema_subject();
+            let version = 1 + self.below::<u8>(2);
             (digest[1], digest[2]) = (subject.as_str().as_bytes()[0], version);
             references.push(SchemaReference { name: format!("{subject}{version}"), subject, version: version.into() });
         }
-        let (digest, guid) = (ModuleDigest(digest), SchemaGuid(Uuid::nil()));
+        let digest = ModuleDigest(digest);
+        let guid = SchemaGuid(Uuid::nil());
         Arc::new(SchemaImage {
             kind: SchemaType::Avro,
             text: text.into(),

@@ -32,7 +32,9 @@ impl Draw<'_> {
     }
 
     pub(super) fn restored_topic(&mut self) -> RestoredTopicSpec {
-        let (image, unknown, node) = (self.image, TopicId(self.id()), self.node());
+        let image = self.image;
+        let unknown = TopicId(self.id());
+        let node = self.node();
         // The id of a deleted topic is never used again.
         let reserved = image.store.iter().flat_map(|store| &store.deletions).map(|(id, _)| *id);
         let reserved = reserved.filter(|id| !image.deletions.contains_key(id));

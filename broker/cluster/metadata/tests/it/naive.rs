@@ -261,7 +261,8 @@ proptest! {
 
     #[test]
     fn serialized_commands_do_what_a_naive_model_does(seeds in vec(any::<u64>().no_shrink(), 1..300)) {
-        let (mut image, mut naive) = (nothing(), Naive::default());
+        let mut image = nothing();
+        let mut naive = Naive::default();
         for seed in seeds {
             let command = arbitrary::command(seed, &image).command;
             naive.step(&mut image, &command);

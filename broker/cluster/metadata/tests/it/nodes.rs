@@ -109,7 +109,8 @@ fn a_page_cache_partition_gets_its_last_replica_after_all_have_lost_power() {
 fn an_old_copy_leaves_all_lists_and_a_late_registration_changes_nothing() {
     let mut image = cluster(3, json!({"min.insync.replicas": 3}));
     register(&mut image, 1, 3, 0).expect("a new incarnation");
-    let (before, late) = (image.clone(), Err(NodeRefusal::LateRegistration(NodeId(1)).into()));
+    let before = image.clone();
+    let late = Err(NodeRefusal::LateRegistration(NodeId(1)).into());
     assert_eq!([1, 2, 3].map(|number| register(&mut image, 1, number, 0)), [late.clone(), late, Ok(Applied::Done)]);
     assert_eq!((&image, lists(&image)), (&before, json!([2, [2, 3], [1]])));
     assert_eq!(register(&mut image, 1, 3, 1), Ok(Applied::OldCopy));

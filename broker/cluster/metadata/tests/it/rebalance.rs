@@ -23,9 +23,12 @@ fn apply(image: &mut Image, command: &Command) {
 
 fn join(image: &mut Image, count: u32, feature_level: u32) {
     for node in (image.nodes.0.len() as u32 + 1..).take(count as usize) {
-        let (details, id) = (NodeDetails { feature_level, ..NodeDetails::default() }, Uuid::from_u128(node.into()));
+        let details = NodeDetails { feature_level, ..NodeDetails::default() };
+        let id = Uuid::from_u128(node.into());
         apply(image, &Command::AddNode { directory: DirectoryId(id), details: details.clone() });
-        let (node, incarnation, id) = (NodeId(node), Incarnation(1), RegistrationId(id));
+        let node = NodeId(node);
+        let incarnation = Incarnation(1);
+        let id = RegistrationId(id);
         apply(image, &Command::RegisterNode(Registration { node, incarnation, id, details, kept: true }));
     }
 }
@@ -51,7 +54,8 @@ fn replicas(image: &Image, topic: &str) -> Value {
 }
 
 fn change_row(image: &mut Image, topic: &str, partition: u32, change: ReplicaChange) {
-    let (topic, partition) = (&image.topics[&name(topic)], PartitionIndex(partition));
+    let topic = &image.topics[&name(topic)];
+    let partition = PartitionIndex(partition);
     let entry =
         RowChange { topic: topic.id, partition, version: topic.partitions[partition.0 as usize].version, change };
     apply(image, &Command::ChangeReplicas(vec![entry]));
@@ -112,7 +116,8 @@ fn a_rebalance_runs_some_copies_at_a_time_and_ends_with_its_leaders() {
 #[test]
 fn a_cancellation_undoes_the_running_moves_and_late_commands_change_nothing() {
     let mut image = cluster([1, 1], "t", 20, json!({"replication.factor": 1}));
-    let (before, begin) = (replicas(&image, "t"), begin(&mut image));
+    let before = replicas(&image, "t");
+    let begin = begin(&mut image);
     step(&mut image);
     apply(&mut image, &Command::Rebalance(RebalanceChange::Cancel));
     let cancelled = image.clone();
@@ -203,7 +208,9 @@ fn obstacles_are_named_only_if_no_wait_removes_them() {
         assert!(expected.map_or(obstacles.is_empty(), |text| obstacles.concat().contains(text)), "{obstacles:?}");
     }
     let mut image = cluster([2, 0], "t", 1, json!({"replication.factor": 1}));
-    let (node, incarnation, id) = (NodeId(1), Incarnation(1), RegistrationId(Uuid::max()));
+    let node = NodeId(1);
+    let incarnation = Incarnation(1);
+    let id = RegistrationId(Uuid::max());
     let details = NodeDetails { feature_level: FEATURE_LEVEL, ..NodeDetails::default() };
     apply(&mut image, &Command::RegisterNode(Registration { node, incarnation, id, details, kept: true }));
     assert!(image.obstacles().concat().contains("no replica is known to have all records"), "it is an old copy");

@@ -18,7 +18,8 @@ fn subject(name: impl ToString) -> Subject {
 
 /// Schemas with other numbers have other digests.
 fn schema(number: usize, text: &Arc<str>, references: Vec<SchemaReference>) -> Arc<SchemaImage> {
-    let (digest, guid) = (ModuleDigest::of(&number.to_be_bytes()), SchemaGuid(Uuid::nil()));
+    let digest = ModuleDigest::of(&number.to_be_bytes());
+    let guid = SchemaGuid(Uuid::nil());
     Arc::new(SchemaImage { kind: SchemaType::Avro, text: text.clone(), references, digest, guid, is_revised: false })
 }
 
@@ -40,7 +41,8 @@ fn delete(image: &mut Image, name: impl ToString, version: Option<u32>, is_perma
 #[test]
 fn a_subject_is_full_by_its_versions_or_its_bytes_until_one_is_deleted_permanently() {
     for (size, count) in [(1, SUBJECT_VERSIONS_MAX), (SCHEMA_BYTES_MAX, SUBJECT_BYTES_MAX / SCHEMA_BYTES_MAX)] {
-        let (mut image, text) = (nothing(), "x".repeat(size).into());
+        let mut image = nothing();
+        let text = "x".repeat(size).into();
         for number in 0..count {
             register(&mut image, "s", schema(number, &text, Vec::new())).expect("it fits");
         }
@@ -57,7 +59,8 @@ fn a_subject_is_full_by_its_versions_or_its_bytes_until_one_is_deleted_permanent
 
 #[test]
 fn a_full_registry_refuses_schemas_and_still_deletes() {
-    let (mut image, text) = (nothing(), "x".repeat(SCHEMA_BYTES_MAX).into());
+    let mut image = nothing();
+    let text = "x".repeat(SCHEMA_BYTES_MAX).into();
     // Names and versions count too.
     let count = REGISTRY_BYTES_MAX / SCHEMA_BYTES_MAX - 1;
     for number in 0..count {
@@ -74,7 +77,9 @@ fn a_full_registry_refuses_schemas_and_still_deletes() {
 
 #[test]
 fn indirect_references_count_towards_the_limit() {
-    let (mut image, text, mut references) = (nothing(), "x".into(), Vec::new());
+    let mut image = nothing();
+    let text = "x".into();
+    let mut references = Vec::new();
     for number in 0..=SCHEMA_REFERENCES_MAX {
         register(&mut image, number, schema(number, &text, references)).expect("it has few enough");
         references = vec![SchemaReference { name: number.to_string(), subject: subject(number), version: 1 }];
@@ -85,11 +90,13 @@ fn indirect_references_count_towards_the_limit() {
 
 #[test]
 fn no_id_is_beyond_what_clients_read() {
-    let (mut image, text) = (nothing(), "x".into());
+    let mut image = nothing();
+    let text = "x".into();
     change(&mut image, RegistryChange::SetMode { subject: Some(subject("s")), mode: Some(RegistryMode::Import) })
         .expect("set");
     for (id, is_taken) in [(1 << 31, false), ((1 << 31) - 1, true)] {
-        let (schema, id) = (schema(0, &text, Vec::new()), SchemaId(id));
+        let schema = schema(0, &text, Vec::new());
+        let id = SchemaId(id);
         assert_eq!(
             change(&mut image, RegistryChange::Import { subject: subject("s"), schema, id, version: None }).is_ok(),
             is_taken

@@ -11,7 +11,8 @@ use crate::naive::nothing;
 
 #[test]
 fn a_change_of_one_partition_shares_all_others() {
-    let (name, id) = (TopicName::new("a").expect("a name"), TopicId(Uuid::from_u128(1)));
+    let name = TopicName::new("a").expect("a name");
+    let id = TopicId(Uuid::from_u128(1));
     let mut image = nothing();
     let create = Command::CreateTopic {
         name: name.clone(),
@@ -33,7 +34,8 @@ fn a_change_of_one_partition_shares_all_others() {
     let before = image.clone();
     let ends = vec![(PartitionIndex(9), LeaderEpoch(0), Offset(5))];
     image.apply(&Command::DropPartitions { name: name.clone(), id, ends }).expect("dropped");
-    let (before, after) = (&before.topics[&name].partitions, &image.topics[&name].partitions);
+    let before = &before.topics[&name].partitions;
+    let after = &image.topics[&name].partitions;
     let shared: Vec<_> = before.iter().zip(after).map(|(before, after)| Arc::ptr_eq(before, after)).collect();
     assert_eq!(shared, [true, true, true, true, true, true, true, true, true, false]);
 }

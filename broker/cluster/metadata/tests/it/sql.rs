@@ -42,7 +42,8 @@ fn declare(declaration: Option<&str>) -> Command {
 /// The query `q`, with two stages.
 fn create_query(source: &str, sink: &str) -> Command {
     let query = json!({ "stages": ["q.1", "q"], "topics": [source], "reads": [], "writes": "q", "statement": "" });
-    let (sql, table) = (json!({ "sql": { "fixed": [], "query": query } }), json!({ "table": "{}" }));
+    let sql = json!({ "sql": { "fixed": [], "query": query } });
+    let table = json!({ "table": "{}" });
     let first = put("q.1", spec(source, "__processor.q.1.rows", &table, sql.clone()), layout(10, true));
     let last = put("q", spec("__processor.q.1.rows", sink, &table, sql), layout(20, false));
     Command::All(vec![declare(Some("{}")), first, last])
@@ -58,7 +59,8 @@ fn a_list_of_commands_changes_nothing_if_its_last_one_is_refused() {
 
 #[test]
 fn the_topic_between_two_stages_belongs_to_the_generation_of_its_writer() {
-    let (mut image, first) = (nothing(), called("q.1"));
+    let mut image = nothing();
+    let first = called("q.1");
     image.apply(&create_query("a", "b")).expect("it has no cycle");
     let rows = StateLayout::rows_name(&first);
     assert!(StateLayout::is_rows(&rows) && !StateLayout::is_rows(&StateLayout::groups_name(&called("rows"))));
@@ -99,7 +101,8 @@ fn only_the_fixed_parts_of_sql_conflict_with_a_state() {
 
 #[test]
 fn each_part_of_sql_needs_the_newest_format_and_names_its_modules() {
-    let (count, call) = (json!("count"), json!({ "call": { "module": "m", "config": "{}", "text": "{}" } }));
+    let count = json!("count");
+    let call = json!({ "call": { "module": "m", "config": "{}", "text": "{}" } });
     for (aggregate, more, field, modules) in [
         (&count, json!({}), None, 0),
         (&count, json!({ "sql": { "row": "{}", "fixed": [] } }), Some("/row"), 0),

@@ -48,7 +48,8 @@ fn name() -> ProcessorName {
 
 /// Puts a document with windows of this size. Returns the generation of the state.
 fn put(image: &mut Image, size_ms: u64) -> Result<u64, Refusal> {
-    let (spec, layout) = (spec(SHAPE, hopping(size_ms, 5)), Some(layout(size_ms.into())));
+    let spec = spec(SHAPE, hopping(size_ms, 5));
+    let layout = Some(layout(size_ms.into()));
     image.apply(&Command::PutProcessor { name: name(), owner: Principal::anonymous(), spec, layout })?;
     Ok(image.states[&name()].generation)
 }

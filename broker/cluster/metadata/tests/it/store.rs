@@ -59,7 +59,8 @@ fn entry(image: &Image, change: TierChange) -> TierEntry {
 }
 
 fn publish(start: u64, end: u64) -> TierChange {
-    let (start, end) = (Offset(start), Offset(end));
+    let start = Offset(start);
+    let end = Offset(end);
     TierChange::Publish { start, end, last_epoch: Some(LeaderEpoch(0)), bytes: 100, manifest: Some("m".into()) }
 }
 
@@ -158,7 +159,8 @@ fn an_emptied_row_keeps_its_version() {
     ] {
         let mut image = image_with("delete");
         assert!(applies(&mut image, publish(0, 10)));
-        let (version, commit) = (row(&image).version, commit(&image));
+        let version = row(&image).version;
+        let commit = commit(&image);
         apply(&mut image, &[commit]);
         apply(&mut image, &commands);
         assert_eq!(row(&image), TierRow { version: version + commands.len() as u64, ..TierRow::default() });

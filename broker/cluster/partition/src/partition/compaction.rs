@@ -130,7 +130,8 @@ impl Partition {
     pub fn note_failure(&self, reason: &Arc<str>) {
         self.directory.counters().compaction_failures.add(1);
         let mut passes = self.compaction.passes.lock();
-        let (now, tick) = (self.directory.now(), self.directory.tick());
+        let now = self.directory.now();
+        let tick = self.directory.tick();
         let (since, in_a_row) = passes.failure.as_ref().map_or((now, 1), |last| (last.since, last.in_a_row + 1));
         let pause_ms = BACKOFF.wait_after(in_a_row).as_secs() * 1_000;
         tracing::warn!(path = %self.path.display(), %reason, pause_ms, "compaction of this partition failed");
@@ -202,7 +203,8 @@ impl Partition {
         kept_from: Offset,
     ) -> Result<Option<CompactionPass>, CompactError> {
         loop {
-            let (now, stable) = (self.directory.time_range(), self.last_stable_offset());
+            let now = self.directory.time_range();
+            let stable = self.last_stable_offset();
             let limit = self.compaction.passes.lock().limits.iter().filter_map(Weak::upgrade).min();
             let bound = limit.map_or(stable, |limit| stable.min(*limit));
             // Without a readable state no pass would be planned, as if none were needed.

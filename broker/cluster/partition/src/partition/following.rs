@@ -90,8 +90,10 @@ impl Partition {
             return None;
         }
         following.rules.begin_fetch(serial);
-        let ((from, last_epoch), bad_replies) = (following.end, following.bad_replies);
-        let (high_watermark, log_start) = (self.high_watermark(), self.local_start());
+        let (from, last_epoch) = following.end;
+        let bad_replies = following.bad_replies;
+        let high_watermark = self.high_watermark();
+        let log_start = self.local_start();
         Some(FetchPosition { epoch: following.rules.epoch(), from, last_epoch, high_watermark, log_start, bad_replies })
     }
 
@@ -187,18 +189,21 @@ impl Partition {
         leader: LeaderMarks,
         mut bytes: Bytes,
     ) -> Result<Copied, CopyError> {
-        let (size_bytes, mut batches) = (bytes.len() as u64, Vec::new());
+        let size_bytes = bytes.len() as u64;
+        let mut batches = Vec::new();
         while !bytes.is_empty() {
             batches.push(Batch::parse(&mut bytes).map_err(|_| CopyError::BadReply)?);
         }
         let mut copied = Copied { leader, size_bytes, staged: Staged::default(), is_recent: false, mismatch: None };
         let (Some(first), Some(last)) = (batches.first(), batches.last()) else { return Ok(copied) };
-        let (from, end) = (log.marks().log_end, last.header().next_offset());
+        let from = log.marks().log_end;
+        let end = last.header().next_offset();
         self.open_log_files(log, size_bytes, end.0.saturating_sub(from.0), first.header().leader_epoch)?;
         if leader.dropped_end > from {
             log.inherit_dropped(leader.dropped_end.min(end))?;
         }
-        let (now, staged) = (self.directory.time_range().latest, &mut copied.staged);
+        let now = self.directory.time_range().latest;
+        let staged = &mut copied.staged;
         let appended = batches.into_iter().try_for_each(|batch| {
             let aborted = aborted_by(log, batch.control(), batch.header());
             staged.has_end |= batch.header().is_control();

@@ -61,7 +61,8 @@ impl Partition {
         let reply = match verdict {
             FetchVerdict::Batches => {
                 let batches = self.batches_for(position, max_bytes).await?;
-                let (high_watermark, log_start) = (self.high_watermark(), self.log_start());
+                let high_watermark = self.high_watermark();
+                let log_start = self.log_start();
                 let local_start = Some(self.local_start()).filter(|start| *start > log_start && self.tier().is_tiered);
                 let marks = LeaderMarks { high_watermark, log_start, local_start, dropped_end: self.dropped_end() };
                 (FetchReply::Batches(marks), Batch::join(&batches))
@@ -106,7 +107,8 @@ impl Partition {
         let epoch_end = position.last_epoch.map(|epoch| self.reader.end_of_epoch(epoch)).transpose()?.flatten();
         // A replica that won an unclean election while it copied has the number of a longer log.
         let dropped_end = self.reader.dropped_end().min(self.log_end());
-        let (dropped, stored_end) = (dropped_end.0.checked_sub(1).map(Offset), self.tier().stored_end());
+        let dropped = dropped_end.0.checked_sub(1).map(Offset);
+        let stored_end = self.tier().stored_end();
         let copy_start = match position.last_epoch.is_none().then(|| self.copy_start()) {
             Some(copy_start) if position.from < copy_start => self.reader.batch_start(copy_start)?,
             _ => Offset(0),
@@ -121,7 +123,8 @@ impl Partition {
     }
 
     async fn batches_for(self: &Arc<Self>, position: &FetchPosition, max_bytes: usize) -> Option<Vec<Batch>> {
-        let (from, end) = (position.from, self.log_end());
+        let from = position.from;
+        let end = self.log_end();
         if from >= end {
             return Some(Vec::new());
         }

@@ -74,7 +74,8 @@ impl Partition {
     /// Stops serving this partition, because its log is in another partition's directory, at `path`. This partition looks new: its
     /// log is empty. If it is not empty, nothing changes.
     pub fn log_found_at(&mut self, path: &Path) {
-        let (end, stored_end) = (self.log_end(), self.tier().stored_end());
+        let end = self.log_end();
+        let stored_end = self.tier().stored_end();
         // The new log of a leader begins where the store ends.
         let is_new = end <= self.start_at || (end == self.local_start() && Some(end) == stored_end);
         if !is_new || self.log.get_mut().take().is_none() {

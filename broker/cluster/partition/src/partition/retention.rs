@@ -94,7 +94,8 @@ impl Partition {
     }
 
     fn retain_tiered(&self, log: &mut PartitionLog, now: TimeRange) -> Result<Retained, Arc<StorageError>> {
-        let (tier, limits) = (self.tier(), self.tier.limits());
+        let tier = self.tier();
+        let limits = self.tier.limits();
         self.tier.wanted_end.store(0, Ordering::Release);
         self.tier.uploaded_end.store(0, Ordering::Release);
         // The row of a later leader says nothing about this log.

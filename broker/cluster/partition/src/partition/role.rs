@@ -249,7 +249,8 @@ impl Partition {
         log: Option<&mut PartitionLog>,
     ) -> Result<(), Arc<StorageError>> {
         let Assignment { node, view, .. } = *assignment;
-        let (epoch, now) = (view.row.leader_epoch, self.directory.tick());
+        let epoch = view.row.leader_epoch;
+        let now = self.directory.tick();
         let is_follower = view.row.leader != Some(node) && view.row.replicas.contains(&node);
         let mut replica = self.replica.lock();
         self.leader_epoch.store(epoch.0, Ordering::Release);

@@ -283,7 +283,8 @@ mod tests {
     fn the_oldest_group_of_any_partition_is_dropped() {
         let size = memory_bytes(&[batch(0, 1)]);
         let budget = Arc::new(TailCacheBudget::new(2 * size));
-        let (idle, busy) = (Arc::new(TailCache::new(budget.clone())), Arc::new(TailCache::new(budget.clone())));
+        let idle = Arc::new(TailCache::new(budget.clone()));
+        let busy = Arc::new(TailCache::new(budget.clone()));
         idle.push(vec![batch(0, 1)], Vec::new());
         busy.push(vec![batch(0, 1)], Vec::new());
         busy.push(vec![batch(1, 1)], Vec::new());
@@ -297,8 +298,11 @@ mod tests {
     #[test]
     fn a_partition_keeps_its_newest_groups_and_all_from_the_start_of_a_recent_read() {
         let budget = Arc::new(TailCacheBudget::new(64 << 20));
-        let (tail, size) = (Arc::new(TailCache::new(budget.clone())), memory_bytes(&[batch(0, 60)]) as u64);
-        let (newest, period, mut offsets) = (NEWEST_BYTES / size + 1, PERIOD_BYTES / size, (0..).step_by(60));
+        let tail = Arc::new(TailCache::new(budget.clone()));
+        let size = memory_bytes(&[batch(0, 60)]) as u64;
+        let newest = NEWEST_BYTES / size + 1;
+        let period = PERIOD_BYTES / size;
+        let mut offsets = (0..).step_by(60);
         // Each reader is so many groups behind the end.
         let mut kept_after = |count: u64, lags: &[u64]| {
             for offset in offsets.by_ref().take(count as usize) {
@@ -336,7 +340,8 @@ mod tests {
                     tails[offset as usize / 200].push(batches, Vec::new());
                 }
             });
-            let (real, counted) = (allocated.bytes_current as usize, budget.used_bytes());
+            let real = allocated.bytes_current as usize;
+            let counted = budget.used_bytes();
             assert!((counted / 2..=counted).contains(&real), "{real} for {counted} with {compression:?}");
         }
     }

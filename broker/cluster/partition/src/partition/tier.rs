@@ -112,7 +112,8 @@ impl Partition {
         // With the log held, so that a removal which began with older marks has ended.
         let range = self.with_flushed(|_| {
             let is_current = self.tier() == tier && self.settled_in() == Some(tier.leader_epoch);
-            let (log_start, local_start) = (self.log_start(), self.local_start());
+            let log_start = self.log_start();
+            let local_start = self.local_start();
             let to =
                 if PlantedFault::UnstableUploaded.is_planted() { self.log_end() } else { self.last_stable_offset() };
             Ok(is_current.then_some(UploadRange { log_start, local_start, to }))

@@ -103,7 +103,8 @@ mod tests {
     #[tokio::test]
     async fn a_reader_is_notified_only_of_its_own_mark() {
         let waiters = Arc::new(WaitingReaders::default());
-        let (high, stable) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+        let high = Arc::new(Notify::new());
+        let stable = Arc::new(Notify::new());
         let _high = waiters.register(Isolation::ReadUncommitted, Offset(5), &high);
         let _stable = waiters.register(Isolation::ReadCommitted, Offset(5), &stable);
         waiters.wake(Offset(5), Offset(5));

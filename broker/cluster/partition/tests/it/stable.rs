@@ -22,7 +22,9 @@ enum Step {
 
 /// Returns how often a replica had a marker exactly at its high watermark.
 async fn check_run(steps: &[Step]) -> usize {
-    let (mut epoch, mut isr, mut undecided) = (0, [1, 2], 0);
+    let mut epoch = 0;
+    let mut isr = [1, 2];
+    let mut undecided = 0;
     let [mut leader, mut follower] = isr.map(|id| Node::new(id, &json!({}), &row(epoch, &isr)));
     for step in [Step::Append, Step::Fetch].iter().chain(steps) {
         let end = leader.partition.log_end().0.cast_signed();

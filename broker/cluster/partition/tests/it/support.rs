@@ -128,7 +128,10 @@ impl Node {
 
     /// Node 2 reports to this leader that it has all records below an offset.
     pub(crate) fn follower_reaches(&self, end: u64) {
-        let (epoch, from, high_watermark, log_start) = (LeaderEpoch(0), Offset(end), Offset(0), Offset(0));
+        let epoch = LeaderEpoch(0);
+        let from = Offset(end);
+        let high_watermark = Offset(0);
+        let log_start = Offset(0);
         let position =
             FetchPosition { epoch, from, last_epoch: Some(epoch), high_watermark, log_start, bad_replies: 0 };
         assert_eq!(
@@ -180,7 +183,8 @@ impl Node {
             file_bytes_max: None,
             linger: Duration::ZERO,
         }));
-        let (topic, index) = (TopicId(Uuid::from_u128(7)), PartitionIndex(0));
+        let topic = TopicId(Uuid::from_u128(7));
+        let index = PartitionIndex(0);
         let path = directory.partition_dir(topic, index);
         let dirs: Vec<_> = path.ancestors().filter(|dir| !dir.as_os_str().is_empty()).collect();
         for dir in dirs.into_iter().rev() {
@@ -214,7 +218,8 @@ impl Node {
 
     pub(crate) async fn batches(&self, isolation: Isolation) -> Vec<Batch> {
         let bound = self.partition.bound(isolation);
-        let (mut batches, mut next) = (Vec::new(), self.partition.log_start());
+        let mut batches = Vec::new();
+        let mut next = self.partition.log_start();
         while next < bound {
             let chunk = self.partition.read(next, 1, bound, isolation).await.expect("the disk works");
             batches.extend(

@@ -20,7 +20,8 @@ fn settings() -> Value {
 /// The store has these offsets, which end in epoch 0. Marks with a higher start or end are newer.
 fn marks(leader_epoch: i32, start: u64, end: u64) -> TierMarks {
     let stored = Some(StoredRange { start: Offset(start), end: Offset(end), last_epoch: Some(LeaderEpoch(0)) });
-    let (version, leader_epoch) = (1 + start + end, LeaderEpoch(leader_epoch));
+    let version = 1 + start + end;
+    let leader_epoch = LeaderEpoch(leader_epoch);
     TierMarks { version, leader_epoch, is_tiered: true, stored, is_taken_over: false }
 }
 

@@ -118,7 +118,8 @@ fn a_learner_with_the_newest_log_gives_the_vote_that_an_unfinished_change_needs(
         }
         let (candidate, voter) = if world.machine(2).writes > before[0] { (2, 3) } else { (3, 2) };
         // The voter can only store its vote. So the first entry of the next leader reaches only node 4.
-        let (writes, entries) = (before[voter as usize - 2], world.machine(4).entries.clone());
+        let writes = before[voter as usize - 2];
+        let entries = world.machine(4).entries.clone();
         world.machine(voter).writes_max = Some(writes + 1);
         pass(100).await;
         assert_ne!(world.machine(4).entries, entries);

@@ -25,7 +25,8 @@ struct Link {
 
 /// Reorders the replicas. `topics` has the partitions of each topic.
 pub(super) fn spread(parts: &mut [Part], topics: &[Vec<usize>], node_count: usize) {
-    let (mut counts, mut totals) = (vec![vec![0; node_count]; topics.len()], vec![0; node_count]);
+    let mut counts = vec![vec![0; node_count]; topics.len()];
+    let mut totals = vec![0; node_count];
     for part in &mut *parts {
         put_first(&mut part.to, part.from[0]);
         counts[part.topic][part.to[0]] += 1;
@@ -63,7 +64,8 @@ impl Leaders<'_> {
         let mut order: Vec<_> = (0..led.len()).collect();
         order.sort_by_key(|node| (led[*node].len(), self.totals[*node]));
         // A node that a failed search has reached leads to no success from a later start either.
-        let (mut is_reached, mut links) = (vec![false; led.len()], vec![None; led.len()]);
+        let mut is_reached = vec![false; led.len()];
+        let mut links = vec![None; led.len()];
         for &start in order.iter().rev().take_while(|node| led[**node].len() >= led[order[0]].len() + 2) {
             let mut queue = VecDeque::from_iter((!is_reached[start]).then_some(start));
             is_reached[start] = true;

@@ -114,7 +114,8 @@ impl Leader {
             // It is empty and begins where the store ends. If the successor differs from the store, it drops its log.
             || (epoch.is_none() && Some(log.end) == log.stored_end)
             || PlantedFault::NewerEpochSucceeds.is_planted();
-        let (follower, longer) = (self.followers[place], ComparedLog::Longer(fetch.last_epoch, fetch.from));
+        let follower = self.followers[place];
+        let longer = ComparedLog::Longer(fetch.last_epoch, fetch.from);
         if may_count && fetch.high_watermark > log.end {
             // After an unclean election that is expected, and no reason to wait if the follower dies.
             if !self.is_unclean() {

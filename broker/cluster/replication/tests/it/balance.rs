@@ -130,7 +130,8 @@ fn the_bytes_of_many_unequal_partitions_end_near_the_mean_with_little_more_than_
             PartitionLoad { topic: number % 4, replicas: ids(&[1, 2, 3]), bytes, is_fixed: false }
         });
         let before: Vec<_> = before.collect();
-        let (after, mean) = (balanced(&nodes(4), &[], &before), bytes_on(NodeId(1), &before) * 3 / 4);
+        let after = balanced(&nodes(4), &[], &before);
+        let mean = bytes_on(NodeId(1), &before) * 3 / 4;
         assert!(
             ids(&[1, 2, 3, 4]).iter().all(|node| bytes_on(*node, &after).abs_diff(mean) <= mean / 8),
             "seed {seed}"
@@ -180,7 +181,8 @@ fn a_new_or_growing_topic_is_spread_also_in_an_uneven_cluster() {
         let nodes = nodes((used + random.below(3)) as u32);
         let old = lists(&random_partitions(random, used, |_| 0), None);
         let mut rows: Vec<_> = old.iter().map(|it| Arc::new(PartitionImage::new(it.clone(), &nodes))).collect();
-        let (factor, mut placed) = (1 + random.below(3), Vec::new());
+        let factor = 1 + random.below(3);
+        let mut placed = Vec::new();
         for _ in 0..2 {
             let mut placement = Placement::new(&nodes, &rows.iter().map(|row| &**row).collect());
             placement.begin_topic(&rows[old.len()..]);

@@ -32,7 +32,9 @@ fn fetch(leader: &mut Leader, node: u32, from: Offset, high_watermark: Offset) {
 }
 
 fn fetch_after(leader: &mut Leader, node: u32, last_epoch: LeaderEpoch, from: Offset, high_watermark: Offset) {
-    let (node, epoch, last_epoch) = (NodeId(node), leader.epoch(), Some(last_epoch));
+    let node = NodeId(node);
+    let epoch = leader.epoch();
+    let last_epoch = Some(last_epoch);
     let fetch = Fetch { node, incarnation: Incarnation(1), serial: 1, epoch, from, last_epoch, high_watermark };
     let log = LeaderLog {
         start: Offset(0),
@@ -55,7 +57,8 @@ fn propose_successor(view: RowView<'_>) -> (Leader, IsrProposal) {
 
 #[test]
 fn an_unclean_leader_continues_if_its_successor_stops_before_the_election() {
-    let (mut row, mut nodes) = (row_after_restart(), nodes(3));
+    let mut row = row_after_restart();
+    let mut nodes = nodes(3);
     row.unclean = Some(row.leader_epoch);
     let (mut leader, proposal) = propose_successor(view(&row, &nodes));
     let election = proposal.unclean_election(&row).expect("the leader is unclean");
@@ -70,7 +73,8 @@ fn an_unclean_leader_continues_if_its_successor_stops_before_the_election() {
 
 #[test]
 fn a_replica_that_is_elected_again_remembers_what_it_lacks() {
-    let (row, mut nodes) = (row_after_restart(), nodes(3));
+    let row = row_after_restart();
+    let mut nodes = nodes(3);
     let (leader, proposal) = propose_successor(view(&row, &nodes));
     let row = view(&row, &nodes).alter_isr(row.version, &proposal).expect("node 2 leads");
     let trust = LogTrust::Unchecked.follow(NodeId(1), &row, Some(&leader));
@@ -94,7 +98,8 @@ fn a_replica_that_is_elected_again_remembers_what_it_lacks() {
 /// Else the two would replace each other for as long as the links are broken.
 #[test]
 fn after_an_election_for_broken_links_only_committed_records_count() {
-    let (row, nodes) = (PartitionImage { eligible: ids(&[2]), ..row_after_restart() }, nodes(3));
+    let row = PartitionImage { eligible: ids(&[2]), ..row_after_restart() };
+    let nodes = nodes(3);
     let row = view(&row, &nodes).change_replicas(row.version, &ReplicaChange::Elect(NodeId(2))).expect("it is live");
     for (high_watermark, is_old) in [(END, false), (LONGER_END, true)] {
         let mut leader = lead(view(&row, &nodes), END, LogTrust::Unchecked);
@@ -105,7 +110,8 @@ fn after_an_election_for_broken_links_only_committed_records_count() {
 
 #[test]
 fn the_start_of_an_epoch_keeps_only_records_beyond_it_from_returning() {
-    let (nodes, later) = (nodes(3), LeaderEpoch(2));
+    let nodes = nodes(3);
+    let later = LeaderEpoch(2);
     // The start's offset; whether node 2 is eligible, its last epoch and its end; whether it takes over.
     for (offset, is_eligible, last_epoch, from, succeeds) in [
         (END, false, WRITTEN_IN, LONGER_END, false),

@@ -62,7 +62,8 @@ fn replicas_are_in_different_racks_and_on_nodes_that_accept_work() {
 #[test]
 fn a_dead_replica_is_replaced_after_ten_minutes_if_a_node_is_spare() {
     for (count, expected) in [(3, vec![]), (4, vec![ReplicaChange::Reassign(ids(&[1, 2, 4]))])] {
-        let (mut nodes, mut controller) = (nodes(count), Controller::new(ClusterTiming::default()));
+        let mut nodes = nodes(count);
+        let mut controller = Controller::new(ClusterTiming::default());
         node_mut(&mut nodes, NodeId(3)).is_live = false;
         let rows = [Arc::new(PartitionImage::new(ids(&[1, 2, 3]), &nodes))];
         assert_eq!(react(&mut controller, &nodes, &rows, 5), []);
@@ -73,7 +74,8 @@ fn a_dead_replica_is_replaced_after_ten_minutes_if_a_node_is_spare() {
 
 #[test]
 fn preferred_leaders_return_after_thirty_seconds_and_some_at_a_time() {
-    let (nodes, mut controller) = (nodes(3), Controller::new(ClusterTiming::default()));
+    let nodes = nodes(3);
+    let mut controller = Controller::new(ClusterTiming::default());
     let row = Arc::new(PartitionImage { leader: Some(NodeId(2)), ..PartitionImage::new(ids(&[1, 2, 3]), &nodes) });
     let rows = vec![row; 300];
     let counts = [0, 29_999, 30_000, 30_001, 30_500].map(|now| react(&mut controller, &nodes, &rows, now).len());

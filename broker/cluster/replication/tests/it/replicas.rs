@@ -37,7 +37,8 @@ fn fetch(node: u32, from: u64, last_epoch: Option<LeaderEpoch>) -> Fetch {
 
 #[test]
 fn under_steady_load_only_the_follower_that_falls_behind_leaves() {
-    let (mut leader, timing) = (leader(), ClusterTiming::default());
+    let mut leader = leader();
+    let timing = ClusterTiming::default();
     for now in (100..=30_000).step_by(100) {
         let log = LeaderLog {
             start: Offset(0),
@@ -85,7 +86,9 @@ fn a_follower_cuts_committed_records_only_from_before_an_unclean_election() {
     ] {
         let follower =
             Follower::new(&PartitionImage { unclean: unclean.map(LeaderEpoch), ..PartitionImage::default() });
-        let (start, high_watermark, epoch_end) = (Offset(10), Offset(15), Some(Offset(20)));
+        let start = Offset(10);
+        let high_watermark = Offset(15);
+        let epoch_end = Some(Offset(20));
         let log = FollowerLog { start, high_watermark, last_epoch: Some(EPOCH), epoch_end, is_compacted };
         assert_eq!(follower.cut(Divergence { epoch: Some(EPOCH), end: Offset(end) }, &log), expected);
     }

@@ -97,7 +97,8 @@ impl Chooser<Runs> for ByKind {
 
     fn choose_action(&self, random: &mut Random, _: &World, steps: &[Step]) -> usize {
         let kinds: Vec<_> = steps.chunk_by(|one, next| discriminant(one) == discriminant(next)).collect();
-        let (mut left, mut first) = (random.below(kinds.iter().map(|kind| weight(kind[0])).sum()), 0);
+        let mut left = random.below(kinds.iter().map(|kind| weight(kind[0])).sum());
+        let mut first = 0;
         for kind in kinds {
             let Some(rest) = left.checked_sub(weight(kind[0])) else { return first + random.below(kind.len()) };
             (left, first) = (rest, first + kind.len());

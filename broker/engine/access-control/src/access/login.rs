@@ -60,7 +60,8 @@ impl Access {
         if who != new {
             return Err(LoginError::OtherPrincipal);
         }
-        let (old, login) = (who.read_login(Login::clone), new.read_login(Login::clone));
+        let old = who.read_login(Login::clone);
+        let login = new.read_login(Login::clone);
         let has_same_permissions = (&old.groups, &old.ticket_topics) == (&login.groups, &login.ticket_topics);
         let [old_left, new_left] = [who, new].map(|who| self.time_left(who).unwrap_or(std::time::Duration::MAX));
         who.renew(login);
@@ -73,7 +74,9 @@ impl Access {
 
     /// A code that logs in once as `who`, at this node, and its end.
     pub fn create_login_code(&self, who: &Principal) -> (Secret, Timestamp) {
-        let (code, login, now) = (new_token(SecretKind::LoginCode), who.read_login(Login::clone), self.now());
+        let code = new_token(SecretKind::LoginCode);
+        let login = who.read_login(Login::clone);
+        let now = self.now();
         let mut codes = self.login_codes.lock();
         codes.retain(|_, old| old.created_at.0.saturating_add_unsigned(LOGIN_CODE_LIFETIME_MS) > now.0);
         let mut own = codes.iter().filter(|(_, old)| old.principal == who.as_str());
@@ -112,7 +115,8 @@ impl Access {
             Ok((name, login)) => Principal::new(&name, login, source),
             Err(error) => return Err(self.note_failed_login(source, error)),
         };
-        let (image, now) = (&self.metadata.image().access, self.now());
+        let image = &self.metadata.image().access;
+        let now = self.now();
         // Only a ticket is anonymous. A developer can try one on a broker without a login.
         let is_trial = who.is_anonymous() && !self.needs_login_in(image);
         match if is_trial { image.check_without_login(&who, now) } else { image.check_login(&who, now) } {

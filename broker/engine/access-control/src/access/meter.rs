@@ -88,8 +88,8 @@ impl Meter {
     /// When the principal has as many as its quota allows.
     pub fn connect(&self) -> Result<CountedConnection, QuotaExceeded> {
         let Some((quotas, usage)) = &self.0 else { return Ok(CountedConnection(None)) };
-        let (open, counted) =
-            (usage.connections.fetch_add(1, Ordering::Relaxed), CountedConnection(Some(usage.clone())));
+        let open = usage.connections.fetch_add(1, Ordering::Relaxed);
+        let counted = CountedConnection(Some(usage.clone()));
         match quotas.get(Quota::Connections) {
             Some(limit) if open >= limit.get() => {
                 Err(QuotaExceeded { quota: Quota::Connections, limit, wait: CONNECTION_RETRY })

@@ -35,7 +35,8 @@ impl Access {
         source: RequestSource,
     ) -> Result<(Principal, Meter), LoginError> {
         // Both before the check, so that a change during it ends the login.
-        let (image, now) = (&self.metadata.image().access, self.now());
+        let image = &self.metadata.image().access;
+        let now = self.now();
         if let (Some(last), Presented::Bearer(text)) = (&recent.0, presented)
             && last.image.as_ptr() == Arc::as_ptr(image)
             && last.valid.contains(&now)
@@ -46,7 +47,8 @@ impl Access {
         let who = self.authenticate(presented, source)?;
         let meter = self.meter(&who);
         if let Presented::Bearer(text) = presented {
-            let (login, end) = (who.read_login(Login::clone), self.after(REMEMBERED_MS));
+            let login = who.read_login(Login::clone);
+            let end = self.after(REMEMBERED_MS);
             recent.0 = Some(Remembered {
                 bearer: Secret::new(text.to_owned()),
                 name: who.as_str().into(),

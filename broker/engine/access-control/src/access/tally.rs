@@ -100,7 +100,8 @@ impl Tally {
             indexes.insert(key, entries.len());
             new()
         } else {
-            let (action, resource) = (kind.action_of_others().to_owned(), "others, too many to list".to_owned());
+            let action = kind.action_of_others().to_owned();
+            let resource = "others, too many to list".to_owned();
             AuditEntry { principal: None, credential: None, address: None, action, resource, request_id: None, ..new() }
         };
         entries.push(entry);

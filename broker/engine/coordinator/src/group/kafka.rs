@@ -107,7 +107,8 @@ impl Group {
     }
 
     pub(crate) fn kafka_group(&self) -> KafkaGroup {
-        let (state, generation) = (self.state(), self.head.generation);
+        let state = self.state();
+        let generation = self.head.generation;
         // An empty group keeps the assignor of its last members, and classic members have none.
         let is_native = !self.members.is_empty() || (self.active() == 0 && self.head.assignor.is_some());
         let (protocol_type, protocol) = match &self.head.classic {
@@ -119,7 +120,8 @@ impl Group {
             None if generation == Generation::default() => ("", None),
             None => ("consumer", None),
         };
-        let (protocol_type, protocol) = (protocol_type.to_owned(), protocol.unwrap_or_default().to_owned());
+        let protocol_type = protocol_type.to_owned();
+        let protocol = protocol.unwrap_or_default().to_owned();
         KafkaGroup { state, generation, is_native, protocol_type, protocol }
     }
 
@@ -151,7 +153,8 @@ impl Group {
 
 fn native_member(id: &MemberId, member: &MemberRecord, generation: Generation) -> KafkaMember {
     let consumer = member.consumer.as_deref();
-    let (mut owned, mut target) = (Vec::new(), Vec::new());
+    let mut owned = Vec::new();
+    let mut target = Vec::new();
     for (partition, entry) in &member.partitions {
         if entry.ownership != Ownership::Pending {
             owned.push((entry.topic.clone(), *partition));

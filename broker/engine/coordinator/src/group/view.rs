@@ -80,7 +80,8 @@ impl Group {
         let mut owned_partitions = Vec::new();
         for (partition, entry) in &member.partitions {
             let Some(epoch) = entry.ownership.epoch() else { continue };
-            let (offset, start) = (self.offsets.get(partition), self.start_in(*partition));
+            let offset = self.offsets.get(partition);
+            let start = self.start_in(*partition);
             let committed = offset.and_then(OffsetRecord::committed);
             owned_partitions.push(OwnedPartition {
                 partition: *partition,

@@ -63,7 +63,8 @@ impl Queue {
         let partitions = (may_lack_partitions || known_epoch != Some(epoch))
             .then(|| subscribed.iter().filter_map(|name| self.topics.get(name)).flat_map(|id| self.partitions(*id)))
             .map(Iterator::collect);
-        let (client, host) = (cut_client(client), cut_client(host));
+        let client = cut_client(client);
+        let host = cut_client(host);
         let member = ShareMemberRecord { epoch, previous_epoch, client, host, principal, topics: subscribed };
         self.start_session(now, &id);
         if known.as_ref() != Some(&member) {

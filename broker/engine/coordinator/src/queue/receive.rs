@@ -62,7 +62,9 @@ impl Filling {
         let size_bytes = record.count() * u64::from(record.record_bytes);
         self.records_left = self.records_left.saturating_sub(record.count());
         self.bytes_left = self.bytes_left.saturating_sub(size_bytes);
-        let (partition, offsets, delivery_count) = (record.partition, record.offsets.clone(), record.deliveries);
+        let partition = record.partition;
+        let offsets = record.offsets.clone();
+        let delivery_count = record.deliveries;
         match self.runs.last_mut() {
             Some(last)
                 if (last.partition, last.offsets.end, last.delivery_count)

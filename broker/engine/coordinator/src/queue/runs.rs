@@ -99,7 +99,8 @@ impl Run {
 
     /// Whether new records can become part of this run, which the same step has opened.
     fn can_append(&self, later: &Self) -> bool {
-        let (first, second) = (&self.record, &later.record);
+        let first = &self.record;
+        let second = &later.record;
         self.slot.is_none()
             && (self.due, self.accepted_by) == (later.due, None)
             && (first.deliveries, first.holder, &first.state) == (second.deliveries, second.holder, &second.state)

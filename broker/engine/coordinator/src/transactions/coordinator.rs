@@ -374,9 +374,11 @@ impl TransactionCoordinator {
         event: impl FnOnce(&mut Entry, &mut Context<'_>) -> T,
     ) -> TransactionStep<T> {
         let entry = self.entries.get_mut(id).expect("the caller has checked");
-        let (before, was_open) = (entry.producer_ids(), entry.is_open());
-        let (counts, options, allows_reservations) =
-            (TransactionCounts::default(), &self.options, self.allows_reservations);
+        let before = entry.producer_ids();
+        let was_open = entry.is_open();
+        let counts = TransactionCounts::default();
+        let options = &self.options;
+        let allows_reservations = self.allows_reservations;
         let mut ctx = Context { now, options, allows_reservations, markers: Vec::new(), completed: false, counts };
         let result = event(entry, &mut ctx);
         let mut step = TransactionStep {

@@ -126,7 +126,8 @@ impl Entry {
                 self.due = Some(after_stored(ctx.now, self.record.written_at, self.retention_ms(ctx.options)))
             }
             Phase::Open(contents) => {
-                let (started_at, timeout_ms) = (contents.started_at, self.record.timeout_ms);
+                let started_at = contents.started_at;
+                let timeout_ms = self.record.timeout_ms;
                 self.open_transaction =
                     Some(Box::new(OpenTransaction { started_at, timeout_ms, body: contents.body, began_here: false }));
                 self.due = Some(after_stored(ctx.now, started_at, timeout_ms));

@@ -175,7 +175,8 @@ impl TransactionRecord {
     /// A description of what is wrong with the record.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
         let mut reader = Reader::open(bytes, VERSION)?;
-        let (phase, flags) = (reader.u8()?, reader.u8()?);
+        let phase = reader.u8()?;
+        let flags = reader.u8()?;
         if flags & (LAST | NEXT) == NEXT || (flags & BODY != 0 && phase != OPEN) {
             return Err(format!("unknown flags {flags}"));
         }

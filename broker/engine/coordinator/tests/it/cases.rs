@@ -57,7 +57,8 @@ fn after_the_deadline_a_slow_member_loses_only_the_revoked_partition() {
     world.pass(1_000);
     let lost = world.revoked("A")[0];
     let kept = world.held("A")[0];
-    let (of_lost, of_kept) = (world.epoch("A", lost), world.epoch("A", kept));
+    let of_lost = world.epoch("A", lost);
+    let of_kept = world.epoch("A", kept);
     let deadline = world.heartbeat("A").expect("a member").revoke_deadline.expect("something is revoked");
     while world.tick().0 + 2_000 < deadline.0 {
         world.pass(2_000);
@@ -147,7 +148,9 @@ fn offsets_of_an_empty_group_expire_and_the_next_member_learns_it() {
 #[test]
 fn the_built_in_assignor_replaces_an_invalid_assignment_and_the_reason_is_shown() {
     let foreign = TopicPartition { topic: TopicId(Uuid::from_u128(9)), partition: PartitionIndex(0) };
-    let (p0, p1, p2) = (partition(0), partition(1), partition(2));
+    let p0 = partition(0);
+    let p1 = partition(1);
+    let p2 = partition(2);
     let bad = [
         (Ok(vec![vec![p0, p1], vec![p1, p2]]), "was assigned to member A and to member B"),
         (Ok(vec![vec![p0], vec![p1]]), "was not assigned"),
@@ -180,7 +183,8 @@ fn a_restarted_instance_gets_the_same_partitions_without_a_new_generation() {
     world.joins("B");
     world.pass(3_000);
     let before = world.describe();
-    let (held, epoch) = (world.held("A1"), world.epoch("A1", world.held("A1")[0]));
+    let held = world.held("A1");
+    let epoch = world.epoch("A1", world.held("A1")[0]);
     world.pass(2_000);
     let view =
         world.join(NewMember { session_timeout_ms: 10_000, ..static_member("A2", "pod-0/a") }).expect("it may join");

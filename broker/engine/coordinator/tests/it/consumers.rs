@@ -82,7 +82,8 @@ fn settle(world: &mut World, clients: &mut [Client]) {
 
 #[test]
 fn an_earlier_epoch_commits_only_partitions_that_the_member_still_owns() {
-    let (mut world, mut clients) = (World::new(2), [Client::new("A"), Client::new("B")]);
+    let mut world = World::new(2);
+    let mut clients = [Client::new("A"), Client::new("B")];
     settle(&mut world, &mut clients[..1]);
     let earlier = clients[0].clone();
     settle(&mut world, &mut clients);
@@ -93,7 +94,8 @@ fn an_earlier_epoch_commits_only_partitions_that_the_member_still_owns() {
 
 #[test]
 fn a_member_that_keeps_a_revoked_partition_may_commit_it_until_it_is_removed_at_the_deadline() {
-    let (mut world, mut clients) = (World::new(2), [Client::new("A")]);
+    let mut world = World::new(2);
+    let mut clients = [Client::new("A")];
     settle(&mut world, &mut clients);
     world.joins("B");
     world.pass(3_000);
@@ -109,7 +111,8 @@ fn a_member_that_keeps_a_revoked_partition_may_commit_it_until_it_is_removed_at_
 
 #[test]
 fn a_static_member_is_replaced_only_after_it_has_paused_and_then_without_a_rebalance() {
-    let (mut world, mut clients) = (World::new(4), ["B", "A1", "A2"].map(Client::new));
+    let mut world = World::new(4);
+    let mut clients = ["B", "A1", "A2"].map(Client::new);
     clients[1..].iter_mut().for_each(|client| client.full.instance_id = Some(instance_id("a")));
     settle(&mut world, &mut clients[..2]);
     let [_, mut first, mut second] = clients;
@@ -126,7 +129,8 @@ fn a_static_member_is_replaced_only_after_it_has_paused_and_then_without_a_rebal
 
 #[test]
 fn a_partition_that_was_only_in_a_lost_response_is_released_without_a_report() {
-    let (mut world, mut clients) = (World::new(2), [Client::new("A")]);
+    let mut world = World::new(2);
+    let mut clients = [Client::new("A")];
     clients[0].beat(&mut world);
     world.pass(3_000);
     clients[0].clone().beat(&mut world);
@@ -150,7 +154,8 @@ proptest! {
 
 /// Heartbeats, lost responses, restarts, leaves, and changes of subscriptions.
 fn run_events(events: &[(usize, u8)]) {
-    let (mut world, mut clients) = (World::new(5), ["A", "B", "C"].map(Client::new));
+    let mut world = World::new(5);
+    let mut clients = ["A", "B", "C"].map(Client::new);
     world.topics.set("u", 77, 2);
     settle(&mut world, &mut clients[..1]);
     for (index, event) in events {

@@ -184,7 +184,8 @@ impl State {
 
     /// Whether the group becomes stable, and stays so for a round, if all members fetch and assignors return.
     fn comes_to_rest(&self, topics: &Topics) -> bool {
-        let (mut state, mut was_at_rest) = (self.clone(), false);
+        let mut state = self.clone();
+        let mut was_at_rest = false;
         for _ in 0..ROUNDS_TO_REST {
             while state.answer() {}
             for client in 0..state.clients.len() {

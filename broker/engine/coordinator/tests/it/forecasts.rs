@@ -55,7 +55,8 @@ struct Simulation {
 
 impl Simulation {
     fn after_warm_up(case: Case) -> Self {
-        let (active, appends) = (empty_at(Offset(0)), RateMeter::default());
+        let active = empty_at(Offset(0));
+        let appends = RateMeter::default();
         let commits = appends.clone();
         let mut new = Self {
             case,
@@ -101,7 +102,8 @@ impl Simulation {
         if records == 0 {
             return;
         }
-        let (now, bytes) = (self.now(), records * RECORD_BYTES);
+        let now = self.now();
+        let bytes = records * RECORD_BYTES;
         if self.active.bytes + bytes > self.case.segment_records * RECORD_BYTES {
             self.roll();
         } else if self.pieces.last().expect("a piece").bytes + bytes > self.piece_bytes() {
@@ -124,7 +126,8 @@ impl Simulation {
     }
 
     fn is_oldest_expired(&self) -> bool {
-        let (oldest, Case { retention_s, retention_records, .. }) = (self.pieces[0], self.case);
+        let oldest = self.pieces[0];
+        let Case { retention_s, retention_records, .. } = self.case;
         let is_too_old = retention_s.is_some_and(|seconds| self.now().0 - oldest.newest.0 > seconds * 1_000);
         let is_too_much = retention_records.is_some_and(|most| self.active.end.0 - oldest.base.0 > most);
         self.pieces.len() > 1 && oldest.end <= self.active.base && (is_too_old || is_too_much)
@@ -141,7 +144,8 @@ impl Simulation {
             active: self.active,
             active_since: self.active_since.unwrap_or(self.now()),
         };
-        let (start, end) = (self.pieces[0].base, self.active.end);
+        let start = self.pieces[0].base;
+        let end = self.active.end;
         let reading = Reading { at: partition(0), next: Offset(self.committed), rate: self.commits.rate(self.now()) };
         LogEnd { now: self.now(), start, end, appends: self.appends.clone() }.outlook(&reading, Some(&retention))
     }
@@ -183,7 +187,8 @@ fn the_lag_is_gone_when_the_forecast_says() {
         ("retention that comes too late", Case { retention_s: Some(900), retention_records: Some(80_000), ..PLAIN }, 5),
     ] {
         let mut simulation = Simulation::after_warm_up(case);
-        let (forecast, (caught_up, lost)) = (simulation.forecast(), simulation.outcome());
+        let forecast = simulation.forecast();
+        let (caught_up, lost) = simulation.outcome();
         let CatchUp::In(ms) = forecast.catch_up else { panic!("{what}: {forecast:?}") };
         assert_near(Some(ms), caught_up, slack, what);
         assert_eq!((forecast.loss_in_ms, lost), (None, None), "{what}");
@@ -192,8 +197,10 @@ fn the_lag_is_gone_when_the_forecast_says() {
 
 #[test]
 fn records_are_lost_when_the_forecast_says() {
-    let (stopped, slow) = (Case { reads: Pace(0, 1), ..PLAIN }, Case { reads: Pace(60, 1), ..PLAIN });
-    let (small, idle) = (Case { backlog: 500, segment_records: 1 << 30, ..stopped }, Pace(0, 1));
+    let stopped = Case { reads: Pace(0, 1), ..PLAIN };
+    let slow = Case { reads: Pace(60, 1), ..PLAIN };
+    let small = Case { backlog: 500, segment_records: 1 << 30, ..stopped };
+    let idle = Pace(0, 1);
     for (what, case, is_lost) in [
         ("stopped, by time", Case { retention_s: Some(2_000), ..stopped }, true),
         ("stopped, by size", Case { retention_records: Some(200_000), ..stopped }, true),
@@ -222,7 +229,8 @@ fn records_are_lost_when_the_forecast_says() {
     ] {
         let mut simulation = Simulation::after_warm_up(case);
         assert!(simulation.committed >= simulation.pieces[0].base.0, "{what}: nothing is lost yet");
-        let (forecast, (_, lost)) = (simulation.forecast(), simulation.outcome());
+        let forecast = simulation.forecast();
+        let (_, lost) = simulation.outcome();
         assert_eq!(lost.is_some(), is_lost, "{what}");
         assert_near(forecast.loss_in_ms, lost, 2, what);
         assert_eq!(forecast.catch_up == CatchUp::Never, case.reads.0 <= case.writes.0, "{what}");
@@ -232,7 +240,8 @@ fn records_are_lost_when_the_forecast_says() {
 #[test]
 fn a_reader_that_keeps_up_gets_no_warning_at_any_moment() {
     for (writes, reads) in [(1, 1), (1, 5), (1, 60), (7, 5), (45, 7), (200, 7)] {
-        let (writes, reads) = (Pace(100, writes), Pace(100_000, reads));
+        let writes = Pace(100, writes);
+        let reads = Pace(100_000, reads);
         let case = Case { backlog: 0, writes, reads, retention_s: Some(600), segment_records: 50_000, ..PLAIN };
         let mut simulation = Simulation::after_warm_up(case);
         (0..600).for_each(|_| simulation.step());
@@ -286,8 +295,10 @@ fn a_coordinator_measures_commits_and_the_next_one_reads_them_from_the_log() {
     let mut next = Coordinator::new(OPTIONS);
     for offset in [0, 5_000, 10_000] {
         world.pass(10_000);
-        let (now, leader_epoch) = (world.now(), LeaderEpoch(0));
-        let (offset, committed_at) = (Offset(offset), now.time.latest);
+        let now = world.now();
+        let leader_epoch = LeaderEpoch(0);
+        let offset = Offset(offset);
+        let committed_at = now.time.latest;
         let committed = Committed { offset, leader_epoch, committed_at, metadata: String::new() };
         let step = world.coordinator.commit_standalone(now, &world.topics, &group(), vec![(partition(0), committed)]);
         step.records.iter().for_each(|it| next.replay(&it.key, it.value.as_deref()).expect("it can be read"));

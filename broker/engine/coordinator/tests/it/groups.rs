@@ -21,7 +21,8 @@ fn topics() -> Topics {
 
 #[test]
 fn groups_are_independent() {
-    let (mut coordinator, topics) = (Coordinator::new(OPTIONS), topics());
+    let mut coordinator = Coordinator::new(OPTIONS);
+    let topics = topics();
     for (tick, group) in [(0, "b"), (1_000, "a")] {
         let step = coordinator.join(at(tick), &topics, &name(group), new_member("M"));
         step.result.expect("it may join");
@@ -50,7 +51,8 @@ fn groups_are_independent() {
 
 #[test]
 fn a_tick_without_pending_work_does_nothing() {
-    let (mut coordinator, topics) = (Coordinator::new(OPTIONS), topics());
+    let mut coordinator = Coordinator::new(OPTIONS);
+    let topics = topics();
     let step = coordinator.join(at(0), &topics, &name("a"), new_member("M"));
     step.result.expect("it may join");
     let first = coordinator.tick(at(0), &topics);
@@ -64,7 +66,8 @@ fn a_tick_without_pending_work_does_nothing() {
 
 #[test]
 fn a_long_client_name_is_cut_between_characters() {
-    let (mut coordinator, topics) = (Coordinator::new(OPTIONS), topics());
+    let mut coordinator = Coordinator::new(OPTIONS);
+    let topics = topics();
     let client = format!("x{}", "ü".repeat(limits::CLIENT_BYTES_MAX));
     let step = coordinator.join(at(0), &topics, &name("a"), NewMember { client, ..new_member("M") });
     step.result.expect("it may join");
@@ -75,7 +78,8 @@ fn a_long_client_name_is_cut_between_characters() {
 #[test]
 fn a_topic_change_for_many_groups_is_written_in_several_steps() {
     const GROUPS: usize = 40;
-    let (mut coordinator, mut topics) = (Coordinator::new(OPTIONS), Topics::default());
+    let mut coordinator = Coordinator::new(OPTIONS);
+    let mut topics = Topics::default();
     let names: Vec<_> = (0..limits::GROUP_TOPICS_MAX).map(|i| format!("{i:0>249}")).collect();
     names.iter().zip(1..).for_each(|(name, id)| topics.set(name, id, 1));
     let groups: Vec<_> = (0..GROUPS).map(|i| name(&format!("g{i}"))).collect();

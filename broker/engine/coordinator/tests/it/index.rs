@@ -39,7 +39,8 @@ impl TopicsView for Counting<'_> {
 }
 
 fn commit(world: &mut World, group: &str, at: TopicPartition) {
-    let (group, now) = (GroupName::new(group).expect("a name"), world.now());
+    let group = GroupName::new(group).expect("a name");
+    let now = world.now();
     let step = world.coordinator.commit_standalone(now, &world.topics, &group, vec![(at, committed(1, now))]);
     step.result.expect("it has no members");
 }

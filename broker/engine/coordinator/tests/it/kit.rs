@@ -38,7 +38,8 @@ pub(crate) struct Topics {
 impl Topics {
     /// Creates a topic, or changes its partitions.
     pub(crate) fn set(&mut self, name: &str, id: u128, partitions: u32) {
-        let (id, partitions) = (TopicId(Uuid::from_u128(id)), (0..partitions).map(PartitionIndex).collect());
+        let id = TopicId(Uuid::from_u128(id));
+        let partitions = (0..partitions).map(PartitionIndex).collect();
         let old = self.topics.insert(topic(name), TopicInfo { id, partitions });
         self.changes.push(old.map(|old| old.id).into_iter().chain([id]).collect());
     }

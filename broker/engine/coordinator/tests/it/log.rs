@@ -216,7 +216,8 @@ fn same(one: &Coordinator, other: &Coordinator, now: Now, open: &[Producer]) {
     for (place, producer) in open.iter().enumerate() {
         let rest: Vec<_> = open.iter().enumerate().filter(|(at, _)| *at != place).map(|(_, rest)| *rest).collect();
         for outcome in [TransactionOutcome::Commit, TransactionOutcome::Abort] {
-            let (mut one, mut other) = (one.clone(), other.clone());
+            let mut one = one.clone();
+            let mut other = other.clone();
             for coordinator in [&mut one, &mut other] {
                 let next = Producer { epoch: ProducerEpoch(producer.epoch.0 + 1), ..*producer };
                 let marker = OffsetsMarker { producer: next, coordinator_epoch: i32::MAX, outcome };

@@ -229,8 +229,12 @@ impl Model {
     pub(crate) fn delete(&mut self) {
         let pending = std::mem::take(&mut self.pending);
         pending.iter().for_each(|pending| self.write(pending.partition));
-        let (world, counts_since) = (self.world.clone(), self.counts_since.clone());
-        let (tick, wall, looked, written) = (self.tick, self.wall, self.looked, self.written);
+        let world = self.world.clone();
+        let counts_since = self.counts_since.clone();
+        let tick = self.tick;
+        let wall = self.wall;
+        let looked = self.looked;
+        let written = self.written;
         *self = Self { tick, wall, world, looked, written, counts_since, pending, ..Self::default() };
     }
 

@@ -281,7 +281,8 @@ impl Both {
 
     /// Does the pending work in both. Returns the number of records.
     fn run(&mut self) -> usize {
-        let (version, world) = (self.real.topics.version(), self.world());
+        let version = self.real.topics.version();
+        let world = self.world();
         self.real.run();
         let written = self.real.written;
         self.model.run(version, &world);

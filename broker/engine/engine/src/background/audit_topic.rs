@@ -131,7 +131,8 @@ impl AuditTopic {
         let topic = self.topics.ensure_topic(&Principal::broker(), new_topic()).await?;
         let partition = topic.state().partition(PartitionIndex(0)).expect("every topic has partition 0").clone();
         partition.refresh().await?;
-        let (end, mut last) = (partition.high_watermark(), None);
+        let end = partition.high_watermark();
+        let mut last = None;
         if end > partition.log_start() {
             let reader = PartitionReader::new(context, &topic, &partition, Isolation::ReadUncommitted);
             let key =
@@ -143,9 +144,11 @@ impl AuditTopic {
         // The topic is ahead only if a node was recovered from older metadata. Then the numbers repeat.
         let first = last.filter(|last| (audit.first..audit.end()).contains(last)).map_or(audit.first, |last| last + 1);
         let new = (audit.first..).zip(&audit.entries).skip_while(|(number, _)| *number < first).take(BATCH_ENTRIES_MAX);
-        let (mut batch, mut before) = (BatchBuilder::new(NewBatch::default(), 0), first);
+        let mut batch = BatchBuilder::new(NewBatch::default(), 0);
+        let mut before = first;
         for (number, entry) in new {
-            let (key, value) = (Some(number.to_string().into()), Some(serde_json::to_vec(entry)?.into()));
+            let key = Some(number.to_string().into());
+            let value = Some(serde_json::to_vec(entry)?.into());
             batch.push(context.directory.now(), &Record { key, value, headers: Vec::new() });
             before = number + 1;
         }

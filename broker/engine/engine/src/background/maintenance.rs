@@ -75,7 +75,8 @@ fn maintain_logs(context: &Context) {
     if let Err(error) = remove_old_aside(&context.directory) {
         tracing::warn!(%error, "a copy that was kept aside is removed later");
     }
-    let (now, image) = (context.directory.time_range(), context.metadata.image());
+    let now = context.directory.time_range();
+    let image = context.metadata.image();
     let stored = image.stored.keys().filter_map(|id| image.topics.by_id(*id));
     stored.for_each(|(name, _)| context.catalog.follow_tiers(&image, name));
     let states: Vec<_> = context.catalog.topics().iter().map(|topic| topic.state_full()).collect();

@@ -59,7 +59,8 @@ impl Engine {
         group: &GroupName,
         caller: Option<&KafkaCaller>,
     ) -> Result<(), GroupError> {
-        let (member, instance) = (caller.map(|it| &it.member_id), caller.and_then(|it| it.instance_id.as_ref()));
+        let member = caller.map(|it| &it.member_id);
+        let instance = caller.and_then(|it| it.instance_id.as_ref());
         self.authorize_member(who, group, member, instance).await?;
         refuse_internal(group)
     }

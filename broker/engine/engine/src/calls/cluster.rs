@@ -136,7 +136,9 @@ impl Engine {
         bytes_per_second: Option<NonZeroU64>,
     ) -> Result<RebalanceDescription, AdminError> {
         self.begin_admin(who).await?;
-        let (context, image, limit) = (&self.parts.context, self.image(), bytes_per_second.map(NonZeroU64::get));
+        let context = &self.parts.context;
+        let image = self.image();
+        let limit = bytes_per_second.map(NonZeroU64::get);
         if image.running_rebalance().is_none() {
             let plan = rebalance::plan(context, &image).await?;
             let first_limit = limit.unwrap_or(limits::REBALANCE_BYTES_PER_SECOND_DEFAULT);

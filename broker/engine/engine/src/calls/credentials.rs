@@ -121,7 +121,8 @@ impl Engine {
         limit: usize,
     ) -> Result<Vec<TokenInfo>, Denied> {
         self.check_own_login(who, Operation::Describe)?;
-        let (image, sees_all) = (self.parts.context.access.image(), self.may_manage(who));
+        let image = self.parts.context.access.image();
+        let sees_all = self.may_manage(who);
         let found = image.credentials.range(after.unwrap_or(CredentialId(0))..).filter(|(id, credential)| {
             Some(**id) != after
                 && (sees_all || credential.principal == who.as_str())
@@ -137,8 +138,10 @@ impl Engine {
     #[boxed]
     pub async fn create_session(&self, who: &Principal) -> Result<Issued, AccessError> {
         self.check_logged_in(who)?;
-        let (access, login) = (&self.parts.context.access, who.read_login(Login::clone));
-        let (session, expires) = (new_token(SecretKind::Session), self.end_within_login(&login, SESSION_LIFETIME_MS));
+        let access = &self.parts.context.access;
+        let login = who.read_login(Login::clone);
+        let session = new_token(SecretKind::Session);
+        let expires = self.end_within_login(&login, SESSION_LIFETIME_MS);
         // The session of a session ends with the token of that one, since a revocation follows one step.
         let parent = self.token_of(&login);
         let verifier = session.session_verifier(parent, login.groups);
@@ -155,7 +158,8 @@ impl Engine {
     #[boxed]
     pub async fn end_session(&self, who: &Principal) -> Result<(), AccessError> {
         self.check_own_login(who, Operation::Delete)?;
-        let (image, id) = (self.parts.context.access.image(), who.read_login(|login| login.credential));
+        let image = self.parts.context.access.image();
+        let id = who.read_login(|login| login.credential);
         match id.filter(|id| image.credentials.get(id).is_some_and(|credential| credential.is_session())) {
             Some(id) => self.propose_access(who, vec![AccessChange::RevokeCredential(id)]).await.map(drop),
             None => Ok(()),
@@ -249,7 +253,8 @@ impl Engine {
 
     /// The expired token that makes room for a new one, if the principal has as many as it may. Each rotation leaves one behind.
     fn spare_token(&self, principal: &str, except: Option<CredentialId>) -> Option<CredentialId> {
-        let (image, now) = (self.parts.context.access.image(), self.parts.context.access.now());
+        let image = self.parts.context.access.image();
+        let now = self.parts.context.access.now();
         let own = image.credentials.iter().filter(|(_, own)| own.is_token() && own.principal == principal);
         let own: Vec<_> = own.map(|(id, own)| (own.expires, *id)).collect();
         let expired = own.iter().filter(|(end, id)| end.is_some_and(|end| end <= now) && Some(*id) != except);
@@ -258,7 +263,8 @@ impl Engine {
 
     /// A principal can renew its token, but not make one that lives longer than the operator has allowed.
     fn lifetime_ms_max(&self, who: &Principal) -> Option<u64> {
-        let (image, id) = (self.parts.context.access.image(), self.token_of(&who.read_login(Login::clone))?);
+        let image = self.parts.context.access.image();
+        let id = self.token_of(&who.read_login(Login::clone))?;
         image.credentials.get(&id).filter(|_| !self.may_manage(who))?.lifetime_ms()
     }
 

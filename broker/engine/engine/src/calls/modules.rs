@@ -42,7 +42,9 @@ impl Engine {
             return Err(ModuleError::Fenced(FenceError::new(reason)));
         }
         let upload = context.modules.uploads.try_take(who).map_err(|error| ModuleError::Busy(error.to_string()))?;
-        let (changes, uploader, name) = (self.parts.module_changes.clone(), who.clone(), name.clone());
+        let changes = self.parts.module_changes.clone();
+        let uploader = who.clone();
+        let name = name.clone();
         let put = run_to_completion(async move {
             let _upload = upload;
             changes.put(uploader, name, wasm, activate).await
@@ -114,7 +116,9 @@ impl Engine {
         start_ms: Option<u64>,
     ) -> Result<ModuleInfo, ModuleError> {
         self.authorize(who, Operation::Alter, Resource::Module(name))?;
-        let (changes, by, name) = (self.parts.module_changes.clone(), who.clone(), name.clone());
+        let changes = self.parts.module_changes.clone();
+        let by = who.clone();
+        let name = name.clone();
         let module = run_to_completion(async move { changes.limit(by, name, record_ms, start_ms).await }).await?;
         Ok(self.as_seen_by(who, module))
     }
@@ -123,7 +127,9 @@ impl Engine {
     #[boxed]
     pub async fn delete_module(&self, who: &Principal, name: &ModuleName) -> Result<(), ModuleError> {
         self.authorize(who, Operation::Delete, Resource::Module(name))?;
-        let (changes, by, name) = (self.parts.module_changes.clone(), who.clone(), name.clone());
+        let changes = self.parts.module_changes.clone();
+        let by = who.clone();
+        let name = name.clone();
         let mut deleted = run_to_completion(async move { changes.delete(by, name).await }).await;
         if let Err(ModuleError::InUse { by, .. }) = &mut deleted {
             by.retain(|user| self.sees_use(who, user));
@@ -169,7 +175,9 @@ impl Engine {
         trial_ms: Option<u64>,
     ) -> Result<ModuleInfo, ModuleError> {
         self.authorize(who, Operation::Alter, Resource::Module(name))?;
-        let (changes, by, name) = (self.parts.module_changes.clone(), who.clone(), name.clone());
+        let changes = self.parts.module_changes.clone();
+        let by = who.clone();
+        let name = name.clone();
         let module = run_to_completion(async move { changes.activate(by, name, version, trial_ms).await }).await?;
         Ok(self.as_seen_by(who, module))
     }

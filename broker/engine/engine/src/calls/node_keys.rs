@@ -55,7 +55,8 @@ impl Engine {
             self.parts.membership.exchange_keys().await?;
         }
         let secret = new_token(SecretKind::LoginCode).secret.expose().to_owned();
-        let (now, expires) = (context.access.now(), context.access.after(INVITATION_LIFETIME_MS));
+        let now = context.access.now();
+        let expires = context.access.after(INVITATION_LIFETIME_MS);
         let invite = TrustChange::Invite { secret: Fingerprint::of(secret.as_bytes()), now, expires };
         let image = self.propose_and_spread(who, Command::ChangeTrust(invite)).await?;
         let addresses = image.nodes.members().map(|(_, node)| node.details.address.clone()).collect();

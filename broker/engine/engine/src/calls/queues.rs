@@ -92,7 +92,8 @@ impl Engine {
 
     /// The same in a task of its own.
     pub fn expire_locks_later(&self, queue: &GroupName, lock: LockId) {
-        let (queues, queue) = (self.parts.queues.clone(), queue.clone());
+        let queues = self.parts.queues.clone();
+        let queue = queue.clone();
         self.parts.context.spawn(async move { queues.expire_locks(&queue, lock).await });
     }
 }

@@ -63,7 +63,8 @@ impl Engine {
         with_deleted: bool,
     ) -> Result<Vec<FoundVersion>, RegistryError> {
         self.check_login(who)?;
-        let (context, registry) = (&self.parts.context, self.registry());
+        let context = &self.parts.context;
+        let registry = self.registry();
         let subjects = registry.subjects.keys();
         let subjects = subjects.filter(|it| it.as_str().starts_with(prefix) && context.sees_subject(who, it));
         Ok(subjects.flat_map(|subject| versions_of(&registry, subject, with_deleted)).collect())
@@ -192,7 +193,8 @@ impl Engine {
         new: NewSchema,
         versions: Versions,
     ) -> Result<Vec<String>, RegistryError> {
-        let (context, new) = (&self.parts.context, &new);
+        let context = &self.parts.context;
+        let new = &new;
         let Versions::One(number) = versions else { return Ok(context.check_schema(who, subject, new).await?.1) };
         context.authorize_subject(who, Operation::Describe, subject)?;
         try_catch_up(context).await;
@@ -267,7 +269,8 @@ impl Engine {
         request: impl Into<SchemaRequest> + Send + 'static,
     ) -> Result<FoundVersion, RegistryError> {
         let request: SchemaRequest = request.into();
-        let (context, registry) = (&self.parts.context, self.registry());
+        let context = &self.parts.context;
+        let registry = self.registry();
         context.authorize_subject(who, Operation::Write, subject)?;
         if let Ok(new) = context.resolve(who, &registry, &request.schema)
             && let Ok(Some(found)) =

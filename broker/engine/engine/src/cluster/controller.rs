@@ -17,10 +17,14 @@ pub(super) const ROUND_PAUSE: Duration = Duration::from_millis(20);
 /// Runs until the metadata close. It costs nothing while the image and the links are unchanged and no timer is set.
 #[expect(clippy::disallowed_methods, reason = "the pause lets many changes share one round")]
 pub(crate) async fn run_controller(context: Arc<Context>, links: Arc<WatchedValue<BrokenLinks>>) {
-    let (timing, changes, started) = (context.cluster.timing, context.metadata.changes(), Instant::now());
-    let (mut controller, mut settled) = (Controller::new(timing), None);
+    let timing = context.cluster.timing;
+    let changes = context.metadata.changes();
+    let started = Instant::now();
+    let mut controller = Controller::new(timing);
+    let mut settled = None;
     while let Some(seen) = changes.read(|count| *count) {
-        let (seen_links, mut has_failed) = (links.read(Clone::clone), false);
+        let seen_links = links.read(Clone::clone);
+        let mut has_failed = false;
         if controls_others(&context) {
             let image = context.metadata.image();
             controller.set_links(seen_links.clone());
@@ -64,7 +68,8 @@ fn react(
     settled: Option<Arc<Image>>,
     now: Tick,
 ) -> Vec<RowChange<ReplicaChange>> {
-    let (nodes, loads) = (&image.nodes, image.topics.loads());
+    let nodes = &image.nodes;
+    let loads = image.topics.loads();
     let Some(settled) = settled.filter(|settled| settled.nodes == *nodes) else {
         return controller.react(nodes, loads, &topics_by_urgency(image, &Topics::default()), now);
     };

@@ -37,7 +37,9 @@ pub(crate) fn measure_disk(context: &Context) {
 
 /// Reports and measures, until the future is dropped.
 pub(crate) async fn report_disk(context: Arc<Context>) {
-    let (node, mut sent, mut due) = (context.node(), None, Instant::now());
+    let node = context.node();
+    let mut sent = None;
+    let mut due = Instant::now();
     loop {
         let begun = Instant::now();
         if let Some(disk) = context.disks.report_of(node)

@@ -109,11 +109,14 @@ impl Heartbeats {
     }
 
     async fn send_heartbeats(self: Arc<Self>) {
-        let (context, mut was_unreachable) = (&self.context, false);
+        let context = &self.context;
+        let mut was_unreachable = false;
         while context.metadata.wait_until(|| needs_heartbeats(context)).await {
             let next = Instant::now() + self.interval();
-            let (node, incarnation) = (context.node(), context.incarnation());
-            let (is_fenced, unreachable) = (context.directory.fenced().is_some(), self.unreachable.lock().clone());
+            let node = context.node();
+            let incarnation = context.incarnation();
+            let is_fenced = context.directory.fenced().is_some();
+            let unreachable = self.unreachable.lock().clone();
             let response = self.send(Heartbeat { node, incarnation, is_fenced, unreachable }).await;
             match &response {
                 Some(HeartbeatResponse::IncarnationEnded) if !is_fenced && !context.is_closing() => {
@@ -142,9 +145,11 @@ impl Heartbeats {
     }
 
     async fn watch_links(self: Arc<Self>) {
-        let (context, mut failures) = (&self.context, BTreeMap::new());
+        let context = &self.context;
+        let mut failures = BTreeMap::new();
         while context.metadata.wait_until(|| needs_heartbeats(context)).await {
-            let (next, earlier) = (Instant::now() + self.call_timeout(), std::mem::take(&mut failures));
+            let next = Instant::now() + self.call_timeout();
+            let earlier = std::mem::take(&mut failures);
             for (other, answer) in context.ask_others(&Ping, self.call_timeout()).await {
                 let Err(error) = answer else { continue };
                 let count = earlier.get(&other).map_or(1, |count| count + 1);
@@ -161,7 +166,8 @@ impl Heartbeats {
 
     #[expect(clippy::disallowed_methods, reason = "a silent node causes no notification")]
     async fn watch_sessions(self: Arc<Self>) {
-        let (context, started) = (&self.context, Instant::now());
+        let context = &self.context;
+        let started = Instant::now();
         while context.metadata.wait_until(|| controls_others(context)).await {
             let sessions = Sessions::new(&context.metadata.image().nodes, context.cluster.timing, tick_since(started));
             *self.sessions.lock() = Some(sessions);

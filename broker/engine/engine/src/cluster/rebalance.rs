@@ -106,7 +106,8 @@ pub(crate) async fn plan(context: &Context, image: &Arc<Image>) -> Result<Rebala
     if let Some(error) = sizes.failure {
         return Err(error.into());
     }
-    let (image, full) = (image.clone(), context.full_nodes());
+    let image = image.clone();
+    let full = context.full_nodes();
     Ok(run_blocking(move || image.plan_rebalance(&|topic, partition| sizes.largest((topic, partition)), &full)).await)
 }
 
@@ -147,8 +148,10 @@ fn running_moves(image: &Image, sizes: &Sizes) -> Vec<(Move, u64)> {
     let mut running = Vec::new();
     for (name, topic) in image.topics.iter() {
         for (partition, row) in topic.rows().filter(|(_, row)| row.is_reassigning()) {
-            let (key, from) = ((topic.id, partition), row.replicas.iter().filter(|node| !row.adding.contains(node)));
-            let (from, to) = (from.copied().collect(), row.target().collect());
+            let key = (topic.id, partition);
+            let from = row.replicas.iter().filter(|node| !row.adding.contains(node));
+            let from = from.copied().collect();
+            let to = row.target().collect();
             let mut found = Move { topic: name.clone(), partition, from, to, bytes: 0 };
             found.bytes = sizes.largest(key) * found.added().count() as u64;
             let copies = sizes.of(key).filter(|(node, _)| found.added().any(|added| added == *node));

@@ -80,7 +80,8 @@ pub enum ElectionOutcome {
 
 impl ClusterDescription {
     pub(crate) fn new(metadata: &dyn Metadata) -> Self {
-        let (image, voters) = (metadata.image(), metadata.voters());
+        let image = metadata.image();
+        let voters = metadata.voters();
         let nodes = image.nodes.members().map(|(id, node)| NodeDescription {
             id,
             details: node.details.clone(),
@@ -129,7 +130,8 @@ impl ClusterDescription {
 impl PartitionReplicas {
     pub(crate) fn new(image: &Image, name: &TopicName, topic: &TopicImage, partition: PartitionIndex) -> Self {
         let row = topic.partitions[partition.0 as usize].clone();
-        let (leader, rules) = (row.live_leader(&image.nodes), topic.rules());
+        let leader = row.live_leader(&image.nodes);
+        let rules = topic.rules();
         // The row's minimum is never above its replicas, but the setting applies to producers.
         let unreachable = rules.min_insync_replicas.map(|set| set as usize).filter(|set| *set > row.replicas.len());
         let minimum = unreachable.unwrap_or_else(|| row.minimum(rules));

@@ -18,7 +18,8 @@ type Joined = Option<(Vec<NodeId>, Instant)>;
 
 /// Runs until the metadata close. It sets a timer only while a rebalance runs or is due.
 pub(crate) async fn run_upkeep(context: Arc<Context>) {
-    let (changes, mut joined) = (context.metadata.changes(), None);
+    let changes = context.metadata.changes();
+    let mut joined = None;
     while let Some(seen) = changes.read(|count| *count) {
         let image = context.metadata.image();
         // A single node has work here too, if it comes from a larger cluster or from the backup of one.

@@ -192,7 +192,8 @@ impl<K: Kind> ShardSet<K> {
     }
 
     fn in_partition(self: &Arc<Self>, partition: &PartitionHandle) -> Option<CoordinatorHandle<K>> {
-        let (shard, partition) = (self.shards.get(partition.index().0 as usize)?.clone(), partition.leading()?);
+        let shard = self.shards.get(partition.index().0 as usize)?.clone();
+        let partition = partition.leading()?;
         Some(CoordinatorHandle { set: self.clone(), shard, epoch: partition.leads_in()?, partition })
     }
 }

@@ -200,7 +200,10 @@ impl Transactions {
         // First only the ids, to find those of the page. With grants, any number of them may be hidden.
         let wanted = if self.context.access.has_principals() { usize::MAX } else { limit + 1 };
         let mut gathered = self.shards.open_ids(after.cloned(), wanted).await?;
-        let (mut all, mut ids, mut unread, mut last_error) = (Vec::new(), BTreeMap::new(), 0, None);
+        let mut all = Vec::new();
+        let mut ids = BTreeMap::new();
+        let mut unread = 0;
+        let mut last_error = None;
         while let Some((coordinator, open)) = gathered.next().await {
             match open {
                 Ok(open) => ids.extend(open.into_iter().filter(is_visible).map(|id| (id, all.len()))),
@@ -258,7 +261,8 @@ impl Transactions {
             return Ok(self.shards.route_to(index).await?);
         }
         // A coordinator that does not answer need not be the right one.
-        let (mut gathered, mut last_error) = (self.shards.knows_producer(id).await?, None);
+        let mut gathered = self.shards.knows_producer(id).await?;
+        let mut last_error = None;
         while let Some((coordinator, knows)) = gathered.next().await {
             match knows {
                 Ok(true) => {

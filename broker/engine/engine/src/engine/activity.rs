@@ -73,7 +73,8 @@ impl Engine {
     pub async fn activity(&self) -> Activity {
         self.parts.groups.rank_next();
         let (groups, group_count) = self.parts.groups.activity(&GroupSelection::Sampled).await;
-        let (context, mut totals) = (&self.parts.context, self.parts.topic_totals.lock());
+        let context = &self.parts.context;
+        let mut totals = self.parts.topic_totals.lock();
         totals.update(&context.catalog);
         let logs = context.directory.counters();
         Activity {
@@ -100,7 +101,8 @@ impl Engine {
 
 impl TopicTotals {
     fn update(&mut self, catalog: &Catalog) {
-        let (visited, topics) = (self.visits.next(catalog), Topics::clone(&catalog.topics()));
+        let visited = self.visits.next(catalog);
+        let topics = Topics::clone(&catalog.topics());
         let old = std::mem::replace(&mut self.known, topics.clone());
         for (id, new) in topics.changes(&old) {
             self.counters.remove(&id);

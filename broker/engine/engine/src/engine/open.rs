@@ -136,7 +136,8 @@ impl Engine {
     ) -> Result<Self, OpenError> {
         // Through the directory, so that it also notices a write of the metadata that hangs.
         let counted = directory.storage().clone();
-        let (storage, data_dir) = (&*counted, &options.data_dir);
+        let storage = &*counted;
+        let data_dir = &options.data_dir;
         let start = start::prepare(storage, data_dir, &directory)?;
         directory.clock().load(storage, data_dir, || start.newest_change(storage, &directory))?;
         // Before the replay and the reserve, which may need their space.
@@ -173,7 +174,8 @@ impl Engine {
         if is_registered {
             parts.start(&start, options.maintenance_interval)?;
         } else {
-            let (weak, membership) = (Arc::downgrade(&parts), parts.membership.clone());
+            let weak = Arc::downgrade(&parts);
+            let membership = parts.membership.clone();
             parts.context.spawn(register_and_start(weak, membership, start, options.maintenance_interval));
         }
         parts.membership.start();
@@ -215,7 +217,8 @@ async fn register_and_start(parts: Weak<Parts>, membership: Arc<Membership>, sta
 fn context(options: &EngineOptions, directory: Arc<LogDirectory>, metadata: &Arc<ReplicatedMetadata>) -> Context {
     let peers = metadata.peers().clone();
     let access = Arc::new(Access::new(&options.access, metadata.clone(), options.clock.clone()));
-    let (host, data_dir) = (options.modules.clone(), options.data_dir.clone());
+    let host = options.modules.clone();
+    let data_dir = options.data_dir.clone();
     let modules = Modules::new(host, directory.clone(), data_dir, metadata.clone(), access.clone());
     let store = options.store.as_ref().map(|store| store.root.clone());
     let catalog = Arc::new(Catalog::new(directory.clone(), metadata.clone(), peers.clone(), store));
@@ -311,7 +314,8 @@ impl Parts {
 
     /// Opens the topics of a registered node, and starts the tasks. Blocks.
     fn start(&self, start: &Start, maintenance_interval: Duration) -> Result<(), OpenError> {
-        let (context, metadata) = (&self.context, &*self.context.metadata);
+        let context = &self.context;
+        let metadata = &*self.context.metadata;
         // Recovery can take longer than a session.
         self.heartbeats.start();
         self.are_logs_sound.store(false, Ordering::Release);

@@ -143,8 +143,10 @@ impl Engine {
     #[must_use]
     pub fn stats(&self) -> Stats {
         let context = &self.parts.context;
-        let (logs, engine) = (context.directory.counters(), &context.counters);
-        let (topics, metadata) = (context.catalog.topics(), context.metadata.image());
+        let logs = context.directory.counters();
+        let engine = &context.counters;
+        let topics = context.catalog.topics();
+        let metadata = context.metadata.image();
         let mut stats = Stats {
             topics: topics.count() as u64,
             appended_records: logs.appended_records.get(),

@@ -112,7 +112,8 @@ impl ModuleTopic {
         module: &ModuleImage,
         version: &ModuleVersionImage,
     ) -> Result<(), ModuleError> {
-        let (modules, digest) = (self.context.modules.clone(), version.digest);
+        let modules = self.context.modules.clone();
+        let digest = version.digest;
         let Ok(wasm) = run_blocking(move || modules.read_file(digest)).await else { return Ok(()) };
         let upload = self.write(digest, &wasm).await?;
         let version = ModuleVersionImage { chunks: upload.chunks.clone(), ..version.clone() };
@@ -128,7 +129,8 @@ impl ModuleTopic {
     async fn delete_unnamed(&self) -> Result<(), ModuleError> {
         let log = self.open().await?;
         log.partition.refresh().await?;
-        let (mut next, end) = (log.partition.log_start(), log.partition.high_watermark());
+        let mut next = log.partition.log_start();
+        let end = log.partition.high_watermark();
         // No later command names a chunk before this end.
         self.topics.propose_if(Command::SweepModules, |_| true).await?;
         let image = self.context.metadata.image();
@@ -151,7 +153,8 @@ impl ModuleTopic {
     }
 
     async fn read_chunks(&self, digest: ModuleDigest, chunks: &[Offset]) -> Result<Bytes, ModuleError> {
-        let (log, mut wasm) = (self.open().await?, Vec::new());
+        let log = self.open().await?;
+        let mut wasm = Vec::new();
         for offset in chunks {
             let chunk = log.read(*offset).await?.records().flatten().next().and_then(|found| found.record.value);
             wasm.extend_from_slice(&chunk.unwrap_or_default());

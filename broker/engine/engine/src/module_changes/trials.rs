@@ -73,7 +73,9 @@ impl ModuleChanges {
         change: &Change,
         followers: impl Iterator<Item = &Follower>,
     ) -> Result<Command, ModuleError> {
-        let (name, version, now) = (change.name.clone(), change.number, self.context.directory.now());
+        let name = change.name.clone();
+        let version = change.number;
+        let now = self.context.directory.now();
         let module = image.modules.get(&name).ok_or_else(|| ModuleError::NotFound(name.clone()))?;
         let Some(duration_ms) = change.trial_ms else {
             return Ok(match module.running_trial(now) {
@@ -138,7 +140,8 @@ fn find_obstacle(new: &ModuleDescription, (old, number): (&ModuleDescription, u3
     } else if !worlds.any(|world| old.worlds.contains(&world)) {
         Some(format!("version {number} has another world; activate it without a trial"))
     } else if has_state && new.state_version != old.state_version {
-        let (new, old) = (new.state_version, old.state_version);
+        let new = new.state_version;
+        let old = old.state_version;
         Some(format!("it has state version {new}, and version {number} has {old}; activate it without a trial"))
     } else {
         None

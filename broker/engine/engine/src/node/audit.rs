@@ -21,7 +21,8 @@ impl Context {
         if !is_audited || is_routine {
             return command;
         }
-        let (actions, now) = (actions(&command, &image), self.access.now());
+        let actions = actions(&command, &image);
+        let now = self.access.now();
         let entries =
             actions.into_iter().map(|(action, resource)| Arc::new(AuditEntry::new(who, action, resource, now)));
         Command::Audited { entries: entries.collect(), command: Box::new(command) }

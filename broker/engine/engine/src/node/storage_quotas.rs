@@ -72,7 +72,8 @@ impl StorageQuotas {
                 !image.access.settings.storage_quotas.is_empty() && !image.was_always_alone()
             };
             self.metadata.wait_until(is_needed).await;
-            let (began, settings) = (Instant::now(), self.metadata.image().access.settings.clone());
+            let began = Instant::now();
+            let settings = self.metadata.image().access.settings.clone();
             let partitions = settings.storage_quotas.keys().flat_map(|prefix| self.partitions(prefix));
             let remote: Vec<_> = partitions.filter(|partition| !partition.is_fresh()).collect();
             // A partition without a leader keeps its last size.
@@ -104,7 +105,8 @@ impl StorageQuotas {
 
     fn partitions(&self, prefix: &str) -> Vec<Arc<PartitionHandle>> {
         // The empty prefix is no name.
-        let (all, first) = (self.catalog.topics(), TopicName::new(prefix).ok());
+        let all = self.catalog.topics();
+        let first = TopicName::new(prefix).ok();
         let later = all.after(first.as_ref()).take_while(|topic| topic.name().as_str().starts_with(prefix));
         let mut partitions = Vec::new();
         for topic in first.iter().filter_map(|name| all.by_name(name)).chain(later) {

@@ -127,7 +127,8 @@ impl Room {
 
     /// Twice as much, at most what one call accepts.
     pub(super) fn doubled(self) -> Self {
-        let (records, bytes) = (self.records.saturating_mul(2), self.bytes.saturating_mul(2));
+        let records = self.records.saturating_mul(2);
+        let bytes = self.bytes.saturating_mul(2);
         Self { records, bytes }.within_a_call()
     }
 }
@@ -308,10 +309,12 @@ fn judge(
     let mut memory = OutputRoom::default();
     let mut outputs = Vec::with_capacity(batch.sections.len());
     for (place, section) in batch.sections.iter().enumerate() {
-        let (mut by_input, mut dropped) = (Vec::new(), Vec::new());
+        let mut by_input = Vec::new();
+        let mut dropped = Vec::new();
         let mut stored = decoding::stored_records(stored.get(place));
         for record in records.by_ref().take(section.record_count as usize) {
-            let (record, stored) = (record?, stored.next());
+            let record = record?;
+            let stored = stored.next();
             let created = match verdicts.next() {
                 // A record that a filter rejects is not returned, and is no error.
                 Some((_, Verdict::Drop | Verdict::Reject(_))) => {
@@ -416,7 +419,8 @@ fn replace_batches(
 ) -> Fetched {
     fetched.batches = Vec::new();
     let mut filtered = Vec::with_capacity(sources.len());
-    let (mut end, mut all_dropped) = (None, Vec::new());
+    let mut end = None;
+    let mut all_dropped = Vec::new();
     for source in sources {
         let Outputs { by_input, dropped, rest } = match source {
             Source::Section => match outputs.next() {

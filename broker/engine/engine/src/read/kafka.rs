@@ -112,7 +112,9 @@ pub(crate) async fn kafka_fetch(
         is_overloaded: false,
         is_loading: false,
     };
-    let (deadline, woken, mut backoff) = (Deadline::new(wait, false), Arc::new(Notify::new()), BUSY_BACKOFF);
+    let deadline = Deadline::new(wait, false);
+    let woken = Arc::new(Notify::new());
+    let mut backoff = BUSY_BACKOFF;
     let mut is_confirmed = false;
     let check = &|| check_all(context, who, &partitions);
     loop {
@@ -217,7 +219,8 @@ impl KafkaFetched {
 impl Progress<'_> {
     /// Whether to respond now. Fetches that wait with batches must not fill the memory for reads.
     fn has_enough(&self, min_bytes: usize) -> bool {
-        let (bytes, budget) = (self.held.bytes(), self.held.budget());
+        let bytes = self.held.bytes();
+        let budget = self.held.budget();
         self.is_complete || bytes >= min_bytes || (bytes > 0 && budget.used_bytes() > budget.bytes_max() / 2)
     }
 

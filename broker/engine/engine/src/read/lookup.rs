@@ -99,7 +99,8 @@ impl LeaderPartition {
     /// The newest epoch up to `epoch`, and the offset after its records; none if `epoch` has not begun.
     pub(crate) async fn end_of_epoch(&self, epoch: LeaderEpoch) -> Result<Option<(LeaderEpoch, Offset)>, FetchError> {
         self.partition.refresh().await?;
-        let (current, end) = (self.partition.leader_epoch(), self.partition.high_watermark());
+        let current = self.partition.leader_epoch();
+        let end = self.partition.high_watermark();
         if epoch >= current || epoch.0 < 0 {
             return Ok((epoch == current).then_some((current, end)));
         }
@@ -128,7 +129,9 @@ impl LeaderPartition {
         bound: Offset,
         isolation: Isolation,
     ) -> Result<Option<(Offset, Timestamp)>, FetchError> {
-        let (mut low, mut high, mut best) = (0, i64::MAX, None);
+        let mut low = 0;
+        let mut high = i64::MAX;
+        let mut best = None;
         while low < high {
             let middle = i64::midpoint(low, high);
             match offset_for_time(&self.partition, Timestamp(middle), bound, isolation).await? {

@@ -61,7 +61,8 @@ impl ReadOutline {
 
     async fn read(self, partition: &PartitionHandle) -> Result<Outline, QueryError> {
         partition.check_available()?;
-        let (leader_epoch, isolation) = (partition.leader_epoch(), isolation_of(&self.form));
+        let leader_epoch = partition.leader_epoch();
+        let isolation = isolation_of(&self.form);
         let bound = partition.bound(isolation);
         if self.from >= bound {
             return Err(ClusterError::leader_moved(partition.index()).into());
@@ -103,7 +104,8 @@ impl ReadOutline {
         let record_bytes = batch.bytes().len() as u64 / u64::from(header.record_count.max(1));
         let mut next = header.base_offset.max(self.from);
         if !self.must_unpack(batch) {
-            let (offsets, size_bytes) = (next..header.next_offset(), record_bytes * (header.next_offset().0 - next.0));
+            let offsets = next..header.next_offset();
+            let size_bytes = record_bytes * (header.next_offset().0 - next.0);
             return spans.push(OutlineSpan { offsets, size_bytes, ends_batch: true, key: None, due: Due::Now });
         }
         let Ok(records) = batch.records() else { return spans.extend(lost(next, header.next_offset())) };
@@ -114,7 +116,8 @@ impl ReadOutline {
                 continue;
             }
             next = record.offset.advance(1);
-            let (key, due) = (self.key_of(&record.record), self.due_of(&record.record));
+            let key = self.key_of(&record.record);
+            let due = self.due_of(&record.record);
             match spans[first_span..].last_mut() {
                 Some(last) if (last.offsets.end, last.key, last.due) == (record.offset, key, due) => {
                     last.offsets.end = next;

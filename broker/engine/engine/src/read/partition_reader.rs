@@ -110,7 +110,8 @@ impl<'a> PartitionReader<'a> {
             return Err(gone);
         }
         self.partition.check_available()?;
-        let (partition, bound) = (self.partition, self.partition.bound(self.isolation));
+        let partition = self.partition;
+        let bound = self.partition.bound(self.isolation);
         let high_watermark = partition.high_watermark();
         if from > high_watermark {
             return Err(FetchError::BeyondEnd { partition: partition.index(), requested: from, high_watermark });

@@ -112,7 +112,8 @@ impl PartitionSet {
         topic: &Topic,
         from: StartPosition,
     ) -> Result<Vec<(PartitionIndex, Offset)>, FetchError> {
-        let (state, mut offsets) = (topic.state_full(), Vec::new());
+        let state = topic.state_full();
+        let mut offsets = Vec::new();
         if !matches!(from, StartPosition::Offset(_)) {
             refresh_marks(state.partitions()).await?;
         }
@@ -249,7 +250,8 @@ impl PartitionSet {
     /// Reads the partitions in turn, until there is enough.
     async fn read_in_turn(&self, wanted: Room) -> Result<Vec<(PartitionKey, Fetched)>, RoundError> {
         let mut left = wanted;
-        let (mut reads, mut store_error) = (Vec::new(), None);
+        let mut reads = Vec::new();
+        let mut store_error = None;
         let is_closing = self.context.is_closing();
         for partition in self.in_turn() {
             if left.is_used_up() {
@@ -290,7 +292,9 @@ impl PartitionSet {
         }
         let Some(first) = order.first().copied() else { return Ok(Vec::new()) };
         let permit = filter.permit().await.map_err(|error| (first, error))?;
-        let (mut left, mut reads, mut store_error) = (wanted, Vec::new(), None);
+        let mut left = wanted;
+        let mut reads = Vec::new();
+        let mut store_error = None;
         for (read, partition) in order.iter().enumerate() {
             if left.is_used_up() {
                 break;

@@ -135,7 +135,8 @@ impl PartitionReader<'_> {
         max_bytes: usize,
         memory: &mut HeldBytes,
     ) -> Result<Vec<Span>, FetchError> {
-        let (mut spans, mut chunk) = (Vec::<Span>::new(), Chunk::default());
+        let mut spans = Vec::<Span>::new();
+        let mut chunk = Chunk::default();
         let mut last_batch = None;
         for (range, wanted) in ranges.iter().enumerate() {
             let mut from = wanted.start;
@@ -241,9 +242,11 @@ impl Span {
 
 /// Replaces the batches by their records. Also returns the size of these.
 fn unpack(spans: Vec<Span>, max_bytes: usize) -> (Vec<Span>, usize) {
-    let (mut result, mut bytes) = (Vec::with_capacity(spans.len()), 0);
+    let mut result = Vec::with_capacity(spans.len());
+    let mut bytes = 0;
     for span in spans {
-        let (range, is_small_part) = (span.range, span.batch().is_some_and(|part| part.is_large));
+        let range = span.range;
+        let is_small_part = span.batch().is_some_and(|part| part.is_large);
         let unpacked = match &span.content {
             Content::Batch(part) if bytes <= max_bytes => part.unpack(),
             Content::Batch(_) => {
@@ -259,7 +262,8 @@ fn unpack(spans: Vec<Span>, max_bytes: usize) -> (Vec<Span>, usize) {
             .map(|offset| unpacked.records.partition_point(|record| record.offset < offset));
         let mut next = span.offsets.start;
         for records in unpacked.records[first..end].chunk_by(|a, b| a.offset.advance(1) == b.offset) {
-            let (start, mut records) = (records[0].offset, records.to_vec());
+            let start = records[0].offset;
+            let mut records = records.to_vec();
             if next < start {
                 result.push(Span { range, offsets: next..start, content: Content::Compacted });
             }

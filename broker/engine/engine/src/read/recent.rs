@@ -74,7 +74,8 @@ impl RecentBatches {
     }
 
     pub(super) fn find(&self, partition: &PartitionHandle, offset: Offset) -> Option<Arc<BatchPart>> {
-        let (log, kept) = (log_of(partition), self.kept.lock());
+        let log = log_of(partition);
+        let kept = self.kept.lock();
         let ((found_in, _), (part, _)) = kept.parts.range((log, offset.advance(1))..).next()?;
         (*found_in == log && part.offsets.contains(&offset)).then(|| part.clone())
     }
@@ -103,7 +104,8 @@ impl RecentBatches {
 impl BatchPart {
     /// The part of a batch that has the first wanted offset.
     pub(super) fn new(batch: &Batch, wanted: Range<Offset>) -> Self {
-        let (header, offset) = (batch.header(), wanted.start);
+        let header = batch.header();
+        let offset = wanted.start;
         let start = Offset(offset.0 - (offset.0 - header.base_offset.0) % PART_OFFSETS_MAX);
         let offsets = start..start.advance(PART_OFFSETS_MAX).min(header.next_offset());
         let wanted_count = wanted.end.min(offsets.end).0 - offset.0;

@@ -261,7 +261,8 @@ impl TopicsReader {
         wait: Duration,
     ) -> Result<Vec<TopicPart>, FetchError> {
         let mut deadline = Deadline::new(wait, self.set.has_filter());
-        let (mut backoff, mut has_moved) = (BUSY_BACKOFF, false);
+        let mut backoff = BUSY_BACKOFF;
+        let mut has_moved = false;
         let max_bytes = self.context.access.meter(&self.who).limit_read(max_bytes);
         loop {
             if self.set.has_changed() {

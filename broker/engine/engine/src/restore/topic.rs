@@ -28,7 +28,8 @@ impl RestoredLogs {
     /// Creates the log of a partition, whose first batch begins at `base`.
     #[boxed]
     pub async fn create_log(&self, partition: PartitionIndex, base: Offset) -> Result<NewLog, NewDirectoryError> {
-        let (context, topic) = (self.context.clone(), self.topic.clone());
+        let context = self.context.clone();
+        let topic = self.topic.clone();
         let created = run_blocking(move || {
             let folder = create_folder(&context, topic.id).map_err(Arc::new)?;
             NewLog::create(&context.directory, &folder, &topic, partition, base)
@@ -93,7 +94,8 @@ impl EngineHandle {
         spec: RestoredTopicSpec,
         logs: Option<RestoredLogs>,
     ) -> Result<(), CommandError> {
-        let (this, who) = (self.clone(), who.clone());
+        let this = self.clone();
+        let who = who.clone();
         run_to_completion(async move { this.propose_restored(&who, spec, logs).await }).await
     }
 
@@ -103,7 +105,8 @@ impl EngineHandle {
         mut spec: RestoredTopicSpec,
         logs: Option<RestoredLogs>,
     ) -> Result<(), CommandError> {
-        let (context, id) = (self.context.clone(), spec.id);
+        let context = self.context.clone();
+        let id = spec.id;
         let mut moved = Ok(());
         if logs.is_some() {
             spec.holder = Some((self.node(), context.metadata.incarnation()));
@@ -137,7 +140,8 @@ fn is_unusable(error: &ModuleError) -> bool {
 
 /// Creates the folder for the restored logs of a topic, if it does not exist. Blocks.
 fn create_folder(context: &Context, topic: TopicId) -> Result<PathBuf, StorageError> {
-    let (storage, parent) = (&**context.directory.storage(), restoring_dir(&context.directory));
+    let storage = &**context.directory.storage();
+    let parent = restoring_dir(&context.directory);
     let folder = parent.join(topic.to_string());
     start::create_dir(storage, &parent)?;
     start::create_dir(storage, &folder)?;
@@ -146,7 +150,8 @@ fn create_folder(context: &Context, topic: TopicId) -> Result<PathBuf, StorageEr
 
 /// Moves the logs to where the reconciler opens them, durably. Blocks.
 fn move_into_place(context: &Context, topic: TopicId) -> Result<(), StorageError> {
-    let (directory, folder) = (&context.directory, create_folder(context, topic)?);
+    let directory = &context.directory;
+    let folder = create_folder(context, topic)?;
     let storage = &**directory.storage();
     storage.rename(&folder, &directory.topic_dir(topic)).map_err(StorageError::at("rename", &folder))?;
     start::sync_dir(storage, &directory.logs_dir())?;

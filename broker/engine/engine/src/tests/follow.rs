@@ -60,18 +60,21 @@ fn partition_count(engine: &Engine) -> u32 {
 #[tokio::test]
 async fn modules_are_loaded_and_removed_but_not_during_an_upload() {
     let clock = Arc::new(ManualClock::at(Timestamp(1)));
-    let (disk, host) = (SimStorage::new(clock.clone()), HostHandle::default());
+    let disk = SimStorage::new(clock.clone());
+    let host = HostHandle::default();
     let options = EngineOptions {
         modules: Some(Arc::new(host.clone())),
         ..EngineOptions::for_tests(Arc::new(disk.clone()), clock)
     };
     let engine = Engine::open(options).expect("it opens");
     let modules = &engine.parts.context.modules;
-    let (name, wasm) = (ModuleName::new("m").expect("a name"), module(&["transform"], json!({})));
+    let name = ModuleName::new("m").expect("a name");
+    let wasm = module(&["transform"], json!({}));
     let digest = ModuleDigest::of(&wasm);
     modules.begin_upload(digest);
     modules.store_file(digest, wasm.clone()).await.expect("the disk works");
-    let (size_bytes, worlds) = (wasm.len() as u64, vec![ModuleWorld::Transform]);
+    let size_bytes = wasm.len() as u64;
+    let worlds = vec![ModuleWorld::Transform];
     let version = ModuleVersionImage {
         digest,
         size_bytes,

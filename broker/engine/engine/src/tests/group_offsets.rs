@@ -100,9 +100,11 @@ async fn a_group_has_its_offsets_after_a_compaction_of_its_log() {
         ..ProduceRequest::default()
     };
     engine.produce(&Principal::anonymous(), &topic(), request).await.expect("produced");
-    let (mut one, mut two) = (producer(&engine, "one").await, producer(&engine, "two").await);
+    let mut one = producer(&engine, "one").await;
+    let mut two = producer(&engine, "two").await;
     for round in 0..6 {
-        let (of_one, of_two) = (begin(&engine, one).await, begin(&engine, two).await);
+        let of_one = begin(&engine, one).await;
+        let of_two = begin(&engine, two).await;
         add(&engine, of_one, &[(0, round), (1, round)]).await;
         add(&engine, of_two, &[(0, round + 1)]).await;
         let outcomes = [TransactionOutcome::Commit, TransactionOutcome::Abort];

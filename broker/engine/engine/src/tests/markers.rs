@@ -15,7 +15,8 @@ const MARKER_EPOCH: ProducerEpoch = ProducerEpoch(4);
 async fn open() -> (Engine, LeaderMarkers, TopicPartition) {
     let engine = super::open();
     create_topic(&engine, &topic(), 1).await;
-    let (context, groups) = (&engine.parts.context, &engine.parts.groups);
+    let context = &engine.parts.context;
+    let groups = &engine.parts.groups;
     let sender = LeaderMarkers::new(context.clone(), groups.clone());
     let topic = context.catalog.get(&topic()).expect("created");
     let at = TopicPartition { topic: topic.id(), partition: PartitionIndex(0) };

@@ -20,13 +20,15 @@ fn fenced(transaction: TransactionHandle) -> Arc<StoreError> {
 
 #[tokio::test]
 async fn the_coordinator_explains_why_a_partition_fences_a_producer_and_no_other_error() {
-    let (engine, who) = (open(), Principal::anonymous());
+    let engine = open();
+    let who = Principal::anonymous();
     create_topic(&engine, &topic(), 1).await;
     let topic = engine.parts.context.catalog.get(&topic()).expect("it is there");
     let id = TransactionalId::new("one").expect("an id");
     let producer = engine.init_transactional_producer(&who, &id, 1_000).await.expect("it starts");
     let transaction = engine.begin_transaction(&who, producer.id, producer.epoch).await.expect("it begins");
-    let (transactions, partitions) = (&engine.parts.transactions, BTreeSet::from([PartitionIndex(0)]));
+    let transactions = &engine.parts.transactions;
+    let partitions = BTreeSet::from([PartitionIndex(0)]);
     let open = add_partitions(transactions, &topic, transaction, partitions.clone()).await.expect("it is open");
     let ended = add_partitions(transactions, &topic, transaction, partitions).await.expect("it is open");
     let error = TransactionErrors::new(Some(open)).explain(fenced(transaction)).await;

@@ -37,11 +37,14 @@ async fn joined(engine: &Engine, who: &Principal, group: &GroupName) -> MemberId
 #[tokio::test]
 async fn a_step_that_panics_leaves_no_state_that_is_not_in_the_log() {
     let engine = open();
-    let (who, group) = (Principal::anonymous(), GroupName::new("g").expect("a name"));
+    let who = Principal::anonymous();
+    let group = GroupName::new("g").expect("a name");
     let member = joined(&engine, &who, &group).await;
     let coordinator = engine.parts.groups.shards().by_key(group.as_str()).expect("the topic is there");
     let breaks = tokio::spawn({
-        let (coordinator, group, member) = (coordinator.clone(), group.clone(), member.clone());
+        let coordinator = coordinator.clone();
+        let group = group.clone();
+        let member = member.clone();
         async move {
             let step = coordinator.step(|machine, now, _| -> Step<()> {
                 drop(machine.leave(now, &group, &member));
@@ -57,7 +60,8 @@ async fn a_step_that_panics_leaves_no_state_that_is_not_in_the_log() {
 #[tokio::test]
 async fn a_tick_that_panics_stops_neither_other_ticks_nor_later_ones() {
     let engine = open();
-    let (who, group) = (Principal::anonymous(), GroupName::new("g").expect("a name"));
+    let who = Principal::anonymous();
+    let group = GroupName::new("g").expect("a name");
     let member = joined(&engine, &who, &group).await;
     let groups = engine.parts.groups.shards();
     let broken = groups.by_key(group.as_str()).expect("the topic is there").shard;
@@ -107,9 +111,11 @@ async fn groups_are_notified_of_new_and_removed_partitions_only() {
 
 #[tokio::test]
 async fn coordinators_outlive_the_runtime_in_which_they_were_loaded() {
-    let (who, group) = (Principal::anonymous(), GroupName::new("g").expect("a name"));
+    let who = Principal::anonymous();
+    let group = GroupName::new("g").expect("a name");
     let (engine, member) = tokio::task::spawn_blocking({
-        let (who, group) = (who.clone(), group.clone());
+        let who = who.clone();
+        let group = group.clone();
         move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
             runtime.block_on(async {

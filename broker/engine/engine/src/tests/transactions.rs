@@ -134,7 +134,8 @@ async fn markers_have_the_epoch_of_the_coordinator_and_are_sent_again_after_a_fa
 #[tokio::test]
 async fn a_coordinator_that_cannot_be_loaded_affects_only_its_own_transactions() {
     let clock = Arc::new(ManualClock::at(Timestamp(1)));
-    let (disk, who) = (SimStorage::new(clock.clone()), Principal::anonymous());
+    let disk = SimStorage::new(clock.clone());
+    let who = Principal::anonymous();
     let engine = open_on(&disk, &clock);
     let mut open = Vec::new();
     for number in 0.. {

@@ -17,7 +17,8 @@ const CONTROLLER_WAIT: Duration = Duration::from_secs(2);
 
 /// A topic as this node knows it. The marks of partitions that other nodes lead can be old.
 pub(crate) fn describe(context: &Context, topic: &Topic) -> TopicDescription {
-    let (state, image) = (topic.state(), context.metadata.image());
+    let state = topic.state();
+    let image = context.metadata.image();
     let (partitioner_fallbacks, partitioner_fault) = topic.fallbacks().seen();
     let partitions = state.partitions().map(|it| describe_partition(it, &image, state.active_count));
     TopicDescription {
@@ -81,7 +82,8 @@ fn describe_partition(partition: &PartitionHandle, image: &Image, active_count: 
 /// average size of the local records, and are 0 only if no record is pending.
 pub(crate) fn describe_tier(partition: &PartitionHandle, image: &Image) -> Option<Tier> {
     let row = image.tier(partition.topic_id(), partition.index())?;
-    let (local_start_offset, end_offset) = (partition.local_start(), row.end.max(partition.log_start()));
+    let local_start_offset = partition.local_start();
+    let end_offset = row.end.max(partition.log_start());
     let high_watermark = partition.high_watermark();
     let [local, pending] = [local_start_offset, end_offset.max(local_start_offset)]
         .map(|from| u128::from(high_watermark.0.saturating_sub(from.0)));

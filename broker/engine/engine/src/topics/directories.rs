@@ -17,7 +17,8 @@ const ASIDE_MS: i64 = 24 * 60 * 60 * 1_000;
 
 /// Removes the copies that have been aside for a day.
 pub(crate) fn remove_old_aside(directory: &LogDirectory) -> Result<(), StorageError> {
-    let (aside, now) = (directory.aside_dir(), directory.time_range().earliest);
+    let aside = directory.aside_dir();
+    let now = directory.time_range().earliest;
     for name in names_in(directory, &aside)? {
         let moved_at = name.split('_').next().and_then(|time| time.parse::<i64>().ok());
         if moved_at.is_some_and(|moved_at| now.0.saturating_sub(moved_at) >= ASIDE_MS) {
@@ -38,7 +39,8 @@ pub(super) fn create(
     topic: TopicId,
     partitions: impl Iterator<Item = PartitionIndex>,
 ) -> Result<BTreeSet<PartitionIndex>, StorageError> {
-    let (storage, path) = (&**directory.storage(), directory.topic_dir(topic));
+    let storage = &**directory.storage();
+    let path = directory.topic_dir(topic);
     let names = names_in(directory, &path)?;
     if names.is_empty() {
         create_dir(storage, &path)?;
@@ -65,7 +67,8 @@ pub(crate) fn remove(directory: &LogDirectory, path: &Path) -> Result<(), Storag
 
 /// Moves the directory of a topic or partition to `aside/TIME_TOPIC[_PARTITION]`, and returns that path.
 pub(super) fn move_aside(directory: &LogDirectory, path: &Path) -> Result<PathBuf, StorageError> {
-    let (storage, aside) = (&**directory.storage(), directory.aside_dir());
+    let storage = &**directory.storage();
+    let aside = directory.aside_dir();
     let parts = path.strip_prefix(directory.logs_dir()).expect("it has logs").iter().map(|part| part.to_string_lossy());
     let target = aside.join(format!("{}_{}", directory.time_range().latest.0, parts.collect::<Vec<_>>().join("_")));
     create_dir(storage, &aside)?;

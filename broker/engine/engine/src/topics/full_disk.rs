@@ -51,7 +51,8 @@ impl Reserve {
     /// # Errors
     /// When the file system fails; where it has no space ([`StorageError::is_out_of_space`]), all is as before.
     pub(crate) fn renew(&self) -> Result<(), StorageError> {
-        let (new, path) = (self.data_dir.join(NEW_FILE), self.data_dir.join(FILE));
+        let new = self.data_dir.join(NEW_FILE);
+        let path = self.data_dir.join(FILE);
         if let Err(error) = self.write(&new) {
             self.remove(&new)?;
             return Err(error);
@@ -132,7 +133,8 @@ impl TopicChanges {
 
     /// The follower on this node, and the offset below which it may remove its records.
     async fn find_removable(&self, partition: Arc<PartitionHandle>) -> Option<(Arc<Partition>, Offset)> {
-        let (replica, log_start) = (partition.replica()?, partition.ask_log_start().await?);
+        let replica = partition.replica()?;
+        let log_start = partition.ask_log_start().await?;
         // With local retention, it needs no more than a new replica would copy.
         let start = log_start.max(replica.copy_start());
         // In a replica that is neither in sync nor eligible, records above the high watermark may differ from the leader's.

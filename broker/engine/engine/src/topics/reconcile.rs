@@ -214,7 +214,9 @@ impl Reconciler {
             handles[index.0 as usize] =
                 known.or_else(|| Some(self.catalog.new_partition(topic.id, index, row.clone())));
         }
-        let (node, incarnation, rules) = (self.metadata.node(), self.metadata.incarnation(), topic.rules());
+        let node = self.metadata.node();
+        let incarnation = self.metadata.incarnation();
+        let rules = topic.rules();
         Ok(Difference {
             name,
             image: topic,
@@ -266,7 +268,8 @@ impl Reconciler {
         has_new_settings: bool,
     ) -> Result<(), OpenError> {
         let Some(replica) = handle.replica() else { return Ok(()) };
-        let (row, path) = (difference.row(handle.index()), replica.path());
+        let row = difference.row(handle.index());
+        let path = replica.path();
         if row.stage == Stage::Dropped {
             self.close(&replica, StopReason::Dropping);
             return Ok(directories::remove(&self.directory, path)?);

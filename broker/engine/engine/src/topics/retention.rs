@@ -40,8 +40,11 @@ struct TieredLog {
 #[boxed]
 pub(crate) async fn apply_retention(topics: &Arc<TopicChanges>) {
     let context = topics.context();
-    let (image, now) = (context.metadata.image(), context.directory.time_range().earliest);
-    let (logs, deadline, mut raised) = (tiered_logs(context, &image), Instant::now() + MANIFESTS_WAIT, Vec::new());
+    let image = context.metadata.image();
+    let now = context.directory.time_range().earliest;
+    let logs = tiered_logs(context, &image);
+    let deadline = Instant::now() + MANIFESTS_WAIT;
+    let mut raised = Vec::new();
     for some in logs.chunks(PARTITIONS_AT_ONCE) {
         let starts = join_all(some.iter().map(|log| log.next_start(context, &image, now, deadline))).await;
         raised.extend(some.iter().zip(starts).filter(|(log, start)| *start > log.log_start));
@@ -77,8 +80,8 @@ fn tiered_logs(context: &Context, image: &Image) -> Vec<TieredLog> {
 }
 
 async fn raise_starts(topics: &Arc<TopicChanges>, raised: &[(&TieredLog, Offset)]) -> Result<(), String> {
-    let (change, context) =
-        (topics.begin_removal().await.map_err(|error| error.to_string())?, topics.context().clone());
+    let change = topics.begin_removal().await.map_err(|error| error.to_string())?;
+    let context = topics.context().clone();
     let entries = raised.iter().map(|(log, start)| {
         let (topic, partition) = log.replica.key();
         let change = TierChange::RaiseStart { start: *start };
@@ -117,7 +120,9 @@ impl TieredLog {
                 found => start = start.max(found.unwrap_or_default()),
             }
         }
-        let (replica, limits, kept_from) = (self.replica.clone(), self.limits, self.kept_from);
+        let replica = self.replica.clone();
+        let limits = self.limits;
+        let kept_from = self.kept_from;
         let judged =
             run_blocking(move || replica.reader().retention_start(limits, now, start.max(local_start), kept_from));
         let judged = judged.await.inspect_err(|error| tracing::warn!(%error, "retention cannot judge a segment"));
@@ -132,7 +137,9 @@ impl TieredLog {
         now: Timestamp,
         deadline: Instant,
     ) -> Option<Offset> {
-        let (root, (topic, index), end) = (&context.store.as_ref()?.root, self.replica.key(), self.row.end);
+        let root = &context.store.as_ref()?.root;
+        let (topic, index) = self.replica.key();
+        let end = self.row.end;
         // Else each maintenance would add a call for each partition to those that hang.
         if Instant::now() >= deadline && root.failure().is_some() {
             return None;

@@ -19,7 +19,8 @@ impl TopicChanges {
         name: &TopicName,
         offsets: Vec<(PartitionIndex, Offset)>,
     ) -> Result<Vec<Truncated>, TopicError> {
-        let (this, wanted) = (self.clone(), self.check_truncation(name, offsets).await?);
+        let this = self.clone();
+        let wanted = self.check_truncation(name, offsets).await?;
         run_to_completion(async move { this.remove(|| this.truncate_logs(&wanted)).await }).await
     }
 
@@ -29,7 +30,8 @@ impl TopicChanges {
         offsets: Vec<(PartitionIndex, Offset)>,
     ) -> Result<Vec<(Arc<PartitionHandle>, Offset)>, TopicError> {
         let topic = self.context.existing_topic(name).await?;
-        let (mut wanted, mut named) = (Vec::with_capacity(offsets.len()), BTreeSet::new());
+        let mut wanted = Vec::with_capacity(offsets.len());
+        let mut named = BTreeSet::new();
         for (index, before) in offsets {
             self.context.learn_partition(&topic, index).await?;
             let partition = topic.state().partition(index).cloned();

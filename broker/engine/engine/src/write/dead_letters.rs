@@ -183,7 +183,8 @@ impl DeadLetters {
         letters: Vec<Letter>,
     ) -> Result<Vec<RecordLocation>, GroupError> {
         check(topics, &letters)?;
-        let (mut locations, mut has_stored) = (Vec::with_capacity(letters.len()), false);
+        let mut locations = Vec::with_capacity(letters.len());
+        let mut has_stored = false;
         for portion in portions(letters) {
             match self.store_portion(topics, portion, &mut has_stored).await {
                 Ok(stored) => locations.extend(stored),
@@ -205,9 +206,11 @@ impl DeadLetters {
         let bytes = letters.iter().map(|letter| letter.record.size_bytes()).sum();
         // All targets of one call have the same owner.
         let who = topics[&letters[0].source.0].owner().principal();
-        let (topics, now) = (topics.clone(), self.context.directory.now());
+        let topics = topics.clone();
+        let now = self.context.directory.now();
         let appends = run_for(who, CpuWork::Parse, bytes, move || appends(&topics, &letters, now)).await;
-        let (mut pending, mut error) = (Vec::with_capacity(appends.len()), None);
+        let mut pending = Vec::with_capacity(appends.len());
+        let mut error = None;
         for LettersAppend { source, topic, partition, indexes, append } in appends {
             match partition.push(append) {
                 Ok(append) => pending.push((source, topic, partition.index(), indexes, append)),
@@ -308,7 +311,8 @@ fn appends(topics: &BTreeMap<TopicName, Target>, letters: &[Letter], now: Timest
     let states: BTreeMap<_, _> = topics.iter().map(|(source, target)| (source, target.topic().state_full())).collect();
     for (i, letter) in letters.iter().enumerate() {
         let source = &letter.source.0;
-        let (topic, state) = (topics[source].topic(), &states[source]);
+        let topic = topics[source].topic();
+        let state = &states[source];
         let partition = choose_partition(topic, state, &letter.record, &letter.key);
         let append = appends.entry((source, partition.index())).or_insert_with(|| LettersAppend {
             source: source.clone(),

@@ -257,7 +257,8 @@ impl Execution {
     async fn write(&mut self, transaction: TransactionHandle) -> Result<Vec<ExecutedRecord>, TransactionError> {
         let mut writes = JoinSet::new();
         for (topic, Part { indexes, mut request }) in std::mem::take(&mut self.parts) {
-            let (writer, who) = (self.executor.writer.clone(), self.who.clone());
+            let writer = self.executor.writer.clone();
+            let who = self.who.clone();
             request.once = Idempotence::Transaction { transaction, sequence: None };
             writes.spawn(async move {
                 let produced = match writer.begin(&who, &topic, request).await {
@@ -276,7 +277,8 @@ impl Execution {
             let executor = self.executor.clone();
             writes.spawn(async move { executor.add_accept(transaction, accept).await.map(|()| Vec::new()) });
         }
-        let (mut records, mut first_error) = (vec![None; self.count], None);
+        let mut records = vec![None; self.count];
+        let mut first_error = None;
         // Also after an error: no write may be in progress when the transaction is aborted.
         while let Some(written) = writes.join_next().await {
             let written: Result<Vec<_>, _> = written.unwrap_or_else(|error| resume_unwind(error.into_panic()));

@@ -174,7 +174,8 @@ impl RecordWriter {
     ) -> Result<Accepted, ProduceError> {
         let producer = producer_of(who, topic, &request.once);
         let (state, now, stored, partitions) = loop {
-            let (state, now) = (topic.state_full(), self.context.directory.now());
+            let state = topic.state_full();
+            let now = self.context.directory.now();
             let encoded = schemas::encode(&self.context, who, topic.name(), &state.config, &mut request).await;
             let is_unencoded = encoded.is_err();
             let refusal = encoded.and_then(|()| self.check(topic.name(), &state, &request, now)).err();

@@ -68,7 +68,8 @@ fn id(text: &str) -> TransactionalId {
 
 /// The options of a node that runs modules and rebalances at once.
 fn options(bench: &Bench) -> EngineOptions {
-    let (host, mut options) = (HostHandle::default(), bench.options());
+    let host = HostHandle::default();
+    let mut options = bench.options();
     host.0.joins_jobs.store(true, Ordering::SeqCst);
     options.modules = Some(Arc::new(host));
     (options.groups.initial_rebalance_delay, options.groups.rebalance_interval) = (Duration::ZERO, Duration::ZERO);

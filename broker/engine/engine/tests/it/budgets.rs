@@ -172,7 +172,8 @@ fn a_request_of_several_steps_does_not_wait_for_all_readers_of_a_wide_topic() {
         create(&engine, "wide", 1_000, &[]).await;
         let mut readers = JoinSet::new();
         for _ in 0..READERS {
-            let (engine, from) = (engine.clone(), TopicStart::From(StartPosition::Latest));
+            let engine = engine.clone();
+            let from = TopicStart::From(StartPosition::Latest);
             readers.spawn(async move {
                 let reader = engine.topic_reader(&me(), &name("wide"), from, Isolation::ReadCommitted).await;
                 reader.map(drop).expect("a reader");
@@ -199,7 +200,8 @@ fn a_kafka_fetch_does_not_read_its_batch_again_while_the_memory_is_full() {
         }
         let address = PartitionAddress { topic: name("t"), partition: p(0), leader_epoch: None };
         let partitions = vec![KafkaFetchPartition { address, from: Offset(0), max_bytes: READ_BYTES_MAX }];
-        let (wait, isolation) = (Duration::from_secs(5), Isolation::ReadUncommitted);
+        let wait = Duration::from_secs(5);
+        let isolation = Isolation::ReadUncommitted;
         let fetch = KafkaFetch { may_map: false, partitions, min_bytes: 1, max_bytes: READ_BYTES_MAX, wait, isolation };
         let before = engine.stats().read_bytes;
         let (_, held) = engine.kafka_fetch(&me(), fetch).await;

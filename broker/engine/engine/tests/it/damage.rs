@@ -32,7 +32,9 @@ fn files(disk: &SimStorage, ending: &str) -> Vec<String> {
 
 /// The offsets and gaps that a reader gets from the start of the log.
 async fn read(engine: &Engine) -> (Vec<u64>, Vec<(u64, u64)>) {
-    let (mut next, mut seen, mut gaps) = (Offset(0), Vec::new(), Vec::new());
+    let mut next = Offset(0);
+    let mut seen = Vec::new();
+    let mut gaps = Vec::new();
     loop {
         let fetched = fetch(engine, "t", 0, StartPosition::Offset(next)).await.expect("a read");
         gaps.extend(fetched.gaps.iter().map(|gap| (gap.from.0, gap.to.0)));

@@ -14,7 +14,8 @@ use tokio::time::Instant;
 
 /// Produces on a task of its own.
 fn spawn(engine: &Engine, value: &str) -> JoinHandle<Vec<u64>> {
-    let (engine, value) = (engine.clone(), value.to_owned());
+    let engine = engine.clone();
+    let value = value.to_owned();
     tokio::spawn(async move { offsets(&produce(&engine, "t", vec![record("", &value)]).await) })
 }
 

@@ -171,7 +171,8 @@ fn flat(fetched: &GroupFetched) -> Vec<(String, u32, u64, String)> {
         .parts
         .iter()
         .flat_map(|part: &levada_engine::GroupPart| {
-            let (topic, partition) = (part.topic.to_string(), part.fetched.partition.0);
+            let topic = part.topic.to_string();
+            let partition = part.fetched.partition.0;
             let records = values(&part.fetched).into_iter();
             records.map(move |(offset, value)| (topic.clone(), partition, offset, value)).collect::<Vec<_>>()
         })

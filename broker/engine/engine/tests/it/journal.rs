@@ -57,11 +57,13 @@ async fn assert_records(engine: &Engine, count: usize) {
 fn small_appends_of_many_partitions_share_one_sync_and_large_ones_do_not() {
     simulate(0, async {
         let (bench, disk, engine) = with_entries().await;
-        let (syncs, counted) = (disk.file_syncs(), engine.stats().syncs);
+        let syncs = disk.file_syncs();
+        let counted = engine.stats().syncs;
         produce_to_all(&engine, "third").await;
         assert_eq!((disk.file_syncs() - syncs, engine.stats().syncs - counted), (1, 1));
         assert_records(&bench.with(disk.crash(&CrashPlan::all_lost())).open(), 3).await;
-        let (journal, syncs) = (disk.contents(FILE), disk.file_syncs());
+        let journal = disk.contents(FILE);
+        let syncs = disk.file_syncs();
         produce_to_all(&engine, &"x".repeat(70_000)).await;
         assert_eq!((disk.file_syncs() - syncs, disk.contents(FILE) == journal), (PARTITIONS.into(), true));
     });
@@ -80,7 +82,8 @@ fn an_append_that_waits_for_the_next_one_shares_its_sync_and_never_delays_it() {
         for (next, wanted_ms) in [(Some(0), 1), (Some(1), 1), (None, 5)] {
             // The timer of the last wait must not end this one.
             pass(Duration::from_millis(10)).await;
-            let (syncs, begun) = (engine.stats().syncs, tokio::time::Instant::now());
+            let syncs = engine.stats().syncs;
+            let begun = tokio::time::Instant::now();
             let first = begin(&engine, 0, true).await;
             pass(Duration::from_millis(1)).await;
             if let Some(partition) = next {

@@ -28,7 +28,8 @@ fn swap(disk: &SimStorage, one: &str, other: &str) {
     assert!(paths.len() > 1, "{disk:?}");
     for path in paths {
         let twin = path.replace(one, other);
-        let (first, second) = (disk.contents(&path), disk.contents(&twin));
+        let first = disk.contents(&path);
+        let second = disk.contents(&twin);
         disk.overwrite(&path, &second);
         disk.overwrite(&twin, &first);
     }

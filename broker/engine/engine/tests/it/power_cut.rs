@@ -74,7 +74,9 @@ async fn crashed_disks(seed: u64, plant: impl Fn(&SimStorage)) -> (Bench, Vec<(A
     let stop = Arc::new(AtomicBool::new(false));
     let mut producers = JoinSet::new();
     for producer in 0..PRODUCERS {
-        let (engine, acknowledged, stop) = (engine.clone(), acknowledged.clone(), stop.clone());
+        let engine = engine.clone();
+        let acknowledged = acknowledged.clone();
+        let stop = stop.clone();
         producers.spawn(async move {
             for i in 0.. {
                 if stop.load(Ordering::Relaxed) {

@@ -205,7 +205,8 @@ async fn during_retention_every_offset_is_read_or_reported_as_a_gap() {
         for max_records in [1, 7, 500] {
             let mut reader = reader(&engine, StartPosition::Earliest).await;
             readers.push(tokio::spawn(async move {
-                let (mut next, mut seen) = (0, 0);
+                let mut next = 0;
+                let mut seen = 0;
                 while next < RECORDS {
                     let parts = reader.next(max_records, 1 << 20, LONG).await.expect("a step");
                     for part in &parts {

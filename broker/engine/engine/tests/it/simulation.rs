@@ -27,7 +27,8 @@ const STEP: Duration = Duration::from_micros(100);
 fn a_seed_replays_the_run_of_three_engines() {
     let seeds = std::env::var("LEVADA_SIMULATION_SEEDS").map_or(1, |seeds| seeds.parse().expect("a number of seeds"));
     for seed in 0..seeds {
-        let (first, second) = (trace(seed), trace(seed));
+        let first = trace(seed);
+        let second = trace(seed);
         let differs = first.iter().zip(&second).position(|(first, second)| first != second);
         if let Some(line) = differs {
             let around = line.saturating_sub(3)..(line + 2).min(first.len()).min(second.len());

@@ -86,8 +86,9 @@ fn owned(texts: &[&str]) -> Vec<String> {
 fn marks(engine: &Engine, topic: &str) -> (u64, u64, u64) {
     let described = engine.describe_topic(&me(), &name(topic)).expect("it is there");
     let partition = &described.partitions[0];
-    let (start, stable, end) =
-        (partition.log_start_offset.0, partition.last_stable_offset.0, partition.high_watermark.0);
+    let start = partition.log_start_offset.0;
+    let stable = partition.last_stable_offset.0;
+    let end = partition.high_watermark.0;
     assert!(start <= stable && stable <= end, "{start}, {stable}, {end}");
     (start, stable, end)
 }

@@ -96,9 +96,11 @@ fn failover(turns: u64) {
 
 fn many_partitions(partitions: u64) {
     let nodes = Nodes::start(3);
-    let (empty_kib, begun) = (nodes.any().server.resident_kib(), Instant::now());
+    let empty_kib = nodes.any().server.resident_kib();
+    let begun = Instant::now();
     let mut nodes = nodes.with_topic(partitions);
-    let (created_s, full_kib) = (begun.elapsed().as_secs_f64(), nodes.any().server.resident_kib());
+    let created_s = begun.elapsed().as_secs_f64();
+    let full_kib = nodes.any().server.resident_kib();
     table::figure(&format!("{partitions} partitions, 3 replicas each: create"), &format!("{created_s:.1} s"));
     let each_kib = full_kib.saturating_sub(empty_kib) as f64 / partitions as f64;
     let memory = format!("{} MiB ({each_kib:.1} KiB a partition)", full_kib / 1024);

@@ -24,14 +24,17 @@ const IDLE: Duration = Duration::from_secs(30);
 
 #[expect(clippy::disallowed_methods, reason = "the brokers are idle while it sleeps")]
 pub(crate) fn run() {
-    let (count, turns, dir) = (number("LEVADA_BENCH_COUNT", 10_000), number("LEVADA_BENCH_TURNS", 3), temporary_dir());
+    let count = number("LEVADA_BENCH_COUNT", 10_000);
+    let turns = number("LEVADA_BENCH_TURNS", 3);
+    let dir = temporary_dir();
     let [few, topics, groups] = ["few", "topics", "groups"].map(|name| Broker::start(&dir.path().join(name), &[]));
     thread::scope(|scope| {
         scope.spawn(|| fill(&topics, count, FEW));
         fill(&few, FEW, FEW);
         fill(&groups, FEW, count);
     });
-    let (of_topics, of_groups) = (format!("{count} topics"), format!("{count} groups"));
+    let of_topics = format!("{count} topics");
+    let of_groups = format!("{count} groups");
     table::head();
     for (what, beside, many, work) in [
         ("create and delete a topic", &of_topics, &topics, create_and_delete as fn(&Broker)),
@@ -55,7 +58,8 @@ pub(crate) fn run() {
     let begun = Instant::now();
     let restarted = Broker::start(&dir.path().join("topics"), &[]);
     restarted.get(&format!("/v1/topics/t{}", count - 1));
-    let (seconds, cpu_seconds) = (begun.elapsed().as_secs_f64(), restarted.server.cpu_seconds());
+    let seconds = begun.elapsed().as_secs_f64();
+    let cpu_seconds = restarted.server.cpu_seconds();
     table::figure(
         &format!("start after kill -9 with {of_topics}"),
         &format!("{seconds:.2} s ({cpu_seconds:.2} s of CPU time)"),
@@ -76,7 +80,8 @@ fn fill(broker: &Broker, topics: u64, groups: u64) {
 
 /// The broker's CPU time for one call of `work`.
 fn cpu_ms(broker: &Broker, work: fn(&Broker)) -> f64 {
-    let (before, mut calls) = (broker.server.cpu_seconds(), 0.0);
+    let before = broker.server.cpu_seconds();
+    let mut calls = 0.0;
     loop {
         work(broker);
         calls += 1.0;

@@ -19,7 +19,8 @@ use crate::measuring::{is_wanted, number, table, temporary_dir};
 type Case = fn(&Setting<'_>);
 
 pub(crate) fn run() {
-    let (turns, records) = (number("LEVADA_BENCH_TURNS", 3), number("LEVADA_BENCH_RECORDS", 1_000_000));
+    let turns = number("LEVADA_BENCH_TURNS", 3);
+    let records = number("LEVADA_BENCH_RECORDS", 1_000_000);
     let all: [(&str, Case); 20] = [
         ("filter", cases::filter),
         ("tumbling", cases::tumbling),

@@ -56,7 +56,9 @@ pub(super) async fn run(command: AuditCommand, client: &Client, mut printer: Pri
         }
         ticks.tick().await;
     }
-    let (topics, style, group) = (vec![TOPIC.to_owned()], RecordStyle::Audit, GroupArgs::default());
+    let topics = vec![TOPIC.to_owned()];
+    let style = RecordStyle::Audit;
+    let group = GroupArgs::default();
     consume::read(
         ReadOptions { topics, from, until: None, partition: None, follow, max, style, group },
         client,

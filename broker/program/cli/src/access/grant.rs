@@ -89,7 +89,8 @@ pub(super) async fn run(command: GrantCommand, client: &Client, printer: &mut Pr
         let grants = client.grants(name.as_deref().map(subject).transpose()?).await?;
         return Ok(printer.list(&grants, grant_table(&grants))?);
     };
-    let (added, name) = (client.add_grants(&args.request()?).await?, &args.name);
+    let added = client.add_grants(&args.request()?).await?;
+    let name = &args.name;
     let text = match &added.grants[..] {
         [] => format!("{name} already has this grant"),
         grants => format!("{name} may now{}", sentences(grants)),
@@ -107,7 +108,8 @@ pub(super) async fn run(command: GrantCommand, client: &Client, printer: &mut Pr
 
 /// It fails if nothing was removed: the user must not believe that a permission is gone.
 pub(super) async fn revoke(args: &GrantArgs, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
-    let (removed, name) = (client.revoke_grants(&args.request()?).await?, &args.name);
+    let removed = client.revoke_grants(&args.request()?).await?;
+    let name = &args.name;
     if removed.grants.is_empty() {
         bail!("{name} has no such grant; name the same resource or prefix as `levada grant list {name}` shows");
     }
@@ -125,7 +127,8 @@ pub(super) fn grant_table(grants: &[Grant]) -> String {
 
 impl GrantArgs {
     fn request(&self) -> Result<ChangeGrants, Usage> {
-        let (to, mut request) = (subject(&self.name)?.to_owned(), ChangeGrants::default());
+        let to = subject(&self.name)?.to_owned();
+        let mut request = ChangeGrants::default();
         let rule = match (&self.permission, self.resource()) {
             (Permission::Preset(PresetWord::Monitor | PresetWord::Admin), None) if self.start.is_some() => {
                 "monitor and admin are for the whole cluster; leave out the prefix, or use develop"

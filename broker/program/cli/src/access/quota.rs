@@ -113,7 +113,8 @@ pub(super) fn limits_text(quotas: &Quotas) -> Option<String> {
 }
 
 async fn list(client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
-    let (quotas, storage) = (client.quotas().await?, client.storage_quotas().await?.quotas);
+    let quotas = client.quotas().await?;
+    let storage = client.storage_quotas().await?.quotas;
     let of_subjects = quotas.iter().map(|own| [own.subject.clone(), limits_text(own).unwrap_or_default()]);
     let of_topics =
         storage.iter().map(|own| [topics_text(own), format!("{} bytes", own.max_bytes.unwrap_or_default())]);
@@ -153,7 +154,8 @@ fn values(quotas: &Quotas) -> [Option<u64>; LIMITS.len()] {
 /// A number with a unit may have a fraction, and is rounded to whole bytes. The server checks the range.
 fn size_bytes(text: &str) -> Result<u64, &'static str> {
     let (number, unit) = text.split_at(text.find(|char: char| char.is_alphabetic()).unwrap_or(text.len()));
-    let (number, factor) = (number.trim_end(), UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit)));
+    let number = number.trim_end();
+    let factor = UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit));
     let bytes = factor.and_then(|(_, factor)| match number.parse::<u64>() {
         Ok(whole) => whole.checked_mul(*factor),
         Err(_) if *factor == 1 || number.starts_with('-') => None,

@@ -113,7 +113,8 @@ pub(super) async fn ticket(command: TicketCommand, client: &Client, printer: &mu
     let request = CreateTicket { topics: command.topics, lifetime_ms: command.lifetime };
     let created = client.create_ticket(&request).await?;
     printer.result(&created, &created.ticket.0)?;
-    let (topics, end) = (request.topics.join(", "), time_text(created.expires_at));
+    let topics = request.topics.join(", ");
+    let end = time_text(created.expires_at);
     explain(printer, format!("with ?ticket= in its URL, a page reads {topics} until {end}"));
     Ok(())
 }

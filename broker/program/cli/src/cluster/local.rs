@@ -80,7 +80,8 @@ pub(super) async fn run(command: &LocalCommand, mut printer: Printer) -> anyhow:
 
 impl LocalCommand {
     fn check_addresses(&self) -> Result<(), Usage> {
-        let (nodes, given) = (self.listen.len(), self.kafka_listen.len());
+        let nodes = self.listen.len();
+        let given = self.kafka_listen.len();
         if given != 0 && given != nodes {
             return Err(Usage(format!(
                 "--kafka-listen has {given} addresses: expected one for each of the {nodes} nodes"

@@ -64,7 +64,9 @@ pub(super) async fn run(command: &RebalanceCommand, client: &Client, mut printer
 
 /// Reports the progress until the rebalance ends.
 async fn follow(client: &Client, mut rebalance: Rebalance) -> anyhow::Result<Rebalance> {
-    let (mut reported, mut report_at, mut answered_at) = (String::new(), Instant::now(), Instant::now());
+    let mut reported = String::new();
+    let mut report_at = Instant::now();
+    let mut answered_at = Instant::now();
     while rebalance.state == RebalanceState::Running {
         let line = summary(&rebalance);
         if line != reported && Instant::now() >= report_at {
@@ -104,7 +106,8 @@ fn summary(rebalance: &Rebalance) -> String {
 
 fn plan_text(plan: &RebalancePlan) -> String {
     let rows = plan.nodes.iter().map(|node| {
-        let (before, after) = (node.before, node.after);
+        let before = node.before;
+        let after = node.after;
         [
             node.id.to_string(),
             format!("{} -> {}", before.leaders, after.leaders),

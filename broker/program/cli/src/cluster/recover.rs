@@ -19,7 +19,8 @@ pub(super) fn run(data_dir: &Path, is_dry_run: bool, mut printer: Printer) -> an
         None => "nothing has changed; to found a new cluster from this node, give --accept-loss in place of --dry-run"
             .to_owned(),
     };
-    let (incomplete, uncertain) = (to_json(&losses.incomplete), to_json(&losses.uncertain));
+    let incomplete = to_json(&losses.incomplete);
+    let uncertain = to_json(&losses.uncertain);
     let result = json!({ "cluster_id": id, "dry_run": is_dry_run, "incomplete": incomplete, "uncertain": uncertain });
     Ok(printer.result(&result, format!("{outcome}\n\n{}", losses_text(&losses)))?)
 }
@@ -29,7 +30,8 @@ fn losses_text(RecoveryLosses { incomplete, uncertain }: &RecoveryLosses) -> Str
         "the committed metadata of this node show no loss; it cannot know of changes that never reached it".to_owned()
     } else {
         let rows = incomplete.iter().map(|(topic, partition)| [topic.to_string(), partition.to_string()]);
-        let (count, table) = (incomplete.len(), table(["TOPIC", "PARTITION"], rows));
+        let count = incomplete.len();
+        let table = table(["TOPIC", "PARTITION"], rows);
         format!(
             "this node was no in-sync replica of these partitions ({count}), so they can lack some or all records:\n{table}"
         )

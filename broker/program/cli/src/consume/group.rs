@@ -289,7 +289,9 @@ impl Heartbeats {
         }
         self.stop();
         let Some(member) = member else { return };
-        let (client, group, id) = (self.client.clone(), self.group.clone(), member.to_owned());
+        let client = self.client.clone();
+        let group = self.group.clone();
+        let id = member.to_owned();
         let mut ticks = interval(self.interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let task = tokio::spawn(async move {

@@ -58,8 +58,10 @@ pub(crate) fn warning_line(record: &Record) -> String {
         }
         None => "record without original_topic".to_owned(),
     };
-    let (time, position) = (time_text(record.timestamp), format_args!("{}:{}", record.partition, record.offset));
-    let (key, value) = (key_text(record), value_text(record));
+    let time = time_text(record.timestamp);
+    let position = format_args!("{}:{}", record.partition, record.offset);
+    let key = key_text(record);
+    let value = value_text(record);
     format!("{time} {WARN} {event} at={position} key={key} value={value}")
 }
 

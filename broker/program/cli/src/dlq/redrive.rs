@@ -79,9 +79,11 @@ pub(super) async fn run(command: RedriveCommand, client: &Client, mut printer: P
     }
     // Without retries, so that a wrong address fails at once.
     client.topic(&topic).await?;
-    let (max_redrives, wait_ms) = (Some(max_redrives), Some(WAIT_MS));
+    let max_redrives = Some(max_redrives);
+    let wait_ms = Some(WAIT_MS);
     let mut request = Redrive { max, rate, max_redrives, to, from, dry_run, wait_ms, remaining: None };
-    let (mut summary, mut shutdown) = (Summary::default(), Shutdown::listen()?);
+    let mut summary = Summary::default();
+    let mut shutdown = Shutdown::listen()?;
     loop {
         let (report, is_stopped) = {
             let mut response = pin!(client.redrive(&topic, &request, RETRY_FOR));

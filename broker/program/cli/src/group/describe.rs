@@ -42,7 +42,8 @@ fn members(members: &[GroupMember]) -> String {
             [] => NOTHING.to_owned(),
             partitions => partitions_text(partitions),
         });
-        let (client, state) = (one_line(member.client.as_bytes()), member.state.as_str().to_owned());
+        let client = one_line(member.client.as_bytes());
+        let state = member.state.as_str().to_owned();
         [member.member_id.clone(), instance, client, state, assigned, revoked]
     });
     let mut text = table(["MEMBER", "INSTANCE ID", "CLIENT", "STATE", "PARTITIONS", "REVOKED"], rows);
@@ -84,7 +85,8 @@ fn partitions(group: &GroupDescription) -> String {
             ],
             None => [NOTHING; 5].map(str::to_owned),
         };
-        let (partition, member) = (partition.to_string(), member.unwrap_or(NOTHING).to_owned());
+        let partition = partition.to_string();
+        let member = member.unwrap_or(NOTHING).to_owned();
         [topic.to_owned(), partition, committed, end, lag, lag_time, committed_at, member]
     });
     table(["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "TIME LAG", "COMMITTED AT", "MEMBER"], rows)

@@ -152,7 +152,8 @@ impl RecordArgs {
     /// If the rest of the input cannot be read.
     pub(crate) fn read(&self, input: impl Read + Send, mut take: impl FnMut(Item) -> bool) -> anyhow::Result<()> {
         let mut reader = Reader::new(input, self.options()).map_err(|error| self.failure(&error))?;
-        let (mut count, mut hint) = (0_u64, None);
+        let mut count = 0_u64;
+        let mut hint = None;
         let mut doubt = None;
         while let Some(entry) = reader.next() {
             let item = match entry {
@@ -187,7 +188,9 @@ impl RecordArgs {
 
     /// All records for a module, with the numbers of their lines, and the notes. An invalid line is an error.
     pub(crate) fn read_all(&self, input: impl Read + Send) -> anyhow::Result<(Vec<NumberedRecord>, Vec<String>)> {
-        let (mut records, mut notes, mut invalid) = (Vec::new(), Vec::new(), None);
+        let mut records = Vec::new();
+        let mut notes = Vec::new();
+        let mut invalid = None;
         self.read(input, |item| {
             match item {
                 Item::Line(line, Ok(record)) => records.push((line, decoded_record(record))),

@@ -31,7 +31,8 @@ pub(crate) fn rows_table(report: &ProcessorDryRun) -> serde_json::Result<String>
         let record = Record::from_wire(row.get())?;
         let headers: Vec<_> =
             record.headers.iter().map(|(name, value)| format!("{name}={}", cell(value.as_deref()))).collect();
-        let (key, value) = (cell(record.readable_key()), cell(record.readable_value()));
+        let key = cell(record.readable_key());
+        let value = cell(record.readable_value());
         rows.push([topic, time_text(record.timestamp), key, value, headers.join(" ")]);
     }
     Ok(table(["TOPIC", "TIME", "KEY", "VALUE", "HEADERS"], rows))

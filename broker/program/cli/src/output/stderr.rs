@@ -98,7 +98,8 @@ mod tests {
 
     #[test]
     fn dropped_lines_are_reported_once_when_the_reader_has_caught_up() {
-        let (mut queue, half) = (Queue::new(), QUEUE_BYTES_MAX / 2);
+        let mut queue = Queue::new();
+        let half = QUEUE_BYTES_MAX / 2;
         (0..5).for_each(|_| queue.push(vec![b'x'; half]));
         assert_eq!(queue.lines.len(), 2);
         assert_eq!(queue.end_write(half, true), None);

@@ -68,7 +68,8 @@ pub(crate) struct Logs {
 
 pub(super) async fn state(command: State, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
     let State { name, key, prefix, key_from, key_to, from, to, open, closed, largest, max } = command;
-    let (open, order) = ((open || closed).then_some(open), largest.then_some("largest"));
+    let open = (open || closed).then_some(open);
+    let order = largest.then_some("largest");
     let mut query = StateQuery { key, prefix, key_from, key_to, from, to, open, order, limit: None, cursor: None };
     let mut entries = Vec::new();
     while entries.len() < max {
@@ -108,7 +109,8 @@ pub(super) async fn explain(command: Explain, client: &Client, printer: &mut Pri
 }
 
 pub(super) async fn logs(command: Logs, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
-    let (mut next, mut dropped) = (0, 0);
+    let mut next = 0;
+    let mut dropped = 0;
     let mut ticks = interval(POLL_INTERVAL);
     let is_text = printer.format() == Format::Text;
     loop {
@@ -125,7 +127,8 @@ pub(super) async fn logs(command: Logs, client: &Client, printer: &mut Printer) 
         (next, dropped) = (page.next, page.dropped);
         for line in &page.lines {
             if is_text {
-                let (level, message) = (line.level.as_str().to_uppercase(), one_line(line.message.as_bytes()));
+                let level = line.level.as_str().to_uppercase();
+                let message = one_line(line.message.as_bytes());
                 printer.line(format!("{} {level} {message}", time_text(line.timestamp)))?;
             } else {
                 printer.item(&serde_json::to_string(line)?)?;

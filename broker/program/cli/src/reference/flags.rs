@@ -57,7 +57,8 @@ fn the_commented_configuration_is_up_to_date() {
     );
     let cli = command_line();
     for arg in arguments(cli.find_subcommand("serve").expect("it exists")).filter(|arg| is_setting(arg)) {
-        let (key, (mut meaning, default)) = (key(arg), help(arg));
+        let key = key(arg);
+        let (mut meaning, default) = help(arg);
         let line = match (defaults.get(key), default) {
             _ if key == "data-dir" => format!("{key} = {DATA_DIR:?}"),
             // A default in words depends on the machine or on other options.

@@ -51,7 +51,8 @@ fn the_page_of_limits_is_up_to_date() {
          [limits.rs](../../base/model/src/limits.rs), and those of SQL in [its own](../../../runtime/sql/src/limits.rs).",
     );
     let all = read_limits();
-    let (mut rows, mut section) = (BTreeMap::<_, Vec<_>>::new(), "");
+    let mut rows = BTreeMap::<_, Vec<_>>::new();
+    let mut section = "";
     for limit in &all {
         section = SECTIONS.iter().find(|(_, firsts)| firsts.contains(&limit.name)).map_or(section, |(name, _)| name);
         let ends = limit.expression.split("..=").map(|end| with_unit(limit.name, evaluate(end, &all)));
@@ -94,7 +95,8 @@ pub(super) fn duration(ms: u64) -> String {
 }
 
 fn read_limits() -> Vec<Limit> {
-    let (mut all, mut comment) = (Vec::new(), Vec::new());
+    let mut all = Vec::new();
+    let mut comment = Vec::new();
     for line in SOURCE.lines() {
         if let Some(text) = line.strip_prefix("/// ") {
             comment.push(text);
@@ -115,7 +117,8 @@ fn evaluate(expression: &str, all: &[Limit]) -> u64 {
     for operator in ["<<", "-", "*"] {
         let mut places = expression.rmatch_indices(operator).map(|(at, _)| expression.split_at(at));
         if let Some((left, right)) = places.find(|(left, _)| left.matches('(').count() == left.matches(')').count()) {
-            let (left, right) = (evaluate(left, all), evaluate(&right[operator.len()..], all));
+            let left = evaluate(left, all);
+            let right = evaluate(&right[operator.len()..], all);
             return match operator {
                 "<<" => left << right,
                 "-" => left - right,

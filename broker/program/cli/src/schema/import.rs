@@ -73,7 +73,8 @@ pub(super) async fn run(command: Import, client: &Client, printer: &mut Printer)
     let subjects = old.versions.iter().map(|it| &it.subject).collect::<BTreeSet<_>>().len();
     let mut report = Report { subjects, ..Report::default() };
     let steps = plan(&old, client, &mut report).await?;
-    let (mut shutdown, mut modes) = (Shutdown::listen()?, Vec::new());
+    let mut shutdown = Shutdown::listen()?;
+    let mut modes = Vec::new();
     let result = tokio::select! {
         result = apply(&steps, client, &mut modes, &mut report) => result,
         () = shutdown.requested() => Err(anyhow!("the import was interrupted; repeat it to copy the rest")),
@@ -115,11 +116,13 @@ async fn plan<'a>(old: &'a Contents, client: &Client, report: &mut Report) -> an
         report.highest_id = 0;
     }
     let own: BTreeMap<_, _> = own.iter().map(|it| ((&it.subject, it.version), it)).collect();
-    let (mut steps, mut deletions) = (Vec::new(), Vec::new());
+    let mut steps = Vec::new();
+    let mut deletions = Vec::new();
     for version in &old.versions {
         // The broker decides about a version that differs: it may be another spelling, or a conflict.
         let same = own.get(&(&version.subject, version.version)).filter(|own| {
-            let (a, b) = (&own.content, &version.content);
+            let a = &own.content;
+            let b = &version.content;
             own.id == version.id && a.schema == b.schema && a.references == b.references
         });
         let Some(own) = same else {

@@ -19,7 +19,8 @@ use crate::output::{Format, Printer, note, stderr};
 
 /// Prints the warnings, and then the address. `scheme` is that of the node's HTTP server.
 pub(super) fn announce(node: &Node, scheme: &str, config: &ServeConfig, printer: Printer) {
-    let (url, data_dir) = (format!("{scheme}://{}", node.address()), &config.data_dir);
+    let url = format!("{scheme}://{}", node.address());
+    let data_dir = &config.data_dir;
     let mut ready = json!({ "url": url, "address": node.address().to_string(), "data_dir": data_dir });
     let mut text = format!("levada serves {} at {url}", data_dir.display());
     if let Some(address) = node.kafka_address() {
@@ -42,7 +43,8 @@ pub(super) fn announce(node: &Node, scheme: &str, config: &ServeConfig, printer:
         }
     }
     if let Some(engine) = engine {
-        let (local, path) = (local_url(scheme, node.address()), OperatorFiles::token_path(data_dir));
+        let local = local_url(scheme, node.address());
+        let path = OperatorFiles::token_path(data_dir);
         let code = may_print_secrets(printer.format()).then(|| engine.create_login_code(&Principal::operator()).ok());
         let link =
             code.flatten().map(|code| login_link(config.public_url.as_ref().unwrap_or(&local), code.secret.expose()));

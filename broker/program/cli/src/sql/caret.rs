@@ -19,7 +19,8 @@ pub(super) fn mark(text: &str, at: Position) -> String {
     let (after, hidden_after) = after.split_at(after.len().min(SHOWN_CHARS_MAX));
     let [start, end] = [hidden_before, hidden_after].map(|hidden| if hidden.is_empty() { "" } else { "…" });
     let [before, wrong, after] = [before, wrong, after].map(shown);
-    let (indent, carets) = (" ".repeat(start.width() + before.width()), "^".repeat(wrong.width().max(1)));
+    let indent = " ".repeat(start.width() + before.width());
+    let carets = "^".repeat(wrong.width().max(1));
     format!("  {start}{before}{wrong}{after}{end}\n  {indent}{carets}")
 }
 

@@ -64,14 +64,15 @@ impl Runner {
     pub(super) async fn run(&mut self, text: &str, stop: impl Future<Output = ()>) -> anyhow::Result<Ending> {
         let pieces = split_statements(text).into_iter().map(|place| Piece::parse(text, place));
         let pieces = pieces.collect::<anyhow::Result<Vec<_>>>()?;
-        let (needed, given) =
-            (pieces.iter().map(|piece| piece.place.parameters).sum::<usize>(), self.fields.params.len());
+        let needed = pieces.iter().map(|piece| piece.place.parameters).sum::<usize>();
+        let given = self.fields.params.len();
         if needed != given {
             return Err(
                 Usage(format!("the text has {needed} `?`, and --param gives {given}: expected one for each")).into()
             );
         }
-        let (mut stop, mut params) = (pin!(stop), self.fields.params.clone().into_iter());
+        let mut stop = pin!(stop);
+        let mut params = self.fields.params.clone().into_iter();
         for (index, piece) in pieces.iter().enumerate() {
             let is_last = index + 1 == pieces.len();
             let request = self.request(piece, params.by_ref().take(piece.place.parameters).collect(), is_last);
@@ -81,7 +82,8 @@ impl Runner {
                 () = &mut stop => None,
                 result = self.send(&request) => Some(result),
             };
-            let (is_push, cursor) = (self.results.is_push(), self.results.take_cursor());
+            let is_push = self.results.is_push();
+            let cursor = self.results.take_cursor();
             // The rows before an error or a signal are printed too.
             self.results.finish()?;
             match result {

@@ -80,7 +80,8 @@ fn column_type(sql_type: &Type) -> ColumnType {
 }
 
 async fn rows(client: &Client, sql: String) -> anyhow::Result<Vec<Value>> {
-    let (mut response, mut rows) = (client.sql(&SqlRequest { sql, ..SqlRequest::default() }).await?, Vec::new());
+    let mut response = client.sql(&SqlRequest { sql, ..SqlRequest::default() }).await?;
+    let mut rows = Vec::new();
     while let Some(line) = response.next().await? {
         if let SqlLine::Row { row, .. } = line {
             rows.push(serde_json::from_str(row.get())?);

@@ -31,7 +31,8 @@ fn bench(server: &Server, args: &[&str]) -> Value {
 #[expect(clippy::print_stdout, reason = "the measurements are visible with --nocapture")]
 fn a_longer_linger_time_needs_fewer_requests() {
     let server = Server::new(&[]);
-    let (one_by_one, gathered) = (produce_with_linger(&server, "0"), produce_with_linger(&server, "20"));
+    let one_by_one = produce_with_linger(&server, "0");
+    let gathered = produce_with_linger(&server, "20");
     println!("linger 0:  {one_by_one}\nlinger 20: {gathered}");
     assert_eq!((&one_by_one["records"], &one_by_one["requests"]), (&300.into(), &300.into()));
     assert_eq!(gathered["records"], 300);

@@ -252,7 +252,8 @@ fn the_newest_record_of_each_key_survives_kill_9_during_compaction() {
         server.levada(&[&create[..], &policy, &["--config", retention]].concat()).ok();
     }
     let mut writers: Vec<_> = (0..WRITERS).map(Writer::new).collect();
-    let (mut rounds, mut passes) = (0, 0);
+    let mut rounds = 0;
+    let mut passes = 0;
     for kill in 1..=KILLS * soak() {
         let enough = u32::try_from(20 + kill * 13 % 90).expect("small");
         writers = runtime.block_on(async {

@@ -94,7 +94,8 @@ fn every_option_comes_from_flag_environment_and_file_in_this_order() {
     for (name, first, second) in SETTINGS {
         let flag = format!("--{name}={second}");
         let variable = format!("LEVADA_{}", name.to_ascii_uppercase().replace('-', "_"));
-        let (first_value, second_value) = (in_file(&defaults, name, first), in_file(&defaults, name, second));
+        let first_value = in_file(&defaults, name, first);
+        let second_value = in_file(&defaults, name, second);
         assert_ne!(defaults[*name], first_value, "{name} is tried with another value than its default");
 
         assert_eq!(printed(serve().arg(&flag))[*name], second_value, "{flag}");
@@ -165,7 +166,8 @@ fn the_help_has_the_right_defaults() {
 #[test]
 fn a_file_is_read_as_windows_writes_it() {
     let dir = TempDir::new().expect("a temporary directory");
-    let (file, text) = (dir.path().join("levada.toml"), "\u{feff}linger-ms = 7\r\nrack = \"Zürich\"\r\n");
+    let file = dir.path().join("levada.toml");
+    let text = "\u{feff}linger-ms = 7\r\nrack = \"Zürich\"\r\n";
     for bytes in [text.as_bytes().to_vec(), text.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
         write_file(&file, bytes);
         let config = printed(serve().arg("--config").arg(&file));
@@ -232,7 +234,8 @@ const FREE_TEXTS: [&str; 3] = ["data-dir", "jwt-groups-claim", "rack"];
 #[test]
 fn a_mistyped_value_of_each_setting_is_rejected_in_words_as_flag_variable_and_in_the_file() {
     let dir = TempDir::new().expect("a temporary directory");
-    let (file, wrong) = (dir.path().join("levada.toml"), "1 MB");
+    let file = dir.path().join("levada.toml");
+    let wrong = "1 MB";
     let defaults = printed(&mut serve());
     let without_default = ["kafka-listen", "kafka-advertise", "public-url", "tls", "advertise", "store-credentials"];
     for name in defaults.keys().map(String::as_str).chain(without_default).filter(|name| !FREE_TEXTS.contains(name)) {

@@ -128,7 +128,8 @@ fn follow_starts_with_the_next_record_by_default() {
 
 #[test]
 fn follow_continues_after_a_restart_of_the_broker() {
-    let (dir, port) = (TempDir::new().expect("a temporary directory"), ReservedPort::new());
+    let dir = TempDir::new().expect("a temporary directory");
+    let port = ReservedPort::new();
     let server = Server::on_port(dir.path(), &port, &[]);
     numbers(&server, "t", 0, 2);
     let reader = Running::start(&mut server.command(&["consume", "t", "--follow", "--from", "earliest"]));

@@ -144,7 +144,8 @@ fn others_get_the_partitions_of_a_killed_member_after_its_session_time_out() {
 fn members_share_the_partitions_and_get_those_of_one_that_leaves() {
     let server = Server::new(&[]);
     server.levada(&["topic", "create", "t", "--partitions", "4"]).ok();
-    let (mut one, other) = (start_member(&server), start_member(&server));
+    let mut one = start_member(&server);
+    let other = start_member(&server);
     let shares = shares_of(&server, 2);
     assert!(shares.iter().all(|(_, partitions)| partitions.len() == 2), "{shares:?}");
     for partition in 0..4 {
@@ -188,7 +189,8 @@ fn start_member(server: &Server) -> Running {
 fn a_stopped_static_member_keeps_its_partitions_until_it_is_removed() {
     let server = Server::new(&[]);
     server.levada(&["topic", "create", "t", "--partitions", "4"]).ok();
-    let (mut a, _b) = (start_instance(&server, "a"), start_instance(&server, "b"));
+    let mut a = start_instance(&server, "a");
+    let _b = start_instance(&server, "b");
     let shares = shares_of(&server, 2);
     let generation = describe(&server, "g").generation;
     a.signal(Signal::TERM);
@@ -330,7 +332,8 @@ fn a_second_member_with_the_same_instance_id_stops_the_first() {
 
 #[test]
 fn a_member_continues_after_a_restart_of_the_broker() {
-    let (dir, port) = (TempDir::new().expect("a temporary directory"), ReservedPort::new());
+    let dir = TempDir::new().expect("a temporary directory");
+    let port = ReservedPort::new();
     let server = Server::on_port(dir.path(), &port, &[]);
     numbers(&server, 0, 0..1);
     let member = Running::start(server.command(&["consume", "t", "--group", "g", "--follow"]).stderr(Stdio::null()));

@@ -264,7 +264,8 @@ fn rate_limits_the_speed() {
     }
     assert_eq!(redrive(&server, &["--rate", "20/s"]).len(), 4);
     let times: Vec<_> = records(&server, "orders").iter().map(|record| record["timestamp"].as_i64()).collect();
-    let (first, last) = (times[0].expect("a time"), times[3].expect("a time"));
+    let first = times[0].expect("a time");
+    let last = times[3].expect("a time");
     assert!(last - first >= 100, "three pauses of 50 ms, less the latency of the first request: {times:?}");
     server.levada(&["dlq", "redrive", TOPIC, "--rate", "0/s"]).failed(2);
 }

@@ -92,7 +92,8 @@ fn topic_list(url: &str, authority: &Authority) -> Printed {
 
 #[test]
 fn an_import_trusts_its_own_authority_and_not_that_of_the_broker() {
-    let (server, authority) = (Server::new(&[]), Authority::new());
+    let server = Server::new(&[]);
+    let authority = Authority::new();
     let proxy = authority.proxy(&server, localhost());
     let import = ["schema", "import", "--from-url", &proxy.url()];
     run(server.command(&import).arg("--from-ca-file").arg(authority.file()), b"").ok();
@@ -105,7 +106,8 @@ fn an_import_trusts_its_own_authority_and_not_that_of_the_broker() {
 
 #[test]
 fn every_command_works_over_https() {
-    let (server, authority) = (Server::new(&[]), Authority::new());
+    let server = Server::new(&[]);
+    let authority = Authority::new();
     let proxy = authority.proxy(&server, localhost());
     let command = |args: &[&str]| {
         let mut command = program();
@@ -139,7 +141,9 @@ fn every_command_works_over_https() {
 
 #[test]
 fn a_server_is_rejected_unless_its_certificate_is_valid() {
-    let (server, authority, other) = (Server::new(&[]), Authority::new(), Authority::new());
+    let server = Server::new(&[]);
+    let authority = Authority::new();
+    let other = Authority::new();
     let proxy = authority.proxy(&server, localhost());
     topic_list(&proxy.url(), &authority).ok();
 
@@ -174,7 +178,9 @@ fn a_server_is_rejected_unless_its_certificate_is_valid() {
 #[cfg(target_os = "linux")]
 #[test]
 fn without_a_ca_file_the_authorities_of_the_system_are_trusted() {
-    let (server, authority, other) = (Server::new(&[]), Authority::new(), Authority::new());
+    let server = Server::new(&[]);
+    let authority = Authority::new();
+    let other = Authority::new();
     let proxy = authority.proxy(&server, localhost());
     let list = |system: &Authority| {
         let mut command = program();
@@ -188,14 +194,18 @@ fn without_a_ca_file_the_authorities_of_the_system_are_trusted() {
 #[cfg(target_os = "linux")]
 #[test]
 fn the_company_login_says_why_it_does_not_trust_its_provider() {
-    let (server, authority, other) = (Server::new(&[]), Authority::new(), Authority::new());
-    let (trusted, unknown) = (authority.proxy(&server, localhost()), other.proxy(&server, localhost()));
+    let server = Server::new(&[]);
+    let authority = Authority::new();
+    let other = Authority::new();
+    let trusted = authority.proxy(&server, localhost());
+    let unknown = other.proxy(&server, localhost());
     for (issuer, words) in [
         (unknown.url(), "SSL_CERT_FILE"),
         (format!("https://127.0.0.1:{}", trusted.port), "use a name from the certificate in --oidc-issuer"),
         (server.url.replace("http:", "https:"), "does not use TLS"),
     ] {
-        let (dir, mut serve) = (TempDir::new().expect("a temporary directory"), program());
+        let dir = TempDir::new().expect("a temporary directory");
+        let mut serve = program();
         serve.env("SSL_CERT_FILE", authority.file()).env_remove("SSL_CERT_DIR").env("NO_PROXY", "*");
         let flags = ["--modules=false", "--oidc-client-id=levada", "--oidc-issuer", &issuer];
         let broker = Server::by(&mut serve, dir.path(), 0, &flags);
@@ -209,7 +219,8 @@ fn the_company_login_says_why_it_does_not_trust_its_provider() {
 
 #[test]
 fn http_and_https_are_distinguished() {
-    let (server, authority) = (Server::new(&[]), Authority::new());
+    let server = Server::new(&[]);
+    let authority = Authority::new();
     let error = topic_list(&server.url.replace("http:", "https:"), &authority).failed(1);
     assert!(error.contains("the server does not use TLS") && error.contains("http:// instead"), "{error}");
     let proxy = authority.proxy(&server, localhost());

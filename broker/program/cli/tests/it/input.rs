@@ -119,7 +119,8 @@ fn a_topic_is_copied_with_keys_times_headers_and_tombstones() {
 #[test]
 fn keys_tombstones_and_line_ends_follow_the_flags() {
     let server = Server::new(&[]);
-    let (text, tab) = (["--format", "text"], ["--key-separator", "\\t"]);
+    let text = ["--format", "text"];
+    let tab = ["--key-separator", "\\t"];
     assert_eq!(store(&server, "mark", &tab, "\u{feff}ada\t1\nada\t2\n", "%k=%v").1, "ada=1\nada=2\n");
     assert_eq!(store(&server, "crlf", &text, "one\r\n", "%v|").1, "one|\n");
     assert_eq!(store(&server, "cr", &[&text[..], &["--keep-cr"]].concat(), "one\r\n", "%v|").1, "one\r|\n");

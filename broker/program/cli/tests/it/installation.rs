@@ -71,7 +71,9 @@ async fn the_version_the_cluster_and_the_metrics_show_the_same_commit_and_level(
 fn only_a_debug_build_says_in_one_line_that_it_is_not_built_for_speed() {
     for format in ["--log-format=text", "--log-format=json"] {
         let dir = TempDir::new().expect("a temporary directory");
-        let (log, data, mut command) = (dir.path().join("log.txt"), dir.path().join("data"), program());
+        let log = dir.path().join("log.txt");
+        let data = dir.path().join("data");
+        let mut command = program();
         command.args(["serve", "--output=json", "--listen=127.0.0.1:0", format, "--data-dir"]).arg(&data);
         command.stderr(File::create_new(&log).expect("a log"));
         assert!(Server::when_ready(Running::start(&mut command), &data).terminate().0.success());

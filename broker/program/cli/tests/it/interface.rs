@@ -85,7 +85,8 @@ async fn read_page(server: &Server, path: &str) -> String {
 
 #[tokio::test]
 async fn nothing_of_a_release_vanishes_or_becomes_required() {
-    let (server, mut current) = (Server::new(&[]), Listing::default());
+    let server = Server::new(&[]);
+    let mut current = Listing::default();
     let document = serde_json::from_str(&read_page(&server, "/openapi.json").await).expect("JSON");
     openapi::add_operations(&mut current, &document);
     help::add_command(&mut current, &[]);

@@ -25,7 +25,8 @@ struct Broker {
 
 impl Broker {
     fn start(flags: &[&str]) -> Self {
-        let (dir, mut command) = (TempDir::new().expect("a temporary directory"), program());
+        let dir = TempDir::new().expect("a temporary directory");
+        let mut command = program();
         command.args(["serve", "--output=json", "--modules=false", "--listen=127.0.0.1:0"]).args(flags);
         command.stderr(File::create_new(dir.path().join("log")).expect("a file"));
         let running = Running::start(command.arg("--data-dir").arg(dir.path().join("data")));
@@ -81,8 +82,8 @@ async fn records_of_one_protocol_are_read_over_the_other_byte_for_byte() {
     let partitions = vec![fetch::Partition { partition_max_bytes: 1 << 20, ..Default::default() }];
     let topics = vec![fetch::Topic { topic: "__both".into(), partitions, ..Default::default() }];
     let fetched = client.call_in(12, &fetch::Request { topics, ..Default::default() }).await;
-    let (mut bytes, path) =
-        (fetched.responses[0].partitions[0].records.0[0].clone(), "/v1/topics/__both/partitions/0/records");
+    let mut bytes = fetched.responses[0].partitions[0].records.0[0].clone();
+    let path = "/v1/topics/__both/partitions/0/records";
     assert_eq!(bytes, broker.get(path, "application/vnd.levada.record-batch").await);
     let first = Batch::parse(&mut bytes).expect("a batch").records().expect("plain").next().expect("a record");
     assert_eq!(first.expect("valid").record.value, Some(r#"{"over":"http"}"#.into()));
@@ -183,7 +184,9 @@ async fn ten_thousand_silent_connections_need_little_memory_and_keep_no_client_o
     // The other tests of this process need files too.
     let count = files.maximum.map_or(10_000, |max| (max / 2).min(10_000));
     let broker = Broker::start(&[LISTEN]);
-    let (before, mut silent, mut open) = (broker.memory_kib(), Vec::new(), Vec::new());
+    let before = broker.memory_kib();
+    let mut silent = Vec::new();
+    let mut open = Vec::new();
     for number in 1..=count {
         // From other addresses, so that none takes the port of a broker that another test restarts.
         let socket = tokio::net::TcpSocket::new_v4().expect("a socket");

@@ -35,7 +35,8 @@ impl Writer {
     fn request(&self) -> Vec<String> {
         let count = 1 + self.next % 3;
         let pad = "x".repeat((self.next % 7 * 150).try_into().expect("small"));
-        let (number, next) = (self.number, self.next);
+        let number = self.number;
+        let next = self.next;
         (0..count)
             .map(|n| format!("{{\"writer\":{number},\"request\":{next},\"record\":{n},\"pad\":\"{pad}\"}}"))
             .collect()

@@ -54,7 +54,8 @@ pub(crate) async fn prepare(server: &Server) -> Setting {
 
 /// Reads a topic with cursors during all kills. No record may be missing or repeated.
 async fn follow(load: &Workload<HttpBroker>, topic: &str, view: View, is_over: impl Fn() -> bool) {
-    let (mut cursor, mut next) = (None::<String>, HashMap::<u32, Offset>::new());
+    let mut cursor = None::<String>;
+    let mut next = HashMap::<u32, Offset>::new();
     while !is_over() {
         let asked = load.history().now();
         let page = match load.broker().page(topic, view, cursor.as_deref()).await {
@@ -72,7 +73,8 @@ async fn follow(load: &Workload<HttpBroker>, topic: &str, view: View, is_over: i
             };
             let Some((last, _)) = records.last() else { continue };
             // A cursor does not show its offsets. They were before all of these records, and are now after the last one.
-            let (from, after) = (next.get(&index).copied().unwrap_or_default(), last.advance(1));
+            let from = next.get(&index).copied().unwrap_or_default();
+            let after = last.advance(1);
             next.insert(index, after);
             let partition = partition(topic, index);
             let read = Read { asked, view, partition, from, records, next: after, marks: None };

@@ -190,7 +190,8 @@ fn zeros_at_the_end_are_damage_except_in_the_newest_segment() {
 fn a_missing_segment_is_damage() {
     let dir = stored();
     let all = segments(dir.path());
-    let (from, to) = (first_base_offset(&all[1]), first_base_offset(&all[2]));
+    let from = first_base_offset(&all[1]);
+    let to = first_base_offset(&all[2]);
     fs::remove_file(&all[1]).expect("it is removed");
     let found = damage(dir.path());
     assert_eq!(found.len(), 1);

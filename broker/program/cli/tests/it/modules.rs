@@ -67,7 +67,8 @@ fn a_module_is_uploaded_used_and_deleted() {
 fn a_version_that_never_returns_fails_its_trial_and_no_record_is_refused() {
     let server = Server::new(&[]);
     let dir = TempDir::new().expect("a temporary directory");
-    let (first, second) = (dir.path().join("first.wasm"), dir.path().join("second.wasm"));
+    let first = dir.path().join("first.wasm");
+    let second = dir.path().join("second.wasm");
     write_file(&first, CASES);
     write_file(&second, levada_fixtures::ENDLESS);
     let pushed = server.levada(&["module", "push", "m", text(&first), "--trial", "10m"]);

@@ -38,7 +38,8 @@ fn fields(server: &Server, words: &str, names: &[&str]) -> Value {
 
 #[test]
 fn a_file_is_registered_as_people_save_it_and_its_ending_gives_the_type() {
-    let (server, dir) = (Server::new(&[]), TempDir::new().expect("a temporary directory"));
+    let server = Server::new(&[]);
+    let dir = TempDir::new().expect("a temporary directory");
     assert_eq!(levada(&server, "schema list").ok(), "no subjects\n");
     let utf16 = format!("\u{feff}{ORDER}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
     for (subject, name, bytes, kind, id) in [

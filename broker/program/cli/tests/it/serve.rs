@@ -35,7 +35,8 @@ fn a_directory_or_port_in_use_is_an_error() {
     assert!(error.contains("in use by another broker"), "{error}");
     let other = TempDir::new().expect("a temporary directory");
     let error = failed_start(&format!("127.0.0.1:{}", server.port()), other.path());
-    let (port, next) = (server.port(), server.port() + 1);
+    let port = server.port();
+    let next = server.port() + 1;
     let expected = format!("port {port} is already in use; choose another one, e.g. --listen 127.0.0.1:{next}");
     assert_eq!(error, format!("error: {expected}\n"));
     // No computer has this address, which is reserved for documentation.

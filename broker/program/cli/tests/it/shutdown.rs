@@ -12,7 +12,8 @@ use crate::program::Server;
 async fn write_until_it_ends(url: &str, acked: Arc<Semaphore>) -> Vec<(u32, u64, String)> {
     let mut writers = tokio::task::JoinSet::new();
     for writer in 0..4_u64 {
-        let (client, acked) = (Client::new(url).expect("a valid address"), Arc::clone(&acked));
+        let client = Client::new(url).expect("a valid address");
+        let acked = Arc::clone(&acked);
         writers.spawn(async move {
             let mut stored = Vec::new();
             for n in 0.. {

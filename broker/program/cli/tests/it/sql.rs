@@ -141,7 +141,8 @@ fn each_format_keeps_text_text(server: &Server) {
 }
 
 fn a_push_query_continues_at_its_cursor(server: &Server) {
-    let (sql, notes) = ("SELECT total FROM orders EMIT CHANGES", server.dir.join("notes.txt"));
+    let sql = "SELECT total FROM orders EMIT CHANGES";
+    let notes = server.dir.join("notes.txt");
     let mut command = server.command(&["sql", sql, "--from=tail:1", "--output=ndjson"]);
     let mut first = Running::start(command.stderr(std::fs::File::create_new(&notes).expect("a file")));
     assert_eq!(first.line(), r#"{"total":2.25}"#);

@@ -39,7 +39,8 @@ fn with_keys() -> Command {
 #[test]
 fn records_leave_the_disk_and_come_back_with_a_restore_that_takes_the_store_over() {
     let dir = TempDir::new().expect("a temporary directory");
-    let (url, restored) = (format!("--store-url=file://{}/bucket", dir.path().display()), dir.path().join("restored"));
+    let url = format!("--store-url=file://{}/bucket", dir.path().display());
+    let restored = dir.path().join("restored");
     let old = Server::on(&dir.path().join("old"), &[&url, "--maintenance-interval-ms=20"]);
     old.levada(&["topic", "create", "orders", "--config", "local.retention.ms=1"]).ok();
     old.levada(&["topic", "create", "clicks", "--config", "remote.storage.enable=false"]).ok();
@@ -109,7 +110,8 @@ fn one_topic_comes_back_into_the_running_broker_under_its_own_or_another_name() 
 #[test]
 fn a_bad_object_fails_each_command_that_names_it_until_it_is_repaired_or_skipped() {
     let dir = TempDir::new().expect("a temporary directory");
-    let (bucket, restored) = (dir.path().join("bucket"), dir.path().join("restored"));
+    let bucket = dir.path().join("bucket");
+    let restored = dir.path().join("restored");
     let url = format!("--store-url=file://{}", bucket.display());
     let server = Server::on(&dir.path().join("old"), &[&url]);
     server.pipe(&["produce", "orders"], "1\n2\n3\n").ok();
@@ -167,7 +169,8 @@ fn without_a_url_the_data_directory_has_the_store_once_a_topic_needs_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_serves_while_its_bucket_is_down_and_shows_no_key() {
-    let (dir, closed) = (TempDir::new().expect("a temporary directory"), ReservedPort::new());
+    let dir = TempDir::new().expect("a temporary directory");
+    let closed = ReservedPort::new();
     let store = ["--store-url=s3://logs/levada", &format!("--store-endpoint=http://{}", closed.address())];
     let log = tempfile::NamedTempFile::new().expect("a temporary file");
     let mut serve = with_keys();
@@ -195,9 +198,10 @@ async fn a_broker_serves_while_its_bucket_is_down_and_shows_no_key() {
 #[test]
 fn a_key_in_the_wrong_place_is_rejected_and_not_repeated() {
     let dir = TempDir::new().expect("a temporary directory");
-    let (file, closed) = (dir.path().join("levada.toml"), ReservedPort::new());
-    let (endpoint, with_login) =
-        (format!("http://{}", closed.address()), format!("http://name:hunter2@{}", closed.address()));
+    let file = dir.path().join("levada.toml");
+    let closed = ReservedPort::new();
+    let endpoint = format!("http://{}", closed.address());
+    let with_login = format!("http://name:hunter2@{}", closed.address());
     for (name, value, expected) in [
         ("store-url", "s3://name:hunter2@logs/levada", "a URL has no keys"),
         ("store-url", "s3://name:hunter2/hunter2@logs", "--store-url"),

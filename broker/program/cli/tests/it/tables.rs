@@ -11,7 +11,8 @@ pub(crate) fn table_rows(describe: impl Fn() -> Value, count: usize, columns: &[
     let topic = describe();
     let url = topic["table"]["metadata_location"].as_str().expect("a commit");
     let (location, path) = url.split_at(url.rfind("/metadata/").expect("a folder"));
-    let (folder, mut files) = (location.strip_prefix("file://").expect("a directory"), Files::new());
+    let folder = location.strip_prefix("file://").expect("a directory");
+    let mut files = Files::new();
     let table = loop {
         match Table::open(location, &path[1..], &files) {
             Err(TableError::Missing(paths)) => files.extend(paths.into_iter().map(|path| read(folder, path))),

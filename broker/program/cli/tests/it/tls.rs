@@ -37,10 +37,12 @@ fn a_self_signed_broker_runs_the_demo_and_clients_need_its_authority() {
 async fn a_certificate_is_a_principal_and_new_files_are_used_without_a_restart() {
     let dir = TempDir::new().expect("a directory");
     let [old, new] = ["old", "new"].map(|name| TestAuthority::open(&dir.path().join(name)));
-    let (own, data) = (old.issue("server.pem", &["127.0.0.1"]), dir.path().join("data"));
+    let own = old.issue("server.pem", &["127.0.0.1"]);
+    let data = dir.path().join("data");
     let flags = [flag("tls-cert", &own), flag("tls-key", &own), flag("tls-client-ca", &old.file())];
     let server = Server::on(&data, &flags.each_ref().map(String::as_str));
-    let (trust, operator) = (flag("ca-file", &old.file()), flag("token-file", &data.join("operator-token")));
+    let trust = flag("ca-file", &old.file());
+    let operator = flag("token-file", &data.join("operator-token"));
     let sensor = flag("client-cert", &old.issue("sensor.pem", &["sensor.example"]));
 
     assert!(

@@ -40,7 +40,9 @@ impl Broker {
 
     /// Waits until partition 0 of a sink has at least this number of rows. Returns each as `KEY [START,END)=VALUE`.
     pub(crate) async fn rows(&self, sink: &str, count: usize) -> Vec<String> {
-        let (mut records, mut next, begun) = (Vec::new(), 0, Instant::now());
+        let mut records = Vec::new();
+        let mut next = 0;
+        let begun = Instant::now();
         while records.len() < count {
             assert!(begun.elapsed() < PATIENCE, "{sink} has only {records:?}");
             let query = FetchQuery { wait_ms: Some(1000), ..FetchQuery::from_offset(next) };

@@ -34,7 +34,8 @@ async fn two_brokers_never_share_a_directory() {
 
 #[tokio::test]
 async fn an_address_in_use_is_named() {
-    let (dir, other) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
+    let dir = tempfile::tempdir().expect("a directory");
+    let other = tempfile::tempdir().expect("a directory");
     let first = start(options(dir.path().to_owned())).await.expect("it starts");
     let mut same = options(other.path().to_owned());
     same.server.listen = first.address();
@@ -78,7 +79,8 @@ async fn the_settings_reach_the_engine() {
     };
     let mut node = start_with(options, open).await.expect("it starts");
     node.opened().await.expect("it opens");
-    let (secs, millis) = (Duration::from_secs, Duration::from_millis);
+    let secs = Duration::from_secs;
+    let millis = Duration::from_millis;
     let expected = (false, secs(7), secs(8), millis(9), millis(10), secs(11), data_dir);
     assert_eq!(received.recv().expect("the engine was opened"), expected);
     node.shutdown().await.expect("clean");

@@ -110,7 +110,8 @@ async fn of_a_partial_failure_only_the_failed_records_fail() {
     let partial = failed.effect(Effect::Partial).with(|members| members.records = records);
     let script = Script::new(vec![Reply::problem(&partial)], store).await;
     let producer = producer(&script, ProducerOptions { retry_for: Duration::ZERO, ..patient(2) });
-    let (first, second) = (producer.send(numbered(0)).await, producer.send(numbered(1)).await);
+    let first = producer.send(numbered(0)).await;
+    let second = producer.send(numbered(1)).await;
     assert_eq!(first.result().await.expect("it is stored").offset, Some(7));
     let error = second.result().await.expect_err("its partition is unavailable");
     assert_eq!(error.problem().map(|problem| problem.effect), Some(Effect::None));

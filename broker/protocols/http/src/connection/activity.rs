@@ -76,7 +76,8 @@ impl OpenConnections {
     /// Requests the connection that is idle for longest to close; returns when there may be another one to close.
     pub(super) async fn close_idle(&self) {
         let longest = {
-            let (listed, now_ms) = (self.listed.lock(), now_ms());
+            let listed = self.listed.lock();
+            let now_ms = now_ms();
             let clients = listed.values().filter(|activity| !activity.is_peer.load(Ordering::Relaxed));
             let idle = clients.filter(|activity| activity.is_idle() || activity.is_silent(now_ms));
             idle.min_by_key(|activity| activity.since_ms.load(Ordering::Relaxed)).cloned()

@@ -177,7 +177,8 @@ impl Gate {
             parts.extensions.insert(who);
         }
         if LOGIN_PATHS.iter().any(|start| parts.uri.path().starts_with(start)) {
-            let (site, is_secure) = (Arc::clone(&self.site), self.site.is_secure(client.is_tls));
+            let site = Arc::clone(&self.site);
+            let is_secure = self.site.is_secure(client.is_tls);
             parts.extensions.insert(Visitor { site, source: client.source(id), is_secure });
         }
         Ok(())

@@ -72,7 +72,8 @@ impl HttpService {
         let routes = Arc::new(GatedRouter { gate, router, state: state.clone() });
         let shared = Arc::clone(&routes);
         let inner = BoxCloneSyncService::new(service_fn(move |request: Request| {
-            let (routes, (mut parts, body)) = (Arc::clone(&shared), request.into_parts());
+            let routes = Arc::clone(&shared);
+            let (mut parts, body) = request.into_parts();
             let (client, id): (Arc<Client>, HeaderValue) = parts.extensions.remove().expect("`respond` adds them");
             async move { Ok(routes.route(parts, body, &client, &id).await) }
         }));
@@ -87,7 +88,8 @@ impl HttpService {
         let started = Instant::now();
         let running = self.state.metrics().running();
         let id = request_id(request.headers());
-        let (method, uri) = (request.method().clone(), request.uri().clone());
+        let method = request.method().clone();
+        let uri = request.uri().clone();
         tracing::trace!(target: "levada::access", %method, path = logged_path(&uri), ?id, "request received");
         let is_for_events = is_event_stream_request(&request);
         if is_for_events {
@@ -154,7 +156,8 @@ impl GatedRouter {
         if let Err(problem) = self.gate.admit(&mut parts, client, id) {
             return ProblemResponse(problem).into_response();
         }
-        let (method, uri) = (parts.method.clone(), parts.uri.clone());
+        let method = parts.method.clone();
+        let uri = parts.uri.clone();
         let effect = if method.is_safe() { Effect::None } else { Effect::Possible };
         // The routes that need no login never wait.
         let caller = parts.extensions.get::<Principal>().cloned();
@@ -195,7 +198,8 @@ impl GatedRouter {
 
     /// Returns a while after the login of a request has ended; at once and with none, if it has no login.
     async fn login_ended(&self, who: Option<&Principal>) -> Option<Problem> {
-        let (who, engine) = (who?, self.state.engine().ok()?);
+        let who = who?;
+        let engine = self.state.engine().ok()?;
         sleep_until((Instant::now() + LOGIN_END_PATIENCE).into()).await;
         let ended = engine.until_denied(who, &|| engine.check_login(who)).await;
         sleep_until((Instant::now() + LOGIN_END_PATIENCE).into()).await;
@@ -205,7 +209,8 @@ impl GatedRouter {
 
 /// Replaces a bare error status of the libraries by a problem; keeps its headers, such as `Allow`.
 fn as_problem(response: Response, method: &Method, uri: &Uri) -> Response {
-    let (status, path) = (response.status(), uri.path());
+    let status = response.status();
+    let path = uri.path();
     let is_problem = response
         .headers()
         .get(header::CONTENT_TYPE)
@@ -314,7 +319,8 @@ fn new_request_id() -> HeaderValue {
 }
 
 fn log(method: &Method, uri: &Uri, status: StatusCode, id: &HeaderValue, elapsed: Duration) {
-    let (status, id) = (status.as_u16(), id.to_str().unwrap_or_default());
+    let status = status.as_u16();
+    let id = id.to_str().unwrap_or_default();
     let micros = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
     match status {
         500 => {

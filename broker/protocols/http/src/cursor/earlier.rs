@@ -15,7 +15,8 @@ const GROUP_VERSION: u8 = 3;
 pub(super) fn decode_topic(text: &str) -> Option<Positions> {
     let mut cursor = Reader::open(text, TOPIC_VERSION)?;
     let topic_id = cursor.id()?;
-    let (mut next, mut least) = (Vec::new(), 0);
+    let mut next = Vec::new();
+    let mut least = 0;
     while !cursor.is_at_end() {
         next.push((cursor.partition(&mut least)?, cursor.offset()?));
     }
@@ -32,7 +33,8 @@ pub(super) fn decode_topics(text: &str) -> Option<Vec<Positions>> {
         if topics.last().is_some_and(|before| before.topic_id >= topic_id) {
             return None;
         }
-        let (mut next, mut least) = (Vec::new(), 0);
+        let mut next = Vec::new();
+        let mut least = 0;
         for _ in 0..cursor.number()? {
             next.push((cursor.partition(&mut least)?, cursor.offset()?));
         }
@@ -53,7 +55,9 @@ pub(super) fn decode_group(text: &str) -> Option<GroupCursor> {
         if positions.last().is_some_and(|before| before.topic >= topic) {
             return None;
         }
-        let (runs, mut least, mut next) = (cursor.number()?, 0, Offset(0));
+        let runs = cursor.number()?;
+        let mut least = 0;
+        let mut next = Offset(0);
         for _ in 0..runs {
             let mut partition = cursor.partition(&mut least)?;
             let more = cursor.number()?;

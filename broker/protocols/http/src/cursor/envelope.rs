@@ -86,7 +86,8 @@ impl Writer {
             let width = (u64::BITS - widest.leading_zeros()).max(least_width);
             self.number(least);
             self.bytes.push(width as u8);
-            let (mut bits, mut have) = (0_u128, 0);
+            let mut bits = 0_u128;
+            let mut have = 0;
             for number in block {
                 bits |= u128::from(number - least) << have;
                 have += width;
@@ -159,7 +160,8 @@ impl Reader {
 
     /// Partitions of a topic, in order.
     pub(super) fn partitions(&mut self) -> Option<Vec<PartitionIndex>> {
-        let (mut partitions, mut least) = (Vec::new(), 0);
+        let mut partitions = Vec::new();
+        let mut least = 0;
         for _ in 0..self.number()? {
             partitions.push(self.partition(&mut least)?);
             for _ in 0..self.number()? {
@@ -185,7 +187,9 @@ impl Reader {
                 return None;
             }
             let packed = self.bytes((in_block * width as usize).div_ceil(8))?;
-            let (mut bits, mut have, mut next) = (0_u128, 0, packed.iter());
+            let mut bits = 0_u128;
+            let mut have = 0;
+            let mut next = packed.iter();
             for _ in 0..in_block {
                 while have < width {
                     bits |= u128::from(*next.next()?) << have;
@@ -316,7 +320,8 @@ pub(super) mod tests {
 
     #[test]
     fn a_short_text_does_not_become_much_memory() {
-        let (few, many) = (cursor_of_topics(10), cursor_of_topics(40));
+        let few = cursor_of_topics(10);
+        let many = cursor_of_topics(40);
         assert!(few.len() < 10_000 && many.len() > 30 * PARTITIONS_MAX as usize, "{} {}", few.len(), many.len());
         let mut read = Reader::open(&many, 9).expect("a cursor");
         for _ in 0..40 {

@@ -43,7 +43,8 @@ impl Cookie {
 
     /// The value of `Set-Cookie` that sets it.
     pub(crate) fn set(&self, value: &str, lifetime_s: u64) -> HeaderValue {
-        let (Self { name, same_site, .. }, secure) = (self, if self.is_secure { "; Secure" } else { "" });
+        let Self { name, same_site, .. } = self;
+        let secure = if self.is_secure { "; Secure" } else { "" };
         let text = format!("{name}={value}; Max-Age={lifetime_s}; Path=/; HttpOnly; SameSite={same_site}{secure}");
         let mut header = HeaderValue::try_from(text).expect("the broker's own values are plain text");
         header.set_sensitive(true);

@@ -147,7 +147,8 @@ impl Oidc {
 
     /// RFC 6749 §2.3.1 and §4.1.3.
     fn token_request(&self, provider: &Provider, attempt: &OidcAttempt, code: &str, callback: &str) -> RequestBuilder {
-        let (id, verifier) = (self.options.client_id.as_str(), attempt.derive("verifier"));
+        let id = self.options.client_id.as_str();
+        let verifier = attempt.derive("verifier");
         let mut request = self.http.post(provider.token_endpoint.clone());
         let mut form = vec![
             ("grant_type", "authorization_code"),
@@ -245,7 +246,8 @@ async fn fetch_json(request: RequestBuilder, what: &str) -> Result<Value, String
         }
         body.extend_from_slice(&piece);
     }
-    let (status, json) = (response.status(), serde_json::from_slice::<Value>(&body).ok());
+    let status = response.status();
+    let json = serde_json::from_slice::<Value>(&body).ok();
     if !status.is_success() {
         // RFC 6749 §5.2. The description beside it could repeat a secret.
         let code = json.as_ref().and_then(|json| json["error"].as_str()).map(|code| format!(" ({:?})", echo(code)));

@@ -157,7 +157,8 @@ mod tests {
     #[test]
     fn names_stay_text_and_never_is_infinity() {
         let series = vec![(Vec::new(), 1), (vec![r#"a"} 1 \"#.to_owned(), "t".to_owned()], NEVER)];
-        let (mut registry, mut page) = (Registry::default(), String::new());
+        let mut registry = Registry::default();
+        let mut page = String::new();
         registry.register("m", "M", BoundedMetric::gauge(&["group", "topic"], Rest::Min, series));
         encode_registry(&mut page, &registry).expect("a page");
         let samples: Vec<_> = page.lines().skip(2).collect();
@@ -167,8 +168,10 @@ mod tests {
     #[test]
     fn the_increases_of_a_counter_add_up_while_topics_get_and_lose_their_series() {
         let names: Vec<_> = (0..=MAX + 1).map(|index| format!("t{index:05}")).collect();
-        let (first, last) = (0, METRIC_NAMES_MAX + 1);
-        let (mut counter, mut totals) = (BoundedCounter::default(), vec![10; names.len()]);
+        let first = 0;
+        let last = METRIC_NAMES_MAX + 1;
+        let mut counter = BoundedCounter::default();
+        let mut totals = vec![10; names.len()];
         let mut before = advance(&mut counter, &names, &totals);
         // A topic, its new total, and whether it then has a series.
         for (topic, total, has_series) in [

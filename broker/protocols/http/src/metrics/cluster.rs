@@ -78,7 +78,8 @@ pub(super) fn register(registry: &mut Registry, cluster: &ClusterDescription) {
             ("catching_up", !replicas.catching_up.is_empty()),
         ];
         for (condition, _) in conditions.into_iter().filter(|(_, is_true)| *is_true) {
-            let (topic, partition) = (replicas.topic.to_string(), replicas.partition.0);
+            let topic = replicas.topic.to_string();
+            let partition = replicas.partition.0;
             named.get_or_create(&PartitionLabels { topic, partition, condition }).set(1);
         }
     }

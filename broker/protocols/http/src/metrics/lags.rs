@@ -20,7 +20,9 @@ pub(super) async fn registry(Backend { engine, processors, .. }: &Backend) -> Re
 
 /// The first label is the kind of the readers, with which the names of the metrics begin.
 fn register(registry: &mut Registry, labels: &'static [&'static str; 2], readers: &[(&str, &Lag)]) {
-    let (mut lags, mut catch_ups, mut losses) = (Vec::new(), Vec::new(), Vec::new());
+    let mut lags = Vec::new();
+    let mut catch_ups = Vec::new();
+    let mut losses = Vec::new();
     for (name, Lag { topics, forecast }) in readers {
         let name = (*name).to_owned();
         lags.extend(topics.iter().map(|(topic, lag)| (vec![name.clone(), topic.to_string()], *lag)));

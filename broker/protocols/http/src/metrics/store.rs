@@ -22,7 +22,8 @@ const TABLE_GAUGES: [TableGauge; 5] = [
 ];
 
 pub(super) fn register(registry: &mut Registry, engine: &Stats, backup_service: &BackupService, tables: &TableService) {
-    let (state, store) = (backup_service.store_state(), backup_service.store_stats());
+    let state = backup_service.store_state();
+    let store = backup_service.store_stats();
     let health = backup_service.store_health();
     for (name, help, value) in [
         ("store_available", "0 while calls of the object store fail", u64::from(state != StoreState::Unavailable)),

@@ -99,7 +99,8 @@ impl PeerEndpoint {
             PeerCaller::Guest => (GUEST_BODY_BYTES_MAX, GUEST_BODY_TIMEOUT),
         };
         let body = timeout(time_max, read_body(body, bytes_max)).await.map_err(malformed)?.map_err(malformed)?;
-        let (name, message) = (call_name(head), PeerMessage::decode(body)?);
+        let name = call_name(head);
+        let message = PeerMessage::decode(body)?;
         let message = match other_nodes::is_for_server(name) {
             true => Box::pin(other_nodes::serve(&self.state, name, message)).await?,
             false => engine.serve_peer(name, message).await?,

@@ -46,7 +46,8 @@ async fn text(texts: &Arc<TopicTexts>, fetched: &Fetched) -> Option<Arc<BatchTex
 
 #[tokio::test]
 async fn a_text_is_written_once_for_the_same_topic_form_partition_and_batch() {
-    let (all, fetched) = (RecordTexts::default(), one_record(0, "1", Compression::None));
+    let all = RecordTexts::default();
+    let fetched = one_record(0, "1", Compression::None);
     let first = subscribe(&all, 1, ValueForm::Auto);
     let other_form = [(); 2].map(|()| subscribe(&all, 1, ValueForm::Base64));
     let other_topic = [(); 2].map(|()| subscribe(&all, 2, ValueForm::Auto));
@@ -68,7 +69,8 @@ async fn a_text_is_written_once_for_the_same_topic_form_partition_and_batch() {
 
 #[tokio::test]
 async fn texts_stay_within_the_cache_and_the_memory_for_reads() {
-    let (all, value) = (RecordTexts::default(), "x".repeat(1 << 20));
+    let all = RecordTexts::default();
+    let value = "x".repeat(1 << 20);
     let [texts, _other] = [(); 2].map(|()| subscribe(&all, 1, ValueForm::Base64));
     for offset in 0..20 {
         assert!(text(&texts, &one_record(offset, &value, Compression::None)).await.is_some());

@@ -219,9 +219,10 @@ impl FromRequest<AppState> for BodyStream {
     async fn from_request(request: Request, state: &AppState) -> Result<Self, ProblemResponse> {
         let (parts, body) = request.into_parts();
         let decompressor = encoding(&parts.headers)?.map(Decompressor::new);
-        let (line, window) =
-            (InputMemory::new(&of_caller(state.incoming(), &parts)), of_caller(state.windows(), &parts).join());
-        let (limits, input) = (state.limits(), Bytes::new());
+        let line = InputMemory::new(&of_caller(state.incoming(), &parts));
+        let window = of_caller(state.windows(), &parts).join();
+        let limits = state.limits();
+        let input = Bytes::new();
         let allowed_bytes = limits.bytes_max as u64;
         Ok(Self { body, limits, decompressor, input, more: false, allowed_bytes, line, window })
     }

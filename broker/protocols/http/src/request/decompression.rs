@@ -64,7 +64,8 @@ impl Decompressor {
                 let mut target = OutBuffer::around(&mut out[start..]);
                 let hint = decoder.decompress_stream(&mut target, &mut source);
                 let hint = hint.map_err(|code| Damaged(get_error_name(code).to_owned()))?;
-                let (read, written) = (source.pos(), target.pos());
+                let read = source.pos();
+                let written = target.pos();
                 // An empty step at the end of a frame would look like the start of the next one.
                 if read > 0 || written > 0 {
                     *frame_done = hint == 0;

@@ -25,7 +25,8 @@ pub(crate) fn running_now() -> Instant {
 /// Waits so long for a future, without the time in which the whole process is stopped; none if that time is over.
 pub(crate) async fn within_running_time<F: Future>(wait: Duration, future: F) -> Option<F::Output> {
     let mut future = pin!(future);
-    let (began, mut left) = (running_now(), wait);
+    let began = running_now();
+    let mut left = wait;
     loop {
         if let Ok(output) = timeout(left, future.as_mut()).await {
             return Some(output);
@@ -125,7 +126,8 @@ mod tests {
     #[test]
     fn its_age_counts_from_its_first_byte_while_it_is_read() {
         let mut message = InputMemory::new(&ByteBudget::new(100, 100));
-        let (start, second) = (Instant::now(), Duration::from_secs(1));
+        let start = Instant::now();
+        let second = Duration::from_secs(1);
         assert_eq!(message.age(start + second), Duration::ZERO, "nothing was read");
         assert!(message.add(10, start) && message.add(10, start + second));
         assert_eq!(message.age(start + 2 * second), 2 * second);

@@ -54,7 +54,8 @@ impl<N: PartialOrd> Page<N> {
     {
         let Self { limit, after } = self;
         let mut left = all.into_iter().filter(|it| after.as_ref().is_none_or(|after| name(it) > after)).peekable();
-        let (mut page, mut last) = (Vec::new(), None);
+        let mut page = Vec::new();
+        let mut last = None;
         for it in left.by_ref().take(limit) {
             last = Some(next_cursor(&name(&it).to_string()));
             page.push(convert(it));

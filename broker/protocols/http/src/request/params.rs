@@ -47,7 +47,8 @@ impl Params {
         let mut left: Vec<(String, String)> = Vec::new();
         for pair in query.split('&').filter(|pair| !pair.is_empty() && !pair.starts_with(TICKET_PARAMETER)) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let (name, value) = (decode(name)?, decode(value)?);
+            let name = decode(name)?;
+            let value = decode(value)?;
             if left.iter().any(|(other, _)| *other == name) {
                 return Err(invalid(format!("the query parameter {:?} is there twice", echo(&name))));
             }

@@ -24,7 +24,8 @@ pub(crate) async fn as_iceberg_error(response: Response, method: &Method, path: 
     let (mut parts, body) = response.into_parts();
     // The response to HEAD has no body.
     let problem = serde_json::from_slice::<Problem>(&to_bytes(body, usize::MAX).await.unwrap_or_default());
-    let (code, mut message) = (parts.status.as_u16(), problem.map(|problem| problem.detail).unwrap_or_default());
+    let code = parts.status.as_u16();
+    let mut message = problem.map(|problem| problem.detail).unwrap_or_default();
     let exception = match code {
         404 | 405 if !method.is_safe() => {
             message = READ_ONLY.to_owned();

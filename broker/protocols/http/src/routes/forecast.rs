@@ -47,7 +47,8 @@ mod tests {
             (Known, None, Some(0), "never catches up. At any moment, retention removes records of t partition 2 that"),
             (Measuring, None, Some(200_000_000), "20 seconds. In 2 days, retention may remove"),
         ] {
-            let (topic, partition) = (TopicName::new("t").expect("a name"), PartitionIndex(2));
+            let topic = TopicName::new("t").expect("a name");
+            let partition = PartitionIndex(2);
             let loss = loss_in_ms.map(|in_ms| Loss { in_ms, topic, partition });
             let fields = forecast_fields(&levada_engine::Forecast { state, catch_up_ms, loss });
             assert_eq!((fields.0, fields.1), (catch_up_ms, loss_in_ms));

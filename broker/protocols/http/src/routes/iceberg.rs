@@ -182,7 +182,8 @@ async fn load_table(
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
     let table = backend.tables.load_table(&who, &name).await?;
-    let (metadata_location, metadata) = (table.metadata_location, raw_json(table.metadata.into()));
+    let metadata_location = table.metadata_location;
+    let metadata = raw_json(table.metadata.into());
     Ok(Json(IcebergLoadedTable { metadata_location, metadata, config: BTreeMap::new() }).into_response())
 }
 

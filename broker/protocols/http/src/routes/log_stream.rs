@@ -43,7 +43,8 @@ pub(super) async fn respond<R: LogReader>(state: AppState, throttle: Throttle, r
     reader.check().await?;
     let events = stream::unfold(Some((state, throttle.clone(), reader)), |running| async move {
         let (state, throttle, mut reader) = running?;
-        let (mut out, begun) = (String::new(), Instant::now());
+        let mut out = String::new();
+        let begun = Instant::now();
         loop {
             let is_paused = throttle.check(Quota::BytesOut).is_err();
             let read = if is_paused { reader.check().await } else { reader.read(&mut out).await };

@@ -144,7 +144,8 @@ async fn run_query(
     mut params: Params,
     headers: HeaderMap,
 ) -> Result<Response, ProblemResponse> {
-    let (sql, mut request) = (params.text("sql"), read_fields(&mut params)?);
+    let sql = params.text("sql");
+    let mut request = read_fields(&mut params)?;
     params.finish()?;
     let framing = Framing::accepted(&headers)?;
     request.sql =

@@ -213,7 +213,8 @@ async fn described(engine: &Engine, store: StoreDescription) -> Json<Store> {
 
 /// The sums of all topics of users, also of those that the caller may not describe.
 async fn totals(engine: &Engine) -> StoreTotals {
-    let (mut totals, mut after) = (StoreTotals::default(), None);
+    let mut totals = StoreTotals::default();
+    let mut after = None;
     loop {
         let page = engine.inspect_topics(&Principal::broker(), after.as_ref(), LIST_LIMIT_MAX).await;
         for topic in page.topics.iter().filter(|topic| !topic.internal) {

@@ -140,7 +140,8 @@ impl Contract {
     pub(crate) fn operation(&self, path: &str, method: &str) -> Option<(String, &Value)> {
         let paths = self.document["paths"].as_object().expect("paths");
         let fits = |template: &str| {
-            let (wanted, given) = (template.split('/'), path.split('/'));
+            let wanted = template.split('/');
+            let given = path.split('/');
             wanted.clone().count() == given.clone().count()
                 && wanted.zip(given).all(|(wanted, given)| wanted.starts_with('{') || wanted == given)
         };

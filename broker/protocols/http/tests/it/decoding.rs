@@ -15,7 +15,8 @@ const SHOP: &str =
 const TEA: &str = "AAAAAAEGdGVhBAA=";
 
 async fn register(harness: &Harness, subject: &str, kind: &str, schema: &str) -> u64 {
-    let (path, body) = (format!("/subjects/{subject}/versions"), json!({ "schemaType": kind, "schema": schema }));
+    let path = format!("/subjects/{subject}/versions");
+    let body = json!({ "schemaType": kind, "schema": schema });
     harness.json(Method::POST, &path, &body).await.expect(200).json()["id"].as_u64().expect("an id")
 }
 

@@ -136,10 +136,13 @@ async fn crashed_disks(plant: impl Fn(&SimStorage)) -> Vec<(Acknowledgements, Si
     let harness = Arc::new(start_on(&disk).await.expect("it opens"));
     let topic = json!({ "name": "t", "partitions": PARTITIONS, "config": { "segment.bytes": 4096 } });
     harness.json(Method::POST, "/v1/topics", &topic).await.expect(201);
-    let (answered, stop) = (Arc::new(Mutex::new(Acknowledgements::default())), Arc::new(AtomicBool::new(false)));
+    let answered = Arc::new(Mutex::new(Acknowledgements::default()));
+    let stop = Arc::new(AtomicBool::new(false));
     let mut clients = JoinSet::new();
     for client in 0..CLIENTS {
-        let (harness, answered, stop) = (Arc::clone(&harness), Arc::clone(&answered), Arc::clone(&stop));
+        let harness = Arc::clone(&harness);
+        let answered = Arc::clone(&answered);
+        let stop = Arc::clone(&stop);
         clients.spawn(async move {
             for i in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {
                 round(&harness, client, i, &answered).await;

@@ -116,7 +116,8 @@ impl Harness {
         let node = levada_node::start_with(options, prepare).await.expect("the node starts");
         let client =
             reqwest::Client::builder().no_proxy().tls_certs_only([]).redirect(reqwest::redirect::Policy::none());
-        let (client, modules) = (client.build().expect("a client"), HostHandle::default());
+        let client = client.build().expect("a client");
+        let modules = HostHandle::default();
         Self { node, contract, modules, token: None, client, dir: Arc::new(dir) }
     }
 
@@ -132,7 +133,9 @@ impl Harness {
         change: impl FnOnce(&mut NodeOptions),
         prepare: impl FnOnce(EngineOptions) -> Result<EngineOptions, OpenError> + Send + 'static,
     ) -> Self {
-        let (dir, contract, modules) = (self.dir, self.contract, self.modules);
+        let dir = self.dir;
+        let contract = self.contract;
+        let modules = self.modules;
         self.node.shutdown().await.expect("clean");
         let mut options = options(dir.path().to_owned());
         change(&mut options);
@@ -169,9 +172,11 @@ impl Harness {
     /// Sends a request, reads the whole response, and compares it with the document.
     pub(crate) async fn send(&self, request: reqwest::RequestBuilder) -> Answer {
         let request = request.build().expect("a request");
-        let (method, path) = (request.method().clone(), request.url().path().to_owned());
+        let method = request.method().clone();
+        let path = request.url().path().to_owned();
         let response = self.client.execute(request).await.expect("an answer");
-        let (status, headers) = (response.status(), response.headers().clone());
+        let status = response.status();
+        let headers = response.headers().clone();
         let body = response.bytes().await.expect("a whole body");
         self.contract.check(&method, &path, status, &headers, Some(&body));
         Answer { status, headers, body }
@@ -180,7 +185,8 @@ impl Harness {
     /// Sends a request and returns the response before its body; only the status and the headers are compared with the document.
     pub(crate) async fn stream(&self, request: reqwest::RequestBuilder) -> reqwest::Response {
         let request = request.build().expect("a request");
-        let (method, path) = (request.method().clone(), request.url().path().to_owned());
+        let method = request.method().clone();
+        let path = request.url().path().to_owned();
         let response = self.client.execute(request).await.expect("an answer");
         self.contract.check(&method, &path, response.status(), response.headers(), None);
         response

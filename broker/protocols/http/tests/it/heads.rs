@@ -45,7 +45,8 @@ async fn a_request_id_is_copied_or_created() {
     let harness = Harness::start(|_| {}).await;
     assert_eq!(harness.send(request_with_id(&harness, "trace-7")).await.expect(404).header("x-request-id"), "trace-7");
     assert_ne!(harness.send(request_with_id(&harness, "a b")).await.expect(404).header("x-request-id"), "a b");
-    let (one, two) = (harness.get("/healthz").await, harness.get("/healthz").await);
+    let one = harness.get("/healthz").await;
+    let two = harness.get("/healthz").await;
     assert_ne!(one.header("x-request-id"), two.header("x-request-id"));
 }
 

@@ -59,8 +59,10 @@ fn detail(answer: &Answer) -> String {
 async fn a_token_has_the_permissions_of_its_principal_until_it_expires_or_is_revoked() {
     let broker = Secured::start(|_| {}).await;
     broker.topic("telemetry.a").await;
-    let (first, second) = (broker.token("sensor").await, broker.token("sensor").await);
-    let (path, records) = ("/v1/topics/telemetry.a/records", json!({ "records": [{ "value": 1 }] }));
+    let first = broker.token("sensor").await;
+    let second = broker.token("sensor").await;
+    let path = "/v1/topics/telemetry.a/records";
+    let records = json!({ "records": [{ "value": 1 }] });
     assert_eq!(broker.json_as(&first.secret, Method::POST, path, &records).await.expect(403).code(), "denied");
     broker.grant("sensor", "produce", "telemetry.").await;
     broker.json_as(&first.secret, Method::POST, path, &records).await.expect(200);
@@ -83,7 +85,9 @@ async fn the_first_credential_counts_and_each_only_in_its_place() {
     let broker = Secured::start(|_| {}).await;
     let [a, b, c] =
         [broker.token("a").await, broker.token("b").await, broker.token("c").await].map(|token| token.secret);
-    let (header, protocol, cookie) = (bearer(&a), format!("levada.v1, levada.token.{b}"), session(&broker, &c).await);
+    let header = bearer(&a);
+    let protocol = format!("levada.v1, levada.token.{b}");
+    let cookie = session(&broker, &c).await;
     let all = [("authorization", header.as_str()), ("sec-websocket-protocol", &protocol), ("cookie", &cookie)];
     for (skipped, expected) in ["a", "b", "c", "unauthenticated"].into_iter().enumerate() {
         assert_eq!(whoami(&broker, &all[skipped..]).await, expected);
@@ -114,7 +118,8 @@ async fn no_body_is_read_before_the_login_except_a_small_one_of_a_session() {
 #[tokio::test]
 async fn a_flood_of_failed_logins_locks_nobody_out() {
     let broker = Secured::start(|_| {}).await;
-    let (own, operator) = (broker.token("a").await.secret, broker.token.clone().expect("it is secured"));
+    let own = broker.token("a").await.secret;
+    let operator = broker.token.clone().expect("it is secured");
     let failing = async {
         for n in 0..100 {
             // These have the right ids, as guesses of the secrets would.
@@ -142,7 +147,8 @@ async fn without_a_login_any_credential_passes_and_only_the_operator_turns_it_on
     for header in ["Bearer wrong", "Basic ?", "Digest a", "Bearer a.b.c"] {
         assert_eq!(whoami(&broker, &[("authorization", header)]).await, "anonymous");
     }
-    let (body, operator) = (json!({ "principal": "a" }), broker.node.operator_token().expose());
+    let body = json!({ "principal": "a" });
+    let operator = broker.node.operator_token().expose();
     broker.json(Method::POST, "/v1/tokens", &body).await.expect(401);
     assert_eq!(
         broker.get("/v1/login").await.json(),

@@ -98,7 +98,8 @@ async fn lags_beyond_the_limit_of_series_count_in_the_sum() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_disk_and_the_process_are_shown_also_while_a_commit_waits_for_the_disk() {
-    let (disk, contract) = (new_disk(), Arc::new(Contract::load()));
+    let disk = new_disk();
+    let contract = Arc::new(Contract::load());
     let mut harness = Harness::start_with(contract, |it| it.engine.watermarks = Watermarks::default(), on(&disk)).await;
     harness.node.opened().await.expect("it opens");
     store(&harness, "t", &["a", "b"]).await;

@@ -82,7 +82,8 @@ fn is_foreign(path: &str) -> bool {
 
 /// Replaces the grants of the principal `tester`.
 async fn set_grants(broker: &Secured, grants: Vec<Grant>) {
-    let (operator, tester) = (Principal::operator(), Subject::new("tester").expect("a name"));
+    let operator = Principal::operator();
+    let tester = Subject::new("tester").expect("a name");
     let image = broker.engine().describe_access(&operator).expect("the operator may");
     let old = image.subjects[&tester].grants.iter().map(|grant| AccessChange::Revoke(tester.clone(), grant.clone()));
     let changes = old.chain(grants.into_iter().map(|grant| AccessChange::Grant(tester.clone(), grant))).collect();
@@ -184,7 +185,8 @@ async fn each_request_needs_each_permission_of_its_row_and_no_other() {
     );
     let broker = broker.await;
     let token = broker.token("tester").await.secret;
-    let (values, mut faults) = (prepare(&broker, &token, &endpoint).await, Vec::new());
+    let values = prepare(&broker, &token, &endpoint).await;
+    let mut faults = Vec::new();
     for (request, needs, outcome) in ROWS {
         let request = values.iter().fold((*request).to_owned(), |text, (name, value)| text.replace(name, value));
         let needs: Vec<_> = needs.iter().map(|text| (text, Permission::parse(text))).collect();

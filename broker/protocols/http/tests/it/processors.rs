@@ -168,7 +168,8 @@ async fn processors_are_listed_page_by_page() {
     for name in ["a", "b", "c"] {
         put(&harness, name, &document("in", "out", json!([]))).await.expect(201);
     }
-    let (mut names, mut path) = (Vec::new(), "/v1/processors?limit=2".to_owned());
+    let mut names = Vec::new();
+    let mut path = "/v1/processors?limit=2".to_owned();
     loop {
         let page = harness.get(&path).await.expect(200).json();
         names.extend(page["processors"].as_array().expect("a list").iter().map(|one| one["name"].clone()));

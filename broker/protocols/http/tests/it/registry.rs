@@ -62,7 +62,8 @@ async fn put(broker: &Harness, path: &str, body: &Value) {
 #[tokio::test]
 async fn a_schema_has_one_id_in_each_spelling_and_subject_also_after_a_restart() {
     let broker = Harness::start(|_| {}).await;
-    let (int, long) = (with_field("a", "int"), with_field("a", "long"));
+    let int = with_field("a", "int");
+    let long = with_field("a", "long");
     let spelled =
         json!({ "schema": r#"{ "name": "R", "fields": [{"type": {"type": "int"}, "name": "a"}], "type": "record" }"# });
     let blank = json!({ "schemaType": null, "references": null, "id": -1, "version": 0, "metadata": {"tags": {}}, "ruleSet": null, "x": 1 });
@@ -181,7 +182,8 @@ async fn a_conflict_names_its_field_and_a_lenient_policy_allows_an_optional_prop
 #[tokio::test]
 async fn a_deletion_is_soft_and_then_permanent_and_a_reference_prevents_both() {
     let broker = Harness::start(|_| {}).await;
-    let (int, long) = (with_field("a", "int"), with_field("a", "long"));
+    let int = with_field("a", "int");
+    let long = with_field("a", "long");
     let list = json!({ "schema": r#"{"type":"array","items":"R"}"#, "references": [{ "name": "R", "subject": "s", "version": -1 }] });
     assert_eq!(register(&broker, "list", &list).await, 42201);
     register(&broker, "s", &int).await;
@@ -327,7 +329,8 @@ async fn what_is_invalid_or_left_out_gets_an_error_and_stores_nothing() {
 #[tokio::test]
 async fn each_client_gets_a_media_type_and_fields_that_it_reads() {
     let broker = Harness::start(|_| {}).await;
-    let (int, path) = (with_field("a", "int"), "/subjects/s/versions");
+    let int = with_field("a", "int");
+    let path = "/subjects/s/versions";
     for (sent, accept, media) in [
         (
             OWN_MEDIA,

@@ -46,8 +46,10 @@ impl Secured {
         change: impl FnOnce(&mut NodeOptions),
         prepare: impl FnOnce(&mut EngineOptions) + Send + 'static,
     ) -> Self {
-        let (clock, modules) = (Arc::new(ManualClock::at(SystemClock.now())), HostHandle::default());
-        let (own_clock, host) = (Arc::clone(&clock), Arc::new(modules.clone()));
+        let clock = Arc::new(ManualClock::at(SystemClock.now()));
+        let modules = HostHandle::default();
+        let own_clock = Arc::clone(&clock);
+        let host = Arc::new(modules.clone());
         let harness = Harness::start_with(
             contract,
             |options| {

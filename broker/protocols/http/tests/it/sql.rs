@@ -99,7 +99,8 @@ async fn errors_name_their_place(harness: &Harness) {
         assert!(place.is_none_or(|place| found == json!(place)), "{problem}");
     }
 
-    let (sql, nested) = ("SELECT n FROM t", format!("{}{}", "[".repeat(100_000), "]".repeat(100_000)));
+    let sql = "SELECT n FROM t";
+    let nested = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
     for (query, media, body, code, words) in [
         ("", "application/json", format!(r#"{{"sql":"{sql}","from":"now"}}"#), "invalid-field", "/from"),
         ("", "application/json", format!(r#"{{"sql":"{sql}","params":[1]}}"#), "invalid-field", "/params"),

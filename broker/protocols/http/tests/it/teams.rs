@@ -21,7 +21,8 @@ impl Teams {
     /// Each team has the topics `X_in` and `X_out`, and `a` may read `b_in`.
     async fn start() -> Self {
         let broker = Secured::start(|_| {}).await;
-        let (a, b) = (broker.token("a").await.secret, broker.token("b").await.secret);
+        let a = broker.token("a").await.secret;
+        let b = broker.token("b").await.secret;
         broker.grant("a", "develop", "a_").await;
         broker.grant("b", "develop", "b_").await;
         broker.grant("a", "consume", "b_in").await;

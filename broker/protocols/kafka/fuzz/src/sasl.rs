@@ -11,7 +11,8 @@ pub const SERVER_NONCE: &str = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
 pub fn parse(bytes: &[u8]) -> bool {
     let is_single = plain_password(bytes).is_ok() | bearer_token(bytes).is_ok();
     let mut messages = bytes.splitn(2, |byte| *byte == b'\n');
-    let (first, last) = (messages.next().unwrap_or_default(), messages.next().unwrap_or_default());
+    let first = messages.next().unwrap_or_default();
+    let last = messages.next().unwrap_or_default();
     let Ok(start) = ScramStart::parse(first) else { return is_single };
     let is_scram = start.challenge(SERVER_NONCE, b"salt", NonZeroU32::MIN).parse_proof(last).is_ok();
     assert!(!is_scram || String::from_utf8_lossy(last).contains(SERVER_NONCE));

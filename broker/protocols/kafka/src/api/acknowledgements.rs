@@ -29,7 +29,8 @@ pub(super) fn ranges(
             let rule = format!("expected ascending offsets from {lowest} on");
             return Err(invalid(format!("invalid acknowledgement of {first_offset} to {last_offset}: {rule}")));
         }
-        let (first, count) = (first_offset.cast_unsigned(), last_offset.abs_diff(*first_offset) + 1);
+        let first = first_offset.cast_unsigned();
+        let count = last_offset.abs_diff(*first_offset) + 1;
         let offsets_per_type = match acknowledge_types.len() as u64 {
             1 => count,
             types if types == count => 1,

@@ -77,7 +77,8 @@ pub(super) async fn describe_acls(call: &Call<'_>, request: describe_acls::Reque
     };
     let image = describe_access(call).await;
     let (error_code, error_message) = code_and_message(&image);
-    let (image, mut by_resources) = (image.unwrap_or_default(), BTreeMap::<_, Vec<_>>::new());
+    let image = image.unwrap_or_default();
+    let mut by_resources = BTreeMap::<_, Vec<_>>::new();
     for acl in find(&image, &filter).await {
         by_resources.entry(acl.resources).or_default().push(describe_acls::AclDescription {
             principal: principal_name(acl.subject),
@@ -106,7 +107,8 @@ pub(super) async fn create_acls(call: &Call<'_>, request: create_acls::Request) 
 }
 
 pub(super) async fn delete_acls(call: &Call<'_>, request: delete_acls::Request) -> delete_acls::Response {
-    let (allowed, mut response) = (begin_change(call, request.filters.len()).await, delete_acls::Response::default());
+    let allowed = begin_change(call, request.filters.len()).await;
+    let mut response = delete_acls::Response::default();
     for filter in &request.filters {
         let deleted = if let Err(failure) = &allowed { Err(failure.clone()) } else { delete(call, filter).await };
         let (error_code, error_message) = code_and_message(&deleted);

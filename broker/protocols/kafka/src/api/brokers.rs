@@ -75,7 +75,8 @@ impl Brokers {
         items: Vec<T>,
         key: fn(&T) -> CoordinatorKey<'_>,
     ) -> Result<Vec<T>, Failure> {
-        let (brokers, mut own) = (Self::new(call), Vec::new());
+        let brokers = Self::new(call);
+        let mut own = Vec::new();
         for item in items {
             if brokers.coordinator(call, key(&item)).await?.broker_id == call.session.node_id {
                 own.push(item);
@@ -101,6 +102,7 @@ pub(super) fn node_ids(brokers: &[i32]) -> Vec<NodeId> {
 fn other_broker(node: &NodeDescription, endpoint: Option<&str>) -> Option<Broker> {
     let address = endpoint.map_or(node.details.kafka_address.as_ref(), |name| node.kafka_listeners.get(name));
     let AdvertisedAddress { host, port } = address?.parse().ok()?;
-    let (broker_id, rack) = (node.id.0.cast_signed(), node.details.rack.clone());
+    let broker_id = node.id.0.cast_signed();
+    let rack = node.details.rack.clone();
     Some(Broker { broker_id, host, port: port.into(), rack, is_fenced: !node.is_live })
 }

@@ -55,7 +55,8 @@ pub(super) async fn describe_configs(
     request: describe_configs::Request,
 ) -> describe_configs::Response {
     call.catch_up().await;
-    let (mut response, mut seen) = (describe_configs::Response::default(), HashSet::new());
+    let mut response = describe_configs::Response::default();
+    let mut seen = HashSet::new();
     for describe_configs::Resource { resource_type, resource_name, configuration_keys } in request.resources {
         // Otherwise a small request could ask for a response of any size.
         let result = if seen.insert((resource_type, resource_name.clone())) {
@@ -64,7 +65,8 @@ pub(super) async fn describe_configs(
             Err(Failure::new(ErrorCode::INVALID_REQUEST, "the request names this resource twice"))
         };
         let (error_code, error_message) = code_and_message(&result);
-        let (mut configs, keys) = (result.unwrap_or_default(), configuration_keys.unwrap_or_default());
+        let mut configs = result.unwrap_or_default();
+        let keys = configuration_keys.unwrap_or_default();
         configs.retain(|setting| keys.is_empty() || keys.contains(&setting.name));
         for setting in &mut configs {
             setting.synonyms.retain(|_| request.include_synonyms);
@@ -83,7 +85,8 @@ pub(super) async fn describe_configs(
 
 /// Replaces all settings: those that the request does not name get their defaults.
 pub(super) async fn alter_configs(call: &Call<'_>, request: alter_configs::Request) -> alter_configs::Response {
-    let (mut response, validate_only) = (alter_configs::Response::default(), request.validate_only);
+    let mut response = alter_configs::Response::default();
+    let validate_only = request.validate_only;
     for (resource, is_once) in once_each(request.resources, |it| (it.resource_type, it.resource_name.clone())) {
         let alter_configs::Resource { resource_type, resource_name, configs } = resource;
         let set = configs.into_iter().filter(|config| config.value.is_some());
@@ -105,7 +108,8 @@ pub(super) async fn alter_configs(call: &Call<'_>, request: alter_configs::Reque
 }
 
 pub(super) async fn incremental_alter_configs(call: &Call<'_>, request: incremental::Request) -> incremental::Response {
-    let (mut responses, validate_only) = (Vec::new(), request.validate_only);
+    let mut responses = Vec::new();
+    let validate_only = request.validate_only;
     for (resource, is_once) in once_each(request.resources, |it| (it.resource_type, it.resource_name.clone())) {
         let incremental::AlterConfigsResource { resource_type, resource_name, configs } = resource;
         let alteration = Alteration {
@@ -270,7 +274,8 @@ fn parse_millis(name: &str, text: &str) -> Result<u64, Failure> {
 
 /// The value of a setting after an operation; none for its default.
 fn new_value(topic: &TopicDescription, config: &incremental::AlterableConfig) -> Result<Option<Value>, Failure> {
-    let (name, text) = (&config.name, config.value.as_deref());
+    let name = &config.name;
+    let text = config.value.as_deref();
     match config.config_operation {
         SET => settings::parse(name, text).map(Some),
         DELETE => Ok(None),

@@ -65,7 +65,8 @@ fn prepare(
     request: &Request,
     isolation: Isolation,
 ) -> (Vec<FetchableTopicResponse>, Vec<KafkaFetchPartition>) {
-    let (mut responses, mut reads) = (Vec::with_capacity(request.topics.len()), Vec::new());
+    let mut responses = Vec::with_capacity(request.topics.len());
+    let mut reads = Vec::new();
     for topic in &request.topics {
         let name = call.topic(&topic.topic, topic.topic_id).map_err(|failure| failure.code);
         if let Ok(name) = &name {

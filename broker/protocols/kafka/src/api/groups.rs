@@ -28,7 +28,8 @@ const CONSUMER_MEMBER: i8 = 1;
 pub(super) async fn list_groups(call: &Call<'_>, request: list_groups::Request) -> list_groups::Response {
     let groups = coordinated_groups(call).await;
     let error_code = code_of(&groups);
-    let (states, types) = (lowercase(&request.states_filter), lowercase(&request.types_filter));
+    let states = lowercase(&request.states_filter);
+    let types = lowercase(&request.types_filter);
     let mut groups = groups.unwrap_or_default();
     groups.retain(|group| is_selected(&states, &group.group_state) && is_selected(&types, &group.group_type));
     list_groups::Response { error_code, groups, ..Default::default() }

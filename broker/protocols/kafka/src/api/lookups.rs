@@ -24,7 +24,8 @@ const EARLIEST_NOT_TIERED: i64 = -6;
 const LOOKUPS_AT_ONCE: usize = 30;
 
 pub(super) async fn list_offsets(call: &Call<'_>, request: list_offsets::Request) -> list_offsets::Response {
-    let (mut response, mut seen) = (list_offsets::Response::default(), HashSet::new());
+    let mut response = list_offsets::Response::default();
+    let mut seen = HashSet::new();
     for topic in request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for some in topic.partitions.chunks(LOOKUPS_AT_ONCE) {

@@ -49,7 +49,8 @@ pub(super) async fn describe_topic_partitions(call: &Call<'_>, request: paged::R
     if names.is_empty() {
         names.extend(call.all_topics().into_iter().map(|topic| topic.name.into()));
     }
-    let (cursor, mut response) = (request.cursor.unwrap_or_default(), paged::Response::default());
+    let cursor = request.cursor.unwrap_or_default();
+    let mut response = paged::Response::default();
     let mut left = request.response_partition_limit.max(1) as usize;
     for name in names.split_off(&cursor.topic_name) {
         let mut entry = paged::ResponseTopic { name: Some(name.clone()), ..Default::default() };
@@ -88,7 +89,8 @@ async fn find_all(
 ) -> Vec<Result<TopicDescription, (RequestTopic, ErrorCode)>> {
     let mut creations_left =
         (may_create && call.engine.creates_topics()).then_some(limits::KAFKA_AUTO_CREATED_TOPICS_MAX);
-    let (mut found, mut seen) = (Vec::new(), HashSet::new());
+    let mut found = Vec::new();
+    let mut seen = HashSet::new();
     for topic in requested {
         let name = topic.name.clone().unwrap_or_default();
         // Otherwise a small request could ask for a response of any size.
@@ -143,7 +145,8 @@ fn partitions(brokers: &Brokers, topic: &TopicDescription) -> Vec<paged::Respons
         .collect();
     for PartitionDescription { partition, unavailable, .. } in &topic.partitions {
         let Some(replicas) = brokers.cluster.partition(&topic.name, *partition) else { continue };
-        let (entry, row) = (&mut listed[partition.0 as usize], &replicas.row);
+        let entry = &mut listed[partition.0 as usize];
+        let row = &replicas.row;
         let mut offline = row.replicas.clone();
         offline.retain(|node| !brokers.is_live(*node) || (unavailable.is_some() && *node == brokers.cluster.node));
         // Also without a leader: with epoch -1, Java forgets the epochs that it knows.

@@ -76,7 +76,8 @@ pub(super) async fn find_coordinator(
     call: &Call<'_>,
     request: find_coordinator::Request,
 ) -> find_coordinator::Response {
-    let (brokers, mut response) = (Brokers::new(call), find_coordinator::Response::default());
+    let brokers = Brokers::new(call);
+    let mut response = find_coordinator::Response::default();
     if call.version < MANY_KEYS_FROM {
         let find_coordinator::Coordinator { node_id, host, port, error_code, error_message, .. } =
             coordinator(call, &brokers, request.key_type, request.key).await;

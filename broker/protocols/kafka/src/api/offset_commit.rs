@@ -21,7 +21,8 @@ const NEW_TRANSACTIONS_FROM: i16 = 5;
 struct Commits(Vec<KafkaCommit>);
 
 pub(super) async fn offset_commit(call: &Call<'_>, mut request: offset_commit::Request) -> offset_commit::Response {
-    let (mut commits, mut topics) = (Commits::default(), Vec::new());
+    let mut commits = Commits::default();
+    let mut topics = Vec::new();
     for offset_commit::RequestTopic { name, topic_id, partitions } in std::mem::take(&mut request.topics) {
         let topic = learn_topic(call, Operation::Read, &name, topic_id, &partitions, |it| it.partition_index).await;
         let partitions = partitions.into_iter().map(|it| {
@@ -41,7 +42,8 @@ pub(super) async fn txn_offset_commit(
     call: &Call<'_>,
     mut request: txn_offset_commit::Request,
 ) -> txn_offset_commit::Response {
-    let (mut commits, mut topics) = (Commits::default(), Vec::new());
+    let mut commits = Commits::default();
+    let mut topics = Vec::new();
     for txn_offset_commit::RequestTopic { name, partitions } in std::mem::take(&mut request.topics) {
         let topic = learn_topic(call, Operation::Read, &name, Uuid::nil(), &partitions, |it| it.partition_index).await;
         let partitions = partitions.into_iter().map(|it| {
@@ -58,7 +60,8 @@ pub(super) async fn txn_offset_commit(
 }
 
 pub(super) async fn offset_delete(call: &Call<'_>, request: offset_delete::Request) -> offset_delete::Response {
-    let (mut existing, mut topics) = (Vec::new(), Vec::new());
+    let mut existing = Vec::new();
+    let mut topics = Vec::new();
     for offset_delete::RequestTopic { name, partitions } in request.topics {
         let topic = learn_topic(call, Operation::Read, &name, Uuid::nil(), &partitions, |it| it.partition_index).await;
         let partitions = partitions.into_iter().map(|offset_delete::RequestPartition { partition_index }| {
@@ -91,7 +94,8 @@ impl Commits {
             Err(code) => code,
             Ok(_) if metadata.len() > limits::OFFSET_METADATA_BYTES_MAX => ErrorCode::OFFSET_METADATA_TOO_LARGE,
             Ok(partition) => {
-                let (offset, leader_epoch) = (offset.try_into().ok().map(Offset), LeaderEpoch(leader_epoch.max(-1)));
+                let offset = offset.try_into().ok().map(Offset);
+                let leader_epoch = LeaderEpoch(leader_epoch.max(-1));
                 self.0.push(KafkaCommit { partition, offset, leader_epoch, metadata });
                 ErrorCode::NONE
             }

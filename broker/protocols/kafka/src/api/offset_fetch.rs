@@ -33,7 +33,8 @@ pub(super) async fn offset_fetch(call: &Call<'_>, request: Request) -> Response 
             of_group(call, request.group_id, topics, request.require_stable).await;
         return Response { topics: topics.into_iter().map(older_topic).collect(), error_code, ..Default::default() };
     }
-    let (mut response, mut seen) = (Response::default(), BTreeSet::new());
+    let mut response = Response::default();
+    let mut seen = BTreeSet::new();
     for group in request.groups {
         if seen.insert(group.group_id.clone()) {
             response.groups.push(of_group(call, group.group_id, group.topics, request.require_stable).await);

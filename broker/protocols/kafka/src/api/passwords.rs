@@ -68,7 +68,8 @@ fn plan(call: &Call<'_>, image: &AccessImage, user: &str, changes: &Changes<'_>)
     if Subject::new(user).map_err(unacceptable)?.kind() != SubjectKind::Local {
         return Err(unacceptable(format!("{user} cannot have a password; choose a name of a-z 0-9 . _ -")));
     }
-    let (mut seen, mut planned) = (BTreeSet::new(), Vec::new());
+    let mut seen = BTreeSet::new();
+    let mut planned = Vec::new();
     for (number, new) in changes {
         let Some((_, mechanism)) = MECHANISMS.into_iter().find(|(known, _)| known == number) else {
             return Err(Failure::new(ErrorCode::UNSUPPORTED_SASL_MECHANISM, "expected SCRAM-SHA-256 or SCRAM-SHA-512"));
@@ -81,7 +82,8 @@ fn plan(call: &Call<'_>, image: &AccessImage, user: &str, changes: &Changes<'_>)
             Some(new) => {
                 let keys = keys(mechanism, new)?;
                 call.session.login.note_new_password(call.engine, user, &keys);
-                let (verifier, created_at) = (Verifier::Scram(keys), call.engine.now());
+                let verifier = Verifier::Scram(keys);
+                let created_at = call.engine.now();
                 let credential = Credential { principal: user.to_owned(), created_at, expires: None, verifier };
                 AccessChange::PutCredential(id, Arc::new(credential))
             }

@@ -34,7 +34,8 @@ pub(crate) struct BegunProduce {
 pub(crate) async fn produce(call: &Call<'_>, request: Request, frame_bytes: usize) -> BegunProduce {
     let deadline = Instant::now() + wait_time(request.timeout_ms);
     let options = options(&request, call.version);
-    let (mut response, mut accepted) = (Response::default(), Vec::new());
+    let mut response = Response::default();
+    let mut accepted = Vec::new();
     let mut errors_left = KAFKA_RECORD_ERRORS_MAX;
     for topic in request.topic_data {
         let name = call.topic(&topic.name, topic.topic_id);
@@ -51,7 +52,8 @@ pub(crate) async fn produce(call: &Call<'_>, request: Request, frame_bytes: usiz
                     let bytes = data.records.unwrap_or_default();
                     let bytes =
                         if bytes.len() < frame_bytes / SHARED_PART { BytesMut::from(&bytes[..]) } else { bytes };
-                    let (partition, transaction) = (partition_index(data.index), transaction.as_ref());
+                    let partition = partition_index(data.index);
+                    let transaction = transaction.as_ref();
                     let batch = KafkaBatch { partition, bytes, acks: *acks, transaction, deadline };
                     let begun = call.engine.begin_kafka_batch(call.who, name, batch).await;
                     if let Err(error) = &begun {

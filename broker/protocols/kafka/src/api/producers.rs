@@ -28,7 +28,8 @@ pub(super) async fn describe_producers(
     call: &Call<'_>,
     request: describe_producers::Request,
 ) -> describe_producers::Response {
-    let (mut response, mut seen) = (describe_producers::Response::default(), BTreeSet::new());
+    let mut response = describe_producers::Response::default();
+    let mut seen = BTreeSet::new();
     for topic in &request.topics {
         let mut partitions = Vec::new();
         for &partition_index in &topic.partition_indexes {
@@ -71,8 +72,8 @@ pub(super) async fn list_transactions(
 ) -> list_transactions::Response {
     let ids = list(call, request.duration_filter, request.transactional_id_pattern).await;
     let error_code = code_of(&ids);
-    let (states, producers) =
-        (BTreeSet::from_iter(request.state_filters), BTreeSet::from_iter(request.producer_id_filters));
+    let states = BTreeSet::from_iter(request.state_filters);
+    let producers = BTreeSet::from_iter(request.producer_id_filters);
     let transaction_states = ids
         .into_iter()
         .flatten()

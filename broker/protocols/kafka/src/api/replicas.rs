@@ -122,7 +122,8 @@ fn election_entry(partition_id: i32, result: &Result<(), Failure>) -> elect::Par
 
 /// Without replicas it cancels the running reassignment.
 async fn reassign(call: &Call<'_>, topic: &str, wanted: &alter::ReassignablePartition) -> Result<(), Failure> {
-    let (topic, partition) = (topic_name(topic)?, partition_index(wanted.partition_index));
+    let topic = topic_name(topic)?;
+    let partition = partition_index(wanted.partition_index);
     let replicas = wanted.replicas.as_deref().map(node_ids);
     call.engine.reassign_partition(call.who, &topic, partition, replicas.as_deref()).await?;
     Ok(())

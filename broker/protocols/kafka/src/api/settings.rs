@@ -122,13 +122,15 @@ pub(super) fn of_broker(call: &Call<'_>) -> Vec<Setting> {
 
 /// The settings of a group, with what is set for it. As in Kafka, each name has those of both kinds of groups.
 pub(super) fn of_group(session_timeout_ms: Option<u64>, queue: &QueueConfig) -> Vec<Setting> {
-    let (set, default) = (session_timeout_ms.map(Value::from), Value::from(limits::CONSUMER_SESSION_TIMEOUT_MS));
+    let set = session_timeout_ms.map(Value::from);
+    let default = Value::from(limits::CONSUMER_SESSION_TIMEOUT_MS);
     let timeouts: Vec<_> = set.iter().map(|set| (set, FROM_GROUP)).chain([(&default, FROM_DEFAULT)]).collect();
     let interval = Value::from(limits::CONSUMER_HEARTBEAT_INTERVAL_MS);
     let interval = setting("consumer.heartbeat.interval.ms", &[(&interval, FROM_DEFAULT)]);
     let mut settings = vec![Setting { read_only: true, ..interval }, setting(SESSION_TIMEOUT, &timeouts)];
     for key in QueueConfig::keys() {
-        let (set, default) = (queue.set().get(key.name), key.default_value());
+        let set = queue.set().get(key.name);
+        let default = key.default_value();
         let values: Vec<_> = set.map(|set| (set, FROM_GROUP)).into_iter().chain([(&default, FROM_DEFAULT)]).collect();
         settings.push(Setting { documentation: Some(key.effect.to_owned()), ..setting(key.name, &values) });
     }

@@ -93,7 +93,8 @@ async fn serve(
     named: &NamedPartitions,
     is_fetch: bool,
 ) -> Result<Response, Failure> {
-    let (queue, epoch) = (group_name(request.group_id.as_deref().unwrap_or_default())?, request.share_session_epoch);
+    let queue = group_name(request.group_id.as_deref().unwrap_or_default())?;
+    let epoch = request.share_session_epoch;
     call.authorize(Operation::Read, Resource::Group(&queue))?;
     if epoch == OPENING_EPOCH && !is_fetch {
         return Err(Failure::new(ErrorCode::INVALID_SHARE_SESSION_EPOCH, "only ShareFetch opens a share session"));

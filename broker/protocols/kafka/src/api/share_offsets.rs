@@ -15,11 +15,13 @@ use crate::messages::{
 };
 
 pub(super) async fn describe_share_group_offsets(call: &Call<'_>, request: describe::Request) -> describe::Response {
-    let (mut response, mut seen) = (describe::Response::default(), BTreeSet::new());
+    let mut response = describe::Response::default();
+    let mut seen = BTreeSet::new();
     for describe::RequestGroup { group_id, topics } in request.groups {
         if seen.insert(group_id.clone()) {
             let result = describe_offsets(call, &group_id, topics).await;
-            let ((error_code, error_message), topics) = (code_and_message(&result), result.unwrap_or_default());
+            let (error_code, error_message) = code_and_message(&result);
+            let topics = result.unwrap_or_default();
             response.groups.push(describe::ResponseGroup { group_id, topics, error_code, error_message });
         }
     }
@@ -83,14 +85,16 @@ fn all_topics(offsets: &[ShareOffset]) -> Vec<describe::RequestTopic> {
 /// Changes the partitions that have no error.
 async fn alter_offsets(call: &Call<'_>, request: alter::Request) -> Result<Vec<alter::ResponseTopic>, Failure> {
     let queue = authorized_queue(call, Operation::Alter, &request.group_id)?;
-    let (mut responses, mut starts) = (Vec::new(), BTreeMap::new());
+    let mut responses = Vec::new();
+    let mut starts = BTreeMap::new();
     for alter::RequestTopic { topic_name, partitions } in request.topics {
         let topic =
             learn_topic(call, Operation::Read, &topic_name, Uuid::nil(), &partitions, |it| it.partition_index).await;
         let mut results = Vec::new();
         for partition in partitions {
             let added = add_start(call, &topic, &partition, &mut starts);
-            let (partition_index, error_code) = (partition.partition_index, added.err().unwrap_or_default());
+            let partition_index = partition.partition_index;
+            let error_code = added.err().unwrap_or_default();
             results.push(alter::ResponsePartition { partition_index, error_code, error_message: None });
         }
         responses.push(alter::ResponseTopic { topic_name, topic_id: topic_id(call, &topic), partitions: results });
@@ -119,12 +123,14 @@ fn add_start(
 /// Deletes the offsets of the topics that have no error.
 async fn delete_offsets(call: &Call<'_>, request: delete::Request) -> Result<Vec<delete::ResponseTopic>, Failure> {
     let queue = authorized_queue(call, Operation::Delete, &request.group_id)?;
-    let (mut responses, mut topics) = (Vec::new(), BTreeSet::new());
+    let mut responses = Vec::new();
+    let mut topics = BTreeSet::new();
     for delete::RequestTopic { topic_name } in request.topics {
         let topic = learn_topic(call, Operation::Read, &topic_name, Uuid::nil(), &[0], |index| *index).await;
         let found = find_partition(call, Operation::Read, &topic, 0).map(|at| at.topic);
         topics.extend(found);
-        let (topic_id, error_code) = (found.map_or(Uuid::nil(), |TopicId(id)| id), found.err().unwrap_or_default());
+        let topic_id = found.map_or(Uuid::nil(), |TopicId(id)| id);
+        let error_code = found.err().unwrap_or_default();
         responses.push(delete::ResponseTopic { topic_name, topic_id, error_code, error_message: None });
     }
     call.engine.delete_share_offsets(call.who, &queue, Vec::from_iter(topics)).await?;

@@ -159,7 +159,8 @@ async fn create(call: &Call<'_>, topic: &CreatableTopic, validate_only: bool) ->
         config_source: setting.config_source,
         ..Default::default()
     });
-    let (num_partitions, configs) = (new.partitions.cast_signed(), Some(configs.collect()));
+    let num_partitions = new.partitions.cast_signed();
+    let configs = Some(configs.collect());
     Ok(CreatableTopicResult { topic_id, num_partitions, replication_factor, configs, ..Default::default() })
 }
 
@@ -227,7 +228,8 @@ fn check_replicas(
 }
 
 fn growth(call: &Call<'_>, topic: &TopicDescription, wanted: &create_partitions::Topic) -> Result<AlterTopic, Failure> {
-    let (count, listed) = (wanted.count, listed_count(topic));
+    let count = wanted.count;
+    let listed = listed_count(topic);
     if count <= listed {
         let message =
             format!("invalid number {count} of partitions: expected more than the {listed} that the topic has");

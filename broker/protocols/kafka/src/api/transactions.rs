@@ -34,7 +34,8 @@ pub(super) async fn add_partitions_to_txn(
     call: &Call<'_>,
     mut request: add_partitions_to_txn::Request,
 ) -> add_partitions_to_txn::Response {
-    let (mut found, mut topics) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut topics = Vec::new();
     for add_partitions_to_txn::Topic { name, partitions } in std::mem::take(&mut request.v3_and_below_topics) {
         let topic = learn_topic(call, Operation::Write, &name, Uuid::nil(), &partitions, |index| *index).await;
         let results = partitions.into_iter().map(|partition_index| {

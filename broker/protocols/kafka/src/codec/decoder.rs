@@ -78,7 +78,8 @@ impl Decoder {
         }
         self.field = "tagged field";
         for _ in 0..self.varint()? {
-            let (tag, size) = (Some(self.varint()?), self.varint()?);
+            let tag = Some(self.varint()?);
+            let size = self.varint()?;
             let content = self.take(size as usize)?;
             let known = fields.iter().position(|field| field.tag == tag && field.versions.contains(&self.version));
             if let Some(at) = known {

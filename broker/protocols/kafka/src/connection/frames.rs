@@ -73,7 +73,8 @@ pub(super) async fn read_frame(
 ) -> Result<Frame, ConnectionError> {
     let transfer = Transfer::of_request(shared);
     let budget = if api.key == produce::Request::API.key { &shared.produces } else { &shared.other_requests };
-    let (mut bytes, mut memory) = (head.map(Vec::from).unwrap_or_default(), budget.of(who).join());
+    let mut bytes = head.map(Vec::from).unwrap_or_default();
+    let mut memory = budget.of(who).join();
     while bytes.len() < length {
         let received = bytes.len();
         if received >= memory.bytes() {
@@ -100,7 +101,8 @@ pub(super) async fn write_frame(
     let mut slices = Vec::with_capacity(1 + pieces.len());
     slices.push(IoSlice::new(&length));
     slices.extend(pieces.iter().map(|piece| IoSlice::new(piece)));
-    let (mut rest, mut sent) = (&mut slices[..], 0);
+    let mut rest = &mut slices[..];
+    let mut sent = 0;
     while !rest.is_empty() {
         let count = transfer.step(sent, output.write_vectored(rest)).await?;
         IoSlice::advance_slices(&mut rest, count);
@@ -121,8 +123,9 @@ fn check_start(start: [u8; 8]) -> Result<(&'static Api, usize), ConnectionError>
         method if method.iter().all(u8::is_ascii_uppercase) => return Err(ConnectionError::Http),
         _ => {}
     }
-    let (length, key, version) =
-        (i32::from_be_bytes([a, b, c, d]), i16::from_be_bytes([e, f]), i16::from_be_bytes([g, h]));
+    let length = i32::from_be_bytes([a, b, c, d]);
+    let key = i16::from_be_bytes([e, f]);
+    let version = i16::from_be_bytes([g, h]);
     let api = APIS.iter().copied().find(|api| api.key == key);
     let max = match api {
         Some(api) if is_open(api) => limits::KAFKA_LOGIN_BYTES_MAX,
@@ -143,7 +146,9 @@ fn check_length(length: i32, min: usize, max: usize) -> Result<usize, Connection
 }
 
 async fn reserve(memory: &mut HeldBytes, bytes: usize) -> Result<(), ConnectionError> {
-    let (more, mut backoff, mut waited) = (bytes - memory.bytes(), MEMORY_BACKOFF, Duration::ZERO);
+    let more = bytes - memory.bytes();
+    let mut backoff = MEMORY_BACKOFF;
+    let mut waited = Duration::ZERO;
     while !memory.set(bytes) {
         memory.give_back(more);
         let wait = backoff.next_wait();

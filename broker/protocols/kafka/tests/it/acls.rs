@@ -24,7 +24,9 @@ const PREFIXED: i8 = 4;
 const NONE: ErrorCode = ErrorCode::NONE;
 
 pub(crate) fn acl(principal: &str, resource_type: i8, name: &str, operation: i8) -> create_acls::AclCreation {
-    let (principal, resource_name, host) = (principal.into(), name.into(), "*".into());
+    let principal = principal.into();
+    let resource_name = name.into();
+    let host = "*".into();
     create_acls::AclCreation {
         resource_type,
         resource_name,
@@ -230,8 +232,8 @@ async fn a_password_logs_in_with_its_mechanism_until_it_is_replaced_or_deleted()
     assert_eq!(admin.call(&describe_passwords::Request::default()).await.results, [expected]);
 
     let deletions = vec![alter_passwords::ScramCredentialDeletion { name: "ada".into(), mechanism: 1 }];
-    let (deletion, mut short) =
-        (alter_passwords::Request { deletions, upsertions: Vec::new() }, set_password("b", "x", 4_096));
+    let deletion = alter_passwords::Request { deletions, upsertions: Vec::new() };
+    let mut short = set_password("b", "x", 4_096);
     short.upsertions[0].salted_password.truncate(5);
     for (request, code) in [
         (set_password("b", "x", 1), 93),

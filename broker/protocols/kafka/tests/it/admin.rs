@@ -141,7 +141,8 @@ async fn the_broker_describes_the_settings_that_tools_need_at_their_start() {
 async fn settings_change_one_by_one_or_all_together() {
     let broker = Broker::start().await;
     broker.create_topic_with("t", 1, json!({ "preallocate": "true" })).await;
-    let (mut client, mut before) = (broker.client().await, json!({ "preallocate": "true" }));
+    let mut client = broker.client().await;
+    let mut before = json!({ "preallocate": "true" });
     for (change, code, after) in [
         ((1, "preallocate", ""), 0, json!({})),
         ((2, "retention.ms", "5"), 40, json!({})),
@@ -183,8 +184,8 @@ async fn partitions_can_only_be_added() {
 #[tokio::test]
 async fn each_deleted_topic_has_a_result_by_name_or_by_id() {
     let broker = Broker::start().await;
-    let (ids, mut client) =
-        ([broker.create_topic("a", 1).await, broker.create_topic("b", 1).await], broker.client().await);
+    let ids = [broker.create_topic("a", 1).await, broker.create_topic("b", 1).await];
+    let mut client = broker.client().await;
     let topics = ids.map(|topic_id| delete_topics::DeleteTopicState { name: None, topic_id }).into();
     let request = delete_topics::Request { topics, topic_names: vec!["c".into(), "a".into()], timeout_ms: 0 };
     for (version, expected) in [(1, [(Some("c"), 3), (Some("a"), 0)]), (6, [(None, 100), (Some("b"), 0)])] {

@@ -126,7 +126,8 @@ async fn a_member_joins_syncs_and_leaves_in_every_version() {
 #[tokio::test]
 async fn a_member_that_waits_for_a_slow_one_does_not_expire_and_gets_the_bytes_of_the_leader() {
     let broker = start().await;
-    let (mut a, mut b) = (broker.client().await, broker.client().await);
+    let mut a = broker.client().await;
+    let mut b = broker.client().await;
     let first = join_alone(&mut a, 3, &join("")).await;
     let waiting = b.send(3, &join("")).await;
     until_rebalance(&mut a, &first).await;
@@ -148,7 +149,8 @@ async fn a_member_that_waits_for_a_slow_one_does_not_expire_and_gets_the_bytes_o
 #[tokio::test]
 async fn the_first_version_of_a_join_has_its_session_timeout_as_rebalance_timeout() {
     let broker = start().await;
-    let (mut a, mut b) = (broker.client().await, broker.client().await);
+    let mut a = broker.client().await;
+    let mut b = broker.client().await;
     let first = join_alone(&mut a, 0, &join("")).await;
     let waiting = b.send(0, &join("")).await;
     until_rebalance(&mut a, &first).await;
@@ -186,7 +188,8 @@ async fn a_static_member_returns_without_a_rebalance_and_with_its_new_timeouts()
 #[tokio::test]
 async fn a_waiting_join_gets_an_error_when_the_engine_closes() {
     let broker = start().await;
-    let (mut a, mut b) = (broker.client().await, broker.client().await);
+    let mut a = broker.client().await;
+    let mut b = broker.client().await;
     let first = join_alone(&mut a, 3, &join("")).await;
     let waiting = b.send(3, &join("")).await;
     until_rebalance(&mut a, &first).await;
@@ -253,10 +256,12 @@ async fn the_topics_and_partitions_of_a_consumer_are_known_and_only_its_topics_k
     let subscription = &b"\0\x01\0\0\0\x01\0\x01u\xff\xff\xff\xff\0\0\0\0"[..];
     let assignment = &b"\0\x01\0\0\0\x01\0\x01u\0\0\0\x02\0\0\0\x01\0\0\0\x07\xff\xff\xff\xff"[..];
     let broker = start().await;
-    let (topic, _) = (broker.create_topic("t", 1).await, broker.create_topic("u", 2).await);
+    let topic = broker.create_topic("t", 1).await;
+    let _ = broker.create_topic("u", 2).await;
     let mut client = broker.client().await;
     client.call(&offsets::commit(topic, &[(0, 5)])).await;
-    let (unknown, kept) = (ErrorCode::NON_EMPTY_GROUP, ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC);
+    let unknown = ErrorCode::NON_EMPTY_GROUP;
+    let kept = ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC;
     for (protocol_type, metadata, is_known) in
         [("connect", subscription, false), ("consumer", &b"opaque"[..], false), ("consumer", subscription, true)]
     {

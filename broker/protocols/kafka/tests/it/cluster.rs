@@ -250,7 +250,8 @@ async fn another_broker_serves_the_partitions_and_groups_of_a_node_without_a_lis
     store(&mut client, 0, batch(&["a", "b"])).await;
     assert_eq!(outline(&fetch(&mut client, &waiting_fetch(&[0], 1)).await[0]), "0-1");
 
-    let (engine, mut by_broker) = (&cluster.brokers[0].engine, BTreeMap::<_, Vec<_>>::new());
+    let engine = &cluster.brokers[0].engine;
+    let mut by_broker = BTreeMap::<_, Vec<_>>::new();
     let coordinator_keys = (0..9).map(|number| format!("g{number}")).collect();
     for found in client.call(&find_coordinator::Request { coordinator_keys, ..Default::default() }).await.coordinators {
         let node = engine.group_coordinator(&found.key).await.expect("a coordinator").0;
@@ -287,7 +288,8 @@ async fn a_node_whose_metadata_lag_asks_the_controller_about_the_topics_of_offse
     let cluster = Cluster::start(3).await;
     let mut client = cluster.client(3).await;
     // The requests name no group and no transaction. A partition gets the error for that only if the node has found it.
-    let (no_group, no_transaction) = (ErrorCode::INVALID_GROUP_ID, ErrorCode::INVALID_REQUEST);
+    let no_group = ErrorCode::INVALID_GROUP_ID;
+    let no_transaction = ErrorCode::INVALID_REQUEST;
     let id = cluster.create_with_lag("by-id").await;
     let request = offset_commit::Request { group_id: String::new(), ..commit(id, &[(0, 1), (1, 1)]) };
     assert_eq!(codes(client.call(&request).await), [no_group, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION]);

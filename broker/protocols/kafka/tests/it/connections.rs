@@ -28,7 +28,8 @@ impl ApiVisitor for AllRequests {
 
 #[tokio::test]
 async fn every_offered_version_gets_a_response() {
-    let (broker, mut all) = (Broker::start().await, AllRequests(Vec::new()));
+    let broker = Broker::start().await;
+    let mut all = AllRequests(Vec::new());
     visit_apis(&mut all);
     let mut client = broker.client().await;
     for (request, frame) in all.0 {
@@ -44,7 +45,8 @@ async fn every_offered_version_gets_a_response() {
 async fn pipelined_requests_are_stored_and_answered_in_order() {
     let broker = Broker::start().await;
     broker.create_topic("t", 1).await;
-    let (mut client, mut sent) = (broker.client().await, Vec::new());
+    let mut client = broker.client().await;
+    let mut sent = Vec::new();
     // Every second one names a missing partition, so its result is known before that of the one before it.
     for number in 0..300 {
         sent.push(client.send(BY_NAME, &produce_request(number % 2, batch(&["a"]))).await);
@@ -96,7 +98,9 @@ async fn a_client_that_does_not_read_loses_its_connection_and_its_memory() {
 
 #[tokio::test]
 async fn unfinished_frames_share_a_limit_of_memory_and_small_requests_still_pass() {
-    let (broker, piece, mut open) = (Broker::start().await, vec![0; 1 << 20], Vec::new());
+    let broker = Broker::start().await;
+    let piece = vec![0; 1 << 20];
+    let mut open = Vec::new();
     // The memory is enough for two frames of 96 MiB. A frame needs all of it after its first 64 MiB.
     for _ in 0..3 {
         let mut client = broker.client().await;
@@ -124,7 +128,8 @@ async fn a_waiting_fetch_ends_with_its_connection() {
 #[tokio::test]
 async fn at_the_limit_a_new_connection_replaces_a_silent_one_and_never_a_working_one() {
     let broker = Broker::start().await.with_options(|options| options.max_connections = 2);
-    let (mut working, request) = (broker.client().await, api_versions::Request::default());
+    let mut working = broker.client().await;
+    let request = api_versions::Request::default();
     working.call(&request).await;
     let mut silent = broker.client().await;
     broker.wait_for_metric("connections 2").await;
@@ -138,7 +143,9 @@ async fn at_the_limit_a_new_connection_replaces_a_silent_one_and_never_a_working
 async fn a_shutdown_answers_the_requests_that_have_begun() {
     let broker = Broker::start().await;
     broker.create_topic("t", 2).await;
-    let (mut idle, mut consumer, mut producer) = (broker.client().await, broker.client().await, broker.client().await);
+    let mut idle = broker.client().await;
+    let mut consumer = broker.client().await;
+    let mut producer = broker.client().await;
     let fetch = consumer.send(BY_NAME, &waiting_fetch(&[0], 1)).await;
     let produce = producer.send(BY_NAME, &produce_request(1, batch(&["a"]))).await;
     broker.wait_for_metric("requests_total{api=\"Fetch\"} 1").await;

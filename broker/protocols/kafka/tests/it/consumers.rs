@@ -70,7 +70,8 @@ async fn a_member_over_http_gets_its_share_when_the_kafka_member_has_released_it
     let mut client = broker.client().await;
     let all = until_assigned(&mut client, join(), 4).await;
     assert_eq!(offsets::fetch(&mut client, false).await, (ErrorCode::NONE, -1), "the client chooses its start");
-    let (who, other) = (Principal::anonymous(), join_natively(&broker).await.expect("it may join").member_id);
+    let who = Principal::anonymous();
+    let other = join_natively(&broker).await.expect("it may join").member_id;
     let half = until_assigned(&mut client, all, 2).await;
     assert_eq!(broker.engine.heartbeat(&who, &group(), &other).await.expect("a member").assignment, []);
     let epoch = client.call(&half).await.member_epoch;

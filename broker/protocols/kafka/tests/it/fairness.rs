@@ -69,7 +69,8 @@ async fn large_waiting_requests_leave_the_memory_of_producers_free() {
 #[tokio::test]
 async fn other_connections_are_served_during_a_request_with_many_partitions() {
     let (broker, mut client) = start().await;
-    let (mut other, mut request) = (broker.client().await, produce_request(0, batch(&["last"])));
+    let mut other = broker.client().await;
+    let mut request = produce_request(0, batch(&["last"]));
     let missing = produce::PartitionProduceData { index: 9, records: None };
     request.topic_data[0].partition_data.splice(..0, vec![missing; 90_000]);
     client.send(BY_NAME, &request).await;

@@ -26,12 +26,14 @@ async fn outlines(client: &mut TestClient, request: &Request) -> Vec<String> {
 
 /// Begins a transaction with two records in a partition.
 async fn open_transaction(broker: &Broker, id: &str, partition: u32) -> TransactionHandle {
-    let (engine, id) = (&broker.engine, TransactionalId::new(id).expect("a valid id"));
+    let engine = &broker.engine;
+    let id = TransactionalId::new(id).expect("a valid id");
     let producer = engine.init_transactional_producer(&me(), &id, 60_000).await.expect("a producer");
     let handle = engine.begin_transaction(&me(), producer.id, producer.epoch).await.expect("it begins");
     let producer = Some((handle.producer_id, handle.producer_epoch, Sequence(0)));
     let bytes = batch_with(NewBatch { producer, transactional: true, ..NewBatch::default() }, &[("x", START.0 + 9); 2]);
-    let (partition, transaction) = (PartitionIndex(partition), Some(handle));
+    let partition = PartitionIndex(partition);
+    let transaction = Some(handle);
     let request = BatchesRequest { partition, bytes, acks: Default::default(), expected_offset: None, transaction };
     engine.produce_batches(&me(), &name("t"), request).await.expect("it is stored");
     handle
@@ -143,7 +145,8 @@ async fn a_gap_batch_moves_a_consumer_to_the_end_of_a_compacted_topic() {
 async fn only_read_committed_omits_aborted_batches_and_stops_at_an_open_transaction() {
     let (broker, mut client) = start(1).await;
     store(&mut client, 0, batch(&["a"])).await;
-    let (one, two) = (open_transaction(&broker, "one", 0).await, open_transaction(&broker, "two", 0).await);
+    let one = open_transaction(&broker, "one", 0).await;
+    let two = open_transaction(&broker, "two", 0).await;
     let three = open_transaction(&broker, "three", 0).await;
     let committed = Request { isolation_level: 1, ..fetch_request(&[0]) };
     for (transaction, stable, expected) in
@@ -240,7 +243,8 @@ async fn recent_batches_are_sent_from_their_file_and_the_first_fetch_after_a_min
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
     let broker = Broker::start_on_disk(dir.path());
     let topic = broker.create_topic("t", 2).await;
-    let (mut client, large) = (broker.client().await, batch(&[&"a".repeat(100_000), "b"]));
+    let mut client = broker.client().await;
+    let large = batch(&[&"a".repeat(100_000), "b"]);
     for partition in [0, 0, 0, 1] {
         store(&mut client, partition, large.clone()).await;
     }

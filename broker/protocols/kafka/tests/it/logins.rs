@@ -109,7 +109,8 @@ async fn a_certificate_with_one_name_is_a_login_and_sasl_wins_over_it() {
 #[tokio::test]
 async fn a_client_with_the_wrong_protocol_or_half_a_handshake_loses_its_connection() {
     let folder = tempfile::tempdir().expect("a folder");
-    let (authority, broker) = (TestAuthority::open(folder.path()), start(&[]).await);
+    let authority = TestAuthority::open(folder.path());
+    let broker = start(&[]).await;
     assert!(authority.connect(broker.listener.address(), None).await.is_err());
     let broker = broker.with_options(|options| options.tls = Some(authority.acceptor()));
     assert!(!is_served(&mut broker.client().await).await);
@@ -180,7 +181,8 @@ async fn a_failed_login_gets_the_reason_and_closes_the_connection() {
 /// Kafka CVE-2024-56128.
 #[tokio::test]
 async fn a_right_proof_with_another_nonce_is_rejected() {
-    let (broker, mechanism) = (start(&["a"]).await, ScramMechanism::Sha256);
+    let broker = start(&["a"]).await;
+    let mechanism = ScramMechanism::Sha256;
     let (id, token) = broker.token("a", None).await;
     let earlier = Scram::begin(&mut broker.client().await, mechanism, &id.to_string()).await;
     for (nonce, code) in [
@@ -201,7 +203,8 @@ async fn a_right_proof_with_another_nonce_is_rejected() {
 
 #[tokio::test]
 async fn scram_does_not_reveal_whether_a_user_exists() {
-    let (broker, mut seen) = (start(&["a"]).await, Vec::new());
+    let broker = start(&["a"]).await;
+    let mut seen = Vec::new();
     let id = broker.token("a", None).await.0.to_string();
     for user in [&id, "0123456789abcdef", "nobody", "nobody", "another"] {
         let mut client = broker.client().await;
@@ -236,14 +239,16 @@ async fn a_large_frame_before_the_login_is_rejected_by_its_first_bytes() {
 async fn a_client_that_does_not_log_in_loses_its_connection_to_the_time_limit_or_to_a_new_client() {
     let broker = start(&["a", "b"]).await.with_options(|options| options.max_connections = 2);
     let (_, token) = broker.token("a", None).await;
-    let (mut working, mut stranger) = (broker.client_with(&token).await, broker.client().await);
+    let mut working = broker.client_with(&token).await;
+    let mut stranger = broker.client().await;
     stranger.call(&api_versions::Request::default()).await;
     let mut new = broker.client_with(&broker.token("b", None).await.1).await;
     assert_eq!(stranger.receive_frame().await, None);
     assert!(sees_topic(&mut working).await && sees_topic(&mut new).await);
 
     let broker = broker.with_options(|options| options.read_timeout = Duration::from_millis(50));
-    let (mut silent, mut talking) = (broker.client().await, broker.client().await);
+    let mut silent = broker.client().await;
+    let mut talking = broker.client().await;
     let frame = TestClient::frame(0, 1, &api_versions::Request::default());
     let until_closed = async { while talking.send_bytes(&frame).await && talking.receive_frame().await.is_some() {} };
     tokio::time::timeout(crate::harness::LONG, until_closed).await.expect("requests do not extend the limit");
@@ -299,7 +304,8 @@ async fn a_second_exchange_renews_the_login_of_the_same_principal_only() {
 async fn a_broker_without_a_login_checks_a_credential_and_keeps_its_connection_when_the_login_begins() {
     let broker = start(&[]).await;
     assert_eq!(log_in(&mut broker.client().await, "wrong").await.error_code, FAILED);
-    let (token, mut client) = (operator_token(), broker.client().await);
+    let token = operator_token();
+    let mut client = broker.client().await;
     let response = scram(&mut client, ScramMechanism::Sha512, &token.id.to_string(), token.secret.expose()).await;
     assert_eq!(response.error_code, ErrorCode::NONE);
     broker.token("a", None).await;
@@ -308,8 +314,8 @@ async fn a_broker_without_a_login_checks_a_credential_and_keeps_its_connection_w
 
 #[test]
 fn scram_has_the_messages_of_the_example_in_rfc_7677() {
-    let (mechanism, salt) =
-        (ScramMechanism::Sha256, BASE64_STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").expect("Base64"));
+    let mechanism = ScramMechanism::Sha256;
+    let salt = BASE64_STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").expect("Base64");
     let start = ScramStart::parse(b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO").expect("a first message");
     let challenge = start.challenge(levada_kafka_fuzz::SERVER_NONCE, &salt, SCRAM_ITERATIONS);
     let last = format!(

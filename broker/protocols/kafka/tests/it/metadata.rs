@@ -66,15 +66,16 @@ async fn broker_controller_and_coordinator_have_the_same_advertised_address() {
             (host, port, all.cluster_id)
         );
         let request = find_coordinator::Request { key: "g".into(), key_type: 0, coordinator_keys: vec!["g".into()] };
-        let (old, new) = (client.call_in(0, &request).await, client.call(&request).await.coordinators.remove(0));
+        let old = client.call_in(0, &request).await;
+        let new = client.call(&request).await.coordinators.remove(0);
         assert_eq!([(&*old.host, old.port), (&*new.host, new.port)], [(host, port); 2]);
     }
 }
 
 #[tokio::test]
 async fn a_missing_topic_is_created_and_described_at_once_if_client_and_broker_allow_it() {
-    let (strict, broker) =
-        (Broker::start().await, Broker::start_with(|options| options.auto_create_topics = true).await);
+    let strict = Broker::start().await;
+    let broker = Broker::start_with(|options| options.auto_create_topics = true).await;
     assert_eq!(topics(&mut strict.client().await, &["t"], true).await[0].error_code.0, 3);
     let mut client = broker.client().await;
     assert_eq!(topics(&mut client, &["t"], false).await[0].error_code.0, 3);
@@ -87,7 +88,8 @@ async fn a_missing_topic_is_created_and_described_at_once_if_client_and_broker_a
 async fn one_request_creates_a_limited_number_of_topics_and_the_next_one_creates_the_others() {
     let broker = Broker::start_with(|options| options.auto_create_topics = true).await;
     let names: Vec<_> = (0..KAFKA_AUTO_CREATED_TOPICS_MAX + 2).map(|number| format!("t{number}")).collect();
-    let (names, mut client) = (Vec::from_iter(names.iter().map(String::as_str)), broker.client().await);
+    let names = Vec::from_iter(names.iter().map(String::as_str));
+    let mut client = broker.client().await;
     for (create, code) in [(true, 5), (false, 3), (true, 0)] {
         let codes: Vec<_> = topics(&mut client, &names, create).await.iter().map(|topic| topic.error_code.0).collect();
         assert_eq!(codes, [vec![0; KAFKA_AUTO_CREATED_TOPICS_MAX], vec![code; 2]].concat());
@@ -97,7 +99,8 @@ async fn one_request_creates_a_limited_number_of_topics_and_the_next_one_creates
 #[tokio::test]
 async fn null_means_all_topics_except_the_internal_ones_and_an_id_finds_its_topic() {
     let broker = Broker::start().await;
-    let (topic_id, mut client) = (broker.create_topic("t", 1).await, broker.client().await);
+    let topic_id = broker.create_topic("t", 1).await;
+    let mut client = broker.client().await;
     let id = levada_model::TransactionalId::new("creates-an-internal-topic").expect("a valid id");
     broker.engine.init_transactional_producer(&me(), &id, 1_000).await.expect("a producer");
     let by_id = vec![metadata::RequestTopic { topic_id, name: None }];
@@ -171,7 +174,8 @@ async fn pages_of_partitions_have_each_partition_once() {
 async fn the_log_directory_has_the_sizes_of_the_requested_partitions() {
     let broker = Broker::start().await;
     broker.create_topic("t", 2).await;
-    let (mut client, size) = (broker.client().await, batch(&["a"]).len() as i64);
+    let mut client = broker.client().await;
+    let size = batch(&["a"]).len() as i64;
     store(&mut client, 1, batch(&["a"])).await;
     let one = vec![describe_log_dirs::DescribableLogDirTopic { topic: "t".into(), partitions: vec![1, 7] }];
     for (topics, expected) in [(None, vec![0, size]), (Some(one), vec![size])] {

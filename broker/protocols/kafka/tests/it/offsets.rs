@@ -57,7 +57,8 @@ async fn a_commit_returns_all_partitions_in_the_order_of_the_request_and_stores_
     let response = client.call(&request).await;
     let order: Vec<_> = response.topics[0].partitions.iter().map(|partition| partition.partition_index).collect();
     assert_eq!(order, [3, 9, 0, -1, 2]);
-    let (none, unknown) = (ErrorCode::NONE, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    let none = ErrorCode::NONE;
+    let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
     assert_eq!(
         codes(response),
         [none, unknown, none, unknown, ErrorCode::OFFSET_METADATA_TOO_LARGE, ErrorCode::UNKNOWN_TOPIC_ID]

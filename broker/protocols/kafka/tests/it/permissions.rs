@@ -69,7 +69,8 @@ impl Table {
 
     async fn check(&mut self, Row { api, frame, needs, effect, print_response }: Row<'_>) -> BytesMut {
         self.checked.insert(api.name);
-        let (before, mut stranger) = (self.state().await, self.broker.client().await);
+        let before = self.state().await;
+        let mut stranger = self.broker.client().await;
         stranger.send_bytes(&frame).await;
         assert_eq!(stranger.receive_frame().await, None, "{} without a login", api.name);
         assert_eq!(self.state().await, before, "{} without a login", api.name);
@@ -102,7 +103,9 @@ impl Table {
 
     /// All that requests can change.
     async fn state(&self) -> String {
-        let (engine, who, group) = (&self.broker.engine, &Principal::operator(), &consumers::group());
+        let engine = &self.broker.engine;
+        let who = &Principal::operator();
+        let group = &consumers::group();
         let mut topics = engine.list_topics(who, None, usize::MAX).expect("a page").topics;
         topics.retain(|topic| !topic.internal);
         let groups = engine.list_kafka_groups(who).await.expect("a list").into_iter().map(|(name, _)| name);
@@ -196,7 +199,8 @@ impl Table {
 
     async fn cluster(&mut self) {
         use m::{alter_partition_reassignments as reassign, elect_leaders as elect};
-        let (describe, alter) = (&[(Cluster, Describe)], &[(Cluster, Alter)]);
+        let describe = &[(Cluster, Describe)];
+        let alter = &[(Cluster, Alter)];
         self.row(2, &[], Keeps, m::describe_cluster::Request::default()).await;
         self.row(5, describe, Keeps, m::describe_log_dirs::Request::default()).await;
         self.row(0, describe, Keeps, m::list_partition_reassignments::Request::default()).await;
@@ -223,7 +227,9 @@ impl Table {
     }
 
     async fn groups(&mut self) {
-        let (member, consumer, describe) = (&[(Group, Read)], &[(Group, Read), (Topic, Read)], &[(Group, Describe)]);
+        let member = &[(Group, Read)];
+        let consumer = &[(Group, Read), (Topic, Read)];
+        let describe = &[(Group, Describe)];
         self.row(3, describe, Keeps, m::find_coordinator::Request { key: GROUP.into(), ..Default::default() }).await;
         let joined = self.row(3, member, Changes, classic::join("")).await;
         self.row(5, member, Changes, classic::sync(&joined)).await;
@@ -261,7 +267,8 @@ impl Table {
     }
 
     async fn queues(&mut self) {
-        let (worker, describe) = (&[(Group, Read), (Topic, Read)], &[(Group, Describe)]);
+        let worker = &[(Group, Read), (Topic, Read)];
+        let describe = &[(Group, Describe)];
         self.row(1, &[(Group, Alter)], Changes, queue_admin::set(&[("share.delivery.count.limit", "3")])).await;
         let dead_letters = queue_admin::set(&[("errors.deadletterqueue.topic.name", "automatic")]);
         self.row(1, &[(Group, Alter), (Topic, Write)], Changes, dead_letters).await;
@@ -294,7 +301,8 @@ impl Table {
 
     /// The last rows: the markers of a transaction change its topic after the response.
     async fn transactions(&mut self) {
-        let (write, describe) = ((TransactionalId, Write), &[(TransactionalId, Describe)]);
+        let write = (TransactionalId, Write);
+        let describe = &[(TransactionalId, Describe)];
         let request = m::find_coordinator::Request {
             key_type: 1,
             coordinator_keys: vec![TRANSACTION.into()],
@@ -406,7 +414,8 @@ async fn every_request_needs_a_login_and_each_of_its_permissions() {
         (options.auto_create_topics, options.groups.rebalance_interval) = (true, std::time::Duration::ZERO);
     })
     .await;
-    let (topic_id, (client, _)) = (broker.create_topic("t", 1).await, broker.user("a", &[]).await);
+    let topic_id = broker.create_topic("t", 1).await;
+    let (client, _) = broker.user("a", &[]).await;
     let mut table = Table { broker, client, topic_id, checked: OPEN.into() };
     table.records().await;
     table.topics().await;
@@ -471,7 +480,8 @@ async fn each_connection_has_its_own_principal() {
     let broker = start().await;
     let (mut writer, _) = broker.user("writer", &[(Topic, Write)]).await;
     let (mut reader, _) = broker.user("reader", &[(Topic, Read)]).await;
-    let (none, denied) = (ErrorCode::NONE, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+    let none = ErrorCode::NONE;
+    let denied = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
     for (client, expected) in [(&mut writer, (none, denied)), (&mut reader, (denied, none))] {
         let produced = produce(client, &produce_request(0, batch(&["a"]))).await.error_code;
         assert_eq!((produced, fetch(client, &fetch_request(&[0])).await[0].error_code), expected);
@@ -482,7 +492,8 @@ async fn each_connection_has_its_own_principal() {
 #[tokio::test]
 async fn no_produce_writes_into_the_transaction_of_another_principal() {
     let broker = start().await;
-    let ((mut owner, pair), (mut other, _)) = (producer(&broker, "owner").await, producer(&broker, "other").await);
+    let (mut owner, pair) = producer(&broker, "owner").await;
+    let (mut other, _) = producer(&broker, "other").await;
     let denied = produce(&mut other, &produce_as(Some("owner"), pair, true)).await;
     assert_eq!(denied.error_code, ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     // The owner's producer id, with a request or a batch that hides its transactional id.
@@ -500,7 +511,8 @@ async fn no_produce_writes_into_the_transaction_of_another_principal() {
 #[tokio::test]
 async fn a_client_lists_only_its_own_transactional_ids() {
     let broker = start().await;
-    let (_, (mut client, _)) = (producer(&broker, "other").await, producer(&broker, "own").await);
+    let _ = producer(&broker, "other").await;
+    let (mut client, _) = producer(&broker, "own").await;
     let listed = client.call(&m::list_transactions::Request::default()).await.transaction_states;
     assert_eq!(Vec::from_iter(listed.iter().map(|state| state.transactional_id.as_str())), ["own"]);
 }
@@ -509,8 +521,8 @@ async fn a_client_lists_only_its_own_transactional_ids() {
 #[tokio::test]
 async fn no_client_acts_for_the_member_of_another_principal() {
     let broker = start().await;
-    let ((mut owner, _), (mut other, _)) =
-        (broker.user("a", &[(Group, Read)]).await, broker.user("b", &[(Group, Read)]).await);
+    let (mut owner, _) = broker.user("a", &[(Group, Read)]).await;
+    let (mut other, _) = broker.user("b", &[(Group, Read)]).await;
     let join = m::join_group::Request { group_instance_id: Some("pod-1".into()), ..classic::join("") };
     let joined = owner.call(&join).await;
     owner.call(&classic::sync(&joined)).await;

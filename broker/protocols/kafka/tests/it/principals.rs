@@ -72,9 +72,11 @@ impl Scram {
         password: &str,
         nonce: &str,
     ) -> sasl_authenticate::Response {
-        let (mechanism, salt) = (self.mechanism, BASE64_STANDARD.decode(self.field("s=")).expect("Base64"));
+        let mechanism = self.mechanism;
+        let salt = BASE64_STANDARD.decode(self.field("s=")).expect("Base64");
         let salted = mechanism.salt_password(password.as_bytes(), &salt, self.field("i=").parse().expect("a number"));
-        let (key, start) = (mechanism.sign(&salted, b"Client Key"), format!("c=biws,r={nonce}"));
+        let key = mechanism.sign(&salted, b"Client Key");
+        let start = format!("c=biws,r={nonce}");
         let signed = format!("{},{},{start}", self.bare, self.challenge);
         let signature = mechanism.sign(&mechanism.hash(&key), signed.as_bytes());
         let proof: Vec<_> = key.iter().zip(&signature).map(|(key, signature)| key ^ signature).collect();

@@ -34,17 +34,21 @@ fn changed(at: usize, byte: u8) -> BytesMut {
 async fn a_batch_of_every_version_and_compression_is_fetched_unchanged_in_every_version() {
     use Compression::{Gzip, Lz4, Snappy, Zstd};
     let broker = Broker::start().await;
-    let (id, mut client, mut expected) = (broker.create_topic("t", 1).await, broker.client().await, Vec::new());
+    let id = broker.create_topic("t", 1).await;
+    let mut client = broker.client().await;
+    let mut expected = Vec::new();
     for (version, compression) in (3..=13).zip([Compression::None, Gzip, Snappy, Lz4, Zstd].into_iter().cycle()) {
         let bytes = batch_with(NewBatch { compression, ..NewBatch::default() }, &[(&"x".repeat(20_000), START.0)]);
-        let (mut request, offset) = (produce_request(0, bytes.clone()), i64::from(version - 3));
+        let mut request = produce_request(0, bytes.clone());
+        let offset = i64::from(version - 3);
         request.topic_data[0].topic_id = id;
         let result = &client.call_in(version, &request).await.responses[0].partition_responses[0];
         assert_eq!((result.error_code, result.base_offset, result.log_append_time_ms), (ErrorCode::NONE, offset, -1));
         expected.extend([&offset.to_be_bytes(), &bytes[8..]].concat());
     }
     let broker = broker.restart().await;
-    let (mut client, mut request) = (broker.client().await, fetch_request(&[0]));
+    let mut client = broker.client().await;
+    let mut request = fetch_request(&[0]);
     request.topics[0].topic_id = id;
     for version in 4..=18 {
         let data = &client.call_in(version, &request).await.responses[0].partitions[0];
@@ -80,7 +84,8 @@ async fn an_invalid_batch_gets_the_code_of_its_error_and_is_not_stored() {
 async fn each_partition_of_a_request_has_its_own_result_in_order() {
     let broker = Broker::start().await;
     broker.create_topic("t", 2).await;
-    let (mut client, mut request) = (broker.client().await, Request { acks: 1, ..Request::default() });
+    let mut client = broker.client().await;
+    let mut request = Request { acks: 1, ..Request::default() };
     for (topic, partition) in [("t", 1), ("missing", 0), ("t", -1), ("a b", 0), ("__consumer_offsets", 0), ("t", 0)] {
         let mut data = produce_request(partition, batch(&["a"])).topic_data.remove(0);
         (data.name, data.topic_id) = (topic.into(), uuid::Uuid::max());
@@ -112,8 +117,8 @@ async fn acks_decide_about_replicas_and_about_the_response() {
 async fn the_broker_sets_a_missing_largest_timestamp_and_accepts_records_without_one() {
     let broker = Broker::start().await;
     broker.create_topic("t", 1).await;
-    let (mut client, correct) =
-        (broker.client().await, batch_with(NewBatch::default(), &[("a", -1), ("b", 70), ("c", 60)]));
+    let mut client = broker.client().await;
+    let correct = batch_with(NewBatch::default(), &[("a", -1), ("b", 70), ("c", 60)]);
     let mut sent = BatchBuf::parse(&mut correct.clone()).expect("a batch");
     sent.set_max_timestamp(Timestamp(-1));
     store(&mut client, 0, sent.stamp(Offset(0), LeaderEpoch(-1)).bytes()[..].into()).await;
@@ -172,7 +177,8 @@ async fn a_required_schema_names_the_records_whose_payload_does_not_fit() {
     broker.create_topic_with("t", 1, json!({ "schema.required": "value" })).await;
     levada_harness::schemas::register(&broker.engine, "t-value", levada_model::SchemaType::Avro, r#""string""#).await;
     let mut client = broker.client().await;
-    let (fits, cut) = ("\0\0\0\0\x01\x02a", "\0\0\0\0\x01\x04a");
+    let fits = "\0\0\0\0\x01\x02a";
+    let cut = "\0\0\0\0\x01\x04a";
     let result = produce(&mut client, &produce_request(0, batch(&[fits, cut, "", r#""a""#]))).await;
     let named: Vec<_> = result.record_errors.iter().map(|error| error.batch_index).collect();
     assert_eq!((result.error_code, named), (ErrorCode::INVALID_RECORD, vec![1, 3]));

@@ -131,7 +131,8 @@ async fn new_offsets_create_a_queue_unless_all_are_invalid() {
 #[tokio::test]
 async fn the_settings_of_a_queue_are_set_before_it_exists_all_or_none() {
     let broker = Broker::start().await;
-    let (mut client, keys) = (broker.client().await, Some(&[SESSION_TIMEOUT, DELIVERIES][..]));
+    let mut client = broker.client().await;
+    let keys = Some(&[SESSION_TIMEOUT, DELIVERIES][..]);
     let both = set(&[(SESSION_TIMEOUT, "50000"), (DELIVERIES, "3")]);
     let defaults = [format!("{SESSION_TIMEOUT}=45000/5"), format!("{DELIVERIES}=5/5")];
     for (request, code) in [

@@ -177,7 +177,8 @@ async fn a_fetch_reads_only_the_batches_of_its_locks_and_sends_large_ones_from_t
     let topic = broker.create_topic("t", 1).await;
     let mut worker = Worker::connect(&broker, topic).await;
     assert_eq!(worker.client.call(&heartbeat(0)).await.error_code, ErrorCode::NONE);
-    let (small, large) = (batch(&["a", "b"]), batch(&[&"a".repeat(50_000), "b"]));
+    let small = batch(&["a", "b"]);
+    let large = batch(&[&"a".repeat(50_000), "b"]);
     for stored in [&small, &small, &small, &large, &large, &large] {
         store(&mut worker.client, 0, stored.clone()).await;
     }
@@ -193,7 +194,8 @@ async fn a_fetch_reads_only_the_batches_of_its_locks_and_sends_large_ones_from_t
         let before = broker.engine.stats();
         let request = waiting_fetch(topic, worker.next_epoch());
         let request = share_fetch::Request { share_acquire_mode: RECORD_LIMIT, max_records, ..request };
-        let (response, after) = (worker.client.call(&request).await, broker.engine.stats());
+        let response = worker.client.call(&request).await;
+        let after = broker.engine.stats();
         let records = response.responses[0].partitions[0].records.clone();
         let sent = records::outline(&levada_kafka::messages::fetch::PartitionData { records, ..Default::default() });
         assert_eq!((outline(&response).as_str(), sent.as_str()), (acquired, batches));
@@ -439,7 +441,8 @@ async fn a_waiting_fetch_that_loses_its_permission_gets_no_record() {
 #[tokio::test]
 async fn a_client_retries_while_a_node_has_a_version_without_queues() {
     let broker = Broker::start_with(|options| options.cluster.feature_level = 13).await;
-    let (topic, mut client) = (broker.create_topic("t", 1).await, broker.client().await);
+    let topic = broker.create_topic("t", 1).await;
+    let mut client = broker.client().await;
     assert_eq!(client.call(&heartbeat(0)).await.error_code, ErrorCode::COORDINATOR_NOT_AVAILABLE);
     // As during a failover, the errors are those of the partitions, and the session stays.
     for epoch in [0, 1] {

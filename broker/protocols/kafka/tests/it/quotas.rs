@@ -48,7 +48,8 @@ async fn a_producer_over_its_rate_gets_the_time_to_wait_and_is_not_read_on_any_c
 async fn a_producer_of_small_requests_continues_while_another_one_waits() {
     let (broker, mut large, token) = start(Quota::BytesIn, 10_000).await;
     store(&mut large, 0, batch(&[&"a".repeat(400_000)])).await;
-    let (mut small, request) = (broker.client_with(&token).await, produce_request(0, batch(&["b"])));
+    let mut small = broker.client_with(&token).await;
+    let request = produce_request(0, batch(&["b"]));
     for offset in 1..=3 {
         let response = small.call_in(BY_NAME, &request).await;
         assert_eq!((response.responses[0].partition_responses[0].base_offset, response.throttle_time_ms), (offset, 0));
@@ -169,7 +170,8 @@ async fn a_topic_over_its_storage_quota_rejects_batches_with_a_policy_violation(
 async fn a_disk_below_its_minimum_rejects_batches_with_a_code_that_producers_retry() {
     let broker = Broker::start_with(|options| options.watermarks.min_free_bytes = Some(u64::MAX)).await;
     broker.create_topic("t", 1).await;
-    let (mut client, request) = (broker.client().await, produce_request(0, batch(&["a"])));
+    let mut client = broker.client().await;
+    let request = produce_request(0, batch(&["a"]));
     let result = produce(&mut client, &request).await;
     assert_eq!(result.error_code, ErrorCode::KAFKA_STORAGE_ERROR, "{result:?}");
     assert!(result.error_message.is_some_and(|message| message.contains("--disk-min-free-bytes")));

@@ -133,7 +133,9 @@ async fn start() -> Broker {
 
 /// The numbers of the committed records. No transaction may be open.
 async fn committed(broker: &Broker) -> Vec<i64> {
-    let (mut client, mut numbers, mut fetch_offset) = (broker.client().await, Vec::new(), 0);
+    let mut client = broker.client().await;
+    let mut numbers = Vec::new();
+    let mut fetch_offset = 0;
     loop {
         let partitions = vec![fetch::Partition { fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() }];
         let topics = vec![fetch::Topic { topic: "t".into(), partitions, ..Default::default() }];
@@ -185,7 +187,8 @@ async fn a_second_producer_aborts_the_transaction_of_the_first_and_fences_it() {
         first.send(1).await;
         let mut second = Producer::start(&broker, is_older).await;
         second.send(2).await;
-        let (old_code, new_code) = (ErrorCode::INVALID_PRODUCER_EPOCH, ErrorCode::PRODUCER_FENCED);
+        let old_code = ErrorCode::INVALID_PRODUCER_EPOCH;
+        let new_code = ErrorCode::PRODUCER_FENCED;
         assert_eq!([first.produce(1, 3).await, first.commit_offset("", -1, 1).await], [old_code; 2]);
         assert_eq!([first.add(1, &[0]).await[0], first.init(3).await], [old_code; 2]);
         assert_eq!([first.add(2, &[0]).await[0], first.init(4).await, first.end(true).await], [new_code; 3]);
@@ -196,7 +199,8 @@ async fn a_second_producer_aborts_the_transaction_of_the_first_and_fences_it() {
 
 #[tokio::test]
 async fn an_older_client_cannot_continue_after_a_timeout_or_an_abort_by_an_operator() {
-    let (mut broker, who) = (start().await, Principal::anonymous());
+    let mut broker = start().await;
+    let who = Principal::anonymous();
     for is_timeout in [false, true] {
         let mut producer = Producer::start(&broker, true).await;
         producer.send(1).await;
@@ -376,7 +380,8 @@ async fn the_list_of_transactions_is_empty_on_a_new_broker_and_has_filters() {
 #[tokio::test]
 async fn the_coordinator_and_the_partition_describe_the_same_producer() {
     let broker = start().await;
-    let (mut client, mut producer) = (broker.client().await, Producer::start(&broker, true).await);
+    let mut client = broker.client().await;
+    let mut producer = Producer::start(&broker, true).await;
     producer.send(1).await;
     producer.send(2).await;
     for expected in [("Ongoing", 1, 0), ("CompleteCommit", 0, -1)] {
@@ -384,7 +389,8 @@ async fn the_coordinator_and_the_partition_describe_the_same_producer() {
         let ids = client.call(&request).await.transaction_states;
         let topics = vec![describe_producers::TopicRequest { name: "t".into(), partition_indexes: vec![0, 2] }];
         let partitions = client.call(&describe_producers::Request { topics }).await.topics.remove(0).partitions;
-        let (id, state) = (&ids[0], &partitions[0].active_producers[0]);
+        let id = &ids[0];
+        let state = &partitions[0].active_producers[0];
         assert_eq!((id.transaction_state.as_str(), id.topics.len(), state.current_txn_start_offset), expected);
         assert_eq!(
             (state.producer_id, state.producer_epoch, state.last_sequence),

@@ -50,7 +50,8 @@ impl Plan {
     /// # Errors
     /// When the image does not allow the reset of a processor.
     pub(super) fn new(store: StoreId, backup: &Backup, size_bytes: u64, bad: &[BadObject]) -> Result<Self, Refusal> {
-        let (fit, mut image) = (Fit { backup, bad }, backup.image.clone());
+        let fit = Fit { backup, bad };
+        let mut image = backup.image.clone();
         let mut report = RestoreReport::new(store, backup, bad);
         let offsets = place_partitions(&mut image, fit, &mut report);
         stop_processors(&mut image, fit, &offsets, &mut report)?;
@@ -63,7 +64,8 @@ impl Plan {
         image.deletions.clear();
         let mut trims = Trim::list(fit);
         trims.retain(|trim| image.has_tier(trim.topic));
-        let (groups, downloads) = (backup.positions.groups.clone(), Vec::new());
+        let groups = backup.positions.groups.clone();
+        let downloads = Vec::new();
         let backup = FinishedBackup { id: backup.id, time: backup.time, size_bytes };
         let mut plan = Self { backup, image, groups, modules, downloads, trims, report, offsets };
         plan.list_downloads();
@@ -98,7 +100,8 @@ fn place_partitions(image: &mut Image, fit: Fit<'_>, report: &mut RestoreReport)
     image.topics.change_all(|name, topic| {
         let before = &fit.backup.image.topics[name];
         for (partition, _) in before.rows() {
-            let (stored, range) = (fit.stored(before, partition), fit.offsets(before, partition));
+            let stored = fit.stored(before, partition);
+            let range = fit.offsets(before, partition);
             // The report names the processor of an internal topic instead.
             if fit.backup.positions.behind.contains(&(before.id, partition)) && !name.is_internal() {
                 let marked = fit.marked(before, partition);

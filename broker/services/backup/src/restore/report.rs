@@ -85,7 +85,8 @@ pub struct BehindPartition {
 impl RestoreReport {
     /// With all that a backup's image and groups say.
     pub(super) fn new(store_id: StoreId, backup: &Backup, bad: &[BadObject]) -> Self {
-        let (image, groups) = (&backup.image, &backup.positions.groups);
+        let image = &backup.image;
+        let groups = &backup.positions.groups;
         // A name can also have only the settings of a queue.
         let queues = groups.iter().filter(|group| group.queue.as_ref().is_some_and(|queue| !queue.oldest.is_empty()));
         let mut report = Self {

@@ -22,10 +22,12 @@ pub(super) struct Trim {
 
 impl Trim {
     pub(super) fn list(fit: Fit<'_>) -> Vec<Self> {
-        let (image, mut all) = (&fit.backup.image, Vec::new());
+        let image = &fit.backup.image;
+        let mut all = Vec::new();
         for topic in image.topics.values() {
             all.extend(topic.rows().filter_map(|(partition, _)| {
-                let (row, offsets) = (image.tier(topic.id, partition)?, fit.stored(topic, partition)?);
+                let row = image.tier(topic.id, partition)?;
+                let offsets = fit.stored(topic, partition)?;
                 (offsets.end < row.end).then(|| Self { topic: topic.id, partition, row: TierRow::clone(row), offsets })
             }));
         }
@@ -43,7 +45,8 @@ impl Trim {
 
     /// Returns the row that ends with the restored offsets.
     pub(super) async fn write(&self, store: &Store) -> Result<TierRow, StoreError> {
-        let (tier, Range { start, end }) = (store.tier(self.topic, self.partition), self.offsets.clone());
+        let tier = store.tier(self.topic, self.partition);
+        let Range { start, end } = self.offsets.clone();
         let version = self.row.version;
         let empty = TierRow { version: version + 1, start: Some(start), end, ..TierRow::default() };
         let Some(mut last) = self.last_object(&tier).await? else { return Ok(empty) };

@@ -74,7 +74,8 @@ impl<'a> TopicCopy<'a> {
     }
 
     async fn partition(&self, index: PartitionIndex) -> Result<CopiedPartition, RestoreTopicError> {
-        let (old, offsets) = (&self.source.topic.partitions[index.0 as usize], self.source.offsets(index));
+        let old = &self.source.topic.partitions[index.0 as usize];
+        let offsets = self.source.offsets(index);
         let leader_epoch = LeaderEpoch(old.leader_epoch.0 + 1);
         let row = RestoredPartition { stage: old.stage, leader_epoch, start_at: offsets.end, tier: TierRow::default() };
         let mut copied = CopiedPartition { index, row, offsets: offsets.clone(), lost: Vec::new(), oldest: None };
@@ -114,7 +115,9 @@ impl<'a> TopicCopy<'a> {
         objects: &[Entry],
         copied: &mut CopiedPartition,
     ) -> Result<(), RestoreTopicError> {
-        let (to, start, mut added) = (self.store.tier(self.id, copied.index), copied.offsets.start, Vec::new());
+        let to = self.store.tier(self.id, copied.index);
+        let start = copied.offsets.start;
+        let mut added = Vec::new();
         for object in objects {
             let _memory = self.reserve_memory(object).await;
             let chunk = self.read(from, object, copied).await?;
@@ -125,7 +128,9 @@ impl<'a> TopicCopy<'a> {
         // The epoch of a gap is a guess.
         let ends_lost = copied.lost.last().is_some_and(|lost| lost.end == all.end);
         let last_epoch = if ends_lost { None } else { self.source.row(copied.index).and_then(|row| row.last_epoch) };
-        let (end, bytes, manifest) = (all.end, all.bytes, Some(all.manifest.into()));
+        let end = all.end;
+        let bytes = all.bytes;
+        let manifest = Some(all.manifest.into());
         copied.row.tier = TierRow { start: Some(start), end, last_epoch, bytes, manifest, ..TierRow::default() };
         Ok(())
     }
@@ -142,7 +147,8 @@ impl<'a> TopicCopy<'a> {
         let mut log = logs.create_log(copied.index, objects[0].base).await?;
         for object in objects {
             let _memory = self.reserve_memory(object).await;
-            let (mut chunk, appended_at) = (self.read(from, object, copied).await?, object.last_append);
+            let mut chunk = self.read(from, object, copied).await?;
+            let appended_at = object.last_append;
             let appended = run_blocking(move || {
                 let aborted = std::mem::take(&mut chunk.aborted);
                 for batch in &mut chunk.batches {

@@ -19,7 +19,9 @@ pub(super) async fn find(
     source: &Source,
     has_gaps: bool,
 ) -> Vec<(ProcessorName, Misfit)> {
-    let (image, topic, mut misfits) = (engine.image(), &request.name, Vec::new());
+    let image = engine.image();
+    let topic = &request.name;
+    let mut misfits = Vec::new();
     let is_whole = !has_gaps && source.backup.positions.behind.iter().all(|(id, _)| *id != source.topic.id);
     for (name, processor) in &image.processors {
         let spec = &processor.spec;
@@ -56,7 +58,8 @@ async fn has_results(engine: &EngineHandle, image: &Image, name: &ProcessorName,
 
 /// Whether a processor wrote `sink` in the backup, and has not moved since.
 async fn is_as_in_backup(engine: &EngineHandle, name: &ProcessorName, source: &Source, sink: &TopicName) -> bool {
-    let (backup, group) = (&source.backup, GroupName::of_processor(name));
+    let backup = &source.backup;
+    let group = GroupName::of_processor(name);
     let saved = backup.positions.groups.iter().filter(|it| it.name == group).flat_map(|it| it.offsets.iter().cloned());
     let saved: BTreeMap<_, _> = saved.collect();
     backup.image.processors.get(name).is_some_and(|it| it.spec.has_sink(sink))

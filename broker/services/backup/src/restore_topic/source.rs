@@ -31,7 +31,9 @@ impl Source {
         request: &RestoreTopic,
     ) -> Result<Self, RestoreTopicError> {
         let name = &request.source;
-        let (mut warnings, mut others, mut without_tier) = (Vec::new(), BTreeSet::new(), false);
+        let mut warnings = Vec::new();
+        let mut others = BTreeSet::new();
+        let mut without_tier = false;
         let mut empty: Option<Self> = None;
         for id in select_backups(ownership, request.backup.as_deref())? {
             let backup = match Backup::get(store, id).await {
@@ -69,7 +71,8 @@ impl Source {
         if let Some(source) = empty {
             return Ok(source);
         }
-        let (topic, backup) = (name.clone(), request.backup.clone());
+        let topic = name.clone();
+        let backup = request.backup.clone();
         if without_tier {
             return Err(RestoreTopicError::NoTier { topic, backup });
         }
@@ -86,7 +89,8 @@ impl Source {
     /// No processor comes back with the topic, so a sink does not have to end at its mark.
     pub(super) fn offsets(&self, partition: PartitionIndex) -> Range<Offset> {
         let fit = Fit { backup: &self.backup, bad: &[] };
-        let (start, marked_end) = (fit.offsets(&self.topic, partition).start, self.marks(partition).end);
+        let start = fit.offsets(&self.topic, partition).start;
+        let marked_end = self.marks(partition).end;
         match self.row(partition).filter(|row| row.end > start) {
             Some(row) => start..row.end,
             None => start.max(marked_end)..start.max(marked_end),

@@ -135,7 +135,8 @@ async fn kafka_fetch(
         from: Offset(*from),
         max_bytes,
     });
-    let (partitions, isolation) = (partitions.collect(), Isolation::ReadCommitted);
+    let partitions = partitions.collect();
+    let isolation = Isolation::ReadCommitted;
     engine
         .kafka_fetch(
             &me(),

@@ -161,7 +161,8 @@ impl Site {
     }
 
     async fn start_on(bucket: SimStore, nodes: u32, configure: Configure) -> Self {
-        let (shared, more) = (bucket.clone(), configure.clone());
+        let shared = bucket.clone();
+        let more = configure.clone();
         let cluster = Cluster::start_with(nodes, move |node, options| {
             let host = HostHandle::default();
             host.0.joins_jobs.store(true, Ordering::SeqCst);
@@ -193,7 +194,8 @@ impl Site {
         self.unmount();
         let store = self.bucket.root().store(self.node(1).image().store.as_ref().expect("a store").id);
         for path in mounted.paths() {
-            let (key, bytes) = (path.split_once('/').expect("an id").1, mounted.object(&path).expect("it is listed"));
+            let key = path.split_once('/').expect("an id").1;
+            let bytes = mounted.object(&path).expect("it is listed");
             store.put(key, bytes).await.expect("the store works");
         }
     }
@@ -234,7 +236,8 @@ impl Site {
 
     /// The same from any backup.
     pub(crate) async fn restore_with(&self, backup: Option<BackupId>) -> (Self, RestoreReport) {
-        let (site, backup) = (self.empty_site().await, backup.map(String::from));
+        let site = self.empty_site().await;
+        let backup = backup.map(String::from);
         let report =
             restore(RestoreOptions { backup, ..site.restore_options() }, &|_| ()).await.expect("it is restored");
         // All that a restore has reported is durable.

@@ -64,7 +64,8 @@ async fn fails_with(node: &Node, text: &str) {
 async fn open(site: &Site, node: &Node) -> (Table, String) {
     let url = node.tables.load_table(&me(), &name("t")).await.expect("it has a table").metadata_location;
     let (location, path) = url.split_at(url.rfind("/metadata/").expect("a folder"));
-    let (folder, mut files) = (location.strip_prefix("s3://sim/").expect("the bucket"), Files::new());
+    let folder = location.strip_prefix("s3://sim/").expect("the bucket");
+    let mut files = Files::new();
     loop {
         match Table::open(location, &path[1..], &files) {
             Err(TableError::Missing(paths)) => files.extend(paths.into_iter().map(|path| {

@@ -53,7 +53,8 @@ fn write_rows(rows: &[Row], has_plain_key: bool, writer: &mut SectionWriter) {
 }
 
 fn write_joined(pairs: &Pairs, writer: &mut SectionWriter) {
-    let (mut key, mut row) = (Vec::new(), Vec::new());
+    let mut key = Vec::new();
+    let mut row = Vec::new();
     for (index, pair) in (0..).zip(pairs.iter()) {
         row.clear();
         let has_row = pair.left.is_some() || pair.right.is_some();
@@ -65,7 +66,8 @@ fn write_joined(pairs: &Pairs, writer: &mut SectionWriter) {
 }
 
 fn write_changes(pairs: &Pairs, writer: &mut SectionWriter) {
-    let (mut key, mut old) = (Vec::new(), [Header { name: OLD_ROW.to_owned(), value: None }]);
+    let mut key = Vec::new();
+    let mut old = [Header { name: OLD_ROW.to_owned(), value: None }];
     for (index, pair) in (0..).zip(pairs.iter()) {
         old[0].value = pair.left.map(Bytes::copy_from_slice);
         let headers = &old[..usize::from(pair.left.is_some())];

@@ -277,8 +277,10 @@ async fn check_merge(
 
 /// Checks the values that depend on nothing else.
 fn check_values(spec: &ProcessorSpec) -> WrongFields {
-    let (sources_max, steps_max) = (limits::PROCESSOR_SOURCES_MAX, limits::PROCESSOR_STEPS_MAX);
-    let (attempts, interval_max) = (limits::PROCESSOR_ATTEMPTS, limits::PROCESSOR_COMMIT_INTERVAL_MS_MAX);
+    let sources_max = limits::PROCESSOR_SOURCES_MAX;
+    let steps_max = limits::PROCESSOR_STEPS_MAX;
+    let attempts = limits::PROCESSOR_ATTEMPTS;
+    let interval_max = limits::PROCESSOR_COMMIT_INTERVAL_MS_MAX;
     let bytes_max = limits::PROCESSOR_DOCUMENT_BYTES_MAX;
     let checks = [
         (
@@ -383,7 +385,8 @@ fn check_stateful(stateful: &StatefulSpec, wrong: &mut WrongFields) {
     if let Some(ttl_ms) = stateful.ttl_ms {
         check_ms("/stateful/ttl_ms", ttl_ms, 1..=limits::JSON_INTEGER_MAX, wrong);
     }
-    let (count, count_max) = (stateful.outputs.len(), limits::STATEFUL_OUTPUTS_MAX);
+    let count = stateful.outputs.len();
+    let count_max = limits::STATEFUL_OUTPUTS_MAX;
     if count > count_max {
         let detail = format!("it has {count} outputs: a processor has at most {count_max}, besides its sink");
         wrong.push(("/stateful/outputs".to_owned(), detail));

@@ -54,7 +54,9 @@ impl Processors {
     ) -> Result<(ProcessorInfo, bool), ProcessorError> {
         refuse_stage(&self.engine.image(), name)?;
         let mut checked = self.check(who, &spec).await?;
-        let (this, who, name) = (self.clone(), who.clone(), name.clone());
+        let this = self.clone();
+        let who = who.clone();
+        let name = name.clone();
         complete(async move {
             let changes = this.lock_changes(&name).await;
             let spec = Arc::new(spec);
@@ -77,8 +79,8 @@ impl Processors {
                 // Another version of a module may be active since the check.
                 checked = this.check(&who, &spec).await?;
             };
-            let (definition, is_new) =
-                (Definition::get(&image, &name)?, applied == Applied::Processor { is_new: true });
+            let definition = Definition::get(&image, &name)?;
+            let is_new = applied == Applied::Processor { is_new: true };
             let retries = before.as_ref().is_some_and(|before| Arc::ptr_eq(&before.image, &definition.image));
             this.notify(&name, retries);
             drop(changes);
@@ -97,7 +99,9 @@ impl Processors {
         paused: bool,
     ) -> Result<ProcessorInfo, ProcessorError> {
         self.image(name)?;
-        let (this, who, name) = (self.clone(), who.clone(), name.clone());
+        let this = self.clone();
+        let who = who.clone();
+        let name = name.clone();
         complete(async move {
             let changes = this.lock_stages(&name).await;
             let (known, stages) =
@@ -117,7 +121,9 @@ impl Processors {
         name: &ProcessorName,
         owner: Principal,
     ) -> Result<ProcessorInfo, ProcessorError> {
-        let (this, who, name) = (self.clone(), who.clone(), name.clone());
+        let this = self.clone();
+        let who = who.clone();
+        let name = name.clone();
         complete(async move {
             let changes = this.lock_stages(&name).await;
             let (known, stages) = this
@@ -139,14 +145,17 @@ impl Processors {
         reset: ProcessorReset,
     ) -> Result<ResetOutcome, ProcessorError> {
         self.image(name)?;
-        let (this, who, name) = (self.clone(), who.clone(), name.clone());
+        let this = self.clone();
+        let who = who.clone();
+        let name = name.clone();
         complete(async move {
             let _changes = this.lock_stages(&name).await;
             this.follow_image();
             let (outcome, stages, after) = loop {
                 let known = this.engine.image();
                 let stages = known.stages(&name);
-                let (mut outcome, mut commands) = (ResetOutcome::default(), Vec::new());
+                let mut outcome = ResetOutcome::default();
+                let mut commands = Vec::new();
                 for stage in &stages {
                     let (part, command) = this.reset_command(&known, stage, reset).await?;
                     outcome.tasks.extend(part.tasks);
@@ -178,7 +187,9 @@ impl Processors {
         if !self.engine.image().states.contains_key(name) {
             self.image(name)?;
         }
-        let (this, who, name) = (self.clone(), who.clone(), name.clone());
+        let this = self.clone();
+        let who = who.clone();
+        let name = name.clone();
         complete(async move {
             let _changes = this.lock_stages(&name).await;
             let (known, stages) =

@@ -50,7 +50,8 @@ impl Processors {
         for (_, spec) in &change.stages {
             checked.extend(check(&self.engine, who, spec, change.topic.as_ref().map(|topic| &topic.name)).await?);
         }
-        let (this, who) = (self.clone(), who.clone());
+        let this = self.clone();
+        let who = who.clone();
         complete(async move {
             let mut locks = Vec::new();
             for query in change.queries(&known) {

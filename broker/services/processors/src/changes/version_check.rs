@@ -57,8 +57,10 @@ impl Processors {
         let Some((module, config)) = aggregation.spec.aggregate.module() else { return Ok(()) };
         let version = self.engine.load_version(&module.name, version).await.map_err(ProcessorError::busy)?;
         for store in stores {
-            let (version, config) = (version.clone(), new_config.unwrap_or(config).to_owned());
-            let (user, source) = (aggregation.user.clone(), aggregation.aggregator.clone());
+            let version = version.clone();
+            let config = new_config.unwrap_or(config).to_owned();
+            let user = aggregation.user.clone();
+            let source = aggregation.aggregator.clone();
             let tested = store.read(&self.engine, aggregation, move |state, old| {
                 let _trace = user.trace(&version);
                 let new = source.with_version(&*version, &config)?;

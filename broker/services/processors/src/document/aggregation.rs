@@ -46,7 +46,8 @@ pub(super) fn aggregation(document: &ProcessorDocument, errors: &mut Errors) -> 
 
 /// Checks that a document has at most one kind of state, and no field that needs another one.
 fn check_combination(document: &ProcessorDocument, errors: &mut Errors) {
-    let (has_aggregate, has_join) = (document.aggregate.is_some(), document.join.is_some());
+    let has_aggregate = document.aggregate.is_some();
+    let has_join = document.join.is_some();
     let has_stateful = document.stateful.is_some();
     let kinds = [
         ("/stateful", has_stateful),

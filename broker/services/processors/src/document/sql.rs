@@ -70,7 +70,8 @@ fn inputs(document: &ProcessorDocument, errors: &mut Errors) -> Vec<InputSpec> {
             if document.sources.iter().all(|source| source.topic != input.topic) {
                 errors.push(format!("{at}/topic"), "expected one of the sources");
             }
-            let (row, steps) = (to_text(&input.row), errors.steps(&format!("{at}/steps"), &input.steps));
+            let row = to_text(&input.row);
+            let steps = errors.steps(&format!("{at}/steps"), &input.steps);
             let topic = TopicName::new(&input.topic).ok();
             specs.extend(topic.map(|topic| InputSpec { reader: reader.to_owned(), index, topic, row, steps }));
         }
@@ -104,7 +105,8 @@ pub(super) fn sql_aggregate(sql: &SqlAggregate, errors: &mut Errors) -> Aggregat
 }
 
 pub(super) fn join(document: &ProcessorDocument, join: &ProcessorJoin, errors: &mut Errors) -> AggregateSpec {
-    let (sides, sources) = (Vec::from_iter(join.left.topics().chain(join.right.topics())), &document.sources);
+    let sides = Vec::from_iter(join.left.topics().chain(join.right.topics()));
+    let sources = &document.sources;
     let has_sides = sides.iter().all(|side| sources.iter().any(|source| source.topic == **side));
     if !has_sides || sources.iter().any(|source| !sides.contains(&&source.topic)) {
         errors.push("/sources", "expected the topics of both sides of the join, and no other");

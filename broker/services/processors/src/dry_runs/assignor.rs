@@ -34,7 +34,8 @@ impl AssignorRun {
         }
         let count: u64 = topics.iter().map(|topic| u64::from(topic.partitions)).sum();
         if topics.len() > limits::GROUP_TOPICS_MAX || count > limits::DRY_RUN_PARTITIONS_MAX {
-            let (topics, partitions) = (limits::GROUP_TOPICS_MAX, limits::DRY_RUN_PARTITIONS_MAX);
+            let topics = limits::GROUP_TOPICS_MAX;
+            let partitions = limits::DRY_RUN_PARTITIONS_MAX;
             let detail = format!("a dry run has at most {topics} topics, and {partitions} partitions of all of them");
             return Err(ModuleError::DryRun(detail));
         }
@@ -106,7 +107,8 @@ fn assignor_member(
         .iter()
         .map(|(name, partition)| Ok(TopicPartition { topic: find_topic(ids, name)?, partition: *partition }));
     let owned = owned.collect::<Result<_, ModuleError>>()?;
-    let (member_id, instance_id) = (member.member_id.clone(), member.instance_id.clone());
+    let member_id = member.member_id.clone();
+    let instance_id = member.instance_id.clone();
     Ok(AssignorMember { member_id, instance_id, subscribed, owned })
 }
 

@@ -49,7 +49,9 @@ pub(crate) async fn explain_window(
     if image.spec.modules().next().is_some() {
         user.check_quota()?;
     }
-    let (from, to, limit) = (window_start, window_start, limits::EXPLAINED_RECORDS_MAX);
+    let from = window_start;
+    let to = window_start;
+    let limit = limits::EXPLAINED_RECORDS_MAX;
     let query = StateQuery { key: Some(key.clone()), from, to, limit, ..StateQuery::default() };
     let mut found = processors.find_windows(name, query).await?;
     let (Some((note, needs_merge)), Some(aggregation)) = (found.commit, Aggregation::new(&image.spec, user.clone())?)
@@ -105,7 +107,8 @@ impl Replay {
     ) -> Result<Explanation, ProcessorError> {
         let partition = history.partition;
         loop {
-            let (is_last, topic) = (history.batches.is_empty(), history.topic.clone());
+            let is_last = history.batches.is_empty();
+            let topic = history.topic.clone();
             let judged = steps.run_next(slices, &mut history.batches).await?;
             let job = aggregator.run(ModuleWork::Read, move |aggregator| {
                 let calls = Calls { aggregator, moment: DRY_RUN_MOMENT, topic: topic.name(), partition };

@@ -92,7 +92,9 @@ pub(crate) async fn dry_run_module(
         let detail = format!("a topic has 1 to {} partitions, not {partition_count}", limits::PARTITIONS_MAX);
         return Err(ModuleError::DryRun(detail));
     }
-    let (world, config, moment) = (request.world, request.config, Moment { time, seed: 0 });
+    let world = request.world;
+    let config = request.config;
+    let moment = Moment { time, seed: 0 };
     let run =
         Arc::new(ModuleRun { world, config, group, topic, records, undecoded, partition_count, moment, _slot: slot });
     let tried = run_version(engine, user, name, request.version, &run).await?;
@@ -145,7 +147,9 @@ async fn read_stored(
     let bytes = limits::DRY_RUN_BYTES_MAX / partitions.len().max(1);
     let mut records = Vec::new();
     for partition in partitions {
-        let (mut from, mut left, mut bytes_left) = (from, share.min(max_records - records.len()), bytes);
+        let mut from = from;
+        let mut left = share.min(max_records - records.len());
+        let mut bytes_left = bytes;
         while left > 0 && bytes_left > 0 {
             let request = FetchRequest {
                 from,
@@ -183,7 +187,8 @@ async fn decode(
     let mut undecoded = Undecoded::new();
     let is_stored = records.first().is_some_and(|record| record.place.is_some());
     let Some(topic) = engine.topic(name).filter(|_| is_stored) else { return Ok((records, undecoded)) };
-    let (setting, sections) = (topic.state().config.schema_decode, sections_of(name, &records));
+    let setting = topic.state().config.schema_decode;
+    let sections = sections_of(name, &records);
     let Some(mut decoder) = engine.schemas().decoder_for(name, setting, &sections).await? else {
         return Ok((records, undecoded));
     };
@@ -221,7 +226,8 @@ async fn run_version(
     let engine = engine.clone();
     let version = run_blocking(move || engine.dry_run_version(&*version)).await.map_err(host_error)?;
     let started = Instant::now();
-    let (run, called) = (run.clone(), version.clone());
+    let run = run.clone();
+    let called = version.clone();
     let output = user.run(std::slice::from_ref(&version), ModuleWork::Read, move || run.call(&*called)).await;
     let elapsed = started.elapsed();
     let output = output.map_err(|busy| ModuleError::Busy(busy.reason))?;
@@ -442,7 +448,8 @@ fn is_next(a: &DryRunRecord, b: &DryRunRecord) -> bool {
 }
 
 fn key_record(DryRunRecord { timestamp, record, .. }: &DryRunRecord) -> KeyRecord<'_> {
-    let (key, value) = (record.key.as_deref(), record.value.as_deref());
+    let key = record.key.as_deref();
+    let value = record.value.as_deref();
     KeyRecord { timestamp: *timestamp, key, value, headers: &record.headers }
 }
 

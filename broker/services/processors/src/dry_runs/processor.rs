@@ -44,7 +44,8 @@ pub(crate) async fn dry_run_processor(
     if specs.iter().any(|spec| spec.modules().next().is_some()) {
         user.check_quota()?;
     }
-    let (mut max_records, mut truncated) = (max_records.min(DRY_RUN_RECORDS_MAX), false);
+    let mut max_records = max_records.min(DRY_RUN_RECORDS_MAX);
+    let mut truncated = false;
     loop {
         let histories = read_sources(engine, who, &specs, from, max_records).await.map_err(fetch_error)?;
         let report = run_document((engine, slices), user, spec, &histories, until).await?;
@@ -84,7 +85,8 @@ async fn read_sources(
     from: StartPosition,
     max_records: usize,
 ) -> Result<Vec<History>, FetchError> {
-    let (mut histories, mut ends): (Vec<History>, _) = (Vec::new(), Vec::new());
+    let mut histories: Vec<History> = Vec::new();
+    let mut ends = Vec::new();
     for source in specs.iter().flat_map(|spec| &spec.sources) {
         if histories.iter().any(|history| *history.topic.name() == source.topic) {
             continue;
@@ -96,7 +98,8 @@ async fn read_sources(
             ends.push(engine.resolve_position(&topic, partition, StartPosition::Latest).await?);
         }
     }
-    let (count, mut left) = (histories.len(), max_records);
+    let count = histories.len();
+    let mut left = max_records;
     for history in &mut histories {
         history.read(engine, who, None, left.min(max_records.div_ceil(count)), DRY_RUN_BYTES_MAX / count).await?;
         left = left.saturating_sub(history.record_count());
@@ -138,12 +141,14 @@ async fn run_document(
         }
     }
     run.begin_round(&|_| true);
-    let (mut report, is_stateful) = (Report::new(spec, run.has_stream_time()), spec.stateful().is_some());
+    let mut report = Report::new(spec, run.has_stream_time());
+    let is_stateful = spec.stateful().is_some();
     let mut ends_with = None;
     while !report.result.truncated {
         match run.advance().await {
             Ok(RunStep::Needs { input, .. }) => {
-                let (history, batch) = (&histories[inputs[input].0], inputs[input].1.pop_front());
+                let history = &histories[inputs[input].0];
+                let batch = inputs[input].1.pop_front();
                 // Later records of other partitions would fire timers that the unread records of this one may remove.
                 if is_stateful && own.len() > 1 && batch.is_none() && history.is_cut && !history.batches.is_empty() {
                     ends_with = Some(history);

@@ -62,7 +62,9 @@ impl Report {
         for Failure { place, key, timer, reason } in trace.failures.drain(..) {
             if self.fits(reason.len() + key.as_ref().map_or(0, String::len)) {
                 let (_, History { topic, partition, .. }) = history_of(place.input);
-                let (topic, partition, offset) = (topic.name().to_string(), partition.0, place.offset.0);
+                let topic = topic.name().to_string();
+                let partition = partition.0;
+                let offset = place.offset.0;
                 let timer = timer.map(|timer| timer.0);
                 self.result.failed.push(DryRunFailure { topic, partition, offset, key, timer, reason });
             }
@@ -79,7 +81,8 @@ impl Report {
             if self.fits(record.size_bytes() + key_bytes) {
                 let topic = output_topic(&self.spec, output).clone();
                 self.ids.push(id);
-                let (partition, offset) = (history.partition, place.offset);
+                let partition = history.partition;
+                let offset = place.offset;
                 self.result.rows.push(DryRunRow { topic, partition, offset, timestamp, record });
             }
         }

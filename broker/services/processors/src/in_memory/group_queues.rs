@@ -76,7 +76,8 @@ impl GroupQueues {
     /// Takes the rows for the next items of a [merge](Self::merge).
     pub(super) fn take(&mut self, merged: &[(Place, Timestamp)]) -> impl Iterator<Item = KeyedRow<'_>> {
         let Self { queues, contents, taken } = self;
-        let (queues, contents) = (&*queues, &*contents);
+        let queues = &*queues;
+        let contents = &*contents;
         merged.iter().map(move |&(Place { input, .. }, time)| {
             let GroupRow { key, columns, .. } = &queues[input].outputs[taken[input]];
             let Contents { bytes, values, .. } = &contents[input];
@@ -110,7 +111,8 @@ impl Queued for GroupRow {
 }
 
 fn copy_outputs(outputs: Vec<Output>) -> (Vec<GroupRow>, Contents) {
-    let (mut list, mut bytes) = (Vec::new(), Vec::new());
+    let mut list = Vec::new();
+    let mut bytes = Vec::new();
     for Output { offset, timestamp, stored_at, record, group, .. } in outputs {
         let key = append(&group, &mut bytes);
         let columns = append(&record.value.unwrap_or_default(), &mut bytes);

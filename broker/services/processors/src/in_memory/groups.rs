@@ -62,7 +62,9 @@ impl Groups {
         mut offset: Offset,
         faults: &mut Faults,
     ) -> Vec<(Offset, ModuleCallError)> {
-        let (mut next, mut scratch, mut failed) = (Vec::new(), Vec::new(), Vec::new());
+        let mut next = Vec::new();
+        let mut scratch = Vec::new();
+        let mut failed = Vec::new();
         loop {
             next.clear();
             next.extend(rows.by_ref().take(ROWS_AHEAD));
@@ -110,7 +112,8 @@ impl Groups {
     /// Finds the groups of most rows, and brings them into the CPU's cache. A look-up reads three places of memory, each after the
     /// one before. In stages, the CPU waits for those of all rows at the same time.
     fn find_ahead(&self, rows: &[KeyedRow<'_>]) -> [Option<usize>; ROWS_AHEAD] {
-        let (mut hashes, mut places) = ([0; ROWS_AHEAD], [None; ROWS_AHEAD]);
+        let mut hashes = [0; ROWS_AHEAD];
+        let mut places = [None; ROWS_AHEAD];
         for (hash, row) in hashes.iter_mut().zip(rows) {
             *hash = self.hash(row.key);
         }

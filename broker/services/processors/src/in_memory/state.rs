@@ -271,7 +271,8 @@ impl State {
         rows_max: usize,
         tally: &mut Tally,
     ) -> Result<Results, RunError> {
-        let (began, mut results) = (Instant::now(), (CallBatch { moment, sections: Vec::new() }, Vec::new()));
+        let began = Instant::now();
+        let mut results = (CallBatch { moment, sections: Vec::new() }, Vec::new());
         if !self.has_work() {
             self.merge();
         }
@@ -284,7 +285,8 @@ impl State {
             }
             let (topic, partition, _) = tally.locate(self.merged.last);
             let calls = Calls { aggregator, moment, topic: &topic, partition };
-            let (used, outcome) = (self.merged.used, self.next_outcome(calls, rows_max, tally)?);
+            let used = self.merged.used;
+            let outcome = self.next_outcome(calls, rows_max, tally)?;
             self.add_results(used, &outcome, calls, tally, &mut results)?;
             // A dry run processes each output alone, so that each row names the record that caused it.
             if tally.trace.is_none() || !self.has_work() || began.elapsed() >= SLICE || results.1.len() >= rows_max {
@@ -300,7 +302,8 @@ impl State {
 
     /// The keys of a stateful module in all tasks, in order.
     pub(super) fn keys(&mut self, calls: Calls<'_>) -> Result<Vec<StateEntry>, ModuleCallError> {
-        let (query, mut keys) = (StateQuery { limit: usize::MAX, ..StateQuery::default() }, Vec::new());
+        let query = StateQuery { limit: usize::MAX, ..StateQuery::default() };
+        let mut keys = Vec::new();
         for operator in self.operators.values_mut() {
             // Keys may have expired since the last event.
             operator.commit_in_memory();
@@ -339,7 +342,8 @@ impl State {
     }
 
     fn process(&mut self, mut calls: Calls<'_>, rows_max: usize, tally: &mut Tally) -> Result<Outcome, RunError> {
-        let (merged, is_bounded) = (&self.merged, self.is_bounded());
+        let merged = &self.merged;
+        let is_bounded = self.is_bounded();
         let (count, rows_max) = match tally.trace {
             // With several timers in a call, their order would depend on the CPU time of the module.
             Some(_) if self.aggregation.is_stateful() => (1, 1),
@@ -423,7 +427,8 @@ impl State {
         let (Some(groups), Some(sql), merged) = (&mut self.groups, self.aggregator.sql(), &self.merged) else {
             unreachable!("only an SQL aggregate has groups");
         };
-        let (mut outcome, mut faults) = (Outcome::default(), Faults::new(moment.time));
+        let mut outcome = Outcome::default();
+        let mut faults = Faults::new(moment.time);
         outcome.used = self.size.0.min(merged.origins.len() - merged.used);
         let rows = self.group_queues.take(&merged.origins[merged.used..][..outcome.used]);
         let mut failed = groups.add(sql, rows, Offset(merged.before + merged.used as u64), &mut faults);
@@ -473,7 +478,8 @@ impl State {
         tally: &mut Tally,
         (batch, causes): &mut Results,
     ) -> Result<(), RunError> {
-        let (last, mut sections) = (self.merged.last, self.aggregation.results(outcome, calls).sections);
+        let last = self.merged.last;
+        let mut sections = self.aggregation.results(outcome, calls).sections;
         let first_cause = causes.len() as u64;
         for row in &outcome.rows {
             let subject =

@@ -65,7 +65,8 @@ impl Steps {
         if let Some(first) = batches.front().filter(|_| !has_modules)
             && let Ok((front, back)) = first.split_at(self.size.0)
         {
-            let (pipeline, records) = (self.pipeline.clone(), front.record_count());
+            let pipeline = self.pipeline.clone();
+            let records = front.record_count();
             let versions = pipeline.with_schemas(&self.versions, &front).await.map_err(ProcessorError::busy)?;
             let slice = slices.run(move || (work_clock(), pipeline.judge(&versions, front), work_clock()));
             let (began, judged, ended) = slice.await;

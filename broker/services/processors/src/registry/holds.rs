@@ -144,7 +144,8 @@ impl Ticket {
     /// Comes before each write. It waits while a hold is closed, but not before: the task may have permits that a working task
     /// needs for its commit.
     pub(crate) async fn begin_work(&mut self) {
-        let (state, number) = (&self.holds.state, self.number);
+        let state = &self.holds.state;
+        let number = self.number;
         while !self.is_working {
             state.wait_for(|state| (!state.is_closed()).then_some(())).await;
             self.is_working = state.modify(|state| !state.is_closed() && state.working.insert(number));

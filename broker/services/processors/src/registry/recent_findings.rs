@@ -54,7 +54,8 @@ impl RecentFindings {
         {
             return known.faults.clone();
         }
-        let (own_image, query) = (image.clone(), query.clone());
+        let own_image = image.clone();
+        let query = query.clone();
         let faults: Arc<[String]> = run_blocking(move || stored_faults(&own_image, &query)).await.into();
         let mut all = self.1.lock();
         all.retain(|name, _| image.processors.contains_key(name));

@@ -107,7 +107,8 @@ pub(crate) async fn followed(
     mut retries: bool,
 ) -> Result<Arc<Processors>, ProcessorError> {
     loop {
-        let (nodes, change) = (processors.engine.other_nodes(), processors.notify(&name, false));
+        let nodes = processors.engine.other_nodes();
+        let change = processors.notify(&name, false);
         let call =
             NotifyRunner { name: name.clone(), notice: Notice::Follow { retries: std::mem::take(&mut retries) } };
         call.deliver(&processors.engine).await.map_err(|error| error.or_possible(true))?;

@@ -27,7 +27,8 @@ impl Runner {
     /// Gives the windows of each task the role that the metadata say. Tasks that have left this node must have stopped.
     pub(super) async fn follow_roles(&mut self, processors: &Arc<Processors>, definition: &Definition) {
         let Some(stores) = self.stores.clone() else { return };
-        let (node, is_alone) = (processors.engine.node(), processors.engine.image().was_always_alone());
+        let node = processors.engine.node();
+        let is_alone = processors.engine.image().was_always_alone();
         for store in &stores.all {
             let role = if is_alone { Some(Role::Task) } else { definition.role_at(node, store.index) };
             if role == self.keepers.get(&store.index).map(|keeper| keeper.role) {
@@ -81,7 +82,8 @@ impl Runner {
 impl Processors {
     /// Removes the state files that belong to no task or standby of this node.
     pub(super) fn remove_unused_files(&self) -> impl Future<Output = ()> + use<> {
-        let (files, engine) = (self.files.clone(), self.engine.clone());
+        let files = self.files.clone();
+        let engine = self.engine.clone();
         run_blocking(move || files.remove_unused(&engine))
     }
 }

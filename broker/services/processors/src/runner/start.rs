@@ -36,7 +36,8 @@ impl Runner {
     /// Restores the state, and starts the missing tasks of a processor that runs.
     pub(super) async fn start(&mut self, processors: &Arc<Processors>, definition: &Definition) -> Result<(), Halt> {
         self.waiters.clear();
-        let (image, spec) = (&definition.image, &definition.image.spec);
+        let image = &definition.image;
+        let spec = &definition.image.spec;
         let aggregation = Aggregation::new(spec, self.user(processors, image))?;
         let stateful = definition.state.as_ref().zip(aggregation.map(Arc::new));
         if let Some((state, aggregation)) = &stateful
@@ -100,7 +101,8 @@ impl Runner {
         definition: &Definition,
         topics: &[Arc<Topic>],
     ) -> Result<(), Halt> {
-        let (plan, image) = (self.plan(processors, definition)?, &definition.image);
+        let plan = self.plan(processors, definition)?;
+        let image = &definition.image;
         for (topic, spec) in topics.iter().zip(&image.spec.sources) {
             let mut missing = self.sources_of(topic, Pipeline::for_task(&image.spec, topic.name())?);
             missing.retain(|source| {
@@ -126,7 +128,8 @@ impl Runner {
         aggregation: &Arc<Aggregation>,
         mut sources: Vec<Source>,
     ) -> Result<(), Halt> {
-        let (plan, layout) = (self.plan(processors, definition)?, &stores.shared.layout);
+        let plan = self.plan(processors, definition)?;
+        let layout = &stores.shared.layout;
         let inputs = match layout.groups {
             None => sources,
             Some(id) => {
@@ -181,8 +184,10 @@ impl Runner {
         for store in &stores.all {
             let task = TaskId::Window(store.index);
             if runs_here(processors, definition, task) && !store.is_usable().await {
-                let (store, processors) = (store.clone(), processors.clone());
-                let (definition, aggregation) = (definition.clone(), aggregation.clone());
+                let store = store.clone();
+                let processors = processors.clone();
+                let definition = definition.clone();
+                let aggregation = aggregation.clone();
                 restores.spawn(async move {
                     CommitSession::open(&processors, &definition, task).await?;
                     store.restore(&processors, &aggregation).await
@@ -277,7 +282,8 @@ impl Runner {
     }
 
     fn sources_of(&self, topic: &Arc<Topic>, pipeline: Pipeline) -> Vec<Source> {
-        let (state, pipeline) = (topic.state(), Arc::new(pipeline));
+        let state = topic.state();
+        let pipeline = Arc::new(pipeline);
         let sources = state.partitions().map(|partition| {
             let progress = self.control.progress((topic.id(), partition.index()));
             Source::new(topic.clone(), partition.clone(), pipeline.clone(), progress)

@@ -52,7 +52,8 @@ impl Store {
         if self.memory.excess_bytes() == 0 && !self.is_file_behind(&state) && !state.has_old_garbage(load) {
             return Ok(Rest::Nothing);
         }
-        let (this, engine) = (self.clone(), engine.clone());
+        let this = self.clone();
+        let engine = engine.clone();
         run_blocking(move || this.tidy_locked(&engine, &mut state, load)).await
     }
 
@@ -123,7 +124,9 @@ impl Store {
                  above that, or keep less for each key, for example with a shorter window or grace period"
             )
         });
-        let (topic, partition, file_bytes) = (self.shared.change_log.name(), self.index, saved.file.disk_bytes());
+        let topic = self.shared.change_log.name();
+        let partition = self.index;
+        let file_bytes = saved.file.disk_bytes();
         tracing::debug!(%topic, %partition, file_bytes, "a state file has a new checkpoint");
         Ok(())
     }

@@ -152,7 +152,8 @@ impl MemoryUse {
 
     /// Notes the role and the size of the windows; none after they were dropped.
     pub(crate) fn count(&self, new: Option<(Role, u64)>) {
-        let (mut counted, all) = (self.counted.lock(), &self.share.all);
+        let mut counted = self.counted.lock();
+        let all = &self.share.all;
         let old = std::mem::replace(&mut *counted, new);
         for (total, role) in [(&self.share.tasks, Role::Task), (&all.tasks, Role::Task), (&all.standbys, Role::Standby)]
         {
@@ -166,7 +167,8 @@ impl MemoryUse {
 
     /// How much memory it should free. Tasks do not count the standbys, because these give up their memory first.
     pub(super) fn excess_bytes(&self) -> u64 {
-        let (share, all) = (&self.share, &self.share.all);
+        let share = &self.share;
+        let all = &self.share.all;
         let Some((role, own)) = *self.counted.lock() else { return 0 };
         let used = if role == Role::Task { all.tasks.bytes() } else { all.used_bytes() };
         if used <= all.percent(SHORT_PERCENT) {
@@ -220,7 +222,8 @@ impl MemoryUse {
     }
 
     fn share_bytes(&self) -> u64 {
-        let (counted, all) = (*self.counted.lock(), &self.share.all);
+        let counted = *self.counted.lock();
+        let all = &self.share.all;
         match counted {
             Some((Role::Standby, _)) => all.percent(STANDBYS_PERCENT) / all.standbys.count().max(1),
             _ => self.share.bytes() / self.share.tasks.count().max(1),

@@ -208,7 +208,8 @@ impl Store {
         moment: Moment,
         job: impl FnOnce(&mut WindowState, Calls<'_>) -> R + Send + 'static,
     ) -> Result<R, String> {
-        let (topic, partition) = (self.shared.input.clone(), self.index);
+        let topic = self.shared.input.clone();
+        let partition = self.index;
         let result = aggregator.run(ModuleWork::Process, move |aggregator| {
             job(&mut state, Calls { aggregator, moment, topic: &topic, partition })
         });
@@ -220,7 +221,8 @@ impl Store {
         self: &Arc<Self>,
         job: impl FnOnce(&Self, &mut Option<WindowState>) -> R + Send + 'static,
     ) -> R {
-        let (this, mut windows) = (self.clone(), self.state.clone().lock_owned().await);
+        let this = self.clone();
+        let mut windows = self.state.clone().lock_owned().await;
         run_blocking(move || job(&this, &mut windows)).await
     }
 
@@ -294,7 +296,8 @@ impl Store {
 
     /// Removes the file of windows that were dropped because they cannot be trusted. Blocks.
     pub(crate) fn discard_file(&self, reason: impl Display) {
-        let (topic, partition) = (self.shared.change_log.name(), self.index);
+        let topic = self.shared.change_log.name();
+        let partition = self.index;
         tracing::warn!(%topic, %partition, %reason, "a copy of a task's state is dropped, and the change log is read again");
         self.remove_file();
     }
@@ -367,7 +370,8 @@ impl Store {
 
     /// If it is a standby: the bytes of the change log that it has not read, estimated from the mean size of an offset.
     pub(crate) fn standby_lag_bytes(&self) -> Option<u64> {
-        let (next, log) = ((*self.standby_at.lock())?, self.log());
+        let next = (*self.standby_at.lock())?;
+        let log = self.log();
         let unread = log.last_stable_offset().0.saturating_sub(next.max(log.log_start()).0);
         let offsets = log.high_watermark().0.saturating_sub(log.log_start().0);
         Some(unread * log.size_bytes().div_ceil(offsets.max(1)))

@@ -81,7 +81,8 @@ impl Processors {
         let rest = image.processors.range((after, Bound::Unbounded));
         let visible = rest.filter(|(name, _)| is_visible(name)).take(limit.saturating_add(1));
         let mut page: Vec<_> = visible.filter_map(|(name, _)| Definition::find(&image, name)).collect();
-        let (has_more, mut infos) = (page.len() > limit, Vec::new());
+        let has_more = page.len() > limit;
+        let mut infos = Vec::new();
         page.truncate(limit);
         for definitions in page.chunks(DESCRIBED_AT_ONCE_MAX) {
             infos.extend(try_join_all(definitions.iter().map(|definition| self.info(definition))).await?);
@@ -109,7 +110,8 @@ impl Processors {
             }
             reported => (reported?, None),
         };
-        let (image, spec) = (self.engine.image(), &definition.image.spec);
+        let image = self.engine.image();
+        let spec = &definition.image.spec;
         let warning = waiting.or(warning).or_else(|| unclean_warning(&image, definition));
         let warnings =
             [warning, image.restore_warning(&definition.name), updates_warning(&image, spec)].into_iter().flatten();
@@ -136,14 +138,17 @@ impl Processors {
     fn record_warnings(&self, definition: &Definition, reported: &[Reported]) -> Vec<String> {
         let groups = definition.state.as_ref().and_then(|it| it.layout.groups);
         // A regrouped record is read twice, so the sources and the internal topic each have their totals.
-        let (mut totals, mut warnings) = ([Counts::default(), Counts::default()], Vec::new());
+        let mut totals = [Counts::default(), Counts::default()];
+        let mut warnings = Vec::new();
         let effect = if definition.image.spec.stateful().is_some() { "delay timers" } else { "keep windows open" };
         for (topic, partition, report) in reported {
             let mut counts = report.counts.clone();
             counts.findings.move_to(definition.image.version);
             totals[usize::from(Some(topic.id()) == groups)].add(&counts);
             warnings.extend(report.behind_ms.map(|ms| {
-                let (topic, partition, span) = (topic.name(), partition.index(), span_text(ms.unsigned_abs()));
+                let topic = topic.name();
+                let partition = partition.index();
+                let span = span_text(ms.unsigned_abs());
                 format!("the times of {topic} partition {partition} are {span} behind the others, and {effect}")
             }));
         }
@@ -183,7 +188,8 @@ impl Processors {
     pub(crate) fn serve_tasks(&self, ReadTasks { name, change_log }: &ReadTasks) -> Option<RunnerReport> {
         let control = self.control(name)?;
         // First, so that the tasks of a processor that has stopped are final.
-        let (state, waiting) = (control.state(), control.waiting());
+        let state = control.state();
+        let waiting = control.waiting();
         let stores = control.stores.read(Clone::clone).filter(|stores| stores.is_of(*change_log));
         let mut all = control.progress.lock().clone();
         match &stores {

@@ -75,7 +75,9 @@ fn keeps_last_update(later: &AggregateSpec, earlier: &AggregateSpec) -> bool {
 
 /// The aggregates whose rows reach a topic, directly or through processors without state.
 fn earlier_aggregates<'a>(image: &'a Image, topic: &'a TopicName) -> Vec<(&'a ProcessorSpec, &'a AggregationSpec)> {
-    let (mut topics, mut seen, mut found) = (vec![topic], BTreeSet::new(), Vec::new());
+    let mut topics = vec![topic];
+    let mut seen = BTreeSet::new();
+    let mut found = Vec::new();
     while let Some(topic) = topics.pop() {
         for writer in image.writers_of(topic).filter(|writer| seen.insert(*writer)) {
             let spec = &*image.processors[writer].spec;

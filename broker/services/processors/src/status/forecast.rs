@@ -15,7 +15,8 @@ impl Processors {
         if info.tasks.iter().all(|task| task.lag == 0) {
             return Forecast::KEEPS_UP;
         }
-        let (inputs, is_running) = (inputs(&self.engine.image(), &info.name), info.state == ProcessorState::Running);
+        let inputs = inputs(&self.engine.image(), &info.name);
+        let is_running = info.state == ProcessorState::Running;
         let group = GroupName::of_processor(&info.name);
         let forecast = self.engine.forecast(&group, &|reading| select(reading, &inputs, is_running)).await;
         // After a reset or a restore, the group gets the new positions only when the processor runs.
@@ -24,7 +25,9 @@ impl Processors {
 
     /// The processors whose group this node coordinates.
     pub(crate) async fn lags_here(&self) -> Vec<(ProcessorName, Lag)> {
-        let (image, mut names, mut readers) = (self.engine.image(), Vec::new(), Vec::new());
+        let image = self.engine.image();
+        let mut names = Vec::new();
+        let mut readers = Vec::new();
         for (name, processor) in &image.processors {
             if let Some(mut readings) = self.engine.readings_here(&GroupName::of_processor(name)) {
                 let inputs = inputs(&image, name);

@@ -67,7 +67,8 @@ impl Processors {
             return Vec::new();
         };
         let answers = join_all(all.iter().map(|definition| self.findings(definition, freshness))).await;
-        let (mut omissions, mut hidden) = (Vec::new(), BTreeMap::<Fate, u64>::new());
+        let mut omissions = Vec::new();
+        let mut hidden = BTreeMap::<Fate, u64>::new();
         for (definition, findings) in all.iter().zip(&answers) {
             let written = result.through(image, &definition.image.spec, &all);
             if let Some(doubt) = join_doubt(image, &definition.image.spec) {
@@ -153,7 +154,8 @@ impl Processors {
 
     /// The committed findings of all tasks of a processor; none if its coordinator does not answer.
     async fn findings(&self, definition: &Definition, freshness: Freshness) -> Option<Arc<Findings>> {
-        let (name, recent) = (&definition.name, &self.recent_findings.0);
+        let name = &definition.name;
+        let recent = &self.recent_findings.0;
         if freshness == Freshness::Recent
             && let Some(answer) = recent.lock().get(name)
             && answer.at.elapsed() < RECENT_AGE_MAX
@@ -168,7 +170,8 @@ impl Processors {
             counts.for_each(|counts| all.add(&counts.findings));
             Arc::new(all)
         });
-        let (image, mut recent) = (self.engine.image(), recent.lock());
+        let image = self.engine.image();
+        let mut recent = recent.lock();
         let answer = Answer { at: Instant::now(), definition: definition.clone(), findings: findings.clone() };
         if recent.insert(name.clone(), answer).is_none() {
             recent.retain(|name, _| image.processors.contains_key(name));
@@ -197,7 +200,9 @@ impl<'a> WrittenResult<'a> {
     }
 
     fn without_details(self, fate: Fate, count: u64) -> Omission {
-        let (name, effect, fate) = (self.name, fate.effect(), fate.word());
+        let name = self.name;
+        let effect = fate.effect();
+        let fate = fate.word();
         let text = format!("{name} {effect}: {count} {fate}; the details need the permission to read their source");
         Omission { text, key: format!("{name} {fate}"), is_known: true, own_cause: None }
     }

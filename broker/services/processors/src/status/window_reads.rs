@@ -123,7 +123,8 @@ impl Processors {
     pub(crate) async fn serve_windows(&self, call: ReadWindows) -> Result<FoundWindows, ProcessorError> {
         // A node that has lost a task must not return its old values.
         self.engine.catch_up().await?;
-        let (definition, node) = (self.definition(&call.name)?, Some(self.engine.node()));
+        let definition = self.definition(&call.name)?;
+        let node = Some(self.engine.node());
         let is_here = definition.change_log() == call.change_log
             && call.tasks.iter().all(|task| definition.node_of(TaskId::Window(*task)) == node);
         let aggregation = Aggregation::new(&definition.image.spec, module_user(&self.engine, &definition.image))?;
@@ -149,7 +150,8 @@ impl Processors {
 
     /// This node's lines of the log, with those of the processor's modules.
     pub(crate) fn own_lines(&self, name: &ProcessorName, from: u64, lines_max: usize) -> Option<TracedPage> {
-        let (control, engine) = (self.control(name)?, &self.engine);
+        let control = self.control(name)?;
+        let engine = &self.engine;
         for module in self.image(name).ok()?.spec.modules() {
             // A module that is not loaded has no lines.
             if let Some(version) = engine
@@ -176,7 +178,8 @@ impl Processors {
             let node = definition.node_of(TaskId::Window(task)).ok_or_else(|| ClusterError::no_leader(task))?;
             by_node.entry(node).or_default().push(task);
         }
-        let (name, change_log) = (&definition.name, definition.change_log());
+        let name = &definition.name;
+        let change_log = definition.change_log();
         let calls = by_node.into_iter().map(|(node, tasks)| {
             self.ask_node(node, ReadWindows { name: name.clone(), change_log, tasks, purpose: purpose.clone() })
         });
@@ -206,7 +209,8 @@ impl Processors {
     ) -> Result<FoundWindows, ProcessorError> {
         let mut found = FoundWindows::default();
         for store in stores {
-            let (mut search, mut is_complete) = (Search::new(query.clone()), false);
+            let mut search = Search::new(query.clone());
+            let mut is_complete = false;
             while !is_complete {
                 let step = store.read(&self.engine, aggregation, move |state, calls| {
                     let commit = Some((state.note.clone(), state.operator.needs_merge()));

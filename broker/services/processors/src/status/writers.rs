@@ -71,7 +71,8 @@ impl Processors {
         topics: &[TopicName],
         wait_max: Duration,
     ) -> Result<PendingRows, WriterLag> {
-        let (mut wait, mut backoff) = (WriterWait::new(&self.engine.image(), topics.iter()), CHECK_BACKOFF);
+        let mut wait = WriterWait::new(&self.engine.image(), topics.iter());
+        let mut backoff = CHECK_BACKOFF;
         let Some(first) = wait.writers.last() else { return Ok(wait.pending) };
         let mut lag = WriterLag::behind(first);
         let waited = timeout(wait_max, async {
@@ -192,7 +193,8 @@ impl WriterLag {
 
 /// These processors and all whose results reach them. Each comes before its own writers, so the first one is of `names`.
 pub(super) fn with_earlier<'a>(image: &'a Image, names: impl Iterator<Item = &'a ProcessorName>) -> Vec<ProcessorName> {
-    let (mut writers, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut writers = Vec::new();
+    let mut seen = BTreeSet::new();
     // With `true`, the writers of its sources are in the list.
     let mut open: Vec<_> = names.map(|name| (name, false)).collect();
     while let Some((name, is_ready)) = open.pop() {

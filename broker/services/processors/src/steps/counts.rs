@@ -75,7 +75,8 @@ impl Counts {
         let known = self.findings.omitted().filter(|it| it.fate == Fate::Failed && it.cause != SKIPPED_BY_RULE);
         let count = self.dead_letters.saturating_sub(known.map(|it| it.count).sum());
         let cause = "failed, and went to the dead letters before an upgrade: remove the cause, and redrive them";
-        let (location, mut missing) = ((change_log.clone(), PartitionIndex(0), Offset(0)), Findings::default());
+        let location = (change_log.clone(), PartitionIndex(0), Offset(0));
+        let mut missing = Findings::default();
         missing.count(cause, WarningRule::Recent, count, || (location, "each dead letter has its reason".to_owned()));
         missing
     }

@@ -59,7 +59,8 @@ impl Decoding {
         stored: &CallBatch,
         steps: &dyn Fn(CallBatch) -> Result<BatchOutcome, StepError>,
     ) -> Result<BatchOutcome, StepError> {
-        let (mut decoded, mut faults) = (CallBatch { moment: stored.moment, sections: Vec::new() }, Vec::new());
+        let mut decoded = CallBatch { moment: stored.moment, sections: Vec::new() };
+        let mut faults = Vec::new();
         for section in &stored.sections {
             let mut result = decoder.decode_section(section, limits::MODULE_CALL_BYTES_MAX);
             // The caller continues with smaller batches.
@@ -105,11 +106,13 @@ fn wanted_by(sql_type: &Type) -> Wanted {
 
 /// Gives the outputs that have an unchanged part their form with stored bytes.
 fn note_stored(stored: &CallBatch, decoded: &CallBatch, outputs: &mut [Output]) -> Result<(), MalformedRecord> {
-    let (mut stored, mut decoded) = (stored.records().flatten(), decoded.records().flatten());
+    let mut stored = stored.records().flatten();
+    let mut decoded = decoded.records().flatten();
     for outputs in outputs.chunk_by_mut(|one, next| one.offset == next.offset) {
         let found = [&mut stored, &mut decoded].map(|all| all.find(|record| record.offset == outputs[0].offset));
         let [Some(stored), Some(decoded)] = found else { unreachable!("outputs are in the order of their inputs") };
-        let (stored, decoded) = (stored.to_record()?, decoded.to_record()?);
+        let stored = stored.to_record()?;
+        let decoded = decoded.to_record()?;
         for output in outputs {
             let mut kept = output.record.clone();
             keep_stored(&stored, &decoded, &mut kept);
@@ -123,7 +126,8 @@ fn without_faults(section: CallSection, faults: &[(Offset, SchemaFault)]) -> Res
     if faults.is_empty() {
         return Ok(section);
     }
-    let (mut records, mut record_count) = (Vec::new(), 0);
+    let mut records = Vec::new();
+    let mut record_count = 0;
     for record in section.read() {
         let record = record?;
         if faults.binary_search_by_key(&record.offset, |(offset, _)| *offset).is_err() {

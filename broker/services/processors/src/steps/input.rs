@@ -70,7 +70,8 @@ impl Input {
     /// malformed.
     pub(crate) fn first_and_middle(&self) -> Option<(Offset, Option<Offset>)> {
         let offsets: Vec<_> = self.records().map(|record| record.offset).collect();
-        let (first, middle) = (*offsets.first()?, offsets[offsets.len() / 2]);
+        let first = *offsets.first()?;
+        let middle = offsets[offsets.len() / 2];
         (offsets.len() == self.batch.record_count()).then(|| (first, Some(middle).filter(|middle| *middle > first)))
     }
 

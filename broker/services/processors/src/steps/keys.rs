@@ -81,7 +81,8 @@ impl Keying {
             return true;
         }
         // A join does not use the key of a row.
-        let (key, join_key) = (output.record.key.take(), join_key.map(group_of));
+        let key = output.record.key.take();
+        let join_key = join_key.map(group_of);
         let has_join_key = join_key.is_some();
         let (role, group) = match self {
             Self::Group(_) | Self::Table => (RowRole::Row, key.map(group_of)),
@@ -137,8 +138,9 @@ impl Changes {
         let mut outputs = Vec::with_capacity(2 * batch.record_count());
         for stored in batch.records() {
             let stored = stored?;
-            let (offset, time, Record { value, mut headers, .. }) =
-                (stored.offset, stored.timestamp, stored.to_record()?);
+            let offset = stored.offset;
+            let time = stored.timestamp;
+            let Record { value, mut headers, .. } = stored.to_record()?;
             judged.inputs.push(InputRecord { offset, stored_at: time, time: Some(time) });
             let old = headers.pop().filter(|header| header.name == OLD_ROW).and_then(|header| header.value);
             let has_new = value.is_some();

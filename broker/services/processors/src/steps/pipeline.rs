@@ -133,7 +133,8 @@ impl Pipeline {
     /// # Errors
     /// Why one cannot be used now.
     pub(crate) async fn versions(&self, engine: &EngineHandle, user: &ModuleUser) -> Result<Arc<Versions>, String> {
-        let (steps, trials) = (Vec::new(), Vec::new());
+        let steps = Vec::new();
+        let trials = Vec::new();
         let mut versions = Versions { steps, trials, user: user.clone(), engine: engine.clone(), decoder: None };
         for step in self.modules() {
             let module = step.extension.module();
@@ -167,7 +168,8 @@ impl Pipeline {
 
     /// Runs the steps on the first records of a batch: on as many as fit a time slice if a step is SQL or a module, else on all.
     pub(crate) async fn run(self: &Arc<Self>, versions: &Arc<Versions>, batch: CallBatch) -> StepResult {
-        let (this, records) = (self.clone(), batch.record_count());
+        let this = self.clone();
+        let records = batch.record_count();
         let all = match self.with_schemas(versions, &batch).await {
             Ok(all) => all,
             Err(reason) => return StepResult { records, judged: Err(StepError::Busy(reason)) },
@@ -241,7 +243,8 @@ impl Pipeline {
         bytes_max: usize,
     ) -> Result<Option<BatchOutcome>, String> {
         let mut batches = VecDeque::from_iter((!batch.sections.is_empty()).then_some(batch));
-        let (mut all, mut bytes) = (BatchOutcome::new(self.step_count()), 0);
+        let mut all = BatchOutcome::new(self.step_count());
+        let mut bytes = 0;
         while let Some(next) = self.run_next(versions, &mut batches, attempts_max).await? {
             bytes += next.outputs.iter().map(|output| size_of_val(output) + output.record.size_bytes()).sum::<usize>();
             if bytes > bytes_max {
@@ -270,7 +273,8 @@ impl Pipeline {
         {
             batch = front;
         }
-        let (records, began) = (batch.record_count(), work_clock());
+        let records = batch.record_count();
+        let began = work_clock();
         let judged = self.judge(versions, batch);
         self.sql_size.lock().aim_at(BATCH_TIME, records, work_clock() - began);
         StepResult { records, judged }
@@ -281,7 +285,8 @@ impl Pipeline {
         let all = batch.record_count();
         let first_records = self.modules().map(|step| step.extension.first_call_records()).min().unwrap_or(all);
         let mut slice = TimeSlice::new(&cpu, batch, first_records);
-        let (mut done, mut records) = (BatchOutcome::new(self.step_count()), 0);
+        let mut done = BatchOutcome::new(self.step_count());
+        let mut records = 0;
         loop {
             let (part_records, judged) = match slice.next_call() {
                 Ok(Some(part)) => (part.record_count(), self.judge(versions, part)),
@@ -456,7 +461,8 @@ impl ModuleStep {
             judged.passed[self.index].extend(batch.records().flatten().map(|record| record.offset));
             return Ok(None);
         }
-        let (mut outputs, mut room) = (Vec::new(), OutputRoom::default());
+        let mut outputs = Vec::new();
+        let mut room = OutputRoom::default();
         for (index, (record, verdict)) in batch.records().zip(verdicts).enumerate() {
             let record = record?;
             if let Verdict::Reject(reason) = verdict {

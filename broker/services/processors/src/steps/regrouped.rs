@@ -47,8 +47,10 @@ struct OriginHeader<'a> {
 impl<'a> OriginHeader<'a> {
     fn decode(bytes: &'a [u8]) -> Option<Self> {
         let (mut fixed, rest) = bytes.split_at_checked(FIXED_BYTES)?;
-        let (flags, stored_at) = (fixed.get_u8(), Timestamp(fixed.get_i64()));
-        let (partition, offset) = (PartitionIndex(fixed.get_u32()), Offset(fixed.get_u64()));
+        let flags = fixed.get_u8();
+        let stored_at = Timestamp(fixed.get_i64());
+        let partition = PartitionIndex(fixed.get_u32());
+        let offset = Offset(fixed.get_u64());
         let (topic, mut rest) = rest.split_at_checked(fixed.get_u8().into())?;
         let length = if flags & HAS_MODULES == 0 { 0 } else { rest.try_get_u32().ok()? };
         let (modules, key) = rest.split_at_checked(length as usize)?;
@@ -117,7 +119,8 @@ pub(crate) fn wrap(
         writer.push(Offset(0), Timestamp(0), stored.key.as_deref(), stored.value.as_deref(), &stored.headers);
         Header { name: STORED.to_owned(), value: Some(writer.finish(topic.clone(), partition).records) }
     });
-    let (topic, key) = (topic.as_str(), output.record.key.as_deref());
+    let topic = topic.as_str();
+    let key = output.record.key.as_deref();
     let is_ahead = output.advances_to(ahead_ms) != output.timestamp;
     let mut origin = Vec::with_capacity(FIXED_BYTES + topic.len() + key.map_or(0, <[u8]>::len));
     let flags = (HAS_KEY * u8::from(key.is_some())) | (IS_AHEAD * u8::from(is_ahead)) | (IS_HELD * u8::from(is_held));

@@ -136,7 +136,8 @@ impl Scan {
     pub(crate) fn run(&self, batch: &CallBatch, judged: &mut BatchOutcome) -> Result<Option<Vec<Output>>, StepError> {
         let is_empty = self.is_empty();
         let mut outputs = Vec::with_capacity(if is_empty { 0 } else { batch.record_count() });
-        let (mut found, mut bytes) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut bytes = 0;
         for record in batch.records() {
             let record = record?;
             if let End::Regrouped = self.end {

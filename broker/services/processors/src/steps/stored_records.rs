@@ -44,7 +44,8 @@ pub(crate) async fn read_stored(
     let moment = engine.moment(None);
     let fetched = match engine.read(topic, partition, offsets.start, size.records, size.bytes).await {
         Err(FetchError::BelowStart { log_start_offset, .. }) => {
-            let (batch, next) = (CallBatch { moment, sections: Vec::new() }, log_start_offset.min(offsets.end));
+            let batch = CallBatch { moment, sections: Vec::new() };
+            let next = log_start_offset.min(offsets.end);
             return Ok(StoredRecords { batch, next, removed: next.0.saturating_sub(offsets.start.0), damaged: 0 });
         }
         fetched => fetched?,

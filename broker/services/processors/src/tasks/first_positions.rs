@@ -22,7 +22,8 @@ impl Processors {
         topic: &Topic,
         start: StartPosition,
     ) -> Result<(), Halt> {
-        let (engine, group) = (&self.engine, GroupName::of_processor(&definition.name));
+        let engine = &self.engine;
+        let group = GroupName::of_processor(&definition.name);
         let mut committed = self.engine.positions(&group).await?;
         if highest_reset_epoch(committed.values()) > definition.reset_epoch() {
             engine.catch_up().await?;
@@ -35,7 +36,8 @@ impl Processors {
         committed.retain(|at, it| at.topic == topic.id() && split_reset_epoch(it).1 == definition.reset_epoch());
         let is_new = committed.is_empty() && definition.first_positions().iter().all(|at| at.topic != topic.id());
         let start = if is_new { start } else { StartPosition::Earliest };
-        let (state, mut commits) = (topic.state_full(), Vec::new());
+        let state = topic.state_full();
+        let mut commits = Vec::new();
         for partition in state.partitions().filter(|partition| partition.is_available()) {
             if committed.contains_key(&TopicPartition { topic: topic.id(), partition: partition.index() }) {
                 continue;

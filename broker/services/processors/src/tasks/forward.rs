@@ -35,8 +35,10 @@ struct SinkTimes {
 
 impl Work for ForwardTask {
     async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
-        let (plan, source) = (&task.plan, &task.sources[0]);
-        let (topic, partition) = (source.topic.id(), source.partition.index());
+        let plan = &task.plan;
+        let source = &task.sources[0];
+        let topic = source.topic.id();
+        let partition = source.partition.index();
         task.session = CommitSession::open(processors, &plan.definition, TaskId::Forward((topic, partition))).await?;
         let committed = processors.engine.positions(&plan.group).await?;
         let position = Position::find(&committed, &plan.definition, topic, partition).ok_or(Halt::Finished)?;
@@ -53,7 +55,8 @@ impl Work for ForwardTask {
             Continue(batch) => batch,
             Break(turn) => return Ok(turn),
         };
-        let (outputs, end) = (batch.outputs.clone(), batch.input.next);
+        let outputs = batch.outputs.clone();
+        let end = batch.input.next;
         let mut rest = &outputs[..];
         while !rest.is_empty() {
             // All outputs of one input are in the same portion.

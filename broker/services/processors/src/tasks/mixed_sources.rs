@@ -35,7 +35,8 @@ pub(crate) fn has_mixed_source(image: &Image, spec: &ProcessorSpec) -> bool {
     if !has_windows && spec.stateful().is_none() && !spec.waits_for_writers() {
         return false;
     }
-    let (mut readers, mut seen) = (vec![spec], BTreeSet::new());
+    let mut readers = vec![spec];
+    let mut seen = BTreeSet::new();
     while let Some(reader) = readers.pop() {
         for topic in reader.sources.iter().map(|source| &source.topic) {
             if had_query(image, topic) && !is_table(reader, topic) {

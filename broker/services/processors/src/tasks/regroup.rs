@@ -217,7 +217,8 @@ impl RegroupTask {
         loop {
             // Also after the last read: a source then shows all records that were stored before those of the batches.
             task.refresh_sources().await?;
-            let (filled, mut ahead) = (self.batches.len(), 0);
+            let filled = self.batches.len();
+            let mut ahead = 0;
             for source in 0..self.source_count {
                 ahead = self.read_ahead(task, processors, ahead.max(source));
                 if !self.batches.contains_key(&source) && task.sources[source].has_news() {
@@ -259,7 +260,8 @@ impl RegroupTask {
             };
             let next = batch.input.next;
             task.read_ahead(processors, source, next);
-            let (origin, outputs) = (QueueOrigin::new(task, &batch, false), batch.outputs.clone());
+            let origin = QueueOrigin::new(task, &batch, false);
+            let outputs = batch.outputs.clone();
             let task_count = self.layout.task_count;
             let who = task.plan.user.who().clone();
             let records =
@@ -289,7 +291,8 @@ impl RegroupTask {
         let names_versions = self.aggregation.is_aggregate();
         let origins: Vec<_> = self.batches.values().map(|it| QueueOrigin::new(task, it, names_versions)).collect();
         let bytes = queues.iter().map(|queue| size_of_val(&queue.outputs[queue.next..])).sum();
-        let (mut named, mut hold) = (std::mem::take(&mut self.named), self.hold.take());
+        let mut named = std::mem::take(&mut self.named);
+        let mut hold = self.hold.take();
         let mut without_batch =
             self.sources(task).iter().enumerate().filter(|(index, _)| !self.batches.contains_key(index));
         if let Some(hold) = hold.as_mut().filter(|_| without_batch.any(|(_, source)| !source.is_at_end())) {
@@ -305,7 +308,8 @@ impl RegroupTask {
         append(&self.groups, task, processors, records).await?;
         let mut failure = Ok(());
         for (batch, queue) in self.batches.values_mut().zip(queues) {
-            let (before, next) = (task.sources[batch.source].position.next, batch.offset_of(queue.next));
+            let before = task.sources[batch.source].position.next;
+            let next = batch.offset_of(queue.next);
             match task.settle(processors, batch, next).await {
                 // The other positions move too, so that the records before the failure are committed.
                 Err(halt @ Halt::Failed(_)) => failure = failure.and(Err(halt)),
@@ -493,7 +497,8 @@ async fn append(groups: &Topic, task: &mut Task, processors: &Processors, record
     if records.is_empty() {
         return Ok(());
     }
-    let (topic, state) = (groups.id(), groups.state_full());
+    let topic = groups.id();
+    let state = groups.state_full();
     let partitions: Vec<_> = records.keys().map(|index| TopicPartition { topic, partition: *index }).collect();
     task.session.add_partitions(processors, &partitions).await?;
     for (index, records) in records {
@@ -515,7 +520,8 @@ fn merge(
     let is_blocked = merge_by_time(queues, &mut |index, outputs| {
         let origin = &origins[index];
         for output in outputs {
-            let (task, mut versions) = (partition_of(&output.group, named.len() as u32), &[][..]);
+            let task = partition_of(&output.group, named.len() as u32);
+            let mut versions = &[][..];
             if named[task.0 as usize] != origin.versions {
                 named[task.0 as usize].clone_from(&origin.versions);
                 versions = &origin.versions;

@@ -142,7 +142,8 @@ impl Task {
                 Err(_) if self.plan.is_outdated() => break TaskEnd::Stopped,
                 Err(Halt::Failed(failure)) => break TaskEnd::Failed(failure),
                 Err(Halt::Restart(reason) | Halt::Backoff(reason)) => {
-                    let (topic, partition) = (self.sources[0].topic.name(), self.sources[0].partition.index());
+                    let topic = self.sources[0].topic.name();
+                    let partition = self.sources[0].partition.index();
                     tracing::warn!(processor = %self.plan.definition.name, %topic, %partition, %reason, "a task of a processor restarts");
                     self.set_waiting(Some(reason));
                 }
@@ -162,13 +163,14 @@ impl Task {
     /// first new record instead.
     pub(super) async fn begin_at(&mut self, source: usize, committed: Position) -> Result<(), Halt> {
         let source = &mut self.sources[source];
-        let (topic, partition, epoch) =
-            (source.topic.name(), source.partition.index(), source.partition.leader_epoch());
+        let topic = source.topic.name();
+        let partition = source.partition.index();
+        let epoch = source.partition.leader_epoch();
         let read_in = committed.leader_epoch.unwrap_or(epoch);
         let next = source.partition.surviving_position(committed.next, read_in).await?;
         if next < committed.next {
-            let (message, to) =
-                ("processed records were lost, and new records at their offsets are processed too", committed.next);
+            let message = "processed records were lost, and new records at their offsets are processed too";
+            let to = committed.next;
             tracing::warn!(processor = %self.plan.definition.name, %topic, %partition, from = %next, %to, message);
             self.plan.log(LogLevel::Warn, &format!("{message}: {topic} partition {partition}, offsets {next} to {to}"));
         }
@@ -201,7 +203,8 @@ impl Task {
 
     /// Prepares the commit of the session with the positions that have changed. For `mark`, see `positions`.
     pub(super) async fn prepare_commit(&mut self, processors: &Processors, mark: Option<TopicId>) -> Result<(), Halt> {
-        let (engine, definition) = (&processors.engine, &self.plan.definition);
+        let engine = &processors.engine;
+        let definition = &self.plan.definition;
         let changed = self.sources.iter().filter(|source| source.has_changed(engine) && !source.is_copy);
         let positions = changed
             .map(|it| it.position.to_commit(engine, definition, &it.partition, mark, Some(&it.total_counts())))
@@ -379,7 +382,8 @@ impl Task {
 
     /// Completes the new findings for a commit. Returns whether there are any.
     pub(super) fn prepare_findings(&mut self, processors: &Processors) -> bool {
-        let (engine, mut has_any) = (&processors.engine, false);
+        let engine = &processors.engine;
+        let mut has_any = false;
         for findings in self.sources.iter_mut().map(|it| &mut it.counts.findings).filter(|it| !it.is_empty()) {
             // Reports and change logs go to other nodes.
             match engine.image().nodes.feature_level() >= STREAM_TIME_LEVEL {

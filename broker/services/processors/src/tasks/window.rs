@@ -195,7 +195,8 @@ impl WindowTask {
         digest: Option<ModuleDigest>,
         first_batches: Option<Arc<OnceCell<()>>>,
     ) -> Self {
-        let (modules, failed_windows) = (Vec::new(), FailedWindows::default());
+        let modules = Vec::new();
+        let failed_windows = FailedWindows::default();
         Self {
             store,
             aggregation,
@@ -223,7 +224,8 @@ impl WindowTask {
         }
         let moment = processors.engine.moment(None);
         let step_bytes = (processors.memory.limit_bytes / 16).min(limits::WINDOW_PLAN_BYTES_MAX as u64);
-        let (mut cursor, step_bytes) = (MigrationCursor::default(), usize::try_from(step_bytes).expect("it is small"));
+        let mut cursor = MigrationCursor::default();
+        let step_bytes = usize::try_from(step_bytes).expect("it is small");
         loop {
             let step = self.run(processors, moment, move |state, calls| {
                 (state.operator.migrate(calls, &mut cursor, step_bytes), cursor)
@@ -312,7 +314,8 @@ impl WindowTask {
             }
         }
         let end = next_release.unwrap_or(batch.input.next);
-        let (first, mut last) = (batch.index_of(task.sources[0].position.next), batch.index_of(end));
+        let first = batch.index_of(task.sources[0].position.next);
+        let mut last = batch.index_of(end);
         if self.aggregation.is_sql() && (self.aggregation.is_aggregate() || self.aggregation.operator.is_ordered()) {
             last = last.min(batch.index_of(batch.offset_of(first + self.sql_size.0 - 1).advance(1)));
         }
@@ -375,21 +378,28 @@ impl WindowTask {
         outputs: Arc<Vec<Output>>,
         range: Range<usize>,
     ) -> Result<FoldOutcome, Halt> {
-        let (aggregation, plan, ahead_ms) = (self.aggregation.clone(), task.plan.clone(), task.sources[0].ahead_ms());
-        let (aggregator, inputs, first_input) = (self.load(processors).await?, outputs.clone(), range.start);
-        let (counted, position) = (aggregator.clone(), task.sources[0].position.next);
+        let aggregation = self.aggregation.clone();
+        let plan = task.plan.clone();
+        let ahead_ms = task.sources[0].ahead_ms();
+        let aggregator = self.load(processors).await?;
+        let inputs = outputs.clone();
+        let first_input = range.start;
+        let counted = aggregator.clone();
+        let position = task.sources[0].position.next;
         let rows_max = self.rows_max.min(self.store.shared.node.memory.turn_windows_max());
         // A stateful module must not get the same random numbers for the next records of a batch, or for the next timers.
         let moment = if aggregation.is_stateful() { new_moment(processors) } else { moment };
         let output = self.store.run(self.state().await, &aggregator, moment, move |state, calls| {
-            let (outputs, began) = (&outputs[range], work_clock());
+            let outputs = &outputs[range];
+            let began = work_clock();
             state.operator.set_plan_rows_max(rows_max);
             let mut records = aggregation.keyed(outputs, ahead_ms);
             aggregation.limit_to_present(&mut records, calls.moment.time);
             let outcome = state.operator.process(calls, &records)?;
             let results = aggregation.is_sql().then(|| aggregation.results(&outcome, calls));
             let mut output = WindowOutput::new(&plan, &aggregation, calls, outputs, outcome);
-            let (used, last) = (&outputs[..output.outcome.used], (calls.topic.clone(), calls.partition, position));
+            let used = &outputs[..output.outcome.used];
+            let last = (calls.topic.clone(), calls.partition, position);
             counted.count_faults(used, &last, &|output| source_location(output, calls), &mut output.unused);
             Ok((output, results, work_clock() - began))
         });
@@ -445,7 +455,8 @@ impl WindowTask {
         processors: &Processors,
         batch: &CallBatch,
     ) -> Result<Option<BatchOutcome>, Halt> {
-        let (after, attempts) = (&self.aggregation.after, task.plan.spec.on_error.attempts);
+        let after = &self.aggregation.after;
+        let attempts = task.plan.spec.on_error.attempts;
         let bytes_max = if self.rows_max > 1 { RESULTS_BYTES_MAX } else { usize::MAX };
         let judged = match after.versions(&processors.engine, &task.plan.user).await {
             Ok(versions) => {
@@ -465,7 +476,8 @@ impl WindowTask {
     /// Deletes regrouped records before the position, which is committed. About one segment of them stays, so that the newest
     /// windows can be explained.
     async fn delete_read_records(&self, Source { partition, position, .. }: &Source, processors: &Processors) {
-        let (start, segments) = (partition.log_start(), partition.size_bytes() / limits::PROCESSOR_SEGMENT_BYTES);
+        let start = partition.log_start();
+        let segments = partition.size_bytes() / limits::PROCESSOR_SEGMENT_BYTES;
         if self.store.shared.layout.groups.is_none() || segments < 3 {
             return;
         }

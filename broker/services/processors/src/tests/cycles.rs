@@ -53,7 +53,8 @@ pub(super) fn end_of(engine: &Engine, topic: &str) -> u64 {
 
 #[tokio::test]
 async fn a_stored_cycle_does_not_run_and_other_processors_do() {
-    let (who, clock) = (Principal::anonymous(), Arc::new(ManualClock::at(Timestamp(1))));
+    let who = Principal::anonymous();
+    let clock = Arc::new(ManualClock::at(Timestamp(1)));
     let disk = Arc::new(SimStorage::new(clock.clone()));
     let (engine, _) = open_on(disk.clone(), clock.clone());
     for topic in ["a", "b", "c"] {

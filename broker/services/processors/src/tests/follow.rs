@@ -30,7 +30,8 @@ async fn produce_to_source(engine: &Engine) {
 
 /// Creates or changes the processor `p`, which reads the topic `a`.
 async fn put_processor(service: &ProcessorService, sink: &str) {
-    let (owner, spec) = (Principal::anonymous(), between("a", sink).spec.clone());
+    let owner = Principal::anonymous();
+    let spec = between("a", sink).spec.clone();
     propose(service, Command::PutProcessor { name: processor("p"), owner, spec, layout: None }).await;
 }
 

@@ -76,7 +76,8 @@ async fn one_of_two_processors_that_form_a_cycle_and_are_put_at_once_is_rejected
             let engine = engine.clone();
             tokio::spawn(async move { engine.processors.put_processor(&me(), &called(name), spec).await })
         };
-        let (one, other) = (put("q", between("a", "b")), put("r", between("b", "a")));
+        let one = put("q", between("a", "b"));
+        let other = put("r", between("b", "a"));
         let taken = [one.await.expect("no panic"), other.await.expect("no panic")];
         assert_eq!(taken.iter().filter(|put| put.is_ok()).count(), 1, "{taken:?}");
     }

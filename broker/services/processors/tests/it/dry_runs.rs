@@ -93,7 +93,8 @@ async fn two_dry_runs_work_at_once_while_many_wait_and_the_rest_are_rejected() {
     host.hold(true);
     let mut runs = JoinSet::new();
     for _ in 0..2 + 64 + 1 {
-        let (engine, spec) = (engine.clone(), spec(vec![transform("f")]));
+        let engine = engine.clone();
+        let spec = spec(vec![transform("f")]);
         runs.spawn(async move {
             engine.processors.dry_run_processor(&me(), spec, StartPosition::Earliest, 1, None, None).await
         });

@@ -57,7 +57,8 @@ async fn prepare(engine: &Node, guarantee: Guarantee) {
 
 /// Produces values until it is stopped, with a bounded backlog.
 async fn feed(engine: Node, next: Arc<AtomicU64>, stop: Arc<AtomicBool>) {
-    let (began, from) = (engine.processors.stats(), next.load(Ordering::Relaxed));
+    let began = engine.processors.stats();
+    let from = next.load(Ordering::Relaxed);
     while !stop.load(Ordering::Relaxed) {
         let stats = engine.processors.stats();
         let fed = (next.load(Ordering::Relaxed) - from) * u64::from(PARTITIONS);
@@ -90,7 +91,8 @@ async fn counts(engine: &Node, topic: &str, partitions: u32) -> Counts {
 /// Waits until all records are processed, and checks the output. Returns the number of source records.
 async fn check(engine: &Node, guarantee: Guarantee, at: &str) -> usize {
     caught_up(engine).await;
-    let (mut wanted, mut wanted_letters) = (Counts::new(), Counts::new());
+    let mut wanted = Counts::new();
+    let mut wanted_letters = Counts::new();
     let source = counts(engine, "in", PARTITIONS).await;
     for value in source.keys() {
         let (outputs, is_letter) = native(value);

@@ -61,7 +61,8 @@ impl std::ops::Deref for Broker {
 
 impl Broker {
     async fn new(partitions: u32) -> Self {
-        let ((bench, disk), host) = (Bench::sim(), HostHandle::default());
+        let (bench, disk) = Bench::sim();
+        let host = HostHandle::default();
         let broker = Self { engine: modules::open(&bench, &host), bench, disk, host };
         for (topic, partitions) in [("in", partitions), ("out", 1), ("late", 1)] {
             broker.create(topic, partitions).await;
@@ -87,7 +88,8 @@ impl Broker {
 
     /// Another engine with the same clock.
     fn start_on(&self, disk: SimStorage, streams_memory_bytes: u64) -> Self {
-        let (bench, host) = (self.bench.with(disk.clone()), self.host.clone());
+        let bench = self.bench.with(disk.clone());
+        let host = self.host.clone();
         let options = EngineOptions { modules: Some(Arc::new(host.clone())), ..bench.options() };
         Self {
             engine: Node::open_with_memory(options, streams_memory_bytes).expect("the engine opens"),
@@ -113,7 +115,8 @@ impl Broker {
 
     /// The committed records of a topic's first partition.
     async fn read(&self, topic: &str) -> Vec<(Timestamp, Record)> {
-        let (mut found, mut from) = (Vec::new(), StartPosition::Earliest);
+        let mut found = Vec::new();
+        let mut from = StartPosition::Earliest;
         loop {
             let fetched = fetch(self, topic, 0, from).await.expect("a read");
             found.extend(fetched.records().map(|it| it.expect("sound")).map(|it| (it.timestamp, it.record)));
@@ -133,7 +136,8 @@ impl Broker {
         long_wait().until("the state is restored", async || !info(self).await.tasks.is_empty()).await;
         let (entries, has_more) = self.processors.processor_state(&me(), &called(P), query).await.expect("an answer");
         let entries = entries.into_iter().map(|entry| {
-            let (window, value) = (entry.window.expect("a window"), entry.value.expect("a value"));
+            let window = entry.window.expect("a window");
+            let value = entry.value.expect("a value");
             format!("{}[{},{})={}", entry.key, window.start.0, window.end.0, String::from_utf8_lossy(&value))
         });
         (entries.collect(), has_more)

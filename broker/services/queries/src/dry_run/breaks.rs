@@ -33,7 +33,8 @@ type Broken = (String, String);
 
 /// Only what the principal may describe.
 pub(super) fn find(catalog: &Catalog<'_>, topic: &Topic, subject: &Subject, schema: &Schema) -> Vec<SchemaBreak> {
-    let (registry, name) = (&catalog.image.registry, topic.name());
+    let registry = &catalog.image.registry;
+    let name = topic.name();
     let latest = registry.latest(subject).and_then(|id| catalog.engine.schemas().compiled(registry, id).ok());
     let change = Change::new(subject.part(), latest.as_deref(), schema, None);
     let mut breaks = Vec::new();
@@ -96,7 +97,8 @@ impl Change {
             RecordPart::Value => row.format.unwrapped,
         };
         self.newly_broken(&|shape| {
-            let (whole, mut broken) = (type_of(shape), Vec::new());
+            let whole = type_of(shape);
+            let mut broken = Vec::new();
             for ColumnDefinition { name, sql_type, .. } in columns.iter().filter(|column| self.is_in_part(column)) {
                 match is_whole {
                     true => compare(&name.text, sql_type, &whole, &mut broken),

@@ -98,7 +98,8 @@ impl IndexFile {
     pub(super) fn add(&mut self, entries: &Entries, now: &View, dropped_ends: &[Offset]) -> Result<(), FileError> {
         self.scans.retain(|scan| scan.strong_count() > 0);
         let scans: Vec<_> = self.scans.iter().filter_map(Weak::upgrade).collect();
-        let (file, counts) = (&**self.file, &mut self.counts);
+        let file = &**self.file;
+        let counts = &mut self.counts;
         let must_sweep = counts.versions > 2 * self.swept_versions;
         if must_sweep {
             file.write(&mut |writer| {

@@ -16,7 +16,8 @@ pub(super) async fn describe(
     who: &Principal,
     plan: &QueryPlan,
 ) -> Result<(Vec<SqlColumn>, Vec<String>), FetchError> {
-    let (mut fields, mut warnings) = (vec![Vec::new(); plan.sources.len()], Vec::new());
+    let mut fields = vec![Vec::new(); plan.sources.len()];
+    let mut warnings = Vec::new();
     for (index, source) in plan.sources.iter().enumerate() {
         let Ok(topic) = TopicName::new(&source.topic) else { continue };
         let topic = service.engine.readable_topic(who, &topic).await?;

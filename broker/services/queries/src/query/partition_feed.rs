@@ -32,7 +32,8 @@ impl PartitionFeed {
         }
         self.check(false)?;
         self.reader.partition.check_available().map_err(FetchError::from)?;
-        let (end, now) = (self.reader.partition.last_stable_offset(), Instant::now());
+        let end = self.reader.partition.last_stable_offset();
+        let now = Instant::now();
         if delay.is_zero() {
             self.end = end;
         } else if end > self.noted_end() {
@@ -72,7 +73,8 @@ impl PartitionFeed {
         } else {
             return Ok(());
         };
-        let (topic, partition) = (self.reader.topic.name(), self.reader.partition.index());
+        let topic = self.reader.topic.name();
+        let partition = self.reader.partition.index();
         Err(QueryCause::Busy(format!("{topic} partition {partition} {cause}: run the query again")))
     }
 }

@@ -88,7 +88,9 @@ impl Stages {
         wait: Duration,
         memory_bytes: usize,
     ) -> Result<Self, QueryCause> {
-        let (engine, mut stages, mut sources) = (&service.engine, Vec::<Stage>::new(), Vec::new());
+        let engine = &service.engine;
+        let mut stages = Vec::<Stage>::new();
+        let mut sources = Vec::new();
         let user = engine.module_user(&permissions.who, permissions.topics.clone());
         if !permissions.modules.is_empty() {
             user.check_quota().map_err(ProcessorError::from)?;
@@ -122,10 +124,9 @@ impl Stages {
             for module in spec.modules() {
                 engine.find_module(module).await?;
             }
-            let (mut run, mut origins) = (
-                MemoryRun::new(engine, &service.processors.slices(&permissions.who), &user, &spec, mode).await?,
-                Vec::new(),
-            );
+            let mut run =
+                MemoryRun::new(engine, &service.processors.slices(&permissions.who), &user, &spec, mode).await?;
+            let mut origins = Vec::new();
             if gives_history {
                 run.give_history();
             }
@@ -227,7 +228,8 @@ impl Stages {
 
     async fn try_next_rows(&mut self) -> Result<Option<Vec<SinkRecord>>, QueryCause> {
         // The stage that works, and the input of the later stage that waits for it.
-        let (mut stage, mut waiting) = (self.stages.len() - 1, None);
+        let mut stage = self.stages.len() - 1;
+        let mut waiting = None;
         let records = loop {
             match self.stages[stage].run.advance().await? {
                 RunStep::Gave(records) => break Some(records),
@@ -254,7 +256,8 @@ impl Stages {
         if let (Some(later), Some(earlier)) = (self.stages[later].run.document(), self.stages[stage].run.document()) {
             later.follow_stage(earlier);
         }
-        let (sink, moment) = (self.stages[stage].sink.clone(), self.service.engine.moment(None));
+        let sink = self.stages[stage].sink.clone();
+        let moment = self.service.engine.moment(None);
         let has_tombstones = self.is_push || self.stages[stage].gives_history;
         let Stage { run, origins, copies, .. } = &mut self.stages[later];
         match run {

@@ -42,7 +42,8 @@ impl TableScan {
     ) -> Result<(Self, Vec<IndexedPartition>), QueryCause> {
         let hashes: Option<Vec<_>> = keys.map(|keys| keys.iter().map(|key| service.indexes.hasher.hash(key)).collect());
         let Snapshot { places, pages, partitions } = service.indexes.find(who, topic, &form, hashes.as_deref()).await?;
-        let (topic, places) = (topic.clone(), places.into());
+        let topic = topic.clone();
+        let places = places.into();
         Ok((
             Self {
                 who: who.clone(),
@@ -105,7 +106,9 @@ impl TableScan {
             .await?;
         let count = self.places.partition_point(|place| place.at() < (first.partition, stored.next));
         let places: Vec<_> = self.places.drain(..count).collect();
-        let (moment, mut form, indexes) = (stored.batch.moment, self.form.clone(), service.indexes.clone());
+        let moment = stored.batch.moment;
+        let mut form = self.form.clone();
+        let indexes = service.indexes.clone();
         let select = move || select(&stored.batch, places, &mut form, &indexes.hasher);
         let (wanted, removed) =
             if self.form.decodes() { service.processors.slices(&self.who).run(select).await } else { select() };
@@ -136,8 +139,9 @@ fn select(
     form: &mut KeyForm,
     hasher: &KeyHasher,
 ) -> (SectionWriter, Vec<Place>) {
-    let (mut records, mut wanted, mut removed) =
-        (batch.records().flatten().peekable(), SectionWriter::default(), Vec::new());
+    let mut records = batch.records().flatten().peekable();
+    let mut wanted = SectionWriter::default();
+    let mut removed = Vec::new();
     for place in places {
         while records.next_if(|record| record.offset < place.offset).is_some() {}
         let record = records.next_if(|record| record.offset == place.offset);

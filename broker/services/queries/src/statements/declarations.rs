@@ -19,7 +19,8 @@ use crate::error::QueryCause;
 impl Attempt<'_> {
     pub(super) async fn create(&self, plan: CreatePlan) -> Attempted {
         let CreatePlan { mut declaration, span, if_exists, topic: new_topic, mut query, mut schemas } = plan;
-        let (name, topic) = (user_topic(&declaration.name, span)?, user_topic(&declaration.topic, span)?);
+        let name = user_topic(&declaration.name, span)?;
+        let topic = user_topic(&declaration.topic, span)?;
         let old = stored_declaration(&self.image, &name);
         let replaces = old.is_some() && matches!(if_exists, IfExists::Replace);
         self.service.engine.authorize_put(self.who, Resource::Topic(&name), replaces)?;
@@ -113,7 +114,8 @@ impl Attempt<'_> {
     /// Everywhere else, a name without quotes would mean the declaration that differs by case. So it must not make a second one.
     pub(super) fn check_case(&self, name: &TopicName, span: Span) -> Result<(), SqlError> {
         let is_quoted = (span.end - span.start) as usize > name.as_str().len();
-        let (catalog, names) = (self.catalog(), self.image.declarations.keys());
+        let catalog = self.catalog();
+        let names = self.image.declarations.keys();
         let mut similar = names.filter(|other| !is_quoted && differs_only_by_case(other.as_str(), name.as_str()));
         let Some(other) = similar.find(|other| catalog.is_declared(other)) else { return Ok(()) };
         let detail =

@@ -39,7 +39,9 @@ impl Attempt<'_> {
             }
         };
         // A list parses all declarations, which can have many megabytes.
-        let (engine, who, image) = (self.service.engine.clone(), self.who.clone(), self.image.clone());
+        let engine = self.service.engine.clone();
+        let who = self.who.clone();
+        let image = self.image.clone();
         Ok(self
             .service
             .processors

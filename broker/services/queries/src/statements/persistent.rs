@@ -71,7 +71,8 @@ impl Attempt<'_> {
             ControlAction::Resume => ("RESUME", Operation::Alter),
             ControlAction::Terminate => ("TERMINATE", Operation::Delete),
         };
-        let (query, processors) = (self.find_query(name, Some(operation))?, &self.service.processors);
+        let query = self.find_query(name, Some(operation))?;
+        let processors = &self.service.processors;
         match action {
             ControlAction::Pause => drop(processors.pause_processor(self.who, query.name(), true).await?),
             ControlAction::Resume => drop(processors.pause_processor(self.who, query.name(), false).await?),
@@ -88,7 +89,8 @@ impl Attempt<'_> {
         PersistentQuery { mut stages, sources, views, .. }: PersistentQuery,
         span: Span,
     ) -> Result<StatementChange, QueryCause> {
-        let (writes, statement) = (writes.clone(), self.text.to_owned());
+        let writes = writes.clone();
+        let statement = self.text.to_owned();
         let mut query = QuerySpec { stages: Vec::new(), topics: Vec::new(), reads: Vec::new(), writes, statement };
         for stage in &stages {
             query.stages.push(checked_name(ProcessorName::new(&stage.name), span)?);
@@ -129,7 +131,8 @@ impl Attempt<'_> {
 
     /// The stages of all queries that write a stream or table, also those of which only the state was kept.
     pub(super) fn writers(&self, name: &TopicName) -> Vec<ProcessorName> {
-        let (processors, states) = (&self.image.processors, &self.image.states);
+        let processors = &self.image.processors;
+        let states = &self.image.states;
         let all = processors.keys().chain(states.keys().filter(|stage| !processors.contains_key(stage)));
         all.filter(|stage| self.image.query_of(stage).is_some_and(|query| query.writes == *name)).cloned().collect()
     }
@@ -145,7 +148,8 @@ impl Attempt<'_> {
     /// Whether the owner of a query may still read or write a topic. Otherwise the query has stopped, and must not keep the topic's
     /// team from changing its streams.
     pub(super) fn may_still(&self, query: &QuerySpec, operation: Operation, topic: &TopicName) -> bool {
-        let (engine, processor) = (&self.service.engine, self.image.processors.get(query.name()));
+        let engine = &self.service.engine;
+        let processor = self.image.processors.get(query.name());
         processor
             .is_some_and(|it| engine.check_access(&engine.owner(&it.owner), operation, Resource::Topic(topic)).is_ok())
     }

@@ -41,7 +41,8 @@ impl Attempt<'_> {
         new: Option<&plan::NewSchema>,
         checked: Result<SchemaId, RegistryError>,
     ) -> Result<SchemaId, RegistryError> {
-        let (engine, registry) = (self.service.engine.clone(), self.image.registry.clone());
+        let engine = self.service.engine.clone();
+        let registry = self.image.registry.clone();
         let level = registry.settings_of(Some(&subject)).compatibility.unwrap_or_default();
         let (Some(new), Some(id)) = (new, registry.latest(&subject)) else { return checked };
         let compile = move || engine.schemas().compiled(&registry, id).map(|it| type_of(&it.shape(Message::default())));
@@ -90,7 +91,8 @@ impl Attempt<'_> {
                 text.map_err(|error| SqlError::invalid(self.span, format!("no schema for the {part}: {error}")))?;
             return Ok(Some(NewSchema { kind: new.kind, text: text.into(), references: Vec::new() }));
         }
-        let (registry, id) = (&self.image.registry, SchemaId(schema.sink.id));
+        let registry = &self.image.registry;
+        let id = SchemaId(schema.sink.id);
         let is_decoded = self.catalog().decoded_schemas(topic) == DecodedSchemas::Any
             || Subject::all_of(topic, part).any(|subject| registry.subjects.get(&subject).is_some_and(|it| it.has(id)));
         if is_decoded {

@@ -74,7 +74,8 @@ impl Attempt<'_> {
 
     async fn check_declaration(&self, declaration: &Declaration) -> Vec<String> {
         let of_versions = versions::check_declaration(self.service, self.who, declaration).await;
-        let (sample, declaration) = (self.sample(&declaration.topic).await.unwrap_or_default(), declaration.clone());
+        let sample = self.sample(&declaration.topic).await.unwrap_or_default();
+        let declaration = declaration.clone();
         let of_records =
             self.service.processors.slices(self.who).run(move || sample.check_declaration(&declaration)).await;
         [of_versions, of_records].concat()

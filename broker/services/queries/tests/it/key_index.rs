@@ -21,7 +21,8 @@ pub(crate) async fn look_up(node: &Node, topic: &str, key: &str) -> Option<Strin
 }
 
 async fn scan(node: &Node) -> BTreeMap<String, String> {
-    let (lines, mut rows) = (node.sql("SELECT * FROM t").await, BTreeMap::new());
+    let lines = node.sql("SELECT * FROM t").await;
+    let mut rows = BTreeMap::new();
     for line in lines.iter().filter(|line| line["type"] == "row") {
         let key = line["key"].as_str().expect("a table's row").to_owned();
         assert_eq!(rows.insert(key, json!({"v": line["row"]["v"]}).to_string()), None, "each key once");
@@ -47,7 +48,9 @@ fn the_index_equals_a_map_under_compaction_and_aborts() {
     for seed in 0..4 * soak() {
         on_one_node(async |node| {
             node.create_table("t", 2).await;
-            let (mut dice, mut map, id) = (Dice::new(seed), BTreeMap::new(), TransactionalId::new("x").unwrap());
+            let mut dice = Dice::new(seed);
+            let mut map = BTreeMap::new();
+            let id = TransactionalId::new("x").unwrap();
             let mut producer = node.init_transactional_producer(&me(), &id, 60_000).await.unwrap();
             for step in 0..60 {
                 let changes = changes(&mut dice, step);

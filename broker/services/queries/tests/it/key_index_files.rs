@@ -105,7 +105,9 @@ fn each_scan_has_the_rows_of_its_start_while_keys_change_in_several_partitions()
                 for _ in 0..10 {
                     let mut records = Vec::new();
                     for _ in 0..100 {
-                        let (key, partition, time) = (dice.below(1_200), dice.below(3) as u32, dice.below(9) as i64);
+                        let key = dice.below(1_200);
+                        let partition = dice.below(3) as u32;
+                        let time = dice.below(9) as i64;
                         let value = if dice.falls(20) { None } else { Some(step) };
                         let text = value.map(|value| json!({"v": value}).to_string()).unwrap_or_default();
                         records.push(in_partition(partition, &key.to_string(), &text, time));

@@ -175,7 +175,9 @@ fn a_query_sends_progress_while_any_of_its_slices_waits_for_its_turn() {
         fill(&node, "s", 250).await;
         let mut query = node.subscribe(&me(), sql_request("SELECT n FROM s ORDER BY n")).await;
         let [_, mut blocker] = [queue_slice(&node), queue_slice(&node)];
-        let (mut blocked_at, mut turns, mut rows) = (Instant::now(), 0, 0);
+        let mut blocked_at = Instant::now();
+        let mut turns = 0;
+        let mut rows = 0;
         while let Some(line) = timeout(Duration::from_secs(10), query.next()).await.expect("a line in 10 s") {
             rows += usize::from(line.unwrap()["type"] == "row");
             if blocked_at.elapsed() > Duration::from_secs(10) {
@@ -193,9 +195,11 @@ fn a_look_up_gives_up_on_a_slow_build_of_its_index_which_continues() {
         node.create_table("t", 1).await;
         fill(&node, "t", 500).await;
         node.write("t", &[("last", "{}", 1)]).await;
-        let (who, topic) = (me(), name("t"));
+        let who = me();
+        let topic = name("t");
         let [_, blocker] = [queue_slice(&node), queue_slice(&node)];
-        let (began, busy) = (Instant::now(), node.queries.lookup(&who, &topic, b"last", Duration::ZERO).await);
+        let began = Instant::now();
+        let busy = node.queries.lookup(&who, &topic, b"last", Duration::ZERO).await;
         assert!(matches!(busy, Err(QueryError { cause: QueryCause::Busy(_), .. })));
         assert_eq!((began.elapsed().as_secs(), node.queries.stats().memory_bytes), (20, 0));
         drop(blocker);

@@ -336,7 +336,8 @@ fn a_query_on_a_node_without_a_replica_continues_over_a_failover() {
         let cluster = Cluster::start(4).await;
         cluster.node(1).create_table("t", 1).await;
         cluster.in_sync().await;
-        let (leader, replicas) = (cluster.leader("t", 0).await, cluster.replicas(1, "t", 0).row.replicas.clone());
+        let leader = cluster.leader("t", 0).await;
+        let replicas = cluster.replicas(1, "t", 0).row.replicas.clone();
         let outside =
             cluster.running().into_iter().find(|node| !replicas.contains(&cluster.id(*node))).expect("three of four");
         let node = cluster.node(outside);

@@ -51,7 +51,8 @@ async fn decoded(node: &Node, topic: &str, part: RecordPart) -> Vec<String> {
 }
 
 fn versions(node: &Node, subject: &str) -> Vec<SchemaId> {
-    let (image, subject) = (node.processors.engine().image(), Subject::new(subject).expect("a subject"));
+    let image = node.processors.engine().image();
+    let subject = Subject::new(subject).expect("a subject");
     image.registry.subjects.get(&subject).iter().flat_map(|it| it.live_versions()).map(|(_, id)| id).collect()
 }
 

@@ -38,7 +38,8 @@ async fn set_module_quota(node: &Node, limit: u64) {
 /// Runs a statement with a new name for `$`, or else uploads a module.
 async fn take_one(node: &Node, who: &Principal, sql: &str, name: &str) -> Result<Option<SqlLines>, String> {
     if sql.is_empty() {
-        let (name, wasm) = (ModuleName::new(name).unwrap(), module(&["transform"], json!({})));
+        let name = ModuleName::new(name).unwrap();
+        let wasm = module(&["transform"], json!({}));
         return node.put_module(who, &name, wasm, true).await.map(|_| None).map_err(|error| error.to_string());
     }
     node.queries.run(who, sql_request(&sql.replace('$', name))).await.map(Some).map_err(|error| error.to_string())
@@ -47,11 +48,14 @@ async fn take_one(node: &Node, who: &Principal, sql: &str, name: &str) -> Result
 /// Stores copies of a declaration, a function and a module for the operator, so that only 8 of each are left. One command for all is
 /// much faster than their statements.
 async fn fill_limits(node: &Node) {
-    let (engine, operator) = (node.processors.engine(), Principal::operator());
+    let engine = node.processors.engine();
+    let operator = Principal::operator();
     node.try_sql(&operator, sql_request("CREATE FUNCTION f(INT) RETURNS INT AS MODULE 'm'")).await.unwrap();
-    let (image, mut commands) = (engine.image(), Vec::new());
+    let image = engine.image();
+    let mut commands = Vec::new();
     for copy in (0..991).map(|number| format!("copy_{number}")) {
-        let (name, version) = (ModuleName::new(&copy).unwrap(), &image.modules.values().next().unwrap().versions[0]);
+        let name = ModuleName::new(&copy).unwrap();
+        let version = &image.modules.values().next().unwrap().versions[0];
         commands.extend([
             Command::Declare {
                 name: TopicName::new(&copy).unwrap(),
@@ -75,7 +79,8 @@ fn one_principal_leaves_a_quarter_of_each_counted_limit_to_the_others() {
         ("", "a has 6 of the 1000 modules"),
     ] {
         on_one_node(async |node| {
-            let ([a, b], mut taken) = (prepare(&node).await, Vec::new());
+            let [a, b] = prepare(&node).await;
+            let mut taken = Vec::new();
             if share.starts_with("a has 6 ") {
                 fill_limits(&node).await;
             }
@@ -106,7 +111,8 @@ fn the_queries_of_one_principal_leave_memory_for_those_of_another() {
         let records = (0..750).map(|n| record_at("k", &json!({ "n": n }).to_string(), 1));
         node.create_stream("s", 1).await;
         produce(&node, "s", records.collect()).await;
-        let ([a, b], mut running) = (prepare(&node).await, Vec::new());
+        let [a, b] = prepare(&node).await;
+        let mut running = Vec::new();
         while let Some(live) = start_large(&node, &a).await {
             running.push(live);
             assert!(running.len() < 100, "the memory has no limit");
@@ -118,7 +124,8 @@ fn the_queries_of_one_principal_leave_memory_for_those_of_another() {
 #[test]
 fn a_push_query_waits_for_the_module_time_of_its_principal() {
     on_one_node(async |node| {
-        let ([a, b], insert) = (prepare(&node).await, sql_request("INSERT INTO s VALUES (2)"));
+        let [a, b] = prepare(&node).await;
+        let insert = sql_request("INSERT INTO s VALUES (2)");
         node.try_sql(&a, sql_request("CREATE FUNCTION f(INT) RETURNS INT AS MODULE 'm'")).await.unwrap();
         set_module_quota(&node, 1).await;
         let mut live = node.subscribe(&a, sql_request("SELECT f(n) AS n FROM s EMIT CHANGES")).await;

@@ -37,7 +37,8 @@ fn with_modules(_: u32, options: &mut EngineOptions) {
 /// A cluster with the stream `orders`, the table `customers`, and the transform `m`.
 async fn start(nodes: u32) -> (Cluster, Node) {
     let cluster = Cluster::start_with(nodes, with_modules).await;
-    let (node, m) = (cluster.node(1), ModuleName::new("m").expect("a name"));
+    let node = cluster.node(1);
+    let m = ModuleName::new("m").expect("a name");
     node.put_module(&Principal::operator(), &m, module(&["transform"], json!({})), true).await.expect("a module");
     node.sql(&format!("{ORDERS}; {CUSTOMERS}")).await;
     (cluster, node)
@@ -65,7 +66,8 @@ async fn column(node: &Node, sql: &str, name: &str) -> Vec<Value> {
 
 /// Checks that a statement fails with this kind and these words, and changes nothing.
 async fn assert_refused(node: &Node, sql: &str, kind: SqlErrorKind, words: &str) {
-    let (before, error) = (catalog(node), node.error(sql).await);
+    let before = catalog(node);
+    let error = node.error(sql).await;
     assert!(
         matches!(&error.cause, QueryCause::Sql(it) if it.kind == kind && it.detail.contains(words)),
         "{sql}: {error:?}"

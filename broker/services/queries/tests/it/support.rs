@@ -101,7 +101,8 @@ impl Node {
 
     /// All lines of a request that ends.
     pub(crate) async fn try_sql(&self, who: &Principal, request: SqlRequest) -> Result<Vec<Value>, QueryError> {
-        let (mut lines, mut all) = (self.queries.run(who, request).await?, Vec::new());
+        let mut lines = self.queries.run(who, request).await?;
+        let mut all = Vec::new();
         while let Some(chunk) = lines.next().await {
             all.extend(parse(&chunk?));
         }
@@ -187,7 +188,8 @@ impl Subscription {
 
     /// The lines that come within a time, without `progress`.
     pub(crate) async fn lines_within(&mut self, ms: u64) -> Vec<Value> {
-        let (end, mut lines) = (Instant::now() + Duration::from_millis(ms), Vec::new());
+        let end = Instant::now() + Duration::from_millis(ms);
+        let mut lines = Vec::new();
         while let Ok(line) = timeout_at(end, self.line()).await {
             lines.push(line);
         }

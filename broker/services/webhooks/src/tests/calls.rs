@@ -126,9 +126,11 @@ fn a_webhook_needs_its_queue_and_keeps_it_from_being_deleted() {
 fn one_principal_cannot_use_all_webhooks_and_the_operator_cannot_exceed_the_limit() {
     simulate(1, async {
         let (_cluster, node, _) = start(1, &[]).await;
-        let (operator, other) = (Principal::operator(), GroupName::new("other").expect("a name"));
+        let operator = Principal::operator();
+        let other = GroupName::new("other").expect("a name");
         node.add_queue(&other, &[]).await;
-        let (document, ada) = (prepare_ada(&node).await, Principal::named("ada"));
+        let document = prepare_ada(&node).await;
+        let ada = Principal::named("ada");
         node.try_put(&ada, &jobs(), document.clone()).await.expect("it is the first");
         let engine = &node.webhooks.senders.engine;
         let webhook = engine.image().webhooks.get(&jobs()).expect("it is stored").clone();
@@ -185,7 +187,8 @@ fn the_secret_and_the_headers_are_kept_and_reach_no_response_log_or_backup() {
 fn a_change_needs_each_permission_and_a_reader_sees_no_path_and_no_hidden_topic() {
     simulate(1, async {
         let (_cluster, node, _) = start(1, &[]).await;
-        let (document, who) = (prepare_ada(&node).await, Principal::named("ada"));
+        let document = prepare_ada(&node).await;
+        let who = Principal::named("ada");
         for needed in NEEDED {
             change(&node, AccessChange::Revoke(ada(), grant(needed))).await;
             let refused = node.try_put(&who, &jobs(), document.clone()).await;

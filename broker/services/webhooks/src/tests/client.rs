@@ -65,7 +65,8 @@ async fn a_request_has_via_and_its_reply_only_the_status_and_retry_after() {
 
 #[tokio::test]
 async fn a_redirect_is_not_followed() {
-    let ((first, address), (second, target)) = (listen().await, listen().await);
+    let (first, address) = listen().await;
+    let (second, target) = listen().await;
     let response = format!("HTTP/1.1 307 Moved\r\nLocation: http://{target}/\r\nContent-Length: 0\r\n\r\n");
     let (reply, _) = tokio::join!(post(format!("http://{address}")), respond(&first, &response));
     assert_eq!(reply, status(307));
@@ -113,7 +114,8 @@ async fn a_port_without_a_listener_and_an_unknown_authority_are_failures_to_conn
     assert!(matches!(&reply, Reply::NotConnected(cause) if cause.contains("refused")), "{reply:?}");
 
     let folder = tempfile::tempdir().expect("a folder");
-    let (acceptor, (listener, address)) = (TestAuthority::open(folder.path()).acceptor(), listen().await);
+    let acceptor = TestAuthority::open(folder.path()).acceptor();
+    let (listener, address) = listen().await;
     let (reply, ()) = tokio::join!(post(format!("https://{address}")), async {
         assert!(acceptor.accept(listener.accept().await.expect("a connection").0).await.is_err());
     });
@@ -158,7 +160,8 @@ async fn a_server_that_refuses_the_client_after_the_handshake_of_tls_13_is_not_c
     let trusted = Certificate::from_pem(&fs::read(server.file()).expect("a file")).expect("a certificate");
     let identity = Identity::from_pem(&fs::read(stranger.issue("client.pem", &["client"])).expect("a file"));
     let builder = Client::builder().tls_certs_only([trusted]).identity(identity.expect("a key"));
-    let (acceptor, (listener, address)) = (server.acceptor(), listen().await);
+    let acceptor = server.acceptor();
+    let (listener, address) = listen().await;
     let endpoint = open_with(builder, options(&format!("https://{address}"))).expect("it is allowed");
     for body in [Bytes::from(BODY), vec![0; 900_000].into()] {
         let (reply, ()) = tokio::join!(endpoint.post(HeaderMap::new(), body), async {

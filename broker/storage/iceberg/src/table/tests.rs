@@ -36,7 +36,8 @@ impl Stored {
     fn write(&mut self, records: &[Record]) -> DataWriter {
         let mut data = self.table.writer();
         for record in records {
-            let (offset, timestamp) = (Offset(self.next_offset), Timestamp(self.next_offset.cast_signed()));
+            let offset = Offset(self.next_offset);
+            let timestamp = Timestamp(self.next_offset.cast_signed());
             data.push(RecordPlace { partition: PartitionIndex(3), offset, epoch: LeaderEpoch(7), timestamp }, record)
                 .expect("written");
             self.next_offset += 1;
@@ -77,7 +78,8 @@ impl Stored {
 
     /// Deletes all that the table does not reach.
     fn sweep(&mut self) {
-        let (mut reached, mut next) = (BTreeSet::new(), vec![self.metadata_path.clone()]);
+        let mut reached = BTreeSet::new();
+        let mut next = vec![self.metadata_path.clone()];
         while let Some(path) = next.pop() {
             if reached.insert(path.clone()) && has_references(&path) {
                 next.extend(references(&path, &self.files[&path]).expect("whole").into_iter().map(|(path, _)| path));
@@ -264,7 +266,8 @@ fn many_commits_leave_each_row_once_in_few_files_and_the_sweep_keeps_them() {
 
 #[test]
 fn a_removed_column_does_not_come_back_with_its_name_also_after_a_merge() {
-    let (integer, string) = (json!({"type": "integer"}), json!({"type": "string"}));
+    let integer = json!({"type": "integer"});
+    let string = json!({"type": "string"});
     let mut stored = Stored::new(&json!({"a": integer, "z": integer}));
     stored.append(&[r#"{"a":1,"z":1}"#]);
     stored.set_schema(&json!({"z": integer}));
@@ -388,7 +391,8 @@ fn a_table_that_has_moved_keeps_its_data_files_and_names_only_its_new_location()
         let mut stored = Stored::new(&json!({}));
         stored.commit(Change::default());
         (0..commits).for_each(|_| assert_eq!(stored.append(&["a"]), None));
-        let (data_files, old_paths) = (stored.table.data_files(), Vec::from_iter(stored.files.keys().cloned()));
+        let data_files = stored.table.data_files();
+        let old_paths = Vec::from_iter(stored.files.keys().cloned());
         stored.table = stored.open("file:///copy").expect("whole");
         assert!(stored.table.needs_commit(None));
         stored.commit(Change::default());

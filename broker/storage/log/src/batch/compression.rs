@@ -286,7 +286,8 @@ mod tests {
     fn lz4_is_written_with_independent_blocks_of_64_kib_as_kafkas_java_reader_needs() {
         let framed = packed(Codec::Lz4, &sample(200_000));
         assert_eq!(&framed[..4], &lz4::MAGIC);
-        let (flags, block) = (framed[4], framed[5]);
+        let flags = framed[4];
+        let block = framed[5];
         assert_eq!(flags & 0b1110_0000, 0b0110_0000, "version 1, independent blocks");
         assert_eq!(block >> 4, 4, "64 KiB");
     }
@@ -304,8 +305,8 @@ mod tests {
         // The windows of the levels 3, 19, 20, 21 and 22. One raw last block of one byte follows the header.
         for window_log in [21_u8, 23, 25, 26, 27] {
             let frame = [b"\x28\xb5\x2f\xfd\0", &[(window_log - 10) << 3][..], b"\x09\0\0x"].concat();
-            let (mut unpacker, mut out) =
-                (Codec::Zstd.unpacker(&frame[..], 10).expect("a frame"), Vec::with_capacity(9));
+            let mut unpacker = Codec::Zstd.unpacker(&frame[..], 10).expect("a frame");
+            let mut out = Vec::with_capacity(9);
             assert!(!unpacker.fill(&mut out).expect("an allowed window"));
             assert_eq!((&out[..], unpacker.window_bytes()), (&b"x"[..], 1));
         }

@@ -72,7 +72,8 @@ impl Marker {
             TransactionEnd::Abort => ABORT,
             TransactionEnd::Commit => COMMIT,
         };
-        let (mut key, mut value) = (Vec::with_capacity(KEY_BYTES), Vec::with_capacity(VALUE_BYTES));
+        let mut key = Vec::with_capacity(KEY_BYTES);
+        let mut value = Vec::with_capacity(VALUE_BYTES);
         key.put_i16(VERSION);
         key.put_i16(kind);
         value.put_i16(VERSION);
@@ -115,7 +116,8 @@ fn marker(header: &BatchHeader, records: &[u8]) -> Option<Marker> {
         return None;
     }
     let parts = Walk::new(*header).next(records, |_, _| ())?.ok()?;
-    let (mut key, mut value) = (records.get(parts.key?)?, records.get(parts.value?)?);
+    let mut key = records.get(parts.key?)?;
+    let mut value = records.get(parts.value?)?;
     let end = match (key.try_get_i16().ok()?, key.try_get_i16().ok()?) {
         (VERSION, ABORT) => TransactionEnd::Abort,
         (VERSION, COMMIT) => TransactionEnd::Commit,

@@ -41,7 +41,8 @@ impl Batch {
             return Ok(RecordSection { records: bytes, record_count: header.record_count, rest: None });
         }
         let mut walk = Walk::new(header);
-        let (mut wanted, mut record_count) = (0..0, 0);
+        let mut wanted = 0..0;
+        let mut record_count = 0;
         while let Some(parts) = walk.next(&bytes, |_, _| ()) {
             let parts = parts?;
             let offset = header.base_offset.advance(parts.offset_delta.into());

@@ -40,7 +40,9 @@ impl Batch {
     /// # Errors
     /// As [`parse`](Self::parse).
     pub fn parse_all(bytes: Bytes) -> Result<Vec<Self>, BatchError> {
-        let (window, mut batches, mut start) = (Window::new(bytes), Vec::new(), 0);
+        let window = Window::new(bytes);
+        let mut batches = Vec::new();
+        let mut start = 0;
         while start < window.bytes().len() {
             let batch = window.batch_at(start)?;
             start += batch.bytes().len();
@@ -90,7 +92,8 @@ mod tests {
             builder.push(Timestamp(1), &Record::default());
             builder.finish().expect("nothing is compressed").stamp(Offset(offset), LeaderEpoch(0))
         });
-        let (window, size) = (Window::new(Batch::join(&built)), built[0].bytes().len());
+        let window = Window::new(Batch::join(&built));
+        let size = built[0].bytes().len();
         let read = [0, 1, 2, 3].map(|index| window.batch_at(index * size).expect("a batch"));
         assert_eq!(read, built);
         assert_eq!(Batch::join(&read[1..]).as_ptr_range(), window.bytes()[size..].as_ptr_range(), "no copy");

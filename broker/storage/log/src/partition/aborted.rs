@@ -287,11 +287,15 @@ impl Chunk {
     /// what is after it; none if it is not valid.
     pub(super) fn parse(bytes: &[u8], base_offset: Offset, log_bytes: u64) -> Option<(Self, &[u8])> {
         let mut head = bytes.get(..CHUNK_HEAD_BYTES)?;
-        let (magic, version, _flags) = (head.get_u32(), head.get_u16(), head.get_u16());
+        let magic = head.get_u32();
+        let version = head.get_u16();
+        let _flags = head.get_u16();
         let segment = Offset(head.get_u64());
-        let (from, to) = (Offset(head.get_u64()), Offset(head.get_u64()));
+        let from = Offset(head.get_u64());
+        let to = Offset(head.get_u64());
         let position = u64::from(head.get_u32());
-        let (entry_count, open_count) = (head.get_u32() as usize, head.get_u32() as usize);
+        let entry_count = head.get_u32() as usize;
+        let open_count = head.get_u32() as usize;
         if (magic, version, segment) != (MAGIC, VERSION, base_offset) || from > to || position > log_bytes {
             return None;
         }
@@ -304,7 +308,8 @@ impl Chunk {
         let mut left = &bytes[CHUNK_HEAD_BYTES..entries_end];
         let entries = (0..entry_count).map(|_| {
             let producer_id = ProducerId(left.get_i64());
-            let (first_offset, last_offset) = (Offset(left.get_u64()), Offset(left.get_u64()));
+            let first_offset = Offset(left.get_u64());
+            let last_offset = Offset(left.get_u64());
             let aborted = AbortedTransaction { first_offset, last_offset, producer_id };
             Entry { aborted, last_stable: Offset(left.get_u64()), is_lost: left.get_u8() != 0 }
         });
@@ -312,7 +317,8 @@ impl Chunk {
         let mut left = &bytes[entries_end..end];
         let mut open = OpenSet::default();
         for _ in 0..open_count {
-            let (id, epoch) = (ProducerId(left.get_i64()), ProducerEpoch(left.get_i16()));
+            let id = ProducerId(left.get_i64());
+            let epoch = ProducerEpoch(left.get_i16());
             open.insert(id, epoch, Offset(left.get_u64()));
         }
         let chunk = Self { from, to: BatchBoundary { position, offset: to }, entries, open };
@@ -379,7 +385,8 @@ mod tests {
     #[test]
     fn a_chunk_that_was_built_again_replaces_those_before() {
         let batches = [data(1, 0, 0), abort(1, 1, 1), data(1, 1, 2), abort(1, 2, 3)];
-        let (mut first, mut copy) = (AbortedIndex::begin(Offset(0), OpenSet::default()), None);
+        let mut first = AbortedIndex::begin(Offset(0), OpenSet::default());
+        let mut copy = None;
         note_all(&mut first, &batches[..2]);
         let whole = copy.insert(first.clone());
         note_all(whole, &batches[2..]);

@@ -81,7 +81,8 @@ impl LogReader {
     /// # Errors
     /// When the file system fails.
     pub fn end_of_epoch(&self, epoch: LeaderEpoch) -> Result<Option<(LeaderEpoch, Offset)>, ReadError> {
-        let (log_start, log_end) = (self.log_start(), self.state().log_end());
+        let log_start = self.log_start();
+        let log_end = self.state().log_end();
         let epochs = self.state().epochs();
         // One that begins at the end has no batch yet.
         let known = &epochs.newest()[..epochs.newest().partition_point(|start| start.offset < log_end)];
@@ -91,7 +92,9 @@ impl LogReader {
             return Ok(Some((found.epoch, end)));
         }
         // Only the newest are known, and epochs never fall. So the batches show where a newer one begins.
-        let (mut low, mut high, mut found) = (log_start, end, None);
+        let mut low = log_start;
+        let mut high = end;
+        let mut found = None;
         while low < high {
             let middle = Offset(low.0.midpoint(high.0));
             match self.header_at(middle)? {

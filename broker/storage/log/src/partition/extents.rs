@@ -114,7 +114,8 @@ impl LogReader {
         counted_from: Offset,
         removable_end: Offset,
     ) -> Result<Option<Offset>, StorageError> {
-        let (state, segments) = (self.state(), self.state().segments());
+        let state = self.state();
+        let segments = self.state().segments();
         let sealed = &segments[..segments.len() - 1];
         let mut total = match limits.bytes {
             Some(_) if !sealed.is_empty() => {

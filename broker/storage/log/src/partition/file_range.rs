@@ -39,7 +39,8 @@ impl LogReader {
     pub fn find_checked(&self, from: Offset, max_bytes: usize, bound: Offset, now: Timestamp) -> Option<FileRange> {
         let state = self.state();
         state.checks.set_time(now);
-        let (segments, bound) = (state.segments(), bound.min(state.log_end()));
+        let segments = state.segments();
+        let bound = bound.min(state.log_end());
         if !(state.log_start()..bound).contains(&from) {
             return None;
         }

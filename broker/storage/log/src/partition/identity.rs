@@ -89,7 +89,9 @@ impl Origin {
         if stored.get_u32() != crc32c(body) {
             return None;
         }
-        let (magic, version, _flags) = (body.get_u32(), body.get_u16(), body.get_u16());
+        let magic = body.get_u32();
+        let version = body.get_u16();
+        let _flags = body.get_u16();
         let identity = LogIdentity::take(&mut body)?;
         let segment = Offset(body.get_u64());
         let is_ours = (magic, version, segment) == (MAGIC, VERSION, base_offset);
@@ -169,7 +171,8 @@ pub(super) fn record(state: &State, segment: &Segment) {
 }
 
 fn write_origin(state: &State, segment: &Segment) -> Result<(), StorageError> {
-    let (path, base) = (segment.index_path(), segment.base_offset());
+    let path = segment.index_path();
+    let base = segment.base_offset();
     let Some(origin) = segment.origin(state)? else { return Ok(()) };
     let file = state.storage.open_existing(path).map_err(StorageError::at("open", path))?;
     let mut rest = vec![0; usize::try_from(file.len().map_err(StorageError::at("measure", path))?).unwrap_or(0)];

@@ -233,7 +233,9 @@ impl Index {
     /// Reads the entries of the chunk at the front of `bytes`, and returns the bytes after it; none if it is not valid.
     fn take_chunk<'a>(&mut self, bytes: &'a [u8], base_offset: Offset, log_bytes: u64) -> Option<&'a [u8]> {
         let mut head = bytes.get(..CHUNK_HEAD_BYTES)?;
-        let (magic, version, _flags) = (head.get_u32(), head.get_u16(), head.get_u16());
+        let magic = head.get_u32();
+        let version = head.get_u16();
+        let _flags = head.get_u16();
         let segment = Offset(head.get_u64());
         let span = AppendSpan { first: Timestamp(head.get_i64()), last: Timestamp(head.get_i64()) };
         let count = head.get_u32() as usize;

@@ -102,7 +102,8 @@ impl Journal {
         is_expected: bool,
         host: Box<dyn JournalHost>,
     ) -> Result<Self, OpenError> {
-        let (path, bytes_max) = (data_dir.join(JOURNAL_FILE), bytes_max.min(JOURNAL_BYTES_MAX));
+        let path = data_dir.join(JOURNAL_FILE);
+        let bytes_max = bytes_max.min(JOURNAL_BYTES_MAX);
         let is_ready = AtomicBool::new(bytes_max > 0);
         let journal =
             Self { storage, path, bytes_max, host, is_ready, writer: Mutex::default(), waiting: Mutex::default() };

@@ -80,7 +80,9 @@ impl LogReader {
             return Ok(start);
         }
         self.unless_removed(start, |segments| {
-            let (mut to, mut left, mut bytes_left) = (end, count, max_bytes);
+            let mut to = end;
+            let mut left = count;
+            let mut bytes_left = max_bytes;
             let mut back = count;
             while to > start {
                 if bytes_left == 0 {
@@ -90,7 +92,8 @@ impl LogReader {
                 let segment = &*segments[after.saturating_sub(1)];
                 let from = self.stretch_start(segment, to, back, bytes_left)?;
                 let stretch = Stretch { segments, segment, from, to, is_committed };
-                let (mut records, mut bytes) = (0, 1);
+                let mut records = 0;
+                let mut bytes = 1;
                 self.each_batch(&stretch, start, |batch| {
                     records += u64::from(batch.header().record_count);
                     bytes += batch.header().size_bytes as u64;

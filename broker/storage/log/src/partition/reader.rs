@@ -74,7 +74,8 @@ impl LogReader {
     /// the disk. None for all that needs more than one short read: damage, transactions, a second segment, or an error.
     #[must_use]
     pub fn read_cached(&self, from: Offset, max_bytes: usize, bound: Offset) -> Option<ReadChunk> {
-        let (segments, end) = (self.state.segments(), bound.min(self.state.log_end()));
+        let segments = self.state.segments();
+        let end = bound.min(self.state.log_end());
         if max_bytes > CACHED_READ_BYTES_MAX || !(self.state.log_start()..end).contains(&from) {
             return None;
         }

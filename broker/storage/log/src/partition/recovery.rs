@@ -183,7 +183,8 @@ impl Opening<'_> {
             self.recovery.clean = true;
             let snapshot = checkpoint.snapshot;
             if self.is_identity_new() {
-                let (identity, first_crc) = (self.state.identity, active.first_crc);
+                let identity = self.state.identity;
+                let first_crc = active.first_crc;
                 file.note(&*self.state.storage, &Checkpoint { identity, first_crc, ..checkpoint })?;
                 file.close();
             }
@@ -287,7 +288,8 @@ impl Opening<'_> {
         producers: Producers,
         snapshot: SnapshotAt,
     ) -> Result<Found, OpenError> {
-        let (log_start, noted) = (self.state.log_start(), self.checkpoint.as_ref());
+        let log_start = self.state.log_start();
+        let noted = self.checkpoint.as_ref();
         self.recovery.damage.retain(|damage| damage.to > log_start);
         let known_damage = noted.and_then(|noted| noted.damaged_from);
         let damaged_from = self.recovery.damage.iter().map(|damage| damage.from).chain(known_damage).min();
@@ -473,7 +475,8 @@ impl Opening<'_> {
                 walk.jump(BatchBoundary { position: position + crate::HEADER_BYTES as u64, offset: offset.advance(1) });
             }
         }
-        let (epochs, offset) = (self.state.epochs(), walk.boundary().offset);
+        let epochs = self.state.epochs();
+        let offset = walk.boundary().offset;
         walk.next_contiguous(|epoch| match self.has_all_epochs {
             true => epochs.at(offset).is_none_or(|known| known == epoch),
             false => epochs.may_be(offset, epoch),

@@ -175,7 +175,8 @@ impl SegmentScan {
     /// What lies after the last offset.
     fn rest(&mut self, from: BatchBoundary) -> io::Result<Option<Stretch>> {
         self.is_over = true;
-        let (position, size_bytes) = (from.position, self.length.saturating_sub(from.position));
+        let position = from.position;
+        let size_bytes = self.length.saturating_sub(from.position);
         if size_bytes == 0 {
             return Ok(None);
         }

@@ -519,7 +519,8 @@ mod tests {
     fn a_pinned_segment_stays_open_until_its_files_have_their_names() {
         let dir = tempfile::tempdir().expect("a directory");
         let state = State::new(Arc::new(DiskStorage), dir.path().to_owned(), None, PlantedFaults::default());
-        let (other, no_index) = (dir.path().join("other"), dir.path().join("none"));
+        let other = dir.path().join("other");
+        let no_index = dir.path().join("none");
         let bytes = Some(write(&other, Offset(0)));
         let extent = Extent { bytes, next_offset: Offset(1) };
         let segment = Segment::pinned(&state, Offset(0), extent, &other, &no_index).expect("opens");

@@ -146,7 +146,8 @@ fn decode(bytes: &[u8], identity: Option<LogIdentity>) -> Option<(Offset, Produc
         return None;
     }
     // After a CRC that matches, the getters can only fail for a program that wrote something else: still no panic.
-    let (magic, version) = (body.try_get_u32().ok()?, body.try_get_u16().ok()?);
+    let magic = body.try_get_u32().ok()?;
+    let version = body.try_get_u16().ok()?;
     if magic != MAGIC || !VERSIONS.contains(&version) {
         return None;
     }

@@ -81,8 +81,10 @@ proptest! {
     #[test]
     fn producer_checks_match_a_model_that_remembers_everything(start in any::<bool>(), appends in appends()) {
         let id = ProducerId(7);
-        let (mut producers, mut naive) = (Producers::default(), Naive::default());
-        let (mut now, mut next_offset) = (0, 0);
+        let mut producers = Producers::default();
+        let mut naive = Naive::default();
+        let mut now = 0;
+        let mut next_offset = 0;
         // Near the largest sequence, so that it wraps.
         let mut right = if start { i64::from(i32::MAX) - 3 } else { 0 };
         let mut highest = 0;
@@ -127,7 +129,8 @@ fn a_key_is_a_repeat_only_with_the_same_digest_and_only_until_it_expires() {
     let mut producers = Producers::default();
     let id = derived_producer_id(99);
     producers.record(&header(id, 4, 1000, 2), None, Offset(40), at(5));
-    let (same, other) = (header(id, 4, 1000, 1), header(id, 4, 1001, 1));
+    let same = header(id, 4, 1000, 1);
+    let other = header(id, 4, 1001, 1);
     let repeat = Verdict::Duplicate { base_offset: Offset(40), timestamp: Timestamp(5) };
     assert_eq!(producers.check(&same, None, judging(105)).expect("a repeat"), repeat);
     for reused in [other, header(id, 5, 1000, 1)] {
@@ -214,7 +217,8 @@ fn append(
 fn a_transaction_ends_by_a_higher_epoch_and_what_is_late_is_fenced() {
     use TransactionEnd::{Abort, Commit};
     let id = ProducerId(3);
-    let (mut producers, mut next) = (Producers::default(), 0);
+    let mut producers = Producers::default();
+    let mut next = 0;
     let mut step = |what, expected: &str| {
         assert_eq!(append(&mut producers, &mut next, what, 0), expected, "{what:?}");
         (producers.first_open(), producers.open().len())
@@ -248,7 +252,8 @@ fn a_transaction_ends_by_a_higher_epoch_and_what_is_late_is_fenced() {
 #[test]
 fn a_producer_is_not_forgotten_while_its_transaction_is_open() {
     let id = ProducerId(3);
-    let (mut producers, mut next) = (Producers::default(), 0);
+    let mut producers = Producers::default();
+    let mut next = 0;
     append(&mut producers, &mut next, (transactional(id, 0, 0), None), 0);
     producers.expire(Timestamp(EXPIRATION_MS + 1), EXPIRATION_MS);
     for other in 0..=limits::PRODUCERS_MAX as i64 {
@@ -265,7 +270,8 @@ fn a_producer_is_not_forgotten_while_its_transaction_is_open() {
 
 #[test]
 fn no_more_transactions_are_open_than_producers_are_remembered() {
-    let (mut producers, mut next) = (Producers::default(), 0);
+    let mut producers = Producers::default();
+    let mut next = 0;
     let most = limits::PRODUCERS_MAX as i64;
     for id in 0..most {
         assert_eq!(append(&mut producers, &mut next, (transactional(ProducerId(id), 0, 0), None), 0), "stored");

@@ -90,7 +90,8 @@ impl File for DiskFile {
 
     #[cfg(target_os = "linux")]
     fn read_cached_at(&self, buf: &mut [u8], position: u64) -> bool {
-        let (bytes, flags) = (buf.len(), rustix::io::ReadWriteFlags::NOWAIT);
+        let bytes = buf.len();
+        let flags = rustix::io::ReadWriteFlags::NOWAIT;
         rustix::io::preadv2(&self.0, &mut [io::IoSliceMut::new(buf)], position, flags) == Ok(bytes)
     }
 

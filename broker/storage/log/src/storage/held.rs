@@ -104,7 +104,8 @@ mod tests {
     #[test]
     fn files_stay_in_the_opened_directory_after_its_path_has_changed() {
         let parent = tempfile::tempdir().expect("a directory");
-        let (dir, moved) = (parent.path().join("d"), parent.path().join("moved"));
+        let dir = parent.path().join("d");
+        let moved = parent.path().join("moved");
         fs::create_dir(&dir).expect("made");
         let storage = HeldStorage::new(&dir, fs::File::open(&dir).expect("opens"));
         storage.open(&dir.join("before")).expect("created");

@@ -108,8 +108,10 @@ fn compact(log: &mut PartitionLog, now: i64) -> CompactionPass {
 
 /// All that a reader gets from `from` on.
 fn batches(log: &PartitionLog, from: u64, max_bytes: usize) -> Vec<Batch> {
-    let (reader, end) = (log.reader(), log.marks().log_end);
-    let (mut at, mut batches) = (Offset(from), Vec::new());
+    let reader = log.reader();
+    let end = log.marks().log_end;
+    let mut at = Offset(from);
+    let mut batches = Vec::new();
     while at < end {
         let chunk = reader.read(at, max_bytes, end).expect("reads");
         assert_eq!(chunk.gaps, [], "compaction leaves no damage");

@@ -84,7 +84,8 @@ fn common(disk: &SimStorage, kind: &str) -> Vec<String> {
 fn swap(disk: &SimStorage, names: &[String]) {
     for name in names {
         let [first, second] = LOGS.map(|(dir, _)| format!("{dir}/{name}"));
-        let (old_first, old_second) = (disk.contents(&first), disk.contents(&second));
+        let old_first = disk.contents(&first);
+        let old_second = disk.contents(&second);
         disk.overwrite(&first, &old_second);
         disk.overwrite(&second, &old_first);
     }

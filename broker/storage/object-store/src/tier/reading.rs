@@ -38,9 +38,11 @@ impl Tier {
         let entry = self.first_object(&loaded, from, &|entry| entry.base <= from).await?;
         let entry = entry.ok_or_else(|| self.damaged(manifest, &format!("it does not have the offset {from}")))?;
         let object = self.load_object(entry).await?;
-        let (cache, block) = (self.store.cache(), object.footer.block_at(from));
+        let cache = self.store.cache();
+        let block = object.footer.block_at(from);
         cache.note_read(cache_key(&object.entry, Part::Footer));
-        let (key, bytes) = (object.block_key(block), object.block_bytes(block));
+        let key = object.block_key(block);
+        let bytes = object.block_bytes(block);
         cache.start(Wanted { key, bytes, get: &|| self.block_get(&object, block) });
         // No state is kept for a reader. It reads in order if it begins an object, or if the block before this one was read.
         if from == object.entry.base || block > 0 && cache.peek(object.block_key(block - 1)).is_some() {
@@ -72,7 +74,8 @@ impl Tier {
     fn prefetch_objects(&self, entries: &[Entry], mut passed: usize) -> Option<usize> {
         let cache = self.store.cache();
         for entry in entries {
-            let (key, bytes) = (cache_key(entry, Part::Footer), entry.footer_bytes as usize);
+            let key = cache_key(entry, Part::Footer);
+            let bytes = entry.footer_bytes as usize;
             if passed >= AHEAD_BLOCKS + FOOTER_AHEAD_BLOCKS
                 || !cache.prefetch(Wanted { key, bytes, get: &|| self.footer_get(entry) })
             {
@@ -92,7 +95,8 @@ impl Tier {
     fn prefetch_blocks(&self, object: &Object, first: usize, passed: usize) -> Option<usize> {
         let blocks = first..object.footer.blocks.len();
         for block in blocks.clone().take(AHEAD_BLOCKS.saturating_sub(passed)) {
-            let (key, bytes) = (object.block_key(block), object.block_bytes(block));
+            let key = object.block_key(block);
+            let bytes = object.block_bytes(block);
             self.store.cache().prefetch(Wanted { key, bytes, get: &|| self.block_get(object, block) }).then_some(())?;
         }
         Some(passed + blocks.len())

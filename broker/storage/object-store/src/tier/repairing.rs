@@ -85,7 +85,9 @@ impl Tier {
     #[boxed]
     pub async fn find_listed(&self, facts: &ManifestFacts) -> Result<Option<Vec<Entry>>, StoreError> {
         let mut by_end = self.read_footers(facts).await?;
-        let (mut objects, mut end, mut bytes) = (Vec::new(), facts.end, 0);
+        let mut objects = Vec::new();
+        let mut end = facts.end;
+        let mut bytes = 0;
         while bytes < facts.bytes {
             let Some(mut found) = by_end.remove(&end) else { return Ok(None) };
             // An upload that was not published is repeated with a later version. Of two copies with one version, either may be swept.

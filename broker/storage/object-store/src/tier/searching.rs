@@ -34,7 +34,8 @@ impl Tier {
         within: Range<Offset>,
         is_committed: bool,
     ) -> Result<Option<(Offset, Timestamp)>, StoreError> {
-        let (manifest, mut from) = (self.load_manifest(manifest).await?, within.start);
+        let manifest = self.load_manifest(manifest).await?;
+        let mut from = within.start;
         let search = Search { time, within, is_committed };
         while let Some(entry) = self.first_object(&manifest, from, &|entry| search.may_be_in(entry)).await? {
             from = entry.end;

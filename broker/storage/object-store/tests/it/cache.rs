@@ -32,7 +32,9 @@ async fn a_reader_in_order_waits_for_one_round_trip_in_five_blocks_at_most_and_g
     let _simulation = Simulation::begin(0);
     for (objects, blocks) in [(2, 32), (64, 1)] {
         let (double, partition, manifest) = slow_store(objects, blocks).await;
-        let (root, began, mut from) = (double.root_with_cache(24 * MIB), Instant::now(), Offset(0));
+        let root = double.root_with_cache(24 * MIB);
+        let began = Instant::now();
+        let mut from = Offset(0);
         while from < partition.end() {
             let chunk = tier_of(&root).load(&manifest, from).await.expect("it works").read(3 * MIB, NO_BOUND);
             assert!(chunk.batches == partition.batches[from.0 as usize..chunk.next_offset.0 as usize]);
@@ -107,7 +109,8 @@ async fn a_node_runs_32_gets_and_starts_none_for_a_reader_that_left_long_ago() {
     for _ in 0..40 {
         partition.add_object(2, 1).await;
     }
-    let (manifest, tier) = (partition.publish().await, &partition.tier);
+    let manifest = partition.publish().await;
+    let tier = &partition.tier;
     tier.last_object(&manifest).await.expect("it works");
     double.set_faults(Faults { latency: Duration::from_secs(20), ..Faults::default() });
     for object in &partition.objects {

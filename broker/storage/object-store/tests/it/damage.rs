@@ -30,8 +30,10 @@ async fn every_flipped_bit_and_every_missing_file_is_reported() {
 async fn a_whole_file_in_the_wrong_place_is_reported() {
     let double = SimStore::new(0);
     let mut partition = Partition::in_double(&double).await;
-    let (first, second) = (partition.add_object(1, 5).await, partition.add_object(1, 5).await);
-    let (manifest, store) = (partition.publish().await, double.root().store(STORE));
+    let first = partition.add_object(1, 5).await;
+    let second = partition.add_object(1, 5).await;
+    let manifest = partition.publish().await;
+    let store = double.root().store(STORE);
     store.put(&key_of(&first.name), double.object(&path_of(&second.name)).expect("it exists")).await.expect("it works");
     assert!(first_error(&double, &manifest).await.to_string().contains("not the object that the manifest describes"));
 
@@ -47,7 +49,8 @@ async fn impossible_json_with_a_right_checksum_is_reported() {
     let mut partition = Partition::in_double(&double).await;
     let object = partition.add_object(2, 5).await;
     let manifest = partition.publish().await;
-    let (listing, footer) = ((&manifest, 0), (&object.name, object.bytes as usize));
+    let listing = (&manifest, 0);
+    let footer = (&object.name, object.bytes as usize);
     let cases = [
         (listing, r#""format":1"#, r#""format":2"#, "needs a newer version"),
         (listing, r#""pages":[]"#, r#""pages":{}"#, "its JSON is unknown"),
@@ -59,7 +62,8 @@ async fn impossible_json_with_a_right_checksum_is_reported() {
         (footer, r#""base":0"#, r#""base":1"#, "not the object"),
     ];
     for ((name, start), old, new, expected) in cases {
-        let (copy, stored) = (double.copy(), double.object(&path_of(name)).expect("it exists"));
+        let copy = double.copy();
+        let stored = double.object(&path_of(name)).expect("it exists");
         let json = str::from_utf8(&stored[start..stored.len() - 12]).expect("JSON").replace(old, new);
         let mut changed = [&stored[..start], json.as_bytes()].concat();
         changed.put_u32(json.len() as u32);

@@ -58,10 +58,13 @@ async fn random_faults_follow_from_the_seed() {
 }
 
 async fn run_with_faults(seed: u64) -> (usize, usize, Duration) {
-    let (double, began) = (SimStore::new(seed), Instant::now());
-    let (latency, jitter) = (Duration::from_millis(30), Duration::from_millis(20));
+    let double = SimStore::new(seed);
+    let began = Instant::now();
+    let latency = Duration::from_millis(30);
+    let jitter = Duration::from_millis(20);
     double.set_faults(Faults { fail_percent: 50, lose_percent: 50, latency, jitter, ..Faults::default() });
-    let (store, mut successes) = (double.root().store(STORE), 0);
+    let store = double.root().store(STORE);
+    let mut successes = 0;
     for number in 0..400 {
         successes += usize::from(store.put(&number.to_string(), Bytes::new()).await.is_ok());
     }

@@ -20,7 +20,8 @@ async fn a_manifest_has_what_was_added_and_neither_replaced_nor_dropped() {
         (5120, 1500..1501, 1),
         (10_240, 0..0, 0),
     ];
-    let (mut expected, mut previous) = (Vec::<Entry>::new(), None);
+    let mut expected = Vec::<Entry>::new();
+    let mut previous = None;
     for (start, numbers, pages) in steps {
         let added: Vec<_> = numbers.map(entry).collect();
         expected.retain(|old| old.end > Offset(start) && added.first().is_none_or(|new| old.base < new.base));
@@ -64,7 +65,8 @@ async fn a_gap_or_an_overlap_is_never_written() {
 async fn a_search_loads_only_the_pages_that_it_needs_and_the_sweep_trusts_no_cache() {
     let double = SimStore::new(0);
     let manifest = put(&Partition::in_double(&double).await.tier, None, 0, (0..2048).map(entry).collect()).await;
-    let (tier, mut seen) = (tier_of(&double.root()), Vec::new());
+    let tier = tier_of(&double.root());
+    let mut seen = Vec::new();
     let mut is_third = |object: &Entry| {
         seen.push(object.base.0);
         seen.len() == 3

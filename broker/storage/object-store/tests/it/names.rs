@@ -7,7 +7,8 @@ use crate::partition::{INDEX, TOPIC, key_of};
 
 #[test]
 fn every_name_is_parsed_to_what_it_was_made_of() {
-    let (id, digest) = (BackupId { generation: 2, number: 40, random: 0xfe }, ModuleDigest::of(b"module"));
+    let id = BackupId { generation: 2, number: 40, random: 0xfe };
+    let digest = ModuleDigest::of(b"module");
     let table = names::table_directory(TOPIC);
     let mut cases = vec![
         (key_of(&names::file(0, "batches")), Name::Tier { topic: TOPIC, partition: INDEX, version: 0 }),

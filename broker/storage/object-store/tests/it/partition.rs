@@ -24,7 +24,8 @@ pub(crate) struct Partition {
 impl Partition {
     pub(crate) async fn in_store(store: &Store) -> Self {
         store.create().await.expect("the store works");
-        let (tier, epoch) = (store.tier(TOPIC, INDEX), LeaderEpoch(1));
+        let tier = store.tier(TOPIC, INDEX);
+        let epoch = LeaderEpoch(1);
         Self { tier, batches: Vec::new(), aborted: Vec::new(), epoch, objects: Vec::new(), uploaded_batches: 0 }
     }
 

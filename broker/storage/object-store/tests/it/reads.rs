@@ -42,7 +42,8 @@ async fn mixed(double: &SimStore) -> Partition {
 #[tokio::test]
 async fn a_read_has_whole_batches_of_one_object_within_its_limits() {
     let partition = mixed(&SimStore::new(0)).await;
-    let (manifest, tier) = (partition.publish().await, &partition.tier);
+    let manifest = partition.publish().await;
+    let tier = &partition.tier;
     assert!(replay(tier, &manifest, Offset(0), partition.end()).await.expect("it works") == partition.batches);
     // From, bytes and bound; then the bases of the batches, the gap, the next offset, and whether the transaction is listed.
     let cases: [(_, _, _, &[u64], _, _, bool); 10] = [
@@ -95,7 +96,8 @@ async fn a_search_by_time_finds_the_first_record_that_counts() {
 async fn searches_by_epoch_agree_with_the_batches_and_load_no_block() {
     let double = SimStore::new(0);
     let partition = mixed(&double).await;
-    let (manifest, tier) = (partition.publish().await, &partition.tier);
+    let manifest = partition.publish().await;
+    let tier = &partition.tier;
     let headers = partition.batches.iter().map(Batch::header);
     for offset in (0..21).map(Offset) {
         let expected = headers.clone().find(|header| offset < header.next_offset()).map(|header| header.leader_epoch);
@@ -117,7 +119,8 @@ async fn reads_and_searches_pass_through_pages() {
         partition.epoch = LeaderEpoch(number / 512);
         partition.add_object(1, 1).await;
     }
-    let (manifest, tier) = (partition.publish().await, tier_of(&double.root()));
+    let manifest = partition.publish().await;
+    let tier = tier_of(&double.root());
     let found = tier.offset_for_time(&manifest, Timestamp(600), Offset(0)..NO_BOUND, true).await;
     assert_eq!((found, double.calls(Call::Get)), (Ok(Some((Offset(600), Timestamp(600)))), 4));
     assert_eq!(tier.end_of_epoch(&manifest, LeaderEpoch(0)).await, Ok(Some((LeaderEpoch(0), Offset(512)))));

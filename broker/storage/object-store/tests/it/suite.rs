@@ -146,8 +146,10 @@ async fn listings_are_sorted_and_show_what_was_not_deleted(store: &Store) {
 
 async fn a_tier_is_read_back_and_a_cut_object_is_damage(store: &Store) {
     let mut partition = Partition::in_store(store).await;
-    let (large, cut) = (partition.add_object(9, MIB / 4).await, partition.add_object(3, 100).await);
-    let (manifest, tier) = (partition.publish().await, &partition.tier);
+    let large = partition.add_object(9, MIB / 4).await;
+    let cut = partition.add_object(3, 100).await;
+    let manifest = partition.publish().await;
+    let tier = &partition.tier;
     let mut reached = tier.reach(&manifest).await.expect("it works");
     reached.sort();
     let listed = store.list("tier").await.expect("it works");

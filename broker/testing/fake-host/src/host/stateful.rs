@@ -59,7 +59,8 @@ pub fn stateful_fn(
 pub fn stateful_counter(more: Value) -> Bytes {
     stateful_fn(more, |config, event| {
         let mut count: u64 = event.state.map_or(0, |state| serde_json::from_slice(state).expect("a number"));
-        let (mut reaction, mut output) = (Reaction::default(), Some(0));
+        let mut reaction = Reaction::default();
+        let mut output = Some(0);
         if let Some(record) = event.record {
             if config["fails_on"].as_str().is_some_and(|text| record.value == Some(text.as_bytes())) {
                 return Err(stopped(StopCause::Trap, "it trapped"));

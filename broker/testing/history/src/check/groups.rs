@@ -44,10 +44,12 @@ impl<'a> Register<'a> {
         let mut committed: Vec<(At, &Add)> =
             self.adds.iter().filter_map(|add| Some((self.committed_at(add)?, *add))).collect();
         committed.sort_by_key(|(at, _)| *at);
-        let (mut committed, mut newest) = (committed.into_iter().peekable(), None::<(At, &Add)>);
+        let mut committed = committed.into_iter().peekable();
+        let mut newest = None::<(At, &Add)>;
         let mut asking: Vec<&(At, &OffsetFetch)> = self.offset_fetches.iter().collect();
         asking.sort_by_key(|(_, fetch)| fetch.asked);
-        let (mut answered, mut seen) = (self.offset_fetches.iter().peekable(), None::<(At, &Add)>);
+        let mut answered = self.offset_fetches.iter().peekable();
+        let mut seen = None::<(At, &Add)>;
         for (at, fetch) in asking {
             while let Some((since, add)) = committed.next_if(|(since, _)| *since < fetch.asked) {
                 if newest.is_none_or(|(_, known)| known.asked < add.asked) {

@@ -33,7 +33,8 @@ fn rise(account: &Account<'_>, reads: &[(At, &Read, Marks)]) -> Vec<Violation> {
     // A response must not be below the responses that had arrived before its request was sent.
     let mut asking: Vec<&(At, &Read, Marks)> = reads.iter().collect();
     asking.sort_by_key(|(_, read, _)| read.asked);
-    let (mut answered, mut known) = (reads.iter().peekable(), Highest::default());
+    let mut answered = reads.iter().peekable();
+    let mut known = Highest::default();
     for (at, read, marks) in asking {
         while let Some((before, _, earlier)) = answered.next_if(|(before, ..)| *before < read.asked) {
             known.high_watermark = known.high_watermark.max((earlier.high_watermark, *before));
@@ -66,7 +67,8 @@ fn broken_bounds(account: &Account<'_>, read: &Read) -> Vec<(Rule, String)> {
     let mut broken = Vec::new();
     let offsets = read.records.iter().map(|(offset, _)| *offset);
     if !offsets.clone().is_sorted_by(|a, b| a < b) || offsets.clone().any(|o| o < read.from || o >= read.next) {
-        let (from, next) = (read.from, read.next);
+        let from = read.from;
+        let next = read.next;
         broken.push((Rule::Bounds, format!("records out of order or not from {from} to {next}")));
     }
     let Some(Marks { high_watermark, last_stable }) = read.marks else { return broken };

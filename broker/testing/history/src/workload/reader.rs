@@ -45,7 +45,8 @@ impl<B: Broker> Workload<B> {
 
     /// Requests the committed offset of a group.
     pub(super) async fn fetch_offset(&self, group: &GroupName) {
-        let (asked, partition) = (self.history.now(), self.setting.source.clone());
+        let asked = self.history.now();
+        let partition = self.setting.source.clone();
         match self.broker.group_offset(group, &partition).await {
             Ok(offset) => {
                 self.history.note(Event::OffsetFetch(OffsetFetch { asked, group: group.clone(), partition, offset }))

@@ -54,7 +54,9 @@ impl Comparison {
 
 /// The fields that `kafka-protocol` finds in a message; none if it cannot read this version.
 fn oracle(api: &Api, direction: &str, version: i16, bytes: &[u8]) -> Option<String> {
-    let (key, mut input, mut output) = (api.key.try_into().ok()?, Bytes::copy_from_slice(bytes), BytesMut::new());
+    let key = api.key.try_into().ok()?;
+    let mut input = Bytes::copy_from_slice(bytes);
+    let mut output = BytesMut::new();
     let (written, fields) = if direction == "request" {
         RequestKind::decode(key, &mut input, version)
             .map(|it| (it.encode(&mut output, version), format!("{it:?}")))

@@ -25,7 +25,8 @@ fn random_queries_have_the_answers_of_sqlite() {
     for seed in 0..2 * soak() {
         on_one_node(async |node| {
             let mut dice = Dice::new(seed);
-            let (sqlite, mut with_rows) = (load(&node, &mut dice).await, 0);
+            let sqlite = load(&node, &mut dice).await;
+            let mut with_rows = 0;
             for _ in 0..QUERIES_PER_SEED {
                 let (select, order) = Generator { dice: &mut dice, aliases: &[], divides: true }.query();
                 let sql = format!("{select}{}", order.replace(" NULLS LAST", ""));
@@ -58,7 +59,8 @@ async fn load(node: &Node, dice: &mut Dice) -> Connection {
         node.sql(&format!("CREATE {kind} {name} ({}) WITH ({with})", columns.replace("TEXT", "STRING"))).await;
         for step in 0..25 {
             let row = random_row(dice, key.is_empty());
-            let (k, is_deleted) = (row.get("k").and_then(Value::as_i64), !key.is_empty() && dice.falls(15));
+            let k = row.get("k").and_then(Value::as_i64);
+            let is_deleted = !key.is_empty() && dice.falls(15);
             let values = (k, row.get("x").and_then(Value::as_i64), row.get("s").and_then(Value::as_str));
             match is_deleted {
                 true => sqlite.execute(&format!("DELETE FROM {name} WHERE k = ?"), [k]),
@@ -115,7 +117,8 @@ impl Generator<'_> {
     fn query(&mut self) -> (String, String) {
         let from = self.from();
         let condition = if self.dice.falls(55) { format!(" WHERE {}", self.condition(2)) } else { String::new() };
-        let (mut columns, mut rest) = (Vec::new(), String::new());
+        let mut columns = Vec::new();
+        let mut rest = String::new();
         if self.dice.falls(50) {
             // Both read a plain number after GROUP BY in their own way.
             columns.extend((0..self.dice.below(3)).map(|_| self.value(1)).filter(|value| value.contains('.')));
@@ -144,7 +147,8 @@ impl Generator<'_> {
     }
 
     fn from(&mut self) -> String {
-        let (any, left) = (*self.dice.pick(&["INNER", "LEFT", "RIGHT", "FULL"]), *self.dice.pick(&["INNER", "LEFT"]));
+        let any = *self.dice.pick(&["INNER", "LEFT", "RIGHT", "FULL"]);
+        let left = *self.dice.pick(&["INNER", "LEFT"]);
         let (aliases, from): (&[&str], _) = match self.dice.below(12) {
             0 => (&["l", "r"], format!("a l {any} JOIN b r ON l.k = r.k")),
             1 => (&["l", "r"], format!("b l {any} JOIN b r ON l.x = r.k AND l.s = r.s")),
@@ -206,7 +210,8 @@ impl Generator<'_> {
     }
 
     fn condition(&mut self, depth: u32) -> String {
-        let (next, not) = (depth.saturating_sub(1), *self.dice.pick(&["", "", "NOT "]));
+        let next = depth.saturating_sub(1);
+        let not = *self.dice.pick(&["", "", "NOT "]);
         let comparison = *self.dice.pick(&["=", "<>", "<", "<=", ">", ">=", "IS DISTINCT FROM"]);
         match self.dice.below(if depth == 0 { 7 } else { 10 }) {
             0 => format!("{} IS {not}NULL", self.value(next)),

@@ -177,7 +177,8 @@ fn rejected_and_deleted_modules_leave_no_files() {
 fn equal_bytes_are_one_module() {
     let bench = Bench::new();
     let wasm = Guest::new().build();
-    let (one, two) = (bench.module(&wasm), bench.module(&wasm));
+    let one = bench.module(&wasm);
+    let two = bench.module(&wasm);
     works(&one);
     assert_eq!(two.stats().calls, 1);
 }

@@ -166,7 +166,8 @@ fn an_endless_dry_run_does_not_reduce_the_threads_of_the_module() {
     let (sender, started) = channel();
     let width = available_parallelism().map_or(1, NonZeroUsize::get).max(2);
     for _ in 0..width {
-        let (gate, sender) = (Arc::clone(&gate), sender.clone());
+        let gate = Arc::clone(&gate);
+        let sender = sender.clone();
         module
             .run(ModuleWork::Process, caller(), Box::new(move || drop((sender.send(()), gate.lock()))))
             .expect("the queue has space");
@@ -181,11 +182,12 @@ fn an_endless_module_does_not_delay_other_modules() {
     let endless = bench.module(Guest::transform(FOREVER).build());
     endless.set_time_limits(SHORT);
     let good = bench.module(Guest::new().build());
-    let (looping, keeping) =
-        (endless.transform("{}").expect("a transform"), good.transform("{}").expect("a transform"));
+    let looping = endless.transform("{}").expect("a transform");
+    let keeping = good.transform("{}").expect("a transform");
     let (sender, receiver) = channel();
     for _ in 0..20 {
-        let (looping, sender) = (Arc::clone(&looping), sender.clone());
+        let looping = Arc::clone(&looping);
+        let sender = sender.clone();
         let run = endless.run(
             ModuleWork::Process,
             caller(),
@@ -196,7 +198,8 @@ fn an_endless_module_does_not_delay_other_modules() {
         run.expect("the queue has space");
     }
     for _ in 0..20 {
-        let (keeping, sender) = (Arc::clone(&keeping), sender.clone());
+        let keeping = Arc::clone(&keeping);
+        let sender = sender.clone();
         let run = good.run(
             ModuleWork::Process,
             caller(),
@@ -217,12 +220,14 @@ fn an_endless_module_does_not_delay_other_modules() {
 #[test]
 fn one_module_never_uses_all_threads() {
     let bench = Bench::new();
-    let (busy, other) = (bench.module(Guest::new().build()), bench.module(Guest::transform("nop").build()));
+    let busy = bench.module(Guest::new().build());
+    let other = bench.module(Guest::transform("nop").build());
     let gate = Arc::new(Mutex::new(()));
     let closed = gate.lock().expect("no thread panicked");
     let (sender, started) = channel();
     for _ in 0..200 {
-        let (gate, sender) = (Arc::clone(&gate), sender.clone());
+        let gate = Arc::clone(&gate);
+        let sender = sender.clone();
         busy.run(ModuleWork::Process, caller(), Box::new(move || drop((sender.send(()), gate.lock()))))
             .expect("the queue has space");
     }
@@ -277,7 +282,8 @@ fn waiting_jobs_are_dropped_when_the_host_stops() {
     let transform = module.transform("{}").expect("a transform");
     let (sender, receiver) = channel();
     for _ in 0..100 {
-        let (sender, transform) = (sender.clone(), Arc::clone(&transform));
+        let sender = sender.clone();
+        let transform = Arc::clone(&transform);
         let run = module.run(
             ModuleWork::Process,
             caller(),

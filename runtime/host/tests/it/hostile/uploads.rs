@@ -115,7 +115,8 @@ fn sizes_above_the_limits_are_rejected_before_the_compilation() {
     assert_eq!(exceeded_limit(embed(&locals, "transform-module")), "local variables in one function");
     // Each of the levels would need a value for each of the variables: two billion.
     let sets: String = (0..10_000).map(|i| format!("(local.set {} (i32.const 1))", i + 2)).collect();
-    let (levels, ends) = ("block ".repeat(2_000), "end ".repeat(2_000));
+    let levels = "block ".repeat(2_000);
+    let ends = "end ".repeat(2_000);
     let ways: String = (0..2_000).map(|i| format!("{i} ")).collect();
     let joins = format!("{levels} (br_table {ways} (local.get 0)) {ends} {sets}");
     let joins =

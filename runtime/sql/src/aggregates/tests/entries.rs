@@ -102,7 +102,8 @@ const TYPES: [&str; 6] = ["JSON", "INT", "DOUBLE", "STRING", "STRUCT<a JSON, b B
 fn folds_and_subtractions_give_the_rows_and_the_warnings_of_plain_lists() {
     for (seed, mut random) in generators() {
         let ty = TYPES[usize::from(seed) % TYPES.len()];
-        let (plain, sql) = (aggregator(ty, CALLS, true), aggregator(ty, CALLS, true));
+        let plain = aggregator(ty, CALLS, true);
+        let sql = aggregator(ty, CALLS, true);
         let ty = parse_type(ty).expect("a type");
         let mut sets = Sets::default();
 
@@ -146,7 +147,9 @@ fn merges_and_states_in_memory_give_the_rows_of_plain_lists() {
         };
         let ty = &sql.layout().lists[0].ty;
         let mut sets = Sets::default();
-        let (mut plain_parts, mut parts, mut rows) = (Vec::new(), Vec::new(), Vec::new());
+        let mut plain_parts = Vec::new();
+        let mut parts = Vec::new();
+        let mut rows = Vec::new();
         for _ in 0..2 + below(&mut random, 3) {
             let count = [3, 30, 60, 200][below(&mut random, 4)];
             let values: Vec<_> = (0..count).map(|_| json_of(ty, &mut random)).collect();
@@ -171,7 +174,8 @@ fn merges_and_states_in_memory_give_the_rows_of_plain_lists() {
             assert_eq!(row(&sql, rest), row(&sql, fold(&sql, &[], &batch(0, &rows[..5])).expect("it folds")));
         }
 
-        let (mut state, mut faults) = (sql.new_state(), Faults::new(MOMENT.time));
+        let mut state = sql.new_state();
+        let mut faults = Faults::new(MOMENT.time);
         for value in &rows {
             let text = format!(r#"{{"x":{value}}}"#);
             sql.add(&mut state, text.as_bytes(), Offset(0), &mut Vec::new(), &mut faults).expect("it adds");
@@ -280,7 +284,8 @@ fn a_state_in_memory_counts_its_values() {
 /// For 2,000 different values of 1,000 bytes.
 fn memory_bytes_of(call: &str) -> usize {
     let sql = aggregator("STRING", call, false);
-    let (mut state, mut faults) = (sql.new_state(), Faults::new(MOMENT.time));
+    let mut state = sql.new_state();
+    let mut faults = Faults::new(MOMENT.time);
     for number in (0..2_000).chain(0..2_000) {
         let text = format!(r#"{{"x":{}}}"#, long_text(number, 1_000));
         sql.add(&mut state, text.as_bytes(), Offset(0), &mut Vec::new(), &mut faults).expect("it adds");

@@ -27,9 +27,12 @@ fn model(rows: &[Row]) -> Vec<(&'static str, Json)> {
     let falling: Vec<_> = sorted.iter().rev().copied().collect();
     let different: Vec<_> = BTreeSet::from_iter(sorted.iter().copied()).into_iter().collect();
     let pairs: Vec<_> = rows.iter().filter_map(|row| row.0.zip(row.1)).collect();
-    let (xx, yy) = (spread(pairs.iter().map(|it| (it.0, it.0))), spread(pairs.iter().map(|it| (it.1, it.1))));
-    let (xy, squares) = (spread(pairs.iter().copied()), spread(sorted.iter().map(|x| (*x, *x))));
-    let (count, pair_count) = (sorted.len() as f64, pairs.len() as f64);
+    let xx = spread(pairs.iter().map(|it| (it.0, it.0)));
+    let yy = spread(pairs.iter().map(|it| (it.1, it.1)));
+    let xy = spread(pairs.iter().copied());
+    let squares = spread(sorted.iter().map(|x| (*x, *x)));
+    let count = sorted.len() as f64;
+    let pair_count = pairs.len() as f64;
     let large: Vec<_> = rows.iter().filter_map(|row| Some(row.1? > 2)).collect();
     let filtered = sort(rows.iter().filter(|row| row.1 == Some(1)).filter_map(|row| row.0));
     let by_y = sort(pairs.iter().map(|(x, y)| (*y, *x)));
@@ -112,7 +115,8 @@ fn discrete(sorted: &[i64], percent: usize) -> Option<i64> {
 
 fn continuous(sorted: &[i64], percent: usize) -> Option<f64> {
     let place = sorted.len().checked_sub(1)? * percent;
-    let (from, to) = (sorted[place / 100], sorted[place.div_ceil(100)]);
+    let from = sorted[place / 100];
+    let to = sorted[place.div_ceil(100)];
     Some(from as f64 + (to - from) as f64 * (place % 100) as f64 / 100.0)
 }
 
@@ -139,7 +143,8 @@ fn is_close(a: &Json, b: &Json) -> bool {
 
 /// Each call has another range, so that the values of one part may all lie beyond those of another.
 fn random_rows(count: usize, random: &mut TestRng) -> Vec<Row> {
-    let (first, kinds) = (below(random, 300) as i64 - 200, [2, 40, 400][below(random, 3)]);
+    let first = below(random, 300) as i64 - 200;
+    let kinds = [2, 40, 400][below(random, 3)];
     let mut rows = Vec::new();
     for _ in 0..count {
         let x = (below(random, 8) > 0).then(|| first + below(random, kinds) as i64);
@@ -168,9 +173,12 @@ fn change_in_memory(sql: &SqlAggregator, state: &mut GroupState, change: Change,
 fn folds_and_subtractions_equal_the_model_with_and_without_entries() {
     for (seed, mut random) in generators().step_by(3) {
         let sql = aggregator_of(&model(&[]), seed, true);
-        let (mut rows, mut sets, mut state) = (Vec::new(), Sets::default(), sql.new_state());
+        let mut rows = Vec::new();
+        let mut sets = Sets::default();
+        let mut state = sql.new_state();
         let empty = fold(&sql, &[], &batch(0, &texts(&[]))).expect("it folds");
-        let (mut plain, mut with_set) = (empty.clone(), empty.clone());
+        let mut plain = empty.clone();
+        let mut with_set = empty.clone();
         for step in 0.. {
             let count = if step < 2 { step + 1 } else { 1 + below(&mut random, 50) };
             let in_memory = if step < 12 && step % 4 != 3 {
@@ -200,8 +208,10 @@ fn folds_and_subtractions_equal_the_model_with_and_without_entries() {
 fn merges_equal_the_model_with_and_without_entries() {
     for (seed, mut random) in generators().step_by(3) {
         let sql = aggregator_of(&[model(&[]), ordered_model(&[])].concat(), seed, false);
-        let (mut rows, mut sets) = (Vec::new(), Sets::default());
-        let (mut plain_parts, mut parts) = (Vec::new(), Vec::new());
+        let mut rows = Vec::new();
+        let mut sets = Sets::default();
+        let mut plain_parts = Vec::new();
+        let mut parts = Vec::new();
         for count in [2, 30, 160, 120] {
             let added = random_rows(count, &mut random);
             let batch = batch(rows.len(), &texts(&added));
@@ -233,7 +243,8 @@ fn merges_equal_the_model_with_and_without_entries() {
 fn a_frame_that_loses_its_oldest_rows_keeps_the_order_of_the_others() {
     for (seed, mut random) in generators() {
         let sql = aggregator_of(&ordered_model(&[])[..3], seed, true);
-        let (rows, mut state) = (random_rows(20, &mut random), sql.new_state());
+        let rows = random_rows(20, &mut random);
+        let mut state = sql.new_state();
         change_in_memory(&sql, &mut state, Change::Add, &texts(&rows));
         for first in 1..=rows.len() {
             let actual = change_in_memory(&sql, &mut state, Change::SubtractOldest, &texts(&rows[first - 1..first]));
@@ -249,7 +260,8 @@ fn number(sql: &SqlAggregator, accumulator: &Bytes) -> f64 {
 #[test]
 fn an_approximate_count_is_close_and_small_and_the_same_after_merges_and_subtractions() {
     let [stream, table] = [false, true].map(|subtract| aggregator("INT", "APPROX_COUNT_DISTINCT(x)", subtract));
-    let (values, mut sets): (Vec<_>, _) = ((0..20_000).collect(), Sets::default());
+    let values: Vec<_> = (0..20_000).collect();
+    let mut sets = Sets::default();
     let few = sets.fold(&stream, &[], &values[..4_095]);
     assert_eq!(number(&stream, &few), 4_095.0);
     let all = sets.fold(&stream, &[few], &values[4_000..]);

@@ -96,7 +96,8 @@ impl Regex {
                 format!(r"the pattern needs more than {SQL_VALUE_BYTES_MAX} bytes: repeat less, or write [a-zA-Z0-9_] for \w")
             })
         });
-        let (forward, reverse) = (lazy_dfa(forward?, MatchKind::LeftmostFirst), lazy_dfa(reverse?, MatchKind::All));
+        let forward = lazy_dfa(forward?, MatchKind::LeftmostFirst);
+        let reverse = lazy_dfa(reverse?, MatchKind::All);
         Ok(Self { nfa: nfa?, forward, reverse, unused: Mutex::default() })
     }
 
@@ -118,7 +119,8 @@ impl Regex {
     pub(super) fn matches<'a>(&'a self, text: &'a str, has_groups: bool) -> Matches<'a> {
         let unused = self.unused.lock().unwrap_or_else(PoisonError::into_inner).pop();
         let scratch = unused.unwrap_or_else(|| {
-            let (forward, reverse) = (self.forward.create_cache(), self.reverse.create_cache());
+            let forward = self.forward.create_cache();
+            let reverse = self.reverse.create_cache();
             Box::new(Scratch { forward, reverse, visits: vec![0; self.nfa.states().len()], step: 0 })
         });
         Matches { regex: self, text, has_groups, last_end: None, scratch: Some(scratch) }
@@ -132,13 +134,15 @@ impl Regex {
         scratch: &mut Scratch,
         faults: &mut Faults,
     ) -> Result<Option<Range<usize>>, Stop> {
-        let (input, cache) = (Input::new(text).range(from..), &mut scratch.forward);
+        let input = Input::new(text).range(from..);
+        let cache = &mut scratch.forward;
         let state = self.forward.start_state_forward(cache, &input).or(Err(Stop::GaveUp))?;
         let bytes = text[from..].iter().copied().map(Some).chain([None]);
         let Some(end) = scan(&self.forward, cache, state, bytes, faults)?.map(|length| from + length) else {
             return Ok(None);
         };
-        let (input, cache) = (input.range(from..end).anchored(Anchored::Yes), &mut scratch.reverse);
+        let input = input.range(from..end).anchored(Anchored::Yes);
+        let cache = &mut scratch.reverse;
         let state = self.reverse.start_state_reverse(cache, &input).or(Err(Stop::GaveUp))?;
         let bytes = text[from..end].iter().rev().copied().map(Some).chain([text[..from].last().copied()]);
         Ok(scan(&self.reverse, cache, state, bytes, faults)?.map(|length| end - length..end))
@@ -153,7 +157,9 @@ impl Regex {
         faults: &mut Faults,
     ) -> Result<Option<Slots>, Failure> {
         let no_groups = Slots::from(vec![None; self.nfa.group_info().slot_len()]);
-        let (mut paths, mut next_paths, mut found) = (Vec::new(), Vec::new(), None);
+        let mut paths = Vec::new();
+        let mut next_paths = Vec::new();
+        let mut found = None;
         for at in span.start..=span.end {
             if found.is_none() && (at == span.start || !anchored.is_anchored()) {
                 next_paths.push((self.nfa.start_anchored(), no_groups.clone()));
@@ -216,7 +222,8 @@ impl<'a> Matches<'a> {
     }
 
     fn find(&mut self, from: usize, faults: &mut Faults) -> Result<Option<Match<'a>>, Failure> {
-        let (text, scratch) = (self.text, self.scratch.as_mut().expect("it is not dropped"));
+        let text = self.text;
+        let scratch = self.scratch.as_mut().expect("it is not dropped");
         faults.spend(SEARCH_WORK_BYTES)?;
         let span = match self.regex.locate(text.as_bytes(), from, scratch, faults) {
             Ok(Some(range)) if self.has_groups => (range, Anchored::Yes),
@@ -258,7 +265,8 @@ fn scan(
     bytes: impl Iterator<Item = Option<u8>>,
     faults: &mut Faults,
 ) -> Result<Option<usize>, Stop> {
-    let (mut length, mut counted) = (None, built_bytes(cache));
+    let mut length = None;
+    let mut counted = built_bytes(cache);
     for (index, byte) in bytes.enumerate() {
         let next = match byte {
             Some(byte) => dfa.next_state(cache, state, byte),
@@ -302,9 +310,11 @@ mod tests {
         let inputs = (format!(r"({part}){{0,4}}(\|({part}){{1,2}})?"), "[abé \n]{0,12}");
         let inputs = (inputs.0.as_str(), inputs.1);
         let result = TestRunner::deterministic().run(&inputs, |(pattern, text)| {
-            let (own, library) = (Regex::new(&pattern).expect("valid"), regex::Regex::new(&pattern).expect("valid"));
+            let own = Regex::new(&pattern).expect("valid");
+            let library = regex::Regex::new(&pattern).expect("valid");
             for count in [1, own.group_count()] {
-                let (mut matches, mut faults) = (own.matches(&text, count > 1), Faults::new(Timestamp(0)));
+                let mut matches = own.matches(&text, count > 1);
+                let mut faults = Faults::new(Timestamp(0));
                 for expected in library.captures_iter(&text) {
                     let found = matches.next(&mut faults).expect("little work").expect("a match");
                     assert_eq!(found.range, expected.get_match().range());

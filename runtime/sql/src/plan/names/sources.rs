@@ -55,8 +55,8 @@ impl Names<'_> {
             paths: Vec::new(),
             compared_key: None,
         });
-        let (alias, heading) =
-            (declaration.name.clone(), Heading { columns: declaration.selected_columns()?, spreads: Vec::new() });
+        let alias = declaration.name.clone();
+        let heading = Heading { columns: declaration.selected_columns()?, spreads: Vec::new() };
         let stored = Stored { declaration, index: all.len() - 1 };
         drop(all);
         self.add(source, alias, heading, Some(stored))

@@ -32,7 +32,8 @@ impl Select<'_> {
     ) -> Result<Relation, SqlError> {
         let (groups, time) = self.keys_and_time();
         let is_bounded = self.mode() == Mode::Bounded;
-        let (shape, has_groups) = (self.shape_of_groups()?.project(&outputs), !groups.is_empty());
+        let shape = self.shape_of_groups()?.project(&outputs);
+        let has_groups = !groups.is_empty();
         let subtracts = rows.shape.kind == Kind::Table && !is_bounded;
         let clauses = Clauses { groups: groups.to_vec(), outputs, having, keeps_null: is_bounded, subtracts };
         let mut grouping = Grouping::new(clauses, &self.names)?;
@@ -131,7 +132,8 @@ impl Select<'_> {
     fn parts_of_set(&self, parts: &Outputs, present: &[Expr], absent: &[Expr]) -> Result<Outputs, SqlError> {
         let mut outputs = Outputs::default();
         for part in &parts.named {
-            let (span, mut value) = (part.value.span, part.value.clone());
+            let span = part.value.span;
+            let mut value = part.value.clone();
             if has_value(absent, &value) {
                 value = trees::cast(Expr { kind: ExprKind::Null, span }, &self.names.type_of(&value)?);
             } else if let ExprKind::Call { name, arguments, .. } = &value.kind

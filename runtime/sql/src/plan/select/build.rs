@@ -52,7 +52,8 @@ impl Select<'_> {
             let (keys, selected) = self.add_sort_columns()?;
             let shape = self.shape_of_groups()?;
             self.check_key(&shape, shows_key)?;
-            let (outputs, having) = (std::mem::take(&mut self.outputs), self.having.take());
+            let outputs = std::mem::take(&mut self.outputs);
+            let having = self.having.take();
             let rows = self.aggregate(rows, outputs, having)?;
             return Ok(self.sort(rows, &keys, selected));
         }
@@ -176,8 +177,10 @@ impl Select<'_> {
 
     /// Rejects the clauses that do not fit each other, or the kind of query.
     pub(super) fn check_clauses(&self) -> Result<(), SqlError> {
-        let (query, continues) = (&*self.query, self.mode() != Mode::Bounded);
-        let (is_aggregate, is_unsorted) = (self.groups.is_some(), self.order.is_empty());
+        let query = &*self.query;
+        let continues = self.mode() != Mode::Bounded;
+        let is_aggregate = self.groups.is_some();
+        let is_unsorted = self.order.is_empty();
         let partition = query.partition_by.first().map(|value| value.span);
         let limit = query.limit.as_ref().map(|limit| limit.span).filter(|_| is_unsorted);
         let own_final = query.emit.filter(|emit| emit.0 == EmitWord::Final);
@@ -224,7 +227,8 @@ impl Select<'_> {
         if rows.shape.kind != Kind::Table || (self.mode() == Mode::Bounded && !rows.is_stored()) {
             return Ok(());
         }
-        let (query, values) = (&*self.query, self.values());
+        let query = &*self.query;
+        let values = self.values();
         let remedy = match rows.is_stored() {
             true => "declare a stream on its topic",
             false => "give the windows of the inner query EMIT FINAL, or run the query once",
@@ -261,7 +265,8 @@ impl Select<'_> {
 
     /// Gives each value of a bounded `ORDER BY` an output. Returns their indexes, and the number of outputs before.
     fn add_sort_columns(&mut self) -> Result<(Vec<(usize, SortOrder)>, usize), SqlError> {
-        let (mut keys, selected) = (Vec::new(), self.outputs.named.len());
+        let mut keys = Vec::new();
+        let selected = self.outputs.named.len();
         for item in self.order.iter().filter(|_| self.names.planner.mode == Mode::Bounded) {
             let index = self.outputs.position(&item.value).unwrap_or(self.outputs.named.len());
             if index == self.outputs.named.len() {

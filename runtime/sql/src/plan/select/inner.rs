@@ -58,7 +58,8 @@ impl<'a> Inner<'a> {
         let mut all = Self { set: Some(set.clone()), ..Self::of_query(&set.operands[0], planner)? };
         for query in &set.operands[1..] {
             let Self { selects, heading, .. } = Self::of_query(query, planner)?;
-            let (own, count) = (&mut all.heading, heading.columns.len());
+            let own = &mut all.heading;
+            let count = heading.columns.len();
             if heading.spreads.iter().map(|it| &it.prefix).ne(own.spreads.iter().map(|it| &it.prefix)) {
                 return Err(SqlError::invalid(
                     query.span,
@@ -92,8 +93,10 @@ impl<'a> Inner<'a> {
 
     pub(super) fn build(mut self, wanted: &Wanted) -> Result<Relation, SqlError> {
         let Some(set) = self.set.take() else { return self.selects.remove(0).into_inner(wanted) };
-        let (planner, mut wanted) = (self.selects[0].names.planner, wanted.clone());
-        let (is_plain, wish) = (set.kind == SetKind::Union && set.is_all, wanted.wish);
+        let planner = self.selects[0].names.planner;
+        let mut wanted = wanted.clone();
+        let is_plain = set.kind == SetKind::Union && set.is_all;
+        let wish = wanted.wish;
         if !is_plain {
             // All columns decide whether two rows are equal.
             for (index, name) in wanted.names.iter_mut().enumerate() {
@@ -195,7 +198,8 @@ fn in_common_types(
     wanted: &Wanted,
     planner: &Planner<'_>,
 ) -> Result<Relation, SqlError> {
-    let (names, mut outputs) = (Names::of_columns(&rows.columns, planner), Outputs::default());
+    let names = Names::of_columns(&rows.columns, planner);
+    let mut outputs = Outputs::default();
     for column in &rows.columns {
         let value = Expr::column(&column.name, Span::default());
         match wanted
@@ -227,14 +231,16 @@ fn compare(operands: Vec<Relation>, set: &SetOperation, planner: &Planner<'_>) -
             "only a query that ends has EXCEPT ALL and INTERSECT ALL: remove ALL, or run it once",
         ));
     }
-    let (selected, mut tagged) = (Outputs::of_columns(&operands[0].columns)?, Vec::new());
+    let selected = Outputs::of_columns(&operands[0].columns)?;
+    let mut tagged = Vec::new();
     for (side, mut rows) in operands.into_iter().enumerate() {
         if set.is_all {
             let call = row_number(selected.values().into_iter().cloned().collect(), Vec::new(), set.span);
             let number = Column::new("the copy", Type::BigInt);
             rows = rows.then(Operation::Over { calls: vec![(number.name.clone(), call)], grace_ms: 0 }, [number]);
         }
-        let (names, mut outputs) = (Names::of_columns(&rows.columns, planner), Outputs::of_columns(&rows.columns)?);
+        let names = Names::of_columns(&rows.columns, planner);
+        let mut outputs = Outputs::of_columns(&rows.columns)?;
         outputs.push("the side".to_owned(), Expr { kind: ExprKind::Number(side.to_string()), span: set.span })?;
         tagged.push(rows.select(Vec::new(), outputs, &names)?);
     }
@@ -245,7 +251,8 @@ fn compare(operands: Vec<Relation>, set: &SetOperation, planner: &Planner<'_>) -
     };
     let groups =
         rows.columns[..rows.columns.len() - 1].iter().map(|column| Expr::column(&column.name, set.span)).collect();
-    let (names, subtracts) = (Names::of_columns(&rows.columns, planner), rows.shape.kind == Kind::Table);
+    let names = Names::of_columns(&rows.columns, planner);
+    let subtracts = rows.shape.kind == Kind::Table;
     let clauses =
         Clauses { groups, outputs: selected, having: Some(parse_expression(having)?), keeps_null: true, subtracts };
     Grouping::new(clauses, &names)?.into_relation(rows, Vec::new(), Shape::of_kind(Kind::Table), &names)

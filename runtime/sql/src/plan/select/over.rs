@@ -87,7 +87,8 @@ impl Select<'_> {
 
     /// Each different row of a relation once.
     pub(super) fn distinct(rows: Relation, span: Span, planner: &Planner<'_>) -> Result<Relation, SqlError> {
-        let (names, all) = (Names::of_columns(&rows.columns, planner), Outputs::of_columns(&rows.columns)?);
+        let names = Names::of_columns(&rows.columns, planner);
+        let all = Outputs::of_columns(&rows.columns)?;
         distinct(rows, all.values(), span, &names)?.select(Vec::new(), all, &names)
     }
 
@@ -164,7 +165,8 @@ impl Select<'_> {
     }
 
     fn add_calls(&mut self, rows: Relation, calls: &[OverCall]) -> Result<Relation, SqlError> {
-        let (continues, span) = (self.mode() != Mode::Bounded, calls[0].name.span);
+        let continues = self.mode() != Mode::Bounded;
+        let span = calls[0].name.span;
         let time = self.time_order(&calls[0], &rows.shape);
         if continues && (rows.shape.kind == Kind::Table || time == TimeOrder::None) {
             return Err(SqlError::invalid(span, not_continuous(&calls[0], rows.shape.kind)));
@@ -216,8 +218,8 @@ impl Select<'_> {
 }
 
 pub(super) fn row_number(partition_by: Vec<Expr>, order_by: Vec<SortItem>, span: Span) -> Expr {
-    let (name, window) =
-        (Name { span, ..Name::exact("ROW_NUMBER") }, OverWindow { partition_by, order_by, ..OverWindow::default() });
+    let name = Name { span, ..Name::exact("ROW_NUMBER") };
+    let window = OverWindow { partition_by, order_by, ..OverWindow::default() };
     Expr { kind: ExprKind::Over(Box::new(OverCall { name, arguments: Vec::new(), clauses: None, window })), span }
 }
 
@@ -273,7 +275,8 @@ fn over_window(call: &mut Expr) -> Option<&mut OverWindow> {
 }
 
 fn not_continuous(call: &OverCall, kind: Kind) -> String {
-    let (name, is_rank) = (&call.name, Ranking::of(&call.name).is_some());
+    let name = &call.name;
+    let is_rank = Ranking::of(&call.name).is_some();
     if !is_rank && call.window.order_by.is_empty() {
         return format!(
             "in a query that continues, {name} with OVER needs ORDER BY, because each record would change all rows: for a \

@@ -107,12 +107,14 @@ impl Select<'_> {
     fn match_windows(&mut self, next: usize) -> Result<(), SqlError> {
         let is_windowed = |index: &usize| self.names.sources[*index].is_windowed();
         let Some(earlier) = (0..next).find(is_windowed).filter(|_| is_windowed(&next)) else { return Ok(()) };
-        let (join, span) = (&self.joins[next - 1], self.joins[next - 1].clause.span);
+        let join = &self.joins[next - 1];
+        let span = self.joins[next - 1].clause.span;
         let mut origins = join.conditions.iter().flat_map(trees::columns).filter_map(|name| self.names.origin(name));
         let is_stated = origins.any(|it| it.name.is("WINDOWSTART") || it.name.is("WINDOWEND"))
             || self.conditions.iter().any(|it| self.compares_windows(it));
         for bound in ["WINDOWSTART", "WINDOWEND"].map(Name::exact).iter().filter(|_| !is_stated) {
-            let (left, right) = (self.names.column_of(earlier, bound, span)?, self.names.column_of(next, bound, span)?);
+            let left = self.names.column_of(earlier, bound, span)?;
+            let right = self.names.column_of(next, bound, span)?;
             self.joins[next - 1].conditions.push(trees::equal(left, right));
         }
         Ok(())
@@ -162,9 +164,11 @@ impl Select<'_> {
 
     /// The relation of a stored source. It also completes what the plan says about that source.
     fn scan(&self, index: usize) -> Result<Relation, SqlError> {
-        let (source, planner) = (&self.names.sources[index], self.names.planner);
+        let source = &self.names.sources[index];
+        let planner = self.names.planner;
         let stored = source.stored.as_ref().expect("it is no inner query");
-        let (declaration, mut row) = (&stored.declaration, stored.declaration.row.clone());
+        let declaration = &stored.declaration;
+        let mut row = stored.declaration.row.clone();
         if planner.mode != Mode::Persistent || !planner.settings.has_older_node {
             row.decodes_payload = source.has_payload();
         }

@@ -117,7 +117,8 @@ impl Select<'_> {
         (expr, subquery): (&Expr, &Subquery),
         prefix: &str,
     ) -> Result<(Relation, Expr), SqlError> {
-        let (span, tested) = (subquery.query.span, subquery.operands.len() - inner.outer_columns().len());
+        let span = subquery.query.span;
+        let tested = subquery.operands.len() - inner.outer_columns().len();
         let (tested, outer) = subquery.operands.split_at(tested);
         let mut partners = inner.into_partners(subquery.kind, outer, prefix)?;
         // A query that continues has a table here if a later member can change a result. So a later join sees the current rows.
@@ -130,7 +131,8 @@ impl Select<'_> {
             rows.shape.kind = Kind::Rows;
         }
         let columns = [rows.types(), partners.rows.types()];
-        let (mut keys, mut conditions) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut conditions = Vec::new();
         for condition in std::mem::take(&mut partners.conditions) {
             match equality(&condition, &columns) {
                 Some(pair) => keys.push(pair),
@@ -211,7 +213,8 @@ impl Select<'_> {
                 Expr::call("EARLIEST_BY_OFFSET", vec![value, Expr { kind: ExprKind::Boolean(false), span }], span)
             }
         };
-        let (mut calls, mut added) = (Vec::new(), Vec::new());
+        let mut calls = Vec::new();
+        let mut added = Vec::new();
         rewrite(&mut value, &mut |expr, _| {
             let is_call = self.names.is_aggregate_call(expr);
             if is_call {
@@ -248,7 +251,8 @@ impl Select<'_> {
             return Ok(Partners { rows, conditions: Vec::new(), values, is_aggregate: false, first_by: None });
         }
         self.check_correlated(kind)?;
-        let (is_aggregate, has_limit) = (self.groups.take().is_some(), self.limit.is_some());
+        let is_aggregate = self.groups.take().is_some();
+        let has_limit = self.limit.is_some();
         if kind == SubqueryKind::Exists {
             (self.outputs, self.order) = (Outputs::default(), Vec::new());
         }
@@ -264,7 +268,8 @@ impl Select<'_> {
             return Err(SqlError::invalid(value.span, detail));
         }
         rows = self.add_subqueries(rows, Wish::Any)?;
-        let (conditions, mut carried) = (std::mem::take(&mut self.conditions), Outputs::default());
+        let conditions = std::mem::take(&mut self.conditions);
+        let mut carried = Outputs::default();
         for value in self.values_mut() {
             rewrite(value, &mut |expr, _| {
                 let Some(name) = expr.as_column() else { return Ok(false) };
@@ -293,7 +298,8 @@ impl Select<'_> {
     fn into_members(self, kind: SubqueryKind, prefix: &str) -> Result<Relation, SqlError> {
         let names = (0..self.outputs.named.len())
             .map(|at| Some(format!("{prefix} {at}")).filter(|_| kind != SubqueryKind::Exists));
-        let (planner, names) = (self.names.planner, names.collect::<Vec<_>>());
+        let planner = self.names.planner;
+        let names = names.collect::<Vec<_>>();
         let count = names.iter().flatten().count();
         let rows = self.into_inner(&Wanted {
             names,
@@ -302,15 +308,16 @@ impl Select<'_> {
             maximums: Vec::new(),
             wish: Wish::Any,
         })?;
-        let (names, outputs) =
-            (Names::of_columns(&rows.columns, planner), Outputs::of_columns(&rows.columns[..count])?);
+        let names = Names::of_columns(&rows.columns, planner);
+        let outputs = Outputs::of_columns(&rows.columns[..count])?;
         rows.select(Vec::new(), outputs, &names)
     }
 
     /// Rejects what would have to be computed for each outer row.
     fn check_correlated(&self, kind: SubqueryKind) -> Result<(), SqlError> {
         self.check_clauses()?;
-        let (query, is_value) = (&*self.query, kind == SubqueryKind::Value);
+        let query = &*self.query;
+        let is_value = kind == SubqueryKind::Value;
         let is_list = matches!(kind, SubqueryKind::In | SubqueryKind::Any(_));
         let has_limit = self.limit.is_some_and(|limit| limit == 0 || is_list || (is_value && limit > 1));
         let mut of_joins = self.joins.iter().flat_map(|join| &join.conditions).flat_map(trees::columns);
@@ -340,7 +347,8 @@ impl Select<'_> {
         prefix: &str,
         wish: Wish,
     ) -> Result<(Relation, Expr), SqlError> {
-        let (span, tested) = (subquery.query.span, &subquery.operands);
+        let span = subquery.query.span;
+        let tested = &subquery.operands;
         // Only as a whole condition, it need not tell FALSE from NULL.
         let only_filters = has_value(&self.conditions, expr);
         let detail = match subquery.kind {
@@ -401,11 +409,12 @@ impl Select<'_> {
 
     /// A table with one row that says whether the only column of the members has a NULL. Without members, it has no row.
     fn has_null(&self, members: Relation, prefix: &str) -> Result<Relation, SqlError> {
-        let (name, span) = (format!("{prefix} null"), self.query.span);
+        let name = format!("{prefix} null");
+        let span = self.query.span;
         let kind = ExprKind::IsNull { value: Expr::column(&members.columns[0].name, span).into(), is_negated: false };
         let rows = self.with_column(members, &name, Expr { kind, span })?;
-        let (names, column) =
-            (Names::of_columns(&rows.columns, self.names.planner), Outputs::of_columns(&rows.columns)?);
+        let names = Names::of_columns(&rows.columns, self.names.planner);
+        let column = Outputs::of_columns(&rows.columns)?;
         let order = SortItem {
             value: Expr::column(&name, span),
             order: SortOrder { is_descending: true, has_nulls_first: false },
@@ -417,7 +426,8 @@ impl Select<'_> {
 
     /// The same rows with only this column.
     fn with_column(&self, rows: Relation, name: &str, value: Expr) -> Result<Relation, SqlError> {
-        let (names, mut outputs) = (Names::of_columns(&rows.columns, self.names.planner), Outputs::default());
+        let names = Names::of_columns(&rows.columns, self.names.planner);
+        let mut outputs = Outputs::default();
         outputs.push(name.to_owned(), value)?;
         rows.select(Vec::new(), outputs, &names)
     }

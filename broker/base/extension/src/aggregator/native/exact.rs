@@ -18,20 +18,23 @@ impl Fold for ExactSum {
     type State = (Sums, Parts);
 
     fn of_record(&self, record: &CallRecord<'_>) -> Self::State {
-        let (sums, mut parts) = (self.0.of_record(record), Parts::default());
+        let sums = self.0.of_record(record);
+        let mut parts = Parts::default();
         parts.add(sums.doubles);
         (sums, parts)
     }
 
     fn read(&self, bytes: &[u8]) -> Option<Self::State> {
-        let (sums, mut parts) = (self.0.read(bytes)?, Parts::default());
+        let sums = self.0.read(bytes)?;
+        let mut parts = Parts::default();
         parts.add(sums.doubles);
         bytes[SUM_BYTES..].as_chunks().0.iter().for_each(|rest| parts.add(f64::from_le_bytes(*rest)));
         Some((sums, parts))
     }
 
     fn write(&self, (sums, parts): &Self::State, out: &mut Vec<u8>) {
-        let (mut rest, mut rounded) = (parts.clone(), parts.rounded());
+        let mut rest = parts.clone();
+        let mut rounded = parts.rounded();
         self.0.write(&Sums { doubles: rounded, ..*sums }, out);
         while rounded.is_finite() {
             rest.add(-rounded);
@@ -79,7 +82,8 @@ impl Parts {
 
     /// The nearest double, and the even one of two.
     fn rounded(&self) -> f64 {
-        let (mut smaller, mut sum) = (self.0.iter().rev(), 0.0);
+        let mut smaller = self.0.iter().rev();
+        let mut sum = 0.0;
         while let Some(part) = smaller.next() {
             let error;
             (sum, error) = add_exactly(sum, *part);
@@ -113,7 +117,9 @@ mod tests {
 
     #[test]
     fn each_order_gives_the_same_bytes_and_a_plain_sum_reads_them() {
-        let (exact, mut numbers, mut all) = (ExactSum(sum()), [1e16, 1.0, 1e-16], Vec::new());
+        let exact = ExactSum(sum());
+        let mut numbers = [1e16, 1.0, 1e-16];
+        let mut all = Vec::new();
         for _ in 0..numbers.len() {
             numbers.rotate_left(1);
             let (mut state, mut bytes) = Default::default();

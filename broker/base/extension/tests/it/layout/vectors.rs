@@ -286,7 +286,8 @@ fn malformed_verdicts_are_rejected() {
 fn results_of_aggregators_are_decoded_as_specified() {
     each("answers.json", "vectors", |name, vector| {
         let expected: Vec<_> = list(&vector["answers"]).iter().map(hex).collect();
-        let (result, count) = (bytes(&vector["hex"]), expected.len());
+        let result = bytes(&vector["hex"]);
+        let count = expected.len();
         match expected.iter().position(Option::is_none) {
             Some(item) => {
                 assert_eq!(decode_values(result.clone(), count, &LIMITS()), Ok(expected), "{name}");

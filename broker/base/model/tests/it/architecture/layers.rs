@@ -52,7 +52,8 @@ fn upward_arrows(package: &Value) -> Vec<String> {
         }
         let used = layer_of(&dependency["path"]);
         if used > own {
-            let (user, name) = (text_of(&package["name"]), text_of(&dependency["name"]));
+            let user = text_of(&package["name"]);
+            let name = text_of(&dependency["name"]);
             wrong.push(format!("{user} in {} must not use {name} in {}", LAYERS[own], LAYERS[used]));
         }
     }

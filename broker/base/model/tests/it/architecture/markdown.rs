@@ -45,7 +45,8 @@ pub(super) fn anchors(page: &str) -> BTreeSet<String> {
     for heading in lines(page).filter_map(|line| line.strip_prefix('#')?.trim_start_matches('#').strip_prefix(' ')) {
         let mut name = heading.trim().to_lowercase().replace(' ', "-");
         name.retain(|char| char.is_alphanumeric() || matches!(char, '-' | '_'));
-        let (mut anchor, mut repeats) = (name.clone(), 0);
+        let mut anchor = name.clone();
+        let mut repeats = 0;
         while !anchors.insert(anchor) {
             repeats += 1;
             anchor = format!("{name}-{repeats}");

@@ -134,7 +134,8 @@ fn wrong_paths_and_names_are_found_in_paragraphs_lists_and_tables() {
 }
 
 fn pages() -> Vec<PathBuf> {
-    let (mut pages, mut folders) = (Vec::new(), vec![root()]);
+    let mut pages = Vec::new();
+    let mut folders = vec![root()];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder).expect("a folder of the repository") {
             let entry = entry.expect("an entry");

@@ -222,7 +222,8 @@ impl Naive {
     /// Checks the states, and that exactly their internal topics exist.
     fn check_states(&self, image: &Image) {
         let states = image.states.iter().map(|(name, state)| {
-            let (basis, layout) = (basis_of(&state.spec).expect("it has a state"), state.layout.clone());
+            let basis = basis_of(&state.spec).expect("it has a state");
+            let layout = state.layout.clone();
             let naive = NaiveState {
                 generation: state.generation,
                 basis,

@@ -91,7 +91,8 @@ impl Replica {
         let Role::Follower(follower) = &mut self.role else { return None };
         self.serial += 1;
         follower.begin_fetch(self.serial);
-        let (epoch, last_epoch) = (follower.epoch(), self.log.last().map(|record| record.epoch));
+        let epoch = follower.epoch();
+        let last_epoch = self.log.last().map(|record| record.epoch);
         if !self.is_page_cache && !PlantedFault::AckBeforeSync.is_planted() {
             self.sync();
         }

@@ -149,7 +149,8 @@ impl World {
 
     /// Makes a step, if it is possible, and checks the guarantees.
     pub(super) fn step(&mut self, step: Step, number: usize) {
-        let (id, value) = (NodeId(number as u32 + 1), Some(number as u32).filter(|value| *value > 0));
+        let id = NodeId(number as u32 + 1);
+        let value = Some(number as u32).filter(|value| *value > 0);
         match step {
             Step::Deliver | Step::Repeat | Step::Lose if number >= self.network.len() => (),
             // An old log is safe only while its leader waits for the replicas that have the records.
@@ -189,7 +190,8 @@ impl World {
     }
 
     fn step_node(&mut self, step: Step, number: usize) {
-        let (replica, latest) = (&mut self.replicas[number], self.images.len() - 1);
+        let replica = &mut self.replicas[number];
+        let latest = self.images.len() - 1;
         let row = &self.images[replica.image].row;
         match (step, &mut replica.role) {
             (Step::Append, Role::Leader(leader)) if !leader.is_comparing() => {
@@ -268,7 +270,8 @@ impl World {
         let timing = ClusterTiming { preferred_leader_ms: 0, replace_dead_ms, ..ClusterTiming::default() };
         let Image { row, rules, nodes } = self.image();
         let topic = TopicRows { id: TopicId(Uuid::nil()), rules: *rules, partitions: std::slice::from_ref(row) };
-        let (mut controller, mut links) = (Controller::new(timing), BrokenLinks::default());
+        let mut controller = Controller::new(timing);
+        let mut links = BrokenLinks::default();
         for node in row.replicas.iter().filter(|node| is_leader_unreachable && Some(**node) != row.leader) {
             links.report(*node, Vec::from_iter(row.leader));
         }
@@ -398,9 +401,10 @@ impl World {
         let replica = &mut self.replicas[number];
         replica.advance();
         let unclean = self.images[replica.image].row.unclean;
-        let (served, committed) =
-            (&replica.log[..index(replica.high_watermark)], self.committed.entry(unclean).or_default());
-        let (mut is_only_leader, mut has_returned) = (true, false);
+        let served = &replica.log[..index(replica.high_watermark)];
+        let committed = self.committed.entry(unclean).or_default();
+        let mut is_only_leader = true;
+        let mut has_returned = false;
         if let Some(leader) = replica.leader() {
             is_only_leader = *self.leaders.entry(leader.epoch()).or_insert(replica.id) == replica.id;
             committed.extend(served.iter().skip(committed.len()).map(|record| record.id));

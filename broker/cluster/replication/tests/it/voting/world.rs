@@ -74,7 +74,8 @@ impl World {
 
     /// The steps that can happen, those of one kind together.
     pub(super) fn steps(&self, may_write: bool, steps: &mut Vec<Step>) {
-        let (leader, places) = (self.leader().log, 0..self.nodes.len());
+        let leader = self.leader().log;
+        let places = 0..self.nodes.len();
         let behind = places.clone().filter(|place| leader & !self.nodes[*place].log != 0);
         steps.extend(behind.clone().map(Step::Copy).chain(behind.map(Step::CatchUp)));
         steps.extend(places.clone().filter(|place| self.nodes[*place].log & !leader != 0).map(Step::Cut));
@@ -91,7 +92,8 @@ impl World {
     }
 
     pub(super) fn after(&self, step: Step) -> Self {
-        let (mut next, leader) = (self.clone(), self.leader().log);
+        let mut next = self.clone();
+        let leader = self.leader().log;
         let new: Entries = 1 << self.written;
         match step {
             Step::Copy(place) => {
@@ -149,7 +151,8 @@ impl World {
     /// A leader counts only the entries of its own term, and by the newest voters of its log.
     fn commit(&mut self) {
         let leader = self.leader().log;
-        let (voters, mut own) = (self.voters_in(leader), (leader & self.term_starts).ilog2()..self.written);
+        let voters = self.voters_in(leader);
+        let mut own = (leader & self.term_starts).ilog2()..self.written;
         if let Some(last) = own.rfind(|entry| is_majority(voters, self.nodes_with(|node| node.log, *entry))) {
             self.committed |= leader & through(last);
         }
@@ -160,7 +163,8 @@ impl World {
     }
 
     fn votes(&self, candidate: usize) -> Votes {
-        let (last, mut votes) = (self.nodes[candidate].log.ilog2(), Votes::default());
+        let last = self.nodes[candidate].log.ilog2();
+        let mut votes = Votes::default();
         for (place, node) in self.nodes.iter().enumerate() {
             // The rule never lowers the candidate's log.
             let (possible, certain) = if last >= node.log.ilog2() { (true, true) } else { self.ask(node, last) };
@@ -174,10 +178,12 @@ impl World {
     fn ask(&self, node: &Node, candidate: u32) -> (bool, bool) {
         let numbers = (0..self.written).filter(|entry| node.log & 1 << entry != 0);
         let entries: Vec<_> = numbers.map(|entry| (entry, self.kind(node, entry))).collect();
-        let (mut possible, mut certain) = (false, true);
+        let mut possible = false;
+        let mut certain = true;
         for (place, (applied, _)) in entries.iter().enumerate().take((node.log & self.committed).count_ones() as usize)
         {
-            let (is_applied_voter, unapplied) = (node.is_voter_after(*applied), &entries[place + 1..]);
+            let is_applied_voter = node.is_voter_after(*applied);
+            let unapplied = &entries[place + 1..];
             let credited =
                 VoterLog { applied: Some(*applied), is_applied_voter, unapplied }.credited_last(Some(candidate));
             let is_granted = credited >= Some(node.log.ilog2());

@@ -26,7 +26,8 @@ pub(super) fn assigned_partitions(bytes: &[u8]) -> Option<BTreeMap<TopicName, BT
     let (mut reader, count) = open_list(bytes)?;
     let mut assigned = BTreeMap::new();
     for _ in 0..count {
-        let (topic, count) = (TopicName::new(reader.text().ok()?), reader.u32().ok()?);
+        let topic = TopicName::new(reader.text().ok()?);
+        let count = reader.u32().ok()?;
         let partitions = (0..count).map(|_| reader.u32().ok().map(PartitionIndex)).collect::<Option<_>>()?;
         assigned.extend(topic.ok().zip(Some(partitions)));
     }
@@ -36,7 +37,8 @@ pub(super) fn assigned_partitions(bytes: &[u8]) -> Option<BTreeMap<TopicName, BT
 /// Reads the version and the length of the list.
 fn open_list(bytes: &[u8]) -> Option<(Reader<'_>, u32)> {
     let mut reader = Reader::new(bytes);
-    let (_version, count) = (reader.u16().ok()?, reader.u32().ok()?);
+    let _version = reader.u16().ok()?;
+    let count = reader.u32().ok()?;
     Some((reader, count))
 }
 

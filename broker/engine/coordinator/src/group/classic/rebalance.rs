@@ -223,7 +223,8 @@ impl Group {
     /// The response to a member's join.
     pub(super) fn classic_joined(&self, member: &MemberId) -> ClassicJoined {
         let classic = self.head.classic.clone().unwrap_or_default();
-        let (protocol, leader) = (classic.protocol.unwrap_or_default(), classic.leader);
+        let protocol = classic.protocol.unwrap_or_default();
+        let leader = classic.leader;
         let is_leader = leader.as_ref() == Some(member);
         let mut members = Vec::new();
         if is_leader {
@@ -236,7 +237,8 @@ impl Group {
             }
         }
         let leader = leader.unwrap_or_else(|| member.clone());
-        let (generation, skip_assignment) = (self.head.generation, is_leader && self.classic.phase == Phase::Stable);
+        let generation = self.head.generation;
+        let skip_assignment = is_leader && self.classic.phase == Phase::Stable;
         ClassicJoined { member_id: member.clone(), generation, protocol, leader, members, skip_assignment }
     }
 

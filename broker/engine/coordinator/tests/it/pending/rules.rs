@@ -123,7 +123,8 @@ fn members_add_offsets_only_of_their_own_partitions() {
     let mut world = World::new(2);
     world.joins("A");
     world.pass(3_000);
-    let (held, other) = (vec![(partition(0), 5)], vec![(partition(0), 6), (partition(7), 6)]);
+    let held = vec![(partition(0), 5)];
+    let other = vec![(partition(0), 6), (partition(7), 6)];
     world.add_as(Some("A"), P, held.clone()).expect("owned");
     assert_eq!(world.add_as(Some("A"), P, other), Err(AddOffsetsError::NotOwned(vec![1])), "all of it or nothing");
     let refused = AddOffsetsError::Standalone(StandaloneError::Active(1));

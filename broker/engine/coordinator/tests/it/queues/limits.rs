@@ -49,7 +49,8 @@ fn without_memory_only_partitions_without_open_records_open_more() {
 fn partitions_count_as_memory_and_without_memory_no_queue_or_topic_is_added() {
     let mut world = with_memory(&ByteBudget::new(10_000, 0), 100, &[]);
     world.topics.set("other", 2, 1);
-    let (starts, second) = ([world.start(&topic("other"), 0)], GroupName::new("second").expect("a name"));
+    let starts = [world.start(&topic("other"), 0)];
+    let second = GroupName::new("second").expect("a name");
     for name in [&group(), &second] {
         let added = world.step(|it, now, topics| it.reset_queue(now, topics, name, Some(new_queue()), &starts));
         assert_eq!(added, Err(QueueRefusal::MemoryFull));

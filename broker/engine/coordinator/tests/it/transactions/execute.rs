@@ -120,7 +120,8 @@ fn an_empty_transaction_from_before_a_restart_is_not_reused() {
 #[test]
 fn the_brokers_own_producers_are_recognized() {
     let mut world = World::new();
-    let (own, users) = (world.executing("__execute-1", None), world.started("t"));
+    let own = world.executing("__execute-1", None);
+    let users = world.started("t");
     assert!(world.coordinator.is_internal(own.producer_id));
     assert!(!world.coordinator.is_internal(users.id));
 }

@@ -212,7 +212,8 @@ impl State {
     fn start(&mut self, client: usize) {
         self.starts += 1;
         let now = self.now();
-        let (id, spare) = (self.id.clone(), Some(PRODUCER));
+        let id = self.id.clone();
+        let spare = Some(PRODUCER);
         let step = self.coordinator.init(now, &id, TIMEOUT_MS, None);
         let step = if matches!(step.result, Err(InitError::NeedsProducerId)) {
             self.coordinator.init(now, &id, TIMEOUT_MS, spare)
@@ -274,7 +275,9 @@ impl State {
     fn mark(&mut self, index: usize, of: u32) {
         let marker = &mut self.sent[index];
         marker.participants.partitions.remove(&partition(of));
-        let (epoch, outcome, transaction) = (marker.producer_epoch.0, marker.outcome, marker.transaction);
+        let epoch = marker.producer_epoch.0;
+        let outcome = marker.outcome;
+        let transaction = marker.transaction;
         if marker.participants.is_empty() {
             self.sent.remove(index);
         }

@@ -20,7 +20,8 @@ impl World {
         pair: Producer,
         purpose: TransactionUse,
     ) -> Result<Progress<TransactionHandle>, ResolveError> {
-        let (transaction, spare) = (KafkaTransaction { id: transactional_id("t"), is_older }, self.spare());
+        let transaction = KafkaTransaction { id: transactional_id("t"), is_older };
+        let spare = self.spare();
         let step = self.coordinator.resolve(self.now(), &transaction, pair, purpose, spare);
         self.take(step)
     }
@@ -80,7 +81,8 @@ fn clients_of_both_protocols_continue_after_the_last_epoch_of_their_producer_id(
         let mut world = World::new();
         while world.started("t").epoch.0 < 32_764 {}
         let mut pair = done(world.init_kafka(None));
-        let (first_id, mut used) = (pair.id, Vec::new());
+        let first_id = pair.id;
+        let mut used = Vec::new();
         for _ in 0..4 {
             let transaction = world.open_kafka(is_older, pair);
             used.push((transaction.producer_id == first_id, transaction.producer_epoch.0));

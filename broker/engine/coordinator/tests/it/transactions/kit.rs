@@ -82,7 +82,8 @@ impl World {
     }
 
     pub(super) fn init(&mut self, id: &str) -> Result<Progress<Producer>, InitError> {
-        let (now, id) = (self.now(), transactional_id(id));
+        let now = self.now();
+        let id = transactional_id(id);
         let step = self.coordinator.init(now, &id, TIMEOUT_MS, None);
         match self.take(step) {
             Err(InitError::NeedsProducerId) => {
@@ -152,7 +153,8 @@ impl World {
     }
 
     pub(super) fn execute(&mut self, id: &str, body: Option<BodyDigest>) -> Result<Progress<Executing>, ExecuteError> {
-        let (now, id) = (self.now(), transactional_id(id));
+        let now = self.now();
+        let id = transactional_id(id);
         let step = self.coordinator.execute(now, &id, TIMEOUT_MS, body, None);
         match self.take(step) {
             Err(ExecuteError::NeedsProducerId) => {

@@ -70,7 +70,8 @@ fn of_concurrent_starts_the_last_one_wins() {
     world.add(transaction, &[0]).expect("it is open");
     assert_eq!(world.init("t"), Ok(Progress::Wait(transactional_id("t"))));
     world.write_all();
-    let (one, two) = (world.started("t"), world.started("t"));
+    let one = world.started("t");
+    let two = world.started("t");
     assert_eq!(world.begin(one), Err(BeginError::ProducerFenced));
     world.begin(two).expect("it may begin");
 }
@@ -94,7 +95,8 @@ fn a_start_waits_for_a_commit_and_does_not_revert_it() {
 #[test]
 fn transactional_ids_are_independent() {
     let mut world = World::new();
-    let (a, b) = (world.started("a"), world.started("b"));
+    let a = world.started("a");
+    let b = world.started("b");
     assert_ne!(a.id, b.id);
     let transaction = world.begin(a).expect("it may begin");
     world.add(transaction, &[0]).expect("it is open");

@@ -142,7 +142,8 @@ impl Both {
 
     /// A request of a producer, or of another client for its transaction.
     fn of(&mut self, event: &Event, producer: Producer) {
-        let (now, transaction) = (self.now(), handle(producer));
+        let now = self.now();
+        let transaction = handle(producer);
         match *event {
             Event::Begin { .. } => {
                 let expected = self.model.begin(now, producer).map(|()| transaction);
@@ -174,7 +175,8 @@ impl Both {
     }
 
     fn init(&mut self, id: &'static str) {
-        let (now, was_forgotten) = (self.now(), self.model.is_forgotten(id));
+        let now = self.now();
+        let was_forgotten = self.model.is_forgotten(id);
         let expected = self.model.init(now, id);
         let answer = self.real.init(id).expect("it may start");
         if let Progress::Done(producer) = answer {

@@ -9,7 +9,8 @@ pub(super) const TASK: &str = "__processor.p.0";
 
 /// Commits a transaction with these partitions and a group. Returns the next producer, and the number of records.
 fn commit(world: &mut World, producer: Producer, partitions: &[u32]) -> (Producer, usize) {
-    let (before, transaction) = (world.written, world.begin(producer).expect("it may begin"));
+    let before = world.written;
+    let transaction = world.begin(producer).expect("it may begin");
     world.add(transaction, partitions).expect("it is open");
     world.add_group(transaction, "g").expect("it is open");
     (world.ended(transaction, Commit).expect("it is open"), world.written - before)

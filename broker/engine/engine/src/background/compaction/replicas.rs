@@ -61,7 +61,8 @@ impl Compaction {
         refresh_marks(topic.state_full().partitions()).await?;
         let state = topic.state_full();
         let nodes = self.other_nodes(state.image.rows().flat_map(|(_, row)| row.isr.iter().copied()));
-        let (call, deadline) = (CompactReplicas { topic: name.clone(), wait, accept_loss }, Instant::now() + wait);
+        let call = CompactReplicas { topic: name.clone(), wait, accept_loss };
+        let deadline = Instant::now() + wait;
         let calls: Vec<_> =
             nodes.iter().map(|node| self.context.peers.call(*node, &call, deadline + RESPONSE_WAIT)).collect();
         let (here, others) = tokio::join!(self.compact_topic(name, wait, accept_loss), join_all(calls));
@@ -88,7 +89,8 @@ impl Compaction {
         let mut all = self.states(name).await?;
         all.retain(|(index, _)| leads(&state, self.context.node(), *index));
         let nodes = self.other_nodes(state.image.rows().filter_map(|(_, row)| row.leader));
-        let (call, deadline) = (CompactionStates(name.clone()), Instant::now() + RESPONSE_WAIT);
+        let call = CompactionStates(name.clone());
+        let deadline = Instant::now() + RESPONSE_WAIT;
         let calls: Vec<_> = nodes.iter().map(|node| self.context.peers.call(*node, &call, deadline)).collect();
         let responses = join_all(calls).await;
         for (node, states) in nodes.into_iter().zip(responses) {
@@ -126,7 +128,8 @@ impl From<TopicError> for NotCompacted {
 
 impl NotCompacted {
     fn on(self, node: NodeId, topic: &TopicName) -> TopicError {
-        let (topic, reason) = (topic.clone(), format!("on node {node}: {}", self.reason));
+        let topic = topic.clone();
+        let reason = format!("on node {node}: {}", self.reason);
         match self.partition {
             Some(partition) if self.is_damaged => TopicError::Damaged { topic, partition, reason },
             Some(partition) => TopicError::CompactionFailed { topic, partition, reason },

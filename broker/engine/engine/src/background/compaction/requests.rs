@@ -51,7 +51,8 @@ mod tests {
 
     #[test]
     fn an_item_that_is_requested_often_is_there_once_and_dropped_receivers_leave_nothing() {
-        let (one, two) = (Arc::new(1), Arc::new(2));
+        let one = Arc::new(1);
+        let two = Arc::new(2);
         let mut requests = Numbers::default();
         for _ in 0..1_000 {
             requests.push(&one);

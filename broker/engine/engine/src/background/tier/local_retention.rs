@@ -40,14 +40,16 @@ impl LocalRetention {
     #[boxed]
     pub(crate) async fn apply(self: &Arc<Self>) {
         let context = &self.context;
-        let (image, mut due) = (context.metadata.image(), Vec::new());
+        let image = context.metadata.image();
+        let mut due = Vec::new();
         for topic in context.catalog.topics().iter().filter(|topic| image.stored.contains_key(&topic.id())) {
             due.extend(topic.state().replicas().filter(|replica| replica.uploaded_end() > replica.local_start()));
         }
         if !due.is_empty()
             && let Ok(round) = self.round.clone().try_lock_owned()
         {
-            let (this, (done, is_done)) = (self.clone(), oneshot::channel());
+            let this = self.clone();
+            let (done, is_done) = oneshot::channel();
             context.spawn(async move {
                 for some in due.chunks(PARTITIONS_AT_ONCE) {
                     join_all(some.iter().map(|replica| this.retain(replica))).await;
@@ -67,7 +69,8 @@ impl LocalRetention {
         if context.directory.fenced().is_some() && !context.directory.is_full() {
             return;
         }
-        let (replica, context) = (replica.clone(), context.clone());
+        let replica = replica.clone();
+        let context = context.clone();
         let removed = run_blocking(move || {
             if let Err(error) = replica.retain_locally(context.directory.time_range(), end)
                 && !error.is_out_of_files()
@@ -80,8 +83,10 @@ impl LocalRetention {
 
     /// The offset up to which the store has the records of the selected segments.
     async fn find_objects(&self, image: &Image, replica: &Partition) -> Result<Offset, StoreError> {
-        let (key, wanted_end) = (replica.key(), replica.uploaded_end());
-        let (mut found_end, root) = (replica.local_start(), self.context.store.as_ref().map(|it| &it.root));
+        let key = replica.key();
+        let wanted_end = replica.uploaded_end();
+        let mut found_end = replica.local_start();
+        let root = self.context.store.as_ref().map(|it| &it.root);
         let manifest = image.tier(key.0, key.1).and_then(|row| row.manifest.as_ref());
         let (Some(root), Some(own), Some(manifest)) = (root, &image.store, manifest) else { return Ok(found_end) };
         let tier = root.store(own.id).tier(key.0, key.1);
@@ -99,7 +104,8 @@ impl LocalRetention {
                 Err(error) => return Err(error),
             };
             if is_bad {
-                let (topic, partition) = (image.topics.by_id(key.0).map(|(name, _)| name.as_str()), key.1);
+                let topic = image.topics.by_id(key.0).map(|(name, _)| name.as_str());
+                let partition = key.1;
                 if let Err(error) = self.uploader.repair(key, Repair::Object(object.clone())).await {
                     tracing::warn!(topic, %partition, object.name, %error, "local retention waits for a bad object of the store");
                     break;

@@ -55,7 +55,9 @@ pub(super) struct NewObject {
 impl Source {
     /// The part of a log that is in an object; none unless the replica has all of it, and knows that it is stable.
     pub(super) fn of_object(replica: Arc<Partition>, object: &Entry) -> Option<Self> {
-        let (start, end, local_start) = (object.base, object.end, replica.local_start());
+        let start = object.base;
+        let end = object.end;
+        let local_start = replica.local_start();
         let has_all = local_start <= start && end <= replica.last_stable_offset();
         let object_bytes_max = object.bytes as usize;
         has_all.then_some(Self {
@@ -84,8 +86,10 @@ impl Source {
         mut epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<NewObject, SourceError> {
-        let (reader, mut batches, mut next, mut ends_lost) =
-            (self.replica.reader(), ObjectBuilder::default(), from, false);
+        let reader = self.replica.reader();
+        let mut batches = ObjectBuilder::default();
+        let mut next = from;
+        let mut ends_lost = false;
         'object: while next < self.end {
             thread::yield_now();
             for batch in self.read_batches(reader, next, epoch)? {

@@ -64,7 +64,8 @@ impl Uploader {
         if matches!(repair, Repair::Object(_)) {
             nodes.extend(row.replicas.iter().filter(|node| Some(**node) != row.leader));
         }
-        let (call, mut failure) = (RepairTier { topic, partition, repair }, RepairError::NotOnDisk);
+        let call = RepairTier { topic, partition, repair };
+        let mut failure = RepairError::NotOnDisk;
         for node in nodes {
             match self.repair_at(node, &call).await {
                 Ok(()) => return Ok(()),
@@ -98,7 +99,8 @@ impl Uploader {
     }
 
     async fn upload_again(&self, (topic, partition): PartitionKey, object: &Entry) -> Result<(), RepairError> {
-        let (context, image) = (self.context(), self.context().metadata.image());
+        let context = self.context();
+        let image = self.context().metadata.image();
         let (Some(store), Some(own)) = (&context.store, image.store.as_ref().filter(|own| !own.is_taken_over)) else {
             return Err(failed("it does not write to the store"));
         };
@@ -106,7 +108,9 @@ impl Uploader {
         let source = replica.and_then(|replica| Source::of_object(replica, object)).ok_or(RepairError::NotOnDisk)?;
         let bytes = object.bytes.min(limits::TIER_UPLOAD_MEMORY_BYTES as u64);
         let _held = self.memory.acquire_many(bytes as u32).await.expect("it is never closed");
-        let (base, epoch, now) = (object.base, object.last_epoch, object.last_append);
+        let base = object.base;
+        let epoch = object.last_epoch;
+        let now = object.last_append;
         let read = run_blocking(move || source.read_object(base, epoch, now)).await;
         let read = read.map_err(|_| RepairError::NotOnDisk)?;
         let tier = store.root.store(own.id).tier(topic, partition);

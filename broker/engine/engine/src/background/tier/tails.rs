@@ -25,7 +25,8 @@ impl Uploader {
     /// A row for a backup that reaches the mark, although a transaction is open before it. None in all other cases.
     #[boxed]
     pub(crate) async fn upload_tail(&self, mark: UploadMark, wait: Duration) -> Option<TierRow> {
-        let (context, call) = (self.context(), UploadTail(mark));
+        let context = self.context();
+        let call = UploadTail(mark);
         let leader =
             context.metadata.image().topics.by_id(mark.topic)?.1.partitions[mark.partition.0 as usize].leader?;
         if leader == context.node() {
@@ -42,7 +43,8 @@ impl Uploader {
         if !(upload.replica.last_stable_offset()..=upload.replica.high_watermark()).contains(&mark.offset) {
             return None;
         }
-        let (_turn, version) = (self.turns.acquire().await.expect("it is never closed"), upload.row.version + 1);
+        let _turn = self.turns.acquire().await.expect("it is never closed");
+        let version = upload.row.version + 1;
         let upload = Arc::new(Upload { wanted_end: mark.offset, is_tail: true, ..upload });
         store.confirm().await.ok()?;
         let change = upload.run(&self.memory).await;

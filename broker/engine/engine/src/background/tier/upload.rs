@@ -115,7 +115,8 @@ impl Upload {
         if !self.copies() || self.is_on_request {
             return Ok(Need::Bytes(u64::MAX));
         }
-        let (reader, limit) = (self.replica.reader(), self.object_bytes_max() as u64);
+        let reader = self.replica.reader();
+        let limit = self.object_bytes_max() as u64;
         if bytes_between(reader, self.row.end, self.replica.last_stable_offset())? >= limit {
             return Ok(Need::Upload);
         }
@@ -132,7 +133,8 @@ impl Upload {
         };
         let upload = self.clone();
         let Plan { source, from, keeps_objects, pause } = run_blocking(move || upload.plan(last)).await?;
-        let (mut added, mut ends_lost) = (Vec::new(), false);
+        let mut added = Vec::new();
+        let mut ends_lost = false;
         if let Err(error) = self.put_objects(&source, from, memory, &mut added, &mut ends_lost).await {
             // A part of a compacted log can have a record without the later one that replaces it.
             if added.last().is_none_or(|last| last.end <= source.stored_end) || pause.is_some() {
@@ -143,7 +145,8 @@ impl Upload {
             return Err(UploadError::Changing);
         }
         let last_epoch = added.last().map_or(self.row.last_epoch, |last| Some(last.last_epoch).filter(|_| !ends_lost));
-        let (start, previous) = (source.start, self.row.manifest.as_deref().filter(|_| keeps_objects));
+        let start = source.start;
+        let previous = self.row.manifest.as_deref().filter(|_| keeps_objects);
         let mut tries = Tries::default();
         loop {
             return Ok(match self.tier.put_manifest(self.row.version, previous, start, added.clone()).await {
@@ -185,7 +188,8 @@ impl Upload {
         };
         let (to, open) = if self.is_tail { (self.wanted_end, self.open_as_aborted()?) } else { (to, Vec::new()) };
         let end = if self.copies() { to } else { stored_end };
-        let (replica, object_bytes_max) = (self.replica.clone(), self.object_bytes_max());
+        let replica = self.replica.clone();
+        let object_bytes_max = self.object_bytes_max();
         let first_stored = replica.reader().first_stored()?.min(local_start);
         let intact_end = if self.replaces_all { self.row.end } else { stored_end };
         let source =
@@ -257,7 +261,9 @@ impl Upload {
         added: &mut Vec<Entry>,
         ends_lost: &mut bool,
     ) -> Result<(), UploadError> {
-        let (config, now, mut tries) = (&self.topic.config, self.now, Tries::default());
+        let config = &self.topic.config;
+        let now = self.now;
+        let mut tries = Tries::default();
         let began = Instant::now();
         while from < source.end {
             let to_measure = source.clone();

@@ -50,7 +50,8 @@ impl UploadMark {
 impl Uploader {
     /// Waits until the rows have reached the marks, as far as they can, and at most for `wait`. Returns the other marks.
     pub(crate) async fn upload_to(&self, mut marks: Vec<UploadMark>, wait: Duration) -> Vec<UploadMark> {
-        let (context, deadline) = (self.context(), Instant::now() + wait);
+        let context = self.context();
+        let deadline = Instant::now() + wait;
         let diverged = join_all(marks.iter().map(|mark| self.diverged_manifest(*mark))).await;
         let diverged: &[_] = &Vec::from_iter(diverged.into_iter().flatten());
         let mut call = UploadTo { marks: marks.clone(), is_first: true };

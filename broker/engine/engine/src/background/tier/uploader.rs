@@ -195,7 +195,9 @@ impl Uploader {
 
     /// The partitions that may have to upload. They count as running.
     fn take_due(&self) -> Vec<PartitionKey> {
-        let (image, mut due, mut visited) = (self.context.metadata.image(), Vec::new(), Vec::new());
+        let image = self.context.metadata.image();
+        let mut due = Vec::new();
+        let mut visited = Vec::new();
         for topic in self.topics_to_visit().iter().filter(|topic| image.stored.contains_key(&topic.id())) {
             let state = topic.state();
             let keys = (0..).zip(&state.partitions).map(|(index, _)| (topic.id(), PartitionIndex(index)));
@@ -235,7 +237,8 @@ impl Uploader {
 
     /// None unless the cluster owns a store, the partition has a tier, and this node is its settled leader in this image.
     pub(super) fn upload_of(&self, image: &Image, (id, index): PartitionKey) -> Option<(Upload, Store)> {
-        let (row, running) = (image.tier(id, index)?, self.context.catalog.topics().by_id(id)?.clone());
+        let row = image.tier(id, index)?;
+        let running = self.context.catalog.topics().by_id(id)?.clone();
         let topic = running.state_full();
         let replica = topic.partition(index)?.leading()?;
         let current = image.topics.get(running.name()).filter(|it| (it.id, it.version) == (id, topic.image.version))?;
@@ -302,9 +305,12 @@ impl Uploader {
         let requested_end = self.schedule.read(|schedule| schedule.partitions.get(&key).map(|it| it.requested_end));
         upload.wanted_end = upload.wanted_end.max(requested_end.unwrap_or_default());
         upload.replaces_all = replaces_all;
-        let (upload, (topic, partition)) = (Arc::new(upload), key);
-        let (leader_epoch, version) = (upload.marks.leader_epoch, upload.row.version);
-        let (appended, to_measure) = (upload.replica.appended().bytes.get(), upload.clone());
+        let upload = Arc::new(upload);
+        let (topic, partition) = key;
+        let leader_epoch = upload.marks.leader_epoch;
+        let version = upload.row.version;
+        let appended = upload.replica.appended().bytes.get();
+        let to_measure = upload.clone();
         let idle_until = match run_blocking(move || to_measure.need()).await? {
             Need::Upload => None,
             Need::Bytes(missing) => Some((leader_epoch, upload.topic.image.version, appended.saturating_add(missing))),

@@ -140,8 +140,8 @@ impl Groups {
         let mut names = BTreeSet::new();
         // The first coordinator comes twice: its turn may have begun in the middle.
         for _ in 0..=limits::CONSUMER_OFFSETS_PARTITIONS {
-            let (room, coordinator) =
-                (limits::IDLE_GROUPS_VISITED_MAX - names.len(), self.shards.by_index(PartitionIndex(*index)));
+            let room = limits::IDLE_GROUPS_VISITED_MAX - names.len();
+            let coordinator = self.shards.by_index(PartitionIndex(*index));
             let found = coordinator.and_then(|it| it.read_loaded(|machine| machine.groups_after(last.as_ref(), room)));
             let found = found.unwrap_or_default();
             *last = found.get(room - 1).map(|summary| summary.group.clone());
@@ -163,7 +163,8 @@ impl Groups {
     }
 
     fn activity_of(&self, view: GroupView) -> GroupActivity {
-        let (catalog, members) = (self.context.catalog.topics(), view.members.len() as u64);
+        let catalog = self.context.catalog.topics();
+        let members = view.members.len() as u64;
         let mut topics: BTreeMap<_, GroupTopic> = BTreeMap::new();
         let subscribed = view.members.into_iter().flat_map(|member| member.topics);
         for name in subscribed.filter(|name| catalog.by_name(name).is_some()) {

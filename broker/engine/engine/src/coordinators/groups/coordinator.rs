@@ -235,7 +235,8 @@ impl GroupCoordinator {
 
     async fn view(&self, group: GroupName) -> Result<Option<(GroupView, LastFetches)>, GroupError> {
         let read = self.read_durable(|machine| {
-            let (view, now) = (machine.group(&group)?, self.context().directory.tick());
+            let view = machine.group(&group)?;
+            let now = self.context().directory.tick();
             let last_fetches = view.members.iter().filter_map(|member| {
                 let last = machine.last_fetch(&group, &member.view.member_id)?;
                 Some((member.view.member_id.clone(), (now.0.saturating_sub(last.at.0), last.max_poll_interval_ms)))
@@ -322,7 +323,8 @@ impl GroupCoordinator {
                 items.iter().map(topic_of).filter(|topic| !machine.has_start(group, *topic)).collect()
             })
             .await?;
-        let (topics, mut partitions) = (self.context().catalog.topics(), Vec::new());
+        let topics = self.context().catalog.topics();
+        let mut partitions = Vec::new();
         for topic in new.into_iter().filter_map(|id| topics.by_id(id)) {
             partitions.extend(topic.state().partitions().cloned());
         }

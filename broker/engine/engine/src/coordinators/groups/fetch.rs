@@ -108,9 +108,11 @@ impl MemberFetch<'_> {
         let mut reader = MemberReader::new(self.context.clone(), self.who, cursor);
         let max_bytes = self.context.access.meter(self.who).limit_read(max_bytes);
         let mut unclean_count = self.follow(&mut reader, &mut view).await?;
-        let (mut rounds_left, mut is_refreshed) = (IDLE_READS_MIN, false);
+        let mut rounds_left = IDLE_READS_MIN;
+        let mut is_refreshed = false;
         loop {
-            let (access, check) = (&self.context.access, &|| self.check_access(&view));
+            let access = &self.context.access;
+            let check = &|| self.check_access(&view);
             let read =
                 access.while_allowed(self.who, check, pin!(reader.read(max_records.max(1), max_bytes.max(1)))).await?;
             let parts = match read {
@@ -125,7 +127,8 @@ impl MemberFetch<'_> {
             let is_late =
                 deadline.is_some_and(|deadline| deadline <= Instant::now()) && (rounds_left == 0 || !reader.has_news());
             let has_result = !parts.is_empty() || known.is_changed(&view);
-            let (mut is_over, mut has_news) = (is_late || has_result, false);
+            let mut is_over = is_late || has_result;
+            let mut has_news = false;
             if !is_over {
                 let _waiters = reader.register(&woken);
                 if !reader.has_news() && !watch.as_ref().is_some_and(Watch::has_news) {

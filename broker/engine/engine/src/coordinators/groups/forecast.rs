@@ -154,8 +154,10 @@ impl Groups {
 
     /// Takes the outlooks of one reader. Without one, the lag counts up to the last end that this node knows.
     fn lag_of(&self, readings: &[Reading], outlooks: &mut dyn Iterator<Item = Option<Outlook>>) -> Lag {
-        let (catalog, mut topics) = (self.context.catalog.topics(), BTreeMap::<TopicName, u64>::new());
-        let (mut catch_up, mut loss) = (Some(CatchUp::KEEPS_UP), None::<Loss>);
+        let catalog = self.context.catalog.topics();
+        let mut topics = BTreeMap::<TopicName, u64>::new();
+        let mut catch_up = Some(CatchUp::KEEPS_UP);
+        let mut loss = None::<Loss>;
         for (Reading { at, next, .. }, outlook) in readings.iter().zip(outlooks) {
             let Some(topic) = catalog.by_id(at.topic) else { continue };
             let Some(partition) = topic.state().partition(at.partition).cloned() else { continue };

@@ -91,7 +91,8 @@ impl Kind for GroupKind {
                 machine.replay_transactional(producer, key, value)
             }
             Stored::Marker { producer, marker: Marker { end, coordinator_epoch } } => {
-                let (coordinator_epoch, outcome) = (coordinator_epoch.0, outcome_of(end));
+                let coordinator_epoch = coordinator_epoch.0;
+                let outcome = outcome_of(end);
                 machine.replay_marker(OffsetsMarker { producer, coordinator_epoch, outcome });
                 Ok(())
             }

@@ -197,7 +197,8 @@ impl MemberReader {
     }
 
     fn note_reset(&mut self, holding: &OwnedPartition, to: Offset, cause: ResetCause) {
-        let (topic, partition) = (holding.topic.clone(), holding.partition.partition);
+        let topic = holding.topic.clone();
+        let partition = holding.partition.partition;
         self.resets.push(OffsetReset { topic, partition, to, cause });
     }
 

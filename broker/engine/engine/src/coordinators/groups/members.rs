@@ -251,7 +251,8 @@ pub(super) fn membership(view: MemberView, now: Now) -> Membership {
 
 /// The partitions that a member keeps, and those that it must give up, both sorted.
 pub(crate) fn split(owned_partitions: Vec<OwnedPartition>) -> (PartitionNames, PartitionNames) {
-    let (mut kept, mut revoked) = (Vec::new(), Vec::new());
+    let mut kept = Vec::new();
+    let mut revoked = Vec::new();
     for OwnedPartition { topic, partition, revoked: is_revoked, .. } in owned_partitions {
         let names = if is_revoked { &mut revoked } else { &mut kept };
         names.push((topic, partition.partition));

@@ -62,7 +62,8 @@ impl Groups {
             offsets.iter().filter_map(|it| self.context.partition_named(&it.topic, it.partition)).collect();
         refresh_marks(&named).await?;
         let now = self.context.directory.time_range().latest;
-        let (mut commits, mut committed) = (Vec::with_capacity(offsets.len()), Vec::with_capacity(offsets.len()));
+        let mut commits = Vec::with_capacity(offsets.len());
+        let mut committed = Vec::with_capacity(offsets.len());
         let mut wrong = Vec::new();
         for (index, commit) in offsets.into_iter().enumerate() {
             match self.resolve(commit).await? {
@@ -128,8 +129,10 @@ impl Groups {
             while reads.len() < LAG_READS_MAX
                 && let Some((index, (offset, topic, partition))) = unread.next()
             {
-                let (context, next) = (self.context.clone(), offset.committed);
-                let (topic, partition) = (topic.clone(), partition.clone());
+                let context = self.context.clone();
+                let next = offset.committed;
+                let topic = topic.clone();
+                let partition = partition.clone();
                 reads.spawn(async move { (index, lag_ms(&context, &topic, &partition, next, cold_deadline).await) });
             }
             match reads.join_next().await {

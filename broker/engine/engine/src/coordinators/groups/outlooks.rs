@@ -44,7 +44,8 @@ impl Groups {
     }
 
     async fn outlooks_in_partition(&self, readings: &[Reading]) -> Option<Vec<Outlook>> {
-        let (context, at) = (&self.context, readings[0].at);
+        let context = &self.context;
+        let at = readings[0].at;
         let topic = context.catalog.topics().by_id(at.topic)?.state_full();
         let partition = topic.partition(at.partition).filter(|it| it.is_fresh() && it.is_available())?;
         let replica = partition.leading()?;

@@ -42,7 +42,8 @@ pub(crate) async fn page_of<T, F: Future<Output = Result<FirstEntries<T>, GroupE
     is_visible: impl Fn(&GroupName) -> bool,
     first: impl Fn(Option<GroupName>, usize) -> F,
 ) -> Result<Vec<T>, GroupError> {
-    let (mut page, mut count) = (Vec::new(), limit / limits::CONSUMER_OFFSETS_PARTITIONS as usize * 2 + SPARE_GROUPS);
+    let mut page = Vec::new();
+    let mut count = limit / limits::CONSUMER_OFFSETS_PARTITIONS as usize * 2 + SPARE_GROUPS;
     loop {
         let (mut found, end) = first(after.clone(), count).await?;
         found.retain(|it| Some(name_of(it)) > after.as_ref() && end.as_ref().is_none_or(|end| name_of(it) <= end));
@@ -62,7 +63,8 @@ pub(crate) async fn first_of_all<T>(
     count: usize,
     name_of: fn(&T) -> &GroupName,
 ) -> Result<FirstEntries<T>, GroupError> {
-    let (mut found, mut ends) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut ends = Vec::new();
     while let Some((_, list)) = lists.next().await {
         let list = list?;
         ends.extend(list.get(count - 1).map(|last| name_of(last).clone()));

@@ -89,7 +89,9 @@ impl Queues {
         deadline: Instant,
         taken: &mut TakenRecords,
     ) -> Result<(), QueueError> {
-        let (mut turn, mut is_last, mut reads_left) = (None, worker.wait.is_zero(), IDLE_READS_MIN);
+        let mut turn = None;
+        let mut is_last = worker.wait.is_zero();
+        let mut reads_left = IDLE_READS_MIN;
         loop {
             if locked.delivery.runs.is_empty() {
                 if is_last {
@@ -145,7 +147,8 @@ impl Queues {
             RangeForm::Records => limits::READ_BYTES_MAX,
         } / partitions.len();
         let reads = partitions.iter().map(|runs| self.read_partition(worker, delivery.epoch, runs, max_bytes));
-        let (mut returned, mut missing) = (Vec::new(), Vec::new());
+        let mut returned = Vec::new();
+        let mut missing = Vec::new();
         for (runs, read) in partitions.iter().zip(join_all(reads).await) {
             let partition = runs[0].partition;
             let unread: Vec<_> = match read {

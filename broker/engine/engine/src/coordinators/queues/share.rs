@@ -57,7 +57,8 @@ impl Queues {
         let route = self.route(queue).await?;
         self.context.learn_partitions(&partitions, |at| *at).await?;
         self.context.learn_partitions(&acknowledgements, |it| it.partition).await?;
-        let (mut checked, mut ranges) = (Vec::new(), Vec::new());
+        let mut checked = Vec::new();
+        let mut ranges = Vec::new();
         for acknowledged in acknowledgements {
             let partition = acknowledged.partition;
             let topic = self.readable_topic(who, partition);
@@ -66,7 +67,9 @@ impl Queues {
             }
             checked.push((partition, topic));
         }
-        let (mut scope, mut topics, mut results) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        let mut scope = BTreeSet::new();
+        let mut topics = BTreeSet::new();
+        let mut results = Vec::new();
         for partition in partitions {
             match self.readable_topic(who, partition) {
                 Ok(topic) => {
@@ -206,7 +209,8 @@ impl Queues {
 }
 
 fn share_partition(TakenPart { runs, read, .. }: TakenPart) -> SharePartition {
-    let (mut batches, mut acquired) = (Vec::<Batch>::new(), Vec::<Acquired>::new());
+    let mut batches = Vec::<Batch>::new();
+    let mut acquired = Vec::<Acquired>::new();
     let mut mapped = None;
     for span in read.spans {
         match span.content {
@@ -214,7 +218,8 @@ fn share_partition(TakenPart { runs, read, .. }: TakenPart) -> SharePartition {
             Content::Mapped(bytes) => mapped = Some(bytes),
             _ => continue,
         }
-        let (first, last) = (span.offsets.start, Offset(span.offsets.end.0 - 1));
+        let first = span.offsets.start;
+        let last = Offset(span.offsets.end.0 - 1);
         let delivery_count = runs[span.range].delivery_count.into();
         match acquired.last_mut() {
             Some(before) if (before.last.advance(1), before.delivery_count) == (first, delivery_count) => {

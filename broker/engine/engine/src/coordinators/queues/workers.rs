@@ -135,7 +135,8 @@ impl Queues {
         lock: LockId,
     ) -> ReceivedPart {
         let leader_epochs = read.record_epochs();
-        let (mut records, mut receipts) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut receipts = Vec::new();
         for Span { range, content, .. } in read.spans {
             let Content::Records(found) = content else { continue };
             let delivery_count = runs[range].delivery_count;

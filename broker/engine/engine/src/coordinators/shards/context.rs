@@ -83,7 +83,8 @@ impl<K: Kind> MachineRef<K> {
     ) -> Option<T> {
         let mut step = Some(step);
         loop {
-            let (set, shard) = (self.set.upgrade()?, self.shard.upgrade()?);
+            let set = self.set.upgrade()?;
+            let shard = self.shard.upgrade()?;
             let Some((result, receipt)) = shard.step_of_load(&set, &self.progress, storing, &mut step) else {
                 // Requests that wait for the result try again, and get the error.
                 shard.watches().notify_all();

@@ -39,7 +39,8 @@ impl<K: Kind> Route<K> {
     where
         F: Future<Output = Result<OrderedReply<T, C>, K::Error>>,
     {
-        let (mut last, mut is_repeat) = (None, false);
+        let mut last = None;
+        let mut is_repeat = false;
         loop {
             match call(last).await {
                 Ok(OrderedReply::Done(result)) => return Ok(result),

@@ -118,9 +118,11 @@ impl<K: Kind> ShardSet<K> {
             Some(node) => self.send(node, targets, &call, Instant::now() + ATTEMPT_WAIT).await.unwrap_or_default(),
             None => Vec::new(),
         };
-        let (mut first, mut results) = (first.into_iter(), Vec::new());
+        let mut first = first.into_iter();
+        let mut results = Vec::new();
         for route in routes {
-            let (reply, call) = (first.next().and_then(Result::ok), call.clone());
+            let reply = first.next().and_then(Result::ok);
+            let call = call.clone();
             results.push(async move {
                 let result = match reply {
                     Some(reply) => Ok(reply),
@@ -187,7 +189,9 @@ impl<K: Kind> Route<K> {
             return Box::pin(async move { call.run(&coordinator).await });
         }
         Box::pin(async move {
-            let (delivery, deadline, doubt) = (call.delivery(), leader_deadline(), Mutex::new(None));
+            let delivery = call.delivery();
+            let deadline = leader_deadline();
+            let doubt = Mutex::new(None);
             let is_repeated = delivery != Delivery::Once;
             let sent =
                 self.partition.at_leader(deadline, is_repeated, |leader| self.attempt(leader, &call, deadline, &doubt));

@@ -90,7 +90,8 @@ impl<K: Kind> ShardSet<K> {
             // The load waits for the same, but reports nothing meanwhile.
             partition.wait_until_committed().await?;
         }
-        let (end, delivery) = (partition.log_end(), call.delivery());
+        let end = partition.log_end();
+        let delivery = call.delivery();
         let result = call.run(&coordinator).await;
         let says_nothing = match &result {
             Ok(_) => delivery == Delivery::Unconfirmed,

@@ -302,7 +302,8 @@ impl<K: Kind> Shard<K> {
         storing: Storing,
         step: impl FnOnce(&mut K::Machine, Now, &Catalog) -> K::Step<T>,
     ) -> Option<Result<Stepped<T>, PartitionError>> {
-        let (mut step, mut result) = (Some(step), None);
+        let mut step = Some(step);
+        let mut result = None;
         let stepped = self.run_step(set, state, storing, &mut |machine, now, catalog| {
             let parts = K::parts(step.take().expect("a step runs once")(machine, now, catalog));
             result = Some(parts.result);
@@ -382,7 +383,8 @@ impl<K: Kind> Shard<K> {
             return loaded.push(Entry::Records(Vec::new()), false, now.time.latest);
         }
         if !std::mem::replace(&mut loaded.has_timer, true) {
-            let (set, shard) = (Arc::downgrade(set), Arc::downgrade(self));
+            let set = Arc::downgrade(set);
+            let shard = Arc::downgrade(self);
             spawn_task(&loaded.runtime, store_deferred_later(set, shard, loaded.progress.clone()));
         }
         Ok(())

@@ -131,7 +131,8 @@ impl TransactionsCoordinator {
     }
 
     async fn wait_for_markers(&self, id: TransactionalId) -> Result<(), TransactionError> {
-        let (woken, mut watch) = (Arc::default(), None);
+        let woken = Arc::default();
+        let mut watch = None;
         loop {
             let open = self.read_latest(|machine| machine.transaction(&id, 0)).await?;
             match (open.map(|open| open.state), &watch) {

@@ -100,14 +100,16 @@ impl Kind for TransactionKind {
 /// Sends markers when the outcome is durable, and gives the results to the machine.
 fn send_markers(shard: &ShardContext<'_, TransactionKind>, markers: WriteMarkers) {
     let set = Arc::downgrade(shard.set());
-    let (receipt, machine) = (shard.receipt(), shard.machine_ref());
+    let receipt = shard.receipt();
+    let machine = shard.machine_ref();
     shard.spawn(async move {
         // If it is not durable, the coordinator is loaded again, and continues with the state in its log.
         if receipt.durable().await.is_err() {
             return;
         }
         let Some(sender) = set.upgrade().map(|set| set.kind().markers.clone()) else { return };
-        let (transaction, keeps_id) = (markers.transaction, markers.producer_epoch < ProducerEpoch(i16::MAX));
+        let transaction = markers.transaction;
+        let keeps_id = markers.producer_epoch < ProducerEpoch(i16::MAX);
         let sending = sender.send(markers);
         drop(sender);
         let Sent { written, failed } = sending.await;

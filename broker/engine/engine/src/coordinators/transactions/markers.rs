@@ -129,8 +129,10 @@ impl LeaderMarkers {
     fn send_to_groups(&self, markers: &WriteMarkers) -> JoinSet<(GroupName, bool)> {
         let mut tasks = JoinSet::new();
         for group in markers.participants.groups.iter().cloned() {
-            let (groups, outcome) = (self.groups.clone(), markers.outcome);
-            let (producer_id, epoch) = (markers.transaction.producer_id, markers.producer_epoch);
+            let groups = self.groups.clone();
+            let outcome = markers.outcome;
+            let producer_id = markers.transaction.producer_id;
+            let epoch = markers.producer_epoch;
             let coordinator_epoch = markers.coordinator_epoch;
             tasks.spawn(async move {
                 let ended = groups.end_transaction(&group, producer_id, epoch, coordinator_epoch, outcome).await;

@@ -45,7 +45,8 @@ pub(super) async fn decode(
 
 /// Returns the number of reads that remain.
 fn decode_reads(reads: &mut Reads, gathered: &mut Gathered) -> usize {
-    let (mut stored, mut bytes_left) = (gathered.stored.iter(), SECTIONS_BYTES_MAX);
+    let mut stored = gathered.stored.iter();
+    let mut bytes_left = SECTIONS_BYTES_MAX;
     for (index, ((_, fetched), sources)) in reads.iter_mut().zip(&mut gathered.reads).enumerate() {
         let places: Vec<_> = (0..sources.len()).filter(|place| matches!(sources[*place], Source::Section)).collect();
         for (place, section) in places.into_iter().zip(&mut stored) {
@@ -83,7 +84,8 @@ pub(super) fn restore(
     outputs: &mut [RecordRef],
 ) -> Result<(), MalformedRecord> {
     if let Some(stored) = stored {
-        let (stored, decoded) = (stored.to_record()?, decoded.to_record()?);
+        let stored = stored.to_record()?;
+        let decoded = decoded.to_record()?;
         outputs.iter_mut().for_each(|output| keep_stored(&stored, &decoded, &mut output.record));
     }
     Ok(())

@@ -48,7 +48,8 @@ impl DeadLetters {
     /// Stores the letters of the queues that this node coordinates. One queue does not delay the others.
     pub(crate) async fn serve_queues(self: Arc<Self>, queues: Arc<Queues>) {
         let with_dead = &self.groups.shards().kind().queues_with_dead;
-        let (mut served, mut tasks) = (BTreeSet::new(), FuturesUnordered::new());
+        let mut served = BTreeSet::new();
+        let mut tasks = FuturesUnordered::new();
         loop {
             tokio::select! {
                 biased;
@@ -64,7 +65,8 @@ impl DeadLetters {
 
     /// Returns the name when the queue has no dead records, or its coordinator has moved.
     async fn serve_queue(&self, queues: &Queues, queue: GroupName) -> GroupName {
-        let (shards, mut backoff) = (self.groups.shards(), RETRY_BACKOFF);
+        let shards = self.groups.shards();
+        let mut backoff = RETRY_BACKOFF;
         let errors = &shards.kind().letters_errors;
         while let Some(coordinator) = shards.by_key(queue.as_str()) {
             let mut pass = Pass { queues, coordinator, queue: &queue, from: BTreeMap::new() };
@@ -104,7 +106,9 @@ impl DeadLetters {
 
     /// Stores the letters of the first records of runs of one partition, and finishes these records.
     async fn store_runs(&self, pass: &mut Pass<'_>, dead: &DeadRecords, runs: &[DeadRun]) -> Result<(), Failure> {
-        let (queue, at, epoch) = (pass.queue, runs[0].partition, dead.epoch);
+        let queue = pass.queue;
+        let at = runs[0].partition;
+        let epoch = dead.epoch;
         let (topic, partition) = pass.queues.locate(at).await?;
         let owner = self.owner_of(dead, topic.name())?;
         let meter = self.context.access.write_meter(&owner);
@@ -126,7 +130,8 @@ impl DeadLetters {
         let read =
             reader.read_ranges(&pass.queues.recent, &ranges, RangeForm::Records, PORTION_BYTES, PORTION_BYTES).await?;
         let missing = missing_records(&partition, &read);
-        let (mut offsets, mut records) = (Vec::new(), Vec::new());
+        let mut offsets = Vec::new();
+        let mut records = Vec::new();
         for Span { range, content, .. } in read.spans {
             let Content::Records(found) = content else { continue };
             for record in found {
@@ -143,7 +148,8 @@ impl DeadLetters {
                 records.push(origin.add_to(record.record));
             }
         }
-        let (mut letters, mut stored) = (Vec::new(), Vec::<(_, Range<Offset>)>::new());
+        let mut letters = Vec::new();
+        let mut stored = Vec::<(_, Range<Offset>)>::new();
         for (offset, admitted) in offsets.into_iter().zip(self.admit(&target, records).await?) {
             match admitted {
                 Ok(record) => {

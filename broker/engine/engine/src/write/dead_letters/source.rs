@@ -62,7 +62,8 @@ pub(super) async fn read_letters(
 ) -> Result<Vec<Letter>, GroupError> {
     let mut order: Vec<_> = (0..reject.records.len()).collect();
     order.sort_by_key(|i| &reject.records[*i]);
-    let (mut letters, mut missing) = (BTreeMap::new(), BTreeMap::new());
+    let mut letters = BTreeMap::new();
+    let mut missing = BTreeMap::new();
     let mut size_bytes = 0;
     let mut rest = &order[..];
     while let Some(first) = rest.first() {

@@ -43,7 +43,8 @@ impl DeadLetters {
         sources: &[TopicName],
         name: &TopicName,
     ) -> Result<Target, DeadLetterError> {
-        let (who, resource) = (owner.principal(), Resource::Topic(name));
+        let who = owner.principal();
+        let resource = Resource::Topic(name);
         self.context.access.check(who, Operation::Write, resource).map_err(ProduceError::from)?;
         self.context.storage_quotas.check(name)?;
         let accepts_all = sources.iter().any(|source| is_topic_of(source, name));

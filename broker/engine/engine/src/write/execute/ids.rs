@@ -135,7 +135,8 @@ mod tests {
 
     #[test]
     fn a_keys_id_is_its_principals_own() {
-        let (a, b) = (Principal::anonymous(), Principal::broker());
+        let a = Principal::anonymous();
+        let b = Principal::broker();
         assert_eq!(id_for_key(&a, "k"), id_for_key(&a, "k"));
         assert_ne!(id_for_key(&a, "k"), id_for_key(&b, "k"));
         assert_ne!(id_for_key(&a, "k"), id_for_key(&a, "l"));

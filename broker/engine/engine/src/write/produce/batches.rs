@@ -185,7 +185,8 @@ impl RecordWriter {
         let is_compressed = first.is_some_and(|header| header.compression() != Compression::None);
         let work = if is_compressed { CpuWork::Unpack } else { CpuWork::Check };
         let now = self.context.directory.now();
-        let (context, state) = (self.context.clone(), state.clone());
+        let context = self.context.clone();
+        let state = state.clone();
         run_for(who, work, bytes.len(), move || {
             Checked::parse(&context.producer_ids, &state.config, bytes, transaction, now)
         })
@@ -343,7 +344,8 @@ pub(super) fn unpacked_bytes_max(config: &TopicConfig, header: &BatchHeader) -> 
 
 /// Checks every record.
 fn check_batch(config: &TopicConfig, batch: &BatchBuf, now: Timestamp) -> Result<CheckedBatch, RecordsError> {
-    let (mut times, mut keyless) = (Vec::new(), None);
+    let mut times = Vec::new();
+    let mut keyless = None;
     batch.check_records(unpacked_bytes_max(config, batch.header()), |record| {
         times.push(record.timestamp);
         if !record.has_key {

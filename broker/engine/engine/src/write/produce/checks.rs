@@ -25,7 +25,8 @@ impl RecordWriter {
         if records.is_empty() {
             return Ok(records);
         }
-        let (context, who) = (&*self.context, owner.principal());
+        let context = &*self.context;
+        let who = owner.principal();
         let records = records.into_iter().map(|record| ProduceRecord { record, timestamp: None, partition: None });
         let mut request = ProduceRequest { records: records.collect(), ..ProduceRequest::default() };
         let state = topic.state_full();

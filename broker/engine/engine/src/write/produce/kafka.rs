@@ -174,7 +174,8 @@ impl RecordWriter {
             // A small batch is unpacked on this thread and may become large. One request can have thousands of them.
             tokio::task::yield_now().await;
         }
-        let (shared, now) = (state.clone(), self.context.directory.now());
+        let shared = state.clone();
+        let now = self.context.directory.now();
         let append = run_for(who, work, bytes.len(), move || parse(&shared.config, bytes, now)).await?;
         Ok(NewAppend { batches: self.validate_batches(who, topic, state, partition, append.batches).await?, ..append })
     }
@@ -187,7 +188,9 @@ fn parse(config: &TopicConfig, mut bytes: BytesMut, now: Timestamp) -> Result<Ne
         return Err(invalid(format!("{} bytes follow it; send one batch for each partition", bytes.len())));
     }
     check_header(config, batch.header()).map_err(invalid)?;
-    let (mut largest, mut keyless, mut faults) = (NO_TIMESTAMP, false, Vec::new());
+    let mut largest = NO_TIMESTAMP;
+    let mut keyless = false;
+    let mut faults = Vec::new();
     let walked = batch.check_records(unpacked_bytes_max(config, batch.header()), |record| {
         largest = largest.max(record.timestamp);
         keyless |= !record.has_key;

@@ -91,7 +91,8 @@ pub(super) async fn validate(
         });
         CallBatch { moment, sections: sections.collect() }
     });
-    let (module, judged) = (validator.module(), judged.await);
+    let module = validator.module();
+    let judged = judged.await;
     request.records = Arc::unwrap_or_clone(records);
     let JudgedFront { verdicts, fault, .. } =
         judged.map_err(|fault| ProduceError::Validator { module: module.clone(), record: None, fault })?;
@@ -208,8 +209,10 @@ async fn choose_by_module(
 ) -> Result<(ProduceRequest, Option<Vec<PartitionIndex>>), ProduceError> {
     let Some(partitioner) = &state.partitioner else { return Ok((request, None)) };
     let replacement = replacement_key(&request.once);
-    let (moment, partition_count) = (context.modules.moment(replacement), state.active_count);
-    let (name, replacement) = (topic.name().clone(), replacement.map(<[u8]>::to_vec));
+    let moment = context.modules.moment(replacement);
+    let partition_count = state.active_count;
+    let name = topic.name().clone();
+    let replacement = replacement.map(<[u8]>::to_vec);
     let records = Arc::new(request.records);
     let shared = decoded_records(context, who, &name, &state.config, &records).await?;
     let user = user(context, who, topic);

@@ -274,7 +274,8 @@ async fn search(
     numbers: AppendNumbers,
     depth: SearchDepth,
 ) -> Result<BTreeMap<PartitionIndex, AppendResult>, SearchError> {
-    let (mut here, mut asked) = (Vec::new(), Vec::new());
+    let mut here = Vec::new();
+    let mut asked = Vec::new();
     for partition in partitions {
         let is_ready = partition.is_fresh() && (depth == SearchDepth::Committed || partition.row().replicas.len() == 1);
         match partition.leading().filter(|_| is_ready) {

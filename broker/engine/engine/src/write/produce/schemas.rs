@@ -82,7 +82,8 @@ pub(super) async fn decoded_records(
     let sections = [CallSection::unstored(topic.clone(), PartitionIndex(0), &framed)];
     let decoder = context.schemas.decoder_for(topic, config.schema_decode, &sections).await?;
     let Some(mut decoder) = decoder.filter(|_| !framed.is_empty()) else { return Ok(records.clone()) };
-    let (bytes, records) = (records.iter().map(|it| it.record.size_bytes()).sum(), records.clone());
+    let bytes = records.iter().map(|it| it.record.size_bytes()).sum();
+    let records = records.clone();
     let decoded = run_schema_work(who, bytes, move || {
         let decoded = records.iter().map(|it| Ok(ProduceRecord { record: decode(&mut decoder, &it.record)?, ..*it }));
         decoded.collect::<Result<_, _>>().map(Arc::new)

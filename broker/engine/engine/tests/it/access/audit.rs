@@ -52,7 +52,9 @@ fn each_change_has_one_entry_that_names_its_client_and_reads_and_produces_have_n
         assert_eq!((principal.as_deref(), credential, outcome), (Some("a"), Some(info.id), AuditOutcome::Done));
         assert_eq!((address, request_id.as_deref()), (from_address(7).address, Some("r1")));
 
-        let (who, t, processor) = (&operator(), &name("t"), &called("p"));
+        let who = &operator();
+        let t = &name("t");
+        let processor = &called("p");
         create(&node, "t", &[]).await;
         assert!(node.create_topic(who, new_topic("t", &[])).await.is_err());
         let change = AlterTopic {

@@ -42,7 +42,8 @@ fn a_topic_cannot_name_the_module_of_another_owner_whether_that_exists_or_not() 
         let (node, _) = open(&["own"]).await;
         let who = grant(&node, "a", "create topic own*, alter topic own*").await;
         for (setting, module) in [("validator", "m"), ("partitioner", "m@1"), ("validator", "missing")] {
-            let (value, text) = (json!(format!("module:{module}")), "a may not read module m");
+            let value = json!(format!("module:{module}"));
+            let text = "a may not read module m";
             assert_denied(node.create_topic(&who, new_topic("own.new", &[(setting, value.clone())])).await, text);
             let change = AlterTopic { config: [(setting.to_owned(), Some(value))].into(), ..AlterTopic::default() };
             assert_denied(node.alter_topic(&who, &name("own"), change).await, text);
@@ -59,7 +60,8 @@ fn a_dry_run_reads_as_the_caller_and_writes_nothing() {
         for value in ["1", "reject"] {
             send(&node, &operator(), "in", value).await.expect("it is stored");
         }
-        let (who, earliest) = (grant(&node, "a", "read topic in, read module m").await, StartPosition::Earliest);
+        let who = grant(&node, "a", "read topic in, read module m").await;
+        let earliest = StartPosition::Earliest;
         let run = node.processors.dry_run_processor(&who, spec(vec![transform("m")]), earliest, 10, None, None).await;
         assert_eq!(run.expect("a dry run").records_in, 2);
         assert_eq!(stored(&node, "out").await, [""; 0]);
@@ -107,13 +109,15 @@ fn no_produce_reaches_the_transaction_of_another_principal() {
         );
         assert_denied(node.end_transaction(&who, transaction, TransactionOutcome::Abort).await, hidden);
         for (transactional, transaction) in [(true, Some(transaction)), (true, None), (false, None)] {
-            let (bytes, acks) = (crafted(transactional), Acks::All);
+            let bytes = crafted(transactional);
+            let acks = Acks::All;
             let request = BatchesRequest { partition: p(0), bytes, acks, expected_offset: None, transaction };
             assert!(node.produce_batches(&who, &name("t"), request).await.is_err(), "{transactional} {transaction:?}");
         }
         for (transactional, named) in [(true, Some("secret")), (true, Some("own")), (true, None), (false, None)] {
             let transaction = named.map(|name| KafkaTransaction { id: id(name), is_older: false });
-            let (bytes, transaction) = (crafted(transactional), transaction.as_ref());
+            let bytes = crafted(transactional);
+            let transaction = transaction.as_ref();
             let batch = KafkaBatch { partition: p(0), bytes, acks: Acks::All, transaction, deadline: Instant::now() };
             assert!(node.begin_kafka_batch(&who, &name("t"), batch).await.is_err(), "{transactional} {named:?}");
         }
@@ -149,7 +153,9 @@ fn only_the_principal_that_joined_uses_a_member_or_its_instance_id_also_after_a_
         let (node, bench) = open(&["t"]).await;
         let owner = grant(&node, "owner", "read topic t, read group *").await;
         let who = grant(&node, "a", "read topic t, read group *").await;
-        let (g, classic, consumer) = (&group("g"), &group("classic"), &group("consumer"));
+        let g = &group("g");
+        let classic = &group("classic");
+        let consumer = &group("consumer");
         let instance = InstanceId::new("i").expect("an instance id");
         let fixed = JoinGroup { instance_id: Some(instance.clone()), ..joining(&["t"]) };
         let member = join(&node, &owner, fixed.clone()).await;

@@ -33,7 +33,8 @@ fn a_token_and_its_ticket_work_at_once_at_every_node_and_end_at_once() {
         let (info, secret) = token(&cluster.node(2), "a", None).await;
         let logins = [1, 2, 3].map(|node| log_in(&cluster.node(node), &secret).expect("a login"));
         let ticket = cluster.node(3).create_ticket(&logins[2], vec![name("t")], 60_000).await.expect("a ticket").secret;
-        let (node, who) = (cluster.node(1), log_in(&cluster.node(1), &ticket).expect("a login"));
+        let node = cluster.node(1);
+        let who = log_in(&cluster.node(1), &ticket).expect("a login");
         let poll = tokio::spawn(async move {
             node.fetch(&who, &name("t"), p(0), FetchRequest { wait: HOUR, ..from_start() }).await
         });
@@ -50,8 +51,10 @@ fn a_token_and_its_ticket_work_at_once_at_every_node_and_end_at_once() {
 #[test]
 fn the_first_principal_waits_for_the_node_that_is_older_or_lets_everyone_in() {
     simulate(1, async {
-        let (level, is_off) = (Arc::new(AtomicU32::new(ACCESS_LEVEL - 1)), Arc::new(AtomicBool::new(true)));
-        let (own_level, own_is_off) = (level.clone(), is_off.clone());
+        let level = Arc::new(AtomicU32::new(ACCESS_LEVEL - 1));
+        let is_off = Arc::new(AtomicBool::new(true));
+        let own_level = level.clone();
+        let own_is_off = is_off.clone();
         let cluster = Cluster::start_with(3, move |node, options| {
             options.cluster.feature_level = if node == 1 { own_level.load(Ordering::Relaxed) } else { FEATURE_LEVEL };
             options.access.mode =
@@ -131,12 +134,14 @@ fn a_request_that_another_node_executes_has_the_permissions_of_its_client() {
 #[test]
 fn the_audit_topic_has_each_entry_once_although_controllers_die() {
     simulate(2, async {
-        let (cluster, mut expected) = (Cluster::start(3).await, vec!["a".to_owned()]);
+        let cluster = Cluster::start(3).await;
+        let mut expected = vec!["a".to_owned()];
         change(&cluster.node(1), vec![AccessChange::PutPrincipal { name: subject("a"), groups: None, disabled: None }])
             .await;
         for round in 0..4 {
             cluster.in_sync().await;
-            let (controller, topic) = (cluster.controller().await, format!("t{round}"));
+            let controller = cluster.controller().await;
+            let topic = format!("t{round}");
             // The controller dies between the append and the command that forgets the entry, or before both.
             let node = cluster.node(cluster.other_than(&[controller]));
             create(&node, &topic, &[]).await;
@@ -156,7 +161,9 @@ fn the_audit_topic_has_each_entry_once_although_controllers_die() {
 #[test]
 fn a_storage_quota_counts_one_copy_of_the_partitions_of_all_nodes() {
     simulate(1, async {
-        let (cluster, who, large) = (Cluster::start(3).await, &Principal::anonymous(), &"x".repeat(400));
+        let cluster = Cluster::start(3).await;
+        let who = &Principal::anonymous();
+        let large = &"x".repeat(400);
         create(&cluster.node(1), "team.all", &[]).await;
         create(&cluster.node(1), "team.one", &[("replication.factor", json!(1))]).await;
         limit_storage(&cluster.node(1), "team.", Some(1_000)).await;

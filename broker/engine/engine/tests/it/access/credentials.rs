@@ -37,7 +37,8 @@ fn the_first_token_turns_the_login_on_and_works_until_it_expires() {
 fn the_recent_login_of_a_connection_serves_no_other_token_and_ends_with_its_own() {
     simulate(1, async {
         let (node, bench) = open(&[]).await;
-        let ((_, short), (revoked, other)) = (token(&node, "a", Some(500)).await, token(&node, "b", None).await);
+        let (_, short) = token(&node, "a", Some(500)).await;
+        let (revoked, other) = token(&node, "b", None).await;
         let mut recent = RecentLogin::default();
         let mut name_of = |text: &str| {
             let found = node.authenticate_again(&mut recent, Presented::Bearer(text), RequestSource::default());
@@ -59,8 +60,10 @@ fn the_recent_login_of_a_connection_serves_no_other_token_and_ends_with_its_own(
 fn a_rotated_token_works_for_its_grace_and_a_connection_continues_with_the_new_one() {
     simulate(1, async {
         let (node, bench) = open(&[]).await;
-        let ((old, secret), (_, other)) = (token(&node, "a", Some(10_000)).await, token(&node, "b", None).await);
-        let (who, other) = (log_in(&node, &secret).expect("a login"), log_in(&node, &other).expect("a login"));
+        let (old, secret) = token(&node, "a", Some(10_000)).await;
+        let (_, other) = token(&node, "b", None).await;
+        let who = log_in(&node, &secret).expect("a login");
+        let other = log_in(&node, &other).expect("a login");
         assert_denied(node.rotate_token(&other, old.id, 0).await, "b may not alter the cluster");
         bench.clock.advance(5_000);
         let (new, new_secret) = node.rotate_token(&who, old.id, 1_000).await.expect("a token");
@@ -99,7 +102,8 @@ fn at_the_limit_a_new_token_replaces_an_expired_one_and_never_a_valid_one() {
 fn a_principal_makes_no_token_that_lives_longer_than_its_own() {
     simulate(1, async {
         let (node, _bench) = open(&[]).await;
-        let ((endless, _), (_, secret)) = (token(&node, "a", None).await, token(&node, "a", Some(1_000)).await);
+        let (endless, _) = token(&node, "a", None).await;
+        let (_, secret) = token(&node, "a", Some(1_000)).await;
         let who = log_in(&node, &secret).expect("a login");
         let cookie = node.create_session(&who).await.expect("a session").secret;
         let in_browser = present(&node, Presented::Session(cookie.expose())).expect("a login");
@@ -219,7 +223,8 @@ fn without_a_login_a_ticket_is_still_only_a_ticket() {
 #[test]
 fn a_restart_keeps_all_that_is_stored_and_ends_the_operator_token_with_its_tickets() {
     simulate(1, async {
-        let ((bench, disk), first) = (Bench::sim(), new_operator_token());
+        let (bench, disk) = Bench::sim();
+        let first = new_operator_token();
         let start = |bench: &Bench, mode, token| {
             Node::open(EngineOptions {
                 access: AccessOptions { mode, operator_token: Some(token), jwt: None },
@@ -229,7 +234,8 @@ fn a_restart_keeps_all_that_is_stored_and_ends_the_operator_token_with_its_ticke
         let node = start(&bench, LoginMode::On, first.clone()).expect("the engine opens");
         let by_operator = log_in(&node, &first.secret).expect("a login");
         grant(&node, "a", "read topic t").await;
-        let ((_, secret), (revoked, revoked_secret)) = (token(&node, "a", None).await, token(&node, "a", None).await);
+        let (_, secret) = token(&node, "a", None).await;
+        let (revoked, revoked_secret) = token(&node, "a", None).await;
         let who = log_in(&node, &secret).expect("a login");
         let cookie = node.create_session(&who).await.expect("a session").secret;
         let ticket = node.create_ticket(&who, vec![name("t")], 60_000).await.expect("a ticket").secret;

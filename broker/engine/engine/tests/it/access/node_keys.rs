@@ -41,7 +41,8 @@ impl PeerTls for Transport {
 #[tokio::test(start_paused = true)]
 async fn the_key_of_an_invited_node_is_removed_if_that_never_joins() {
     let _simulation = Simulation::begin(1);
-    let (transport, (bench, _)) = (Transport::default(), Bench::sim());
+    let transport = Transport::default();
+    let (bench, _) = Bench::sim();
     let mut options = bench.options();
     options.cluster.peers = Some(Arc::new(transport.clone()));
     options.cluster.advertise = "node-1:8080".into();

@@ -22,7 +22,8 @@ pub(super) async fn info(node: &Node, who: &Principal) -> ProcessorInfo {
 /// Checks that the processor has stopped within a second, and does not process a new record.
 async fn assert_stopped(node: &Node, text: &str) {
     pass(MOMENT).await;
-    let (state, before) = (info(node, &operator()).await.state, stored(node, "out").await);
+    let state = info(node, &operator()).await.state;
+    let before = stored(node, "out").await;
     assert!(matches!(&state, ProcessorState::Failed { reason, .. } if reason.contains(text)), "{state:?}");
     send(node, &operator(), "in", "v").await.expect("it is stored");
     pass(MOMENT).await;
@@ -82,7 +83,8 @@ fn a_disabled_or_deleted_owner_stops_its_processor_until_an_operator_names_anoth
 fn what_anonymous_owns_passes_to_the_operator_and_keeps_running() {
     simulate(1, async {
         let (node, _) = open(&["in", "out"]).await;
-        let (anonymous, wasm) = (&Principal::anonymous(), module(&["transform"], json!({})));
+        let anonymous = &Principal::anonymous();
+        let wasm = module(&["transform"], json!({}));
         node.put_module(anonymous, &named("own"), wasm, true).await.expect("the module is taken");
         assert_eq!(put(&node, anonymous).await.expect("the processor is taken").owner, *anonymous);
         token(&node, "first", None).await;
@@ -126,7 +128,8 @@ fn the_status_of_a_failed_processor_quotes_its_record_only_to_a_reader_of_the_so
         node.processors.put_processor(&operator(), &called("p"), spec).await.expect("the processor is taken");
         pass(MOMENT).await;
         for is_reader in [false, true] {
-            let (one, list) = (info(&node, &who).await, node.processors.processors(&who, None, 1).await);
+            let one = info(&node, &who).await;
+            let list = node.processors.processors(&who, None, 1).await;
             let log = node.processors.processor_logs(&who, &called("p"), 0, 100).await.expect("a page");
             assert!(matches!(one.state, ProcessorState::Failed { .. }));
             for shown in [format!("{one:?}"), format!("{list:?}"), format!("{log:?}")] {
@@ -152,7 +155,8 @@ pub(super) async fn write_log_lines(nodes: &[Node]) {
 
 /// The numbers of records in the lines of the log of `m`, read one line at a time.
 pub(super) async fn log_lines(node: &Node, who: &Principal) -> String {
-    let (mut next, mut counts) = (0, Vec::new());
+    let mut next = 0;
+    let mut counts = Vec::new();
     loop {
         let page = node.processors.module_logs(who, &of("m"), next, 1).await.expect("a page");
         let Some(line) = page.lines.first() else { break };

@@ -55,7 +55,8 @@ fn validators_filters_and_dry_runs_share_the_module_time_of_their_caller() {
             panic!("it passed")
         };
         assert_eq!(exceeded.wait, Duration::from_millis(501));
-        let (world, input) = (ModuleWorld::Transform, DryRunInput::Records(Vec::new()));
+        let world = ModuleWorld::Transform;
+        let input = DryRunInput::Records(Vec::new());
         let dry =
             DryRun { world, version: None, config: "{}".to_owned(), input, compare_with: None, partition_count: None };
         let run = node.processors.dry_run_module(&who, &named("m"), dry).await;
@@ -135,7 +136,8 @@ fn a_backlog_of_timers_waits_for_the_module_time_of_the_owner_while_queries_and_
 fn the_topics_with_a_prefix_share_their_storage_until_some_is_free_again() {
     simulate(1, async {
         let (node, _) = open(&["a", "team", "team.b", "tean"]).await;
-        let (who, large) = (&Principal::anonymous(), &"x".repeat(600));
+        let who = &Principal::anonymous();
+        let large = &"x".repeat(600);
         limit_storage(&node, "team", Some(1_000)).await;
         for topic in ["a", "tean", "team", "team.b", "a", "tean"] {
             send(&node, who, topic, large).await.expect("it is stored");

@@ -30,7 +30,8 @@ fn is_denied<T>(result: Result<T, RegistryError>) -> bool {
 fn a_reference_opens_one_version_to_the_readers_of_its_schema() {
     simulate(1, async {
         let (node, _) = open(&["t"]).await;
-        let (parts, t) = (&named_subject("parts"), &named_subject("t-value"));
+        let parts = &named_subject("parts");
+        let t = &named_subject("t-value");
         for doc in ["first", "second"] {
             node.register_schema(&operator(), parts, empty_record(doc)).await.expect("it is stored");
         }
@@ -83,7 +84,9 @@ fn each_change_of_the_registry_has_one_entry_and_a_repetition_has_none() {
     simulate(1, async {
         let (node, _) = open(&[]).await;
         grant(&node, "a", "alter cluster").await;
-        let (who, s, before) = (&operator(), &named_subject("s"), audit(&node).await.len());
+        let who = &operator();
+        let s = &named_subject("s");
+        let before = audit(&node).await.len();
         let guid = node.register_schema(who, s, empty_record("")).await.expect("it is stored").schema.guid;
         node.register_schema(who, s, empty_record("")).await.expect("it is known");
         let config = SettingsChange::Config(RegistrySettings {

@@ -69,13 +69,15 @@ struct Row {
 #[test]
 fn each_call_needs_each_of_its_permissions_and_no_other() {
     simulate(1, async {
-        let (world, mut faults) = (World::new().await, Vec::new());
+        let world = World::new().await;
+        let mut faults = Vec::new();
         for row in rows() {
             let needs = grants(row.needs);
             let attempts = (0..needs.len()).map(|missing| (all_but(&needs, missing), world.user.clone()));
             for (grants, who) in attempts.chain([(needs.clone(), Principal::anonymous())]) {
                 world.set_grants(&grants).await;
-                let (before, result) = (world.state().await, (row.run)(&world, &who).await);
+                let before = world.state().await;
+                let result = (row.run)(&world, &who).await;
                 let is_rejected =
                     result.as_ref().is_err_and(|error| error.contains("Denied {") || error.contains(OMITTED));
                 if !is_rejected || world.state().await != before {
@@ -93,10 +95,12 @@ fn each_call_needs_each_of_its_permissions_and_no_other() {
 
 #[test]
 fn each_public_call_has_a_row_or_a_reason() {
-    let (root, mut calls) = (Path::new(env!("CARGO_MANIFEST_DIR")), BTreeSet::new());
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut calls = BTreeSet::new();
     add_calls(&root.join("src"), "Engine", &mut calls);
     add_calls(&root.join("../../services/processors/src"), "ProcessorService", &mut calls);
-    let (rows, excused) = (rows(), WITHOUT_ROW.iter().flat_map(|(_, names)| names.split_whitespace()));
+    let rows = rows();
+    let excused = WITHOUT_ROW.iter().flat_map(|(_, names)| names.split_whitespace());
     let without_row = calls.iter().filter(|call| {
         !rows.iter().any(|row| ["(", "::"].iter().any(|end| row.source.contains(&format!(".{call}{end}"))))
     });

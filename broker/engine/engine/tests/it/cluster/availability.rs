@@ -104,7 +104,8 @@ fn a_controller_that_stops_hands_its_role_over() {
         for topic in ["a", "b", "c"] {
             // A new controller rejects candidates for a moment.
             pass(Duration::from_secs(2)).await;
-            let (controller, begun) = (cluster.controller().await, Instant::now());
+            let controller = cluster.controller().await;
+            let begun = Instant::now();
             cluster.stop(controller).await;
             create(&cluster.node(cluster.other_than(&[])), topic, 1, &[]).await;
             assert!(begun.elapsed() < Duration::from_millis(500), "{:?} of simulated time", begun.elapsed());
@@ -121,7 +122,8 @@ fn a_keyed_request_needs_another_partition_only_if_an_earlier_attempt_can_be_the
         create_on(&cluster, &[&[2], &[3]], &[]).await;
         cluster.stop(3).await;
         let key = (0..100).map(|it| it.to_string()).find(|it| partition_of_key(it.as_bytes(), 2) == 0).expect("a key");
-        let (engine, placed) = (cluster.node(1), keyed("placed", vec![record(&key, "a")]));
+        let engine = cluster.node(1);
+        let placed = keyed("placed", vec![record(&key, "a")]);
         for is_repeat in [false, true] {
             let produced = send(&engine, placed.clone()).await;
             assert_eq!((offsets(&produced), produced.duplicate), (vec![0], is_repeat));

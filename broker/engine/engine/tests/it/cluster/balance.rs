@@ -83,8 +83,10 @@ fn a_new_topic_is_spread_although_a_node_is_empty() {
 fn a_rebalance_follows_its_plan_within_its_limit_and_can_be_cancelled() {
     simulate_seeds(async || {
         let cluster = grown(|_, _| {}).await;
-        let (engine, other) = (cluster.node(2), cluster.node(3));
-        let (before, plan) = (loads(&engine, "t"), engine.plan_rebalance(&me()).await.expect("a plan"));
+        let engine = cluster.node(2);
+        let other = cluster.node(3);
+        let before = loads(&engine, "t");
+        let plan = engine.plan_rebalance(&me()).await.expect("a plan");
         let bytes: u64 = plan.moves.iter().map(|planned| planned.bytes).sum();
         assert_eq!((bytes as usize / (RECORDS * RECORD_BYTES), state(&engine).await), (3, None));
 
@@ -172,7 +174,9 @@ fn a_rebalance_under_faults_loses_nothing_and_ends() {
             options.cluster.kept_entries = 10;
             (options.cluster.timing.session_ms, options.cluster.timing.replica_lag_ms) = (2_000, 2_500);
         });
-        let (cluster, invariants, mut acknowledged) = (cluster.await, Invariants::default(), Vec::new());
+        let cluster = cluster.await;
+        let invariants = Invariants::default();
+        let mut acknowledged = Vec::new();
         tokio::select! {
             biased;
             broken = invariants.watch(&cluster) => panic!("{broken}"),
@@ -198,7 +202,8 @@ async fn write(cluster: &Cluster, acknowledged: &mut Vec<(u32, (u64, String))>) 
         pass(Duration::from_millis(200)).await;
         let running = cluster.running();
         let Some(node) = running.get(number % running.len().max(1)) else { continue };
-        let (engine, value) = (cluster.node(*node), number.to_string());
+        let engine = cluster.node(*node);
+        let value = number.to_string();
         let records = request((0..PARTITIONS).map(|partition| to(partition, &value)).collect());
         if let Ok(Ok(produced)) = timeout(Duration::from_secs(1), engine.produce(&me(), &name("t"), records)).await {
             let placed = (0..).zip(&produced.records).filter_map(|(at, it)| Some((at, it.as_ref().ok()?.offset?.0)));

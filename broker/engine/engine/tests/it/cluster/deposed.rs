@@ -63,11 +63,13 @@ fn a_deposed_leader_that_is_still_settled_denies_no_offset_of_its_successor() {
         write(&cluster, 1, to(0, "a")).await;
         cluster.isolate(2);
         write_at_successor(&cluster, 3).await;
-        let (engine, cursor) = (cluster.node(2), StartPosition::Offset(Offset(2)));
+        let engine = cluster.node(2);
+        let cursor = StartPosition::Offset(Offset(2));
         let truncated = engine.truncate_topic(&me(), &name("t"), vec![(p(0), Offset(2))]).await;
         assert!(matches!(truncated, Err(TopicError::Cluster(_))), "{truncated:?}");
         assert!(engine.local_replicas()[0].1.settled_in().is_some());
-        let (who, readers) = (me(), group("readers"));
+        let who = me();
+        let readers = group("readers");
         let commits = vec![OffsetCommit { topic: name("t"), partition: p(0), offset: cursor }];
         let (read, committed, ()) = tokio::join!(
             fetch(&engine, "t", 0, cursor),
@@ -87,8 +89,8 @@ fn records_that_a_failover_takes_back_are_no_reason_for_a_rejection() {
     simulate(1, async {
         let cluster = led_by_second_node().await;
         cluster.block(Calls::all().to(2).named("fetch"), Effect::Lose);
-        let (engine, second) =
-            (cluster.node(1), ProduceRequest { expected_offset: Some(Offset(1)), ..request(vec![to(0, "b")]) });
+        let engine = cluster.node(1);
+        let second = ProduceRequest { expected_offset: Some(Offset(1)), ..request(vec![to(0, "b")]) };
         assert_eq!(offsets(&send(&engine, ProduceRequest { acks: Acks::Leader, ..second.clone() }).await), [1]);
         // A client would conclude from a rejection that its first attempt is stored.
         let (mut again, ()) = tokio::join!(send(&engine, second.clone()), async {

@@ -57,7 +57,8 @@ impl Load {
 
     /// The forecast, which all nodes must give, and exactly one in its metrics.
     async fn forecast(&self, cluster: &Cluster) -> Forecast {
-        let (mut all, mut reports) = (Vec::new(), 0);
+        let mut all = Vec::new();
+        let mut reports = 0;
         for engine in cluster.running().into_iter().map(|node| cluster.node(node)) {
             all.push(forecast_of(&engine, &self.group).await);
             for (_, lag) in engine.group_lags().await {
@@ -89,7 +90,8 @@ fn a_group_catches_up_when_the_forecast_says_also_after_failovers() {
         let mut load = Load::begin(&cluster, 1_100, 15).await;
         load.run_until(&cluster, 4).await;
         assert_eq!(load.forecast(&cluster).await.state, ForecastState::Measuring);
-        let (leader, coordinator) = (cluster.leader("in", 0).await, coordinator(&cluster, &load.group).await);
+        let leader = cluster.leader("in", 0).await;
+        let coordinator = coordinator(&cluster, &load.group).await;
         for (killed, seconds) in [(None, 24), (Some(coordinator), 0), (Some(leader), 84)] {
             killed.into_iter().for_each(|node| cluster.kill(node));
             cluster.in_sync().await;
@@ -155,7 +157,8 @@ fn a_silent_leader_or_an_older_node_makes_the_forecast_unavailable_and_nothing_r
             load.run_until(&cluster, 4).await;
             assert_eq!(cluster.calls("read-outlooks"), 0);
             cluster.block(Calls::all().named("read-outlooks"), Effect::Lose);
-            let (asked, engine) = (Instant::now(), cluster.node(coordinator(&cluster, &load.group).await));
+            let asked = Instant::now();
+            let engine = cluster.node(coordinator(&cluster, &load.group).await);
             assert_eq!(forecast_of(&engine, &load.group).await, Forecast::UNAVAILABLE);
             assert!(asked.elapsed() < STEP);
             let (_, lag) = engine.group_lags().await.remove(0);
@@ -168,11 +171,13 @@ fn a_silent_leader_or_an_older_node_makes_the_forecast_unavailable_and_nothing_r
 #[test]
 fn a_processor_has_a_rate_and_one_node_reports_it_also_after_a_failover() {
     simulate(1, async {
-        let (cluster, processor) = (Cluster::start(3).await, called("p"));
+        let cluster = Cluster::start(3).await;
+        let processor = called("p");
         create(&cluster.node(1), "in", 1, &[("retention.ms", json!(60_000)), ("segment.ms", json!(600_000))]).await;
         create(&cluster.node(1), "out", 1, &[]).await;
         put(&cluster.node(1), spec(Vec::new())).await;
-        let (mut load, own) = (Load::begin(&cluster, 0, 0).await, GroupName::of_processor(&processor));
+        let mut load = Load::begin(&cluster, 0, 0).await;
+        let own = GroupName::of_processor(&processor);
         load.run_until(&cluster, 24).await;
         let coordinator = coordinator(&cluster, own.as_str()).await;
         let readings = cluster.node(coordinator).processors.engine().readings_here(&own).expect("positions");

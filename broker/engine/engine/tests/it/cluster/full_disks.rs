@@ -31,7 +31,8 @@ async fn with_records(segment_bytes: usize) -> Cluster {
 
 /// As [`with_records`]. Then the disks of the nodes `full` have no byte left.
 async fn filled(full: &[u32], segment_bytes: usize) -> Cluster {
-    let (cluster, value) = (with_records(segment_bytes).await, "x".repeat(RECORD_BYTES));
+    let cluster = with_records(segment_bytes).await;
+    let value = "x".repeat(RECORD_BYTES);
     full.iter().for_each(|node| cluster.disk(*node).set_free_bytes(0));
     // The last node that is alive writes only with `acks=leader`.
     for acks in [Acks::All, Acks::Leader] {

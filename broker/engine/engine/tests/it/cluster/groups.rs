@@ -67,7 +67,8 @@ fn a_group_works_at_every_node_also_without_a_replica_there() {
         create(&cluster.node(1), "t", 3, &[("replication.factor", json!(1))]).await;
         let mut names = Vec::new();
         for node in 1..=3 {
-            let (of, other) = (group_at(&cluster, node).await, cluster.node(node % 3 + 1));
+            let of = group_at(&cluster, node).await;
+            let other = cluster.node(node % 3 + 1);
             fill(&other, "t", 3, 0..2).await;
             let mut members =
                 [Member::join_as(&other, &of, JoinGroup { start: GroupStart::Latest, ..joining(&["t"]) }).await];
@@ -188,7 +189,9 @@ fn a_deposed_coordinator_answers_nothing_and_reloads_when_it_leads_again() {
         cluster.isolate(3);
         coordinator(&cluster, &of).await;
         set_offset(&cluster.node(1), &of, "t", 2).await.expect("committed");
-        let (deposed, who, name) = (cluster.node(3), me(), group(&of));
+        let deposed = cluster.node(3);
+        let who = me();
+        let name = group(&of);
         // It can call the others again, but its metadata stay old.
         cluster.heal();
         cluster.block(Calls::all().to(3), Effect::Lose);
@@ -240,7 +243,10 @@ fn a_node_whose_metadata_lag_knows_the_partitions_of_the_kafka_offsets_that_it_r
         let of = group(&group_at(&cluster, 1).await);
         cluster.in_sync().await;
         let lag = cluster.block(Calls::all().to(3).named("quorum-raft"), Effect::Hold);
-        let (entry, behind, who, topic) = (cluster.node(1), cluster.node(3), me(), name("new"));
+        let entry = cluster.node(1);
+        let behind = cluster.node(3);
+        let who = me();
+        let topic = name("new");
         create(&entry, "new", 1, &[]).await;
         let partition = entry.find_partition(&who, Operation::Read, &topic, p(0)).expect("allowed").expect("created");
         let commit =
@@ -282,8 +288,10 @@ fn members_of_both_kafka_protocols_work_at_other_nodes_and_after_a_failover() {
     simulate(7, async {
         let cluster = Cluster::start(3).await;
         filled(&cluster.node(1), "t", 2, 1).await;
-        let (classic, consumer) = (group(&group_at(&cluster, 3).await), group(&group_at(&cluster, 2).await));
-        let (engine, bytes) = (cluster.node(1), Bytes::from_static(&[0, 255, 7]));
+        let classic = group(&group_at(&cluster, 3).await);
+        let consumer = group(&group_at(&cluster, 2).await);
+        let engine = cluster.node(1);
+        let bytes = Bytes::from_static(&[0, 255, 7]);
         let joined = engine.join_classic_group(&me(), &classic, classic_join(&bytes)).await.expect("it joins");
         assert_eq!(joined.members[0].metadata, bytes);
         let caller = KafkaCaller { member_id: joined.member_id, instance_id: None, generation: joined.generation };

@@ -63,7 +63,8 @@ async fn until_hung(engine: &Engine) {
 /// Node 1 is the controller and a leader, node 2 a leader, and node 3 only follows.
 async fn is_replaced_and_returns(hung: u32) {
     let cluster = start([&[1, 2, 3], &[2, 3, 1]]).await;
-    let (hang, other) = (Hang::of(&cluster, hung), cluster.node(cluster.other_than(&[hung])));
+    let hang = Hang::of(&cluster, hung);
+    let other = cluster.node(cluster.other_than(&[hung]));
     let writing = tokio::spawn(write(other.clone(), "b"));
     until_hung(&cluster.node(hung)).await;
     eventually("the node counts as dead", async || {
@@ -109,7 +110,8 @@ async fn a_cluster_continues_after_all_its_disks_have_hung() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_node_rejects_writes_while_its_disk_hangs_and_serves_reads() {
     let cluster = start([&[1], &[1]]).await;
-    let (engine, group) = (cluster.node(1), GroupName::new("g").expect("a group"));
+    let engine = cluster.node(1);
+    let group = GroupName::new("g").expect("a group");
     let commit = vec![OffsetCommit { topic: name("t"), partition: p(0), offset: StartPosition::Earliest }];
     engine.commit_group_offsets(&me(), &group, commit.clone(), false).await.expect("committed");
     let hang = Hang::of(&cluster, 1);
@@ -131,7 +133,8 @@ async fn a_single_node_rejects_writes_while_its_disk_hangs_and_serves_reads() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_of_the_metadata_that_hangs_is_noticed_and_its_change_is_made_afterwards() {
     let cluster = start([&[1], &[1]]).await;
-    let (hang, engine) = (Hang::of(&cluster, 1), cluster.node(1));
+    let hang = Hang::of(&cluster, 1);
+    let engine = cluster.node(1);
     let new = CreateTopic { name: name("u"), partitions: 1, config: set(&[]) };
     // The result depends on whether the node has noticed the end of the hang before it opens the topic.
     let creating = tokio::spawn(async move { drop(engine.create_topic(&me(), new).await) });

@@ -168,7 +168,8 @@ fn a_recovered_node_is_a_new_cluster_that_rejects_the_old_nodes_and_grows_again(
 #[test]
 fn a_single_node_that_is_told_to_join_another_cluster_stops() {
     simulate(8, async {
-        let (cluster, other) = (with_record(1).await, with_record(1).await);
+        let cluster = with_record(1).await;
+        let other = with_record(1).await;
         other.stop(1).await;
         let node = cluster.add_machine();
         cluster.set_disk(node, other.disk(1));
@@ -185,7 +186,8 @@ fn a_single_node_that_is_told_to_join_another_cluster_stops() {
 fn a_late_response_of_another_cluster_stops_a_single_node_only_soon_after_its_start() {
     for (delay_s, stops) in [(5, true), (60, false)] {
         simulate(8, async {
-            let (cluster, other) = (with_record(1).await, with_record(1).await);
+            let cluster = with_record(1).await;
+            let other = with_record(1).await;
             other.stop(1).await;
             let node = cluster.add_machine();
             cluster.set_disk(node, other.disk(1));

@@ -99,7 +99,8 @@ fn a_drained_controller_gives_away_even_single_copies_and_is_removed() {
     simulate_seeds(async || {
         let cluster = Cluster::start(4).await;
         fill(&cluster, &[("replication.factor", json!(1))]).await;
-        let (engine, first) = (cluster.node(2), NodeId(1));
+        let engine = cluster.node(2);
+        let first = NodeId(1);
         assert_eq!(engine.remove_node(&me(), first).await, Err(AdminError::NodeNeeded(NodeRefusal::NotDrained(first))));
         engine.drain_node(&me(), first, true).await.expect("other nodes are live");
         settle(&cluster, 2, |it| !it.row.replicas.contains(&first)).await;

@@ -37,7 +37,8 @@ async fn start(replicas: u32, config: &[(&str, Value)]) -> Cluster {
 
 /// Both replicas lose power after an acknowledgement, and one comes back. Returns what the invariants say.
 async fn return_after_power_cut(survivor: u32) -> Result<(), String> {
-    let (cluster, invariants) = (start(2, &[("min.insync.replicas", json!(2))]).await, Invariants::default());
+    let cluster = start(2, &[("min.insync.replicas", json!(2))]).await;
+    let invariants = Invariants::default();
     // The first record is synced in any case, when its segment is prepared.
     for value in ["a", "b", "c"] {
         produce(&cluster.node(1), "t", vec![to(0, value)]).await;
@@ -67,7 +68,8 @@ fn a_leader_or_follower_that_counts_unsynced_records_is_found() {
 /// Node 2 leads, so its proposals cross the network. These followers leave the in-sync set one after the other. Returns the
 /// rules that keep them out.
 async fn start_without(followers: &[u32]) -> (Cluster, Vec<RuleId>) {
-    let (cluster, mut rules) = (Cluster::start(3).await, Vec::new());
+    let cluster = Cluster::start(3).await;
+    let mut rules = Vec::new();
     let new = CreateTopic { name: name("t"), partitions: 1, config: set(&[]) };
     cluster.node(2).create_topic_on(&me(), new, vec![[2, 1, 3].map(NodeId).into()]).await.expect("a topic");
     for node in followers {

@@ -61,7 +61,8 @@ fn a_coordinator_that_is_cut_off_delivers_and_confirms_nothing() {
         create_on(&cluster, &[&[2, 1, 3]], &[]).await;
         let worker = queue_at(&cluster, 2, &[(LOCK_MS, "120000")]).await;
         send(&worker, "a b").await;
-        let (jobs, deposed) = (worker.receive(1).await, worker.at(&cluster.node(2)));
+        let jobs = worker.receive(1).await;
+        let deposed = worker.at(&cluster.node(2));
         cluster.isolate(2);
         let (received, accepted) =
             tokio::join!(deposed.try_receive(receiving(1, Duration::ZERO)), deposed.acknowledge(accepting(&jobs)));
@@ -80,7 +81,8 @@ fn a_follower_that_lags_makes_no_record_count_as_missing() {
     simulate(1, async {
         let cluster = Cluster::start(3).await;
         create_on(&cluster, &[&[1, 2, 3]], &[]).await;
-        let (near, far) = (queue_at(&cluster, 1, &[]).await, queue_at(&cluster, 3, &[]).await);
+        let near = queue_at(&cluster, 1, &[]).await;
+        let far = queue_at(&cluster, 3, &[]).await;
         // First the worker's node lags, and then the coordinator's.
         for (worker, words, expected) in [(near.at(&cluster.node(3)), "a b", "a b"), (far, "c", "a b c")] {
             send(&near, words).await;
@@ -233,7 +235,8 @@ fn after_the_recovery_from_a_lost_quorum_a_queue_continues_with_the_records_that
         Engine::recover(&cluster.disk(2), "data".as_ref()).expect("recovered");
         cluster.restart(2).await;
 
-        let (whole, partial) = (whole.at(&cluster.node(2)), partial.at(&cluster.node(2)));
+        let whole = whole.at(&cluster.node(2));
+        let partial = partial.at(&cluster.node(2));
         expect(&whole, "new").await;
         whole.accept(&jobs[1..]).await;
         send(&partial, "x y z").await;

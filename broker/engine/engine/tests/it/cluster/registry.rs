@@ -49,7 +49,8 @@ fn concurrent_registrations_during_failovers_give_no_id_to_two_schemas_and_lose_
                 for round in 0..12 {
                     let running = cluster.running();
                     let node = cluster.node(running[(client + round) % running.len()]);
-                    let (name, schema) = (format!("s{}", client % 2), documented(client % 3 + 3 * round));
+                    let name = format!("s{}", client % 2);
+                    let schema = documented(client % 3 + 3 * round);
                     if let Ok(Ok(found)) = timeout(Duration::from_secs(5), register(&node, &name, schema.clone())).await
                     {
                         assert_eq!(found.schema.text, schema.text);
@@ -111,7 +112,8 @@ fn each_node_has_a_change_when_it_returns_and_a_node_that_lags_catches_up_before
         let second = register(&cluster.node(near), "s", documented(2)).await.expect("it is stored");
         assert!((1_000..1_200).contains(&began.elapsed().as_millis()), "{:?}", began.elapsed());
         assert_eq!(all_versions(&cluster.node(far)).len(), 1);
-        let (node, who) = (cluster.node(far), me());
+        let node = cluster.node(far);
+        let who = me();
         let (found, ()) = join(node.schema(&who, SchemaKey::Id(second.id)), async { cluster.lift(rule) }).await;
         assert_eq!(found.expect("the node catches up").versions, [second]);
     });
@@ -186,7 +188,8 @@ fn the_registry_changes_only_after_the_last_node_is_upgraded() {
         level.store(SCHEMAS_LEVEL, Ordering::Relaxed);
         upgrade(&cluster, 1).await;
         upgrade(&cluster, 2).await;
-        let (node, older) = (cluster.node(1), Some(RegistryError::OlderNode(NodeId(3))));
+        let node = cluster.node(1);
+        let older = Some(RegistryError::OlderNode(NodeId(3)));
         assert_eq!(register(&node, "s", documented(1)).await.err(), older);
         let change = SettingsChange::Config(RegistrySettings {
             compatibility: Some(Compatibility::Full),

@@ -257,7 +257,8 @@ fn a_node_that_missed_a_deletion_keeps_its_copy_aside_for_a_day() {
 fn a_partition_that_was_dropped_and_added_again_begins_at_its_old_end_on_a_node_that_was_away() {
     simulate(1, async {
         let cluster = Cluster::start(3).await;
-        let (engine, topic) = (cluster.node(1), name("t"));
+        let engine = cluster.node(1);
+        let topic = name("t");
         create(&engine, "t", 3, &[]).await;
         offsets(&produce(&engine, "t", vec![to(1, "old")]).await);
         cluster.stop(3).await;
@@ -304,7 +305,9 @@ fn replicas_whose_directories_were_swapped_are_copied_again() {
         offsets(&produce(&cluster.node(leader), "u", vec![to(0, "other")]).await);
         let replicas = cluster.node(follower).local_replicas();
         cluster.stop(follower).await;
-        let (one, other, spare) = (replicas[0].1.path(), replicas[1].1.path(), Path::new("spare"));
+        let one = replicas[0].1.path();
+        let other = replicas[1].1.path();
+        let spare = Path::new("spare");
         for (from, to) in [(one, spare), (other, one), (spare, other)] {
             cluster.disk(follower).rename(from, to).expect("it is moved");
         }

@@ -55,7 +55,8 @@ fn a_cluster_keeps_all_guarantees_under_faults_and_heals_and_a_seed_replays() {
 }
 
 fn check_seeds(run: Run) {
-    let (first, count) = (number_from("LEVADA_FIRST_SEED", 0), number_from("LEVADA_SOAK", SEEDS));
+    let first = number_from("LEVADA_FIRST_SEED", 0);
+    let count = number_from("LEVADA_SOAK", SEEDS);
     let failed: Vec<_> = (first..first + count).filter(|seed| !passes(*seed, run)).collect();
     assert!(failed.is_empty(), "of {count} seeds these failed: {failed:?}");
 }
@@ -91,7 +92,9 @@ async fn run(seed: u64) -> Vec<String> {
     }
     let violations = load.history().check();
     assert!(violations.is_empty(), "{} violations, the first: {}", violations.len(), violations[0]);
-    let (messages, events, (committed, _)) = (cluster.trace(), load.history().events(), load.ended());
+    let messages = cluster.trace();
+    let events = load.history().events();
+    let (committed, _) = load.ended();
     let summary = format!("{nodes} nodes, {} messages, {committed} commits, {}", messages.len(), invariants.summary());
     let messages = messages.iter().map(|message| format!("{message:?}"));
     messages.chain(events.iter().map(|event| format!("{event:?}"))).chain([summary]).collect()
@@ -179,7 +182,8 @@ fn start_clients(load: &Arc<Load>) -> JoinSet<()> {
         tasks.spawn(async move { load.produce(producer, random_seed()).await });
     }
     for (partition, view) in load.setting().partitions.iter().zip([View::Committed, View::Uncommitted]) {
-        let (load, partition) = (load.clone(), partition.clone());
+        let load = load.clone();
+        let partition = partition.clone();
         tasks.spawn(async move { load.read(view, &partition, random_seed()).await });
     }
     let load = load.clone();

@@ -82,7 +82,8 @@ fn a_transaction_commits_once_after_a_failover_in_each_of_its_phases() {
         let cluster = cluster().await;
         for phase in 0..6 {
             let leader = cluster.leader("out", 0).await;
-            let ((of, victim), group) = (id_not_at(&cluster, leader).await, group_at(&cluster, leader).await);
+            let (of, victim) = id_not_at(&cluster, leader).await;
+            let group = group_at(&cluster, leader).await;
             let entry = cluster.node(cluster.other_than(&[leader, victim]));
             let transaction = begin(&entry, start(&entry, &of).await).await;
             if phase > 0 {
@@ -129,7 +130,8 @@ fn the_next_coordinator_aborts_a_transaction_at_its_timeout_without_any_request(
     simulate(3, async {
         let cluster = cluster().await;
         let leader = cluster.leader("out", 0).await;
-        let ((of, victim), engine) = (id_not_at(&cluster, leader).await, cluster.node(leader));
+        let (of, victim) = id_not_at(&cluster, leader).await;
+        let engine = cluster.node(leader);
         let transaction = begin(&engine, start(&engine, &of).await).await;
         send(&engine, transaction, "out", &["open"]).await;
         produce(&engine, "out", vec![to(0, "plain")]).await;
@@ -145,7 +147,8 @@ fn an_append_that_arrives_after_its_marker_opens_no_transaction_and_joins_none()
     simulate(4, async {
         let cluster = cluster().await;
         let leader = cluster.leader("out", 0).await;
-        let ((of, coordinator), engine) = (id_not_at(&cluster, leader).await, cluster.node(leader));
+        let (of, coordinator) = id_not_at(&cluster, leader).await;
+        let engine = cluster.node(leader);
         let slow = cluster.other_than(&[leader, coordinator]);
         let mut producer = start(&engine, &of).await;
         for (is_next_open, sequence) in
@@ -178,8 +181,10 @@ fn an_append_that_arrives_after_its_marker_opens_no_transaction_and_joins_none()
 fn a_start_that_arrives_after_the_clients_retry_fences_no_producer() {
     simulate(9, async {
         let cluster = cluster().await;
-        let ((of, coordinator), who) = (id_not_at(&cluster, 1).await, me());
-        let (slow, engine) = (cluster.node(1), cluster.node(coordinator));
+        let (of, coordinator) = id_not_at(&cluster, 1).await;
+        let who = me();
+        let slow = cluster.node(1);
+        let engine = cluster.node(coordinator);
         let delay = cluster.block(Calls::all().from(1).named("transactions"), Effect::Hold);
         timeout(MOMENT, start(&slow, &of)).await.expect_err("it waits");
         timeout(MOMENT, slow.init_kafka_producer(&who, &id(&of), 60_000, None)).await.expect_err("it waits");
@@ -196,7 +201,9 @@ fn a_start_that_arrives_after_the_clients_retry_fences_no_producer() {
 fn an_offset_that_arrives_after_the_clients_retry_replaces_no_later_one() {
     simulate(10, async {
         let cluster = cluster().await;
-        let (group, slow, engine) = (group_at(&cluster, 2).await, cluster.node(1), cluster.node(2));
+        let group = group_at(&cluster, 2).await;
+        let slow = cluster.node(1);
+        let engine = cluster.node(2);
         let transaction = begin(&engine, start(&engine, "p").await).await;
         let delay = cluster.block(Calls::all().from(1).named("groups"), Effect::Hold);
         timeout(MOMENT, write(&slow, transaction, &group, 1)).await.expect_err("it waits");
@@ -214,8 +221,10 @@ fn an_offset_that_arrives_after_the_clients_retry_replaces_no_later_one() {
 fn the_end_of_an_older_kafka_client_is_not_sent_twice_in_one_epoch() {
     simulate(5, async {
         let cluster = cluster().await;
-        let ((of, _), engine) = (id_not_at(&cluster, 1).await, cluster.node(1));
-        let (who, transaction) = (me(), KafkaTransaction { id: id(&of), is_older: true });
+        let (of, _) = id_not_at(&cluster, 1).await;
+        let engine = cluster.node(1);
+        let who = me();
+        let transaction = KafkaTransaction { id: id(&of), is_older: true };
         let pair = engine.init_kafka_producer(&who, &id(&of), 60_000, None).await.expect("it starts");
         let at = engine.find_partition(&who, Operation::Write, &name("out"), p(0)).expect("allowed").expect("created");
         engine.add_kafka_partitions(&who, &transaction, pair, &[at]).await.expect("added");
@@ -237,10 +246,12 @@ fn the_end_of_an_older_kafka_client_is_not_sent_twice_in_one_epoch() {
 #[test]
 fn a_transaction_of_one_request_is_done_once_when_its_node_dies_and_another_gets_the_retry() {
     simulate(6, async {
-        let (cluster, who) = (cluster().await, me());
+        let cluster = cluster().await;
+        let who = me();
         let leader = cluster.leader("out", 0).await;
         let first = cluster.other_than(&[leader]);
-        let (stuck, engine) = (cluster.node(first), cluster.node(leader));
+        let stuck = cluster.node(first);
+        let engine = cluster.node(leader);
         stuck.execute_transaction(&who, execution("a", None)).await.expect("done");
         // Both requests store their records, and their node does not learn it.
         cluster.block(Calls::all().from(first).named("partitions"), Effect::LoseResponse);
@@ -265,7 +276,8 @@ fn a_transaction_of_one_request_is_done_once_when_its_node_dies_and_another_gets
 #[test]
 fn retries_whose_responses_were_lost_do_not_block_their_key() {
     simulate(9, async {
-        let (cluster, who) = (cluster().await, me());
+        let cluster = cluster().await;
+        let who = me();
         cluster.node(1).execute_transaction(&who, execution("a", None)).await.expect("done");
         let mut blocked = 0;
         for (node, key) in [(1, "k"), (2, "l")] {
@@ -291,7 +303,8 @@ fn retries_whose_responses_were_lost_do_not_block_their_key() {
 #[test]
 fn a_transaction_of_one_request_begins_again_when_the_leader_of_its_partition_dies() {
     simulate(7, async {
-        let (cluster, who) = (cluster().await, me());
+        let cluster = cluster().await;
+        let who = me();
         let leader = cluster.leader("out", 0).await;
         let engine = cluster.node(cluster.other_than(&[leader]));
         engine.execute_transaction(&who, execution("a", None)).await.expect("done");

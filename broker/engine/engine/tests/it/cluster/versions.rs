@@ -77,7 +77,8 @@ fn a_node_can_return_to_its_old_version_until_all_nodes_are_upgraded() {
 #[test]
 fn named_listeners_are_published_after_the_last_upgrade_and_follow_each_start_under_faults() {
     simulate(1, async {
-        let (level, port) = (Arc::new(AtomicU32::new(UPKEEP_LEVEL - 1)), Arc::new(AtomicU32::new(1)));
+        let level = Arc::new(AtomicU32::new(UPKEEP_LEVEL - 1));
+        let port = Arc::new(AtomicU32::new(1));
         let shared = (level.clone(), port.clone());
         let cluster = Cluster::start_with(3, move |_, options| {
             options.cluster.feature_level = shared.0.load(Ordering::Relaxed);
@@ -116,8 +117,10 @@ fn queues_store_nothing_before_the_last_upgrade_and_work_at_once_after_it() {
             cluster.in_sync().await;
         }
         let worker = Worker::new(&cluster.node(1), "q");
-        let (engine, queue) = (&worker.engine, &worker.queue);
-        let (epoch, lock) = (QueueEpoch(1), LockId(1));
+        let engine = &worker.engine;
+        let queue = &worker.queue;
+        let epoch = QueueEpoch(1);
+        let lock = LockId(1);
         let receipt = QueueReceipt { partition: p(0), offset: Offset(0), delivery_count: 1, epoch, lock };
         let job = Job { partition: 0, offset: 0, value: String::new(), receipt, delivery_count: 1 };
         let Err(TransactionError::Queue(copied)) = worker.copy(&[job], "t", None).await else {

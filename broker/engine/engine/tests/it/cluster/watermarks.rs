@@ -87,11 +87,13 @@ fn a_low_disk_only_warns_and_a_critical_one_stops_its_partitions_at_every_node()
 #[test]
 fn copies_and_commits_continue_on_critical_disks_and_a_truncation_lets_producers_return() {
     simulate(1, async {
-        let (cluster, large) = (start().await, "x".repeat(900_000));
+        let cluster = start().await;
+        let large = "x".repeat(900_000);
         for _ in 0..4 {
             write(&cluster, 1, to(0, &large)).await;
         }
-        let (engine, id) = (cluster.node(4), TransactionalId::new("writer").expect("an id"));
+        let engine = cluster.node(4);
+        let id = TransactionalId::new("writer").expect("an id");
         let producer = engine.init_transactional_producer(&me(), &id, 600_000).await.expect("a producer");
         let transaction = engine.begin_transaction(&me(), producer.id, producer.epoch).await.expect("it begins");
         cluster.stop(3).await;

@@ -67,7 +67,8 @@ async fn every_read_returns_the_requested_number_of_records_and_none_twice() {
     let whole: Vec<_> = all(&engine, "t", 0, 0).await.into_iter().map(|(at, _)| at).collect();
     assert_eq!(whole.len(), 97);
     for (max_records, max_bytes) in [(1, 1), (2, 1 << 20), (3, 100), (5, 1), (50, 3_000), (97, 1 << 20)] {
-        let (mut next, mut seen) = (Offset(0), Vec::new());
+        let mut next = Offset(0);
+        let mut seen = Vec::new();
         while next < Offset(420) {
             let step = FetchRequest { max_records, max_bytes, ..read_from(StartPosition::Offset(next)) };
             let fetched = engine.fetch(&me(), &name("t"), p(0), step).await.expect("a read");
@@ -117,7 +118,8 @@ async fn an_empty_segment_and_a_compacted_range_at_a_segments_end_block_no_reade
     assert!(reader.next(10, 1 << 20, std::time::Duration::ZERO).await.expect("nothing").is_empty());
     assert_eq!(reader.positions().next[0].1, Offset(13), "its position has moved all the same");
     let waiting = FetchRequest { wait: LONG, ..read_from(StartPosition::Offset(Offset(2))) };
-    let (engine2, topic) = (engine.clone(), name("t"));
+    let engine2 = engine.clone();
+    let topic = name("t");
     let waiting = tokio::spawn(async move { engine2.fetch(&me(), &topic, p(0), waiting).await });
     let mut last = record("last", "v");
     last.partition = Some(p(0));

@@ -110,14 +110,16 @@ async fn a_change_that_is_rejected_for_another_reason_leaves_the_partitions_as_t
 async fn producers_that_race_with_a_policy_change_never_store_a_keyless_record_after_it() {
     let (bench, _) = Bench::sim();
     let engine = bench.open();
-    let (mut switched, mut refused) = (0, 0);
+    let mut switched = 0;
+    let mut refused = 0;
     for round in 0..200 {
         let topic = format!("t{round}");
         let policy = [("durability", json!(if round % 2 == 0 { "fsync" } else { "page-cache" }))];
         create(&engine, &topic, 1, &policy).await;
         let mut producers = JoinSet::new();
         for producer in 0..3 {
-            let (engine, topic) = (engine.clone(), name(&topic));
+            let engine = engine.clone();
+            let topic = name(&topic);
             producers.spawn(async move {
                 for i in 0..=(round % 5) {
                     let key = if producer == 0 && i == round % 5 { "" } else { "k" };
@@ -173,7 +175,8 @@ async fn a_policy_change_waits_for_a_running_append() {
     create(&engine, "t", 1, &[]).await;
     produce(&engine, "t", vec![record("k", "v")]).await;
     gate.shut();
-    let (other, topic) = (engine.clone(), name("t"));
+    let other = engine.clone();
+    let topic = name("t");
     let append = tokio::spawn(async move { other.produce(&me(), &topic, request(vec![record("", "v")])).await });
     gate.until_waiting(1).await;
     let other = engine.clone();

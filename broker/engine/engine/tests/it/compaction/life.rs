@@ -77,7 +77,8 @@ async fn appends_run_between_the_segment_swaps_of_a_pass() {
         ];
         compacted_topic(&engine, "t", 1, &config).await;
         // Each segment keeps one record, which alone fills a new segment.
-        let (long, short) = ("v".repeat(700), "v".repeat(200));
+        let long = "v".repeat(700);
+        let short = "v".repeat(200);
         for segment in 0..SEGMENTS {
             store(&engine, "t", &[(&format!("k{segment}"), &long), ("k", &short)]).await;
         }

@@ -166,7 +166,8 @@ async fn the_dirtiest_log_comes_first() {
         updates(&engine, topic, 12).await;
         ids.push(engine.describe_topic(&me(), &name(topic)).expect("there").id.to_string());
     }
-    let (less, most) = (state(&engine, "a-less").await.dirty_ratio, state(&engine, "b-most").await.dirty_ratio);
+    let less = state(&engine, "a-less").await.dirty_ratio;
+    let most = state(&engine, "b-most").await.dirty_ratio;
     assert!(less > 0.1 && less < most, "{less} {most}");
     gate.shut_for_copies();
     let other = engine.clone();

@@ -77,7 +77,8 @@ async fn a_full_queue_rejects_requests_and_changes_nothing() {
     let read_before = engine.stats().read_bytes;
     // One group of appends may be in a write, and another one waits.
     for number in 0..2 * limits::PARTITION_QUEUE_APPENDS_MAX as u64 + 100 {
-        let (engine, commit) = (engine.clone(), commits_at(number % 3));
+        let engine = engine.clone();
+        let commit = commits_at(number % 3);
         commits.spawn(async move { engine.commit_group_offsets(&me(), &group("g"), commit, false).await });
     }
     for _ in 0..100 {
@@ -111,7 +112,9 @@ async fn without_file_descriptors_groups_are_rejected_and_loaded_again() {
     disk.set_open_files_max(0);
     let mut commits = JoinSet::new();
     for _ in 0..10 {
-        let (engine, id, cursor) = (engine.clone(), member.id.clone(), member.cursor.clone().expect("it has fetched"));
+        let engine = engine.clone();
+        let id = member.id.clone();
+        let cursor = member.cursor.clone().expect("it has fetched");
         let what = levada_engine::CommitWhat::Cursor(cursor);
         commits.spawn(async move { engine.commit_member(&me(), &group("g"), &id, what).await });
     }
@@ -136,7 +139,8 @@ async fn nothing_is_stored_after_a_failed_append() {
     let commit = |offset| {
         let offset = StartPosition::Offset(Offset(offset));
         let commits = vec![OffsetCommit { topic: name("t"), partition: p(0), offset }];
-        let (engine, of) = (&engine, &of);
+        let engine = &engine;
+        let of = &of;
         async move { engine.commit_group_offsets(&me(), of, commits, false).await }
     };
     commit(0).await.expect("committed");
@@ -145,7 +149,8 @@ async fn nothing_is_stored_after_a_failed_append() {
     }
     // The owner rejects the first append. The coordinator submits the second before it gets that error.
     disk.set_open_files_max(0);
-    let (mut first, mut second) = (pin!(commit(1)), pin!(commit(2)));
+    let mut first = pin!(commit(1));
+    let mut second = pin!(commit(2));
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
     assert!(first.as_mut().poll(&mut context).is_pending());
     Wait::busy().block_until("the owner has taken the append", || engine.stats().waiting_appends == 0);
@@ -154,7 +159,8 @@ async fn nothing_is_stored_after_a_failed_append() {
     Wait::busy().block_until("the maintenance has ended", || maintenance.as_mut().poll(&mut context).is_ready());
     disk.heal();
     assert!(second.as_mut().poll(&mut context).is_pending());
-    let (first, second) = (first.await, second.await);
+    let first = first.await;
+    let second = second.await;
     assert!(matches!(first, Err(GroupError::Overloaded)), "{first:?}");
     assert!(matches!(second, Err(GroupError::Overloaded)), "as the first fault says: {second:?}");
     assert_eq!(committed(&engine, "g").await, [("t".to_owned(), 0, 0)]);

@@ -304,7 +304,9 @@ async fn two_concurrent_fetches_of_one_member_both_succeed() {
     member.settled().await;
     let mut fetches = JoinSet::new();
     for _ in 0..2 {
-        let (engine, id, fetch) = (engine.clone(), member.id.clone(), member.fetching(LONG));
+        let engine = engine.clone();
+        let id = member.id.clone();
+        let fetch = member.fetching(LONG);
         fetches.spawn(async move { engine.fetch_group(&me(), &group("g"), &id, fetch).await.expect("a fetch") });
     }
     tokio::task::yield_now().await;

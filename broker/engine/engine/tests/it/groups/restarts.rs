@@ -103,7 +103,8 @@ async fn a_revocation_continues_after_a_kill_at_any_stage() {
         let mut kept = kill(engine, vec![old, new]).into_iter();
         let engine = open(&bench);
         let mut next = || kept.next().expect("two").at(&engine);
-        let (mut old, mut new) = (next(), next());
+        let mut old = next();
+        let mut new = next();
         assert!(new.fetch().await.membership.assignment.is_empty(), "it is not given up yet");
         // The member is notified again, and can commit the records that it got before.
         let reported = old.fetch().await;

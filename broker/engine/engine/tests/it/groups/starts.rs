@@ -261,7 +261,8 @@ proptest! {
             let engine = open(&bench);
             filled(&engine, "t", 1, 3).await;
             let members = vec![Member::join_as(&engine, "g", latest()).await];
-            let (stored, got) = (BTreeSet::new(), BTreeSet::new());
+            let stored = BTreeSet::new();
+            let got = BTreeSet::new();
             let mut all = Group { bench, engine: Some(engine), members, partitions: 1, stored, got };
             for event in &events {
                 all.apply(event).await;

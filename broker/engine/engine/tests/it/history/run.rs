@@ -135,7 +135,8 @@ impl Run {
         }
         for partition in load.setting().partitions.clone() {
             for view in [View::Committed, View::Uncommitted] {
-                let (load, partition) = (load.clone(), partition.clone());
+                let load = load.clone();
+                let partition = partition.clone();
                 tasks.spawn(async move { load.read(view, &partition, self.seed).await });
             }
         }

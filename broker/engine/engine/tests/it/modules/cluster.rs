@@ -93,7 +93,8 @@ fn records_of_which_a_node_learns_during_a_read_pass_its_filter() {
         let cluster = start_cluster(4).await;
         put(&cluster.node(1), "m", module(&["transform"], json!({}))).await;
         for node in cluster.running() {
-            let (engine, topic) = (cluster.node(node), format!("t{node}"));
+            let engine = cluster.node(node);
+            let topic = format!("t{node}");
             create(&engine, &topic, 1, &[]).await;
             let filter = Some(engine.record_filter(&me(), &of("m"), "{}").await.expect("a filter"));
             produce(&cluster.node(1), &topic, ["a", "drop", "b"].map(|value| record("k", value)).into()).await;
@@ -220,7 +221,9 @@ fn the_modules_of_a_single_node_reach_the_cluster_that_grows_from_it() {
 fn a_deletion_frees_files_and_chunks_but_not_those_of_an_upload_at_the_same_time() {
     simulate(4, async {
         let cluster = start_cluster(3).await;
-        let (first, second, who) = (cluster.node(1), cluster.node(2), me());
+        let first = cluster.node(1);
+        let second = cluster.node(2);
+        let who = me();
         put(&first, "old", large(0)).await;
         put(&first, "m", module(&["transform"], json!({}))).await;
         let versions = Vec::from_iter((2..14).map(|mark| module(&["transform"], json!({ "mark": mark }))));

@@ -94,7 +94,8 @@ async fn pages_of_any_size_return_every_record_once() {
     for max_records in [1, 2, 3, 7, 500] {
         for max_bytes in [1, 30, 200, 1 << 20] {
             let by = filter(&engine, "{}").await;
-            let (mut found, mut next) = (Vec::new(), Offset(0));
+            let mut found = Vec::new();
+            let mut next = Offset(0);
             while next < Offset(60) {
                 let request = FetchRequest {
                     filter: Some(by.clone()),
@@ -301,7 +302,8 @@ async fn concurrent_filtered_reads_are_limited_and_the_others_wait() {
     host.hold(true);
     let mut reads = JoinSet::new();
     for _ in 0..2 * FILTERED_READS_AT_ONCE_MAX {
-        let (engine, by) = (engine.clone(), slow.clone());
+        let engine = engine.clone();
+        let by = slow.clone();
         reads.spawn(async move {
             let request = FetchRequest { filter: Some(by), ..read_from(StartPosition::Earliest) };
             read(&engine, request).await.map(|fetched| values(&fetched))
@@ -386,7 +388,8 @@ async fn a_compacted_topic_is_filtered_like_another() {
         let by = Some(filter(&engine, "{}").await);
         let filtered = FetchRequest { filter: by.clone(), ..read_from(StartPosition::Earliest) };
         assert_eq!(kept_values(read(&engine, filtered).await.expect("read")), wanted);
-        let (mut found, mut next) = (Vec::new(), Offset(0));
+        let mut found = Vec::new();
+        let mut next = Offset(0);
         while next < Offset(50) {
             let page = FetchRequest { filter: by.clone(), max_records: 3, ..read_from(StartPosition::Offset(next)) };
             let fetched = read(&engine, page).await.expect("read");

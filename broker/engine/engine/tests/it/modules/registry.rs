@@ -51,7 +51,8 @@ async fn the_first_version_is_active_at_once_and_later_ones_when_they_are_activa
 #[tokio::test]
 async fn the_same_bytes_again_are_the_same_version() {
     let (engine, host) = engine();
-    let (one, two) = (module(&TRANSFORM, json!({"rev": 1})), module(&TRANSFORM, json!({"rev": 2})));
+    let one = module(&TRANSFORM, json!({"rev": 1}));
+    let two = module(&TRANSFORM, json!({"rev": 2}));
     put(&engine, "m", one.clone()).await;
     put(&engine, "m", two).await;
     let compiled = host.0.compiled.load(Ordering::SeqCst);

@@ -30,7 +30,8 @@ async fn a_read_through_a_slow_filter_returns_after_one_short_job() {
     create(&engine, "t", 1, &[]).await;
     produce(&engine, "t", (0..1_000).map(|i| record("k", &i.to_string())).collect()).await;
     let by = engine.record_filter(&me(), &of("slow"), "{}").await.expect("a filter");
-    let (mut found, mut next) = (Vec::new(), Offset(0));
+    let mut found = Vec::new();
+    let mut next = Offset(0);
     jobs(&host, ModuleWork::Read);
     while next < Offset(1_000) {
         let request =
@@ -55,7 +56,8 @@ async fn a_slow_filter_skips_no_partition() {
     let by = engine.record_filter(&me(), &of("slow"), "{}").await.expect("a filter");
     let start = TopicStart::From(StartPosition::Earliest);
     let reader = engine.topic_reader(&me(), &name("t"), start, Isolation::ReadCommitted).await.expect("a reader");
-    let (mut reader, mut found) = (reader.filtered(by), vec![Vec::new(); 5]);
+    let mut reader = reader.filtered(by);
+    let mut found = vec![Vec::new(); 5];
     let mut rounds = 0;
     while found.iter().map(Vec::len).sum::<usize>() < 5 * 300 {
         jobs(&host, ModuleWork::Read);

@@ -119,7 +119,8 @@ fn what_is_not_the_fault_of_the_new_version_rolls_nothing_back() {
 
 #[tokio::test]
 async fn a_trial_survives_a_restart_and_passes_when_its_time_is_over() {
-    let ((bench, _), host) = (Bench::sim(), HostHandle::default());
+    let (bench, _) = Bench::sim();
+    let host = HostHandle::default();
     let engine = open(&bench, &host);
     begin(&engine, json!({ "traps_on": "b" })).await;
     let before = state(&engine).await;
@@ -204,7 +205,9 @@ fn failures_at_all_nodes_cause_one_rollback_which_a_restarted_node_has_too() {
         begin(&cluster.node(1), json!({ "traps_on": "b" })).await;
         cluster.stop(3).await;
         cluster.restart(3).await;
-        let (one, two, three) = (cluster.node(1), cluster.node(2), cluster.node(3));
+        let one = cluster.node(1);
+        let two = cluster.node(2);
+        let three = cluster.node(3);
         let sent = tokio::join!(send(&one, &["b"]), send(&two, &["b"]), send(&three, &["b"]));
         assert!(matches!(sent, (Ok(()), Ok(()), Ok(()))), "{sent:?}");
         for node in [&one, &two, &three] {

@@ -37,7 +37,8 @@ fn a_rejected_record_becomes_one_letter_with_its_origin_and_a_redrive_reaches_ev
         };
         assert_eq!(letters(&worker.engine, "t.dead-letter").await, [expected]);
 
-        let (from, remaining) = (Some(StartPosition::Earliest), Vec::new());
+        let from = Some(StartPosition::Earliest);
+        let remaining = Vec::new();
         let redrive =
             Redrive { max: 10, rate: None, max_redrives: 3, to: None, from, dry_run: false, wait: SECOND, remaining };
         worker.engine.redrive::<RedriveFailed>(&me(), &name("t.dead-letter"), redrive).await.expect("a redrive");
@@ -66,7 +67,8 @@ fn the_letter_of_a_record_at_a_limit_can_be_read_and_sent_back() {
         let of_letters = Worker::create(&worker.engine, "of-letters", "t.dead-letter", &[]).await;
         assert_eq!(of_letters.finish_all().await.len(), 4);
 
-        let (from, remaining) = (Some(StartPosition::Earliest), Vec::new());
+        let from = Some(StartPosition::Earliest);
+        let remaining = Vec::new();
         let redrive =
             Redrive { max: 10, rate: None, max_redrives: 3, to: None, from, dry_run: false, wait: SECOND, remaining };
         worker.engine.redrive::<RedriveFailed>(&me(), &name("t.dead-letter"), redrive).await.expect("a redrive");

@@ -11,7 +11,8 @@ use crate::cluster::groups::set_offset;
 #[test]
 fn a_partition_at_its_limit_continues_when_retention_removes_its_open_records() {
     with_queue(&[], async |_, other| {
-        let (engine, open_max) = (&other.engine, limits::QUEUE_OPEN_RECORDS_MAX);
+        let engine = &other.engine;
+        let open_max = limits::QUEUE_OPEN_RECORDS_MAX;
         create(engine, "wide", 2, &[]).await;
         let worker = Worker::create(engine, "w", "wide", &[("delay.header", "at")]).await;
         let mut never = to(0, "never");

@@ -53,7 +53,8 @@ fn a_key_behind_a_long_backlog_of_a_blocked_key_is_delivered_at_once() {
 #[test]
 fn a_record_is_delivered_at_the_time_in_its_header_and_an_unreadable_time_gives_a_letter() {
     with_queue(&[BY_HEADER, (LOCKS_MAX, "1")], async |cluster, worker| {
-        let (now, begun) = (worker.engine.now(), Instant::now());
+        let now = worker.engine.now();
+        let begun = Instant::now();
         let records = vec![
             due(&(now.0 + 6_000).to_string(), "", "late"),
             due(&Timestamp(now.0 + 3_000).to_iso(), "", "early"),

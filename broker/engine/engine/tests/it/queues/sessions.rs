@@ -52,7 +52,8 @@ fn acquired(fetched: &ShareFetched) -> Vec<(u64, u64, u32)> {
 #[test]
 fn a_session_shares_records_with_other_workers_and_acknowledges_all_of_a_partition_or_nothing() {
     with_queue(&[("retry.backoff.ms", "0")], async |_, worker| {
-        let (partition, lock) = (join(&worker).await, new_lock_id());
+        let partition = join(&worker).await;
+        let lock = new_lock_id();
         send(&worker, "a b c d e").await;
         send(&worker, "f g").await;
         assert_eq!(acquired(&run(&worker, share_fetch(lock, partition, 2)).await), [(0, 1, 1)]);

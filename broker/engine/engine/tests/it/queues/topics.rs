@@ -87,7 +87,8 @@ fn records_that_retention_removes_count_as_lost_whatever_their_state() {
 #[test]
 fn a_queue_starts_where_the_topic_was_at_its_creation_and_skips_nothing_in_added_partitions() {
     with_queue(&[], async |_, other| {
-        let (engine, worker) = (&other.engine, Worker::new(&other.engine, "latest"));
+        let engine = &other.engine;
+        let worker = Worker::new(&other.engine, "latest");
         send(&worker, "old").await;
         let put = PutQueue { start: GroupStart::Latest, ..queue_of("t", &[]) };
         engine.put_queue(&me(), &worker.queue, put).await.expect("it is created");

@@ -39,7 +39,8 @@ async fn a_producer_of_transactions_writes_nothing_outside_of_them_and_others_be
     create(&engine, "t", 1, &[]).await;
     let (plain, plain_epoch) = engine.init_producer(&me()).await.expect("an id");
     let mut one = Transactor::start(&engine, "one").await;
-    let (id, epoch) = (one.producer.id, one.producer.epoch);
+    let id = one.producer.id;
+    let epoch = one.producer.epoch;
     assert!(id.0 < 1 << 53, "JSON holds it");
     for is_open in [false, true] {
         if is_open {

@@ -131,7 +131,8 @@ impl Scenario {
         for partition in 0..PARTITIONS {
             let described = self.engine().describe_topic(&me(), &name("t")).expect("there");
             let marks = &described.partitions[partition as usize];
-            let (stable, end) = (marks.last_stable_offset.0, marks.high_watermark.0);
+            let stable = marks.last_stable_offset.0;
+            let end = marks.high_watermark.0;
             let entries = &self.model.partitions[partition as usize];
             assert_eq!((stable, end), (self.model.stable(partition) as u64, entries.len() as u64), "{step:?}");
         }
@@ -183,7 +184,8 @@ impl Scenario {
     /// Reads from an offset to the end, in responses of some size.
     async fn read(&self, partition: u32, from: usize, max_records: usize, max_bytes: usize, isolation: Isolation) {
         let (expected, bound) = self.model.counting(partition, from, isolation);
-        let (mut next, mut found) = (from as u64, Vec::new());
+        let mut next = from as u64;
+        let mut found = Vec::new();
         while next < bound {
             let from = StartPosition::Offset(Offset(next));
             let request = FetchRequest { max_records, max_bytes, isolation, ..read_from(from) };

@@ -151,7 +151,8 @@ async fn built_batches_are_accepted_only_in_their_own_transaction() {
     create(&engine, "t", 1, &[]).await;
     let mut one = Transactor::start(&engine, "one").await;
     let mut two = Transactor::start(&engine, "two").await;
-    let (transaction, other) = (one.begin().await, two.begin().await);
+    let transaction = one.begin().await;
+    let other = two.begin().await;
     let mut both = built(transaction, 0, &["a", "b"]);
     both.extend_from_slice(&built(transaction, 2, &["c"]));
     let sent = both.clone();

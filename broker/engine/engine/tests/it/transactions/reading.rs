@@ -35,7 +35,8 @@ async fn group_reads(engine: &Engine, group: &str, max_records: usize) -> (Vec<S
         client: "test".to_owned(),
     };
     let member = engine.join_group(&me(), &group, join).await.expect("it joins").member_id;
-    let (mut got, mut cursor) = (Vec::new(), None);
+    let mut got = Vec::new();
+    let mut cursor = None;
     loop {
         let fetch = GroupFetch { cursor: cursor.take(), max_records, max_bytes: 1 << 20, wait: Duration::ZERO };
         let fetched = engine.fetch_group(&me(), &group, &member, fetch).await.expect("a fetch");
@@ -109,7 +110,8 @@ async fn a_reader_of_stored_batches_also_gets_markers_without_records() {
             // From each offset, in one read or in the smallest possible reads.
             for max_bytes in [1 << 20, 1] {
                 for first in 0..4 {
-                    let (mut next, mut got) = (first, Vec::new());
+                    let mut next = first;
+                    let mut got = Vec::new();
                     while next < 4 {
                         let from = StartPosition::Offset(Offset(next));
                         let request = FetchRequest { isolation, max_bytes, form: ReadForm::Stored, ..read_from(from) };
@@ -159,7 +161,8 @@ async fn readers_waiting_beyond_the_last_stable_offset_wake_with_the_commit() {
         tokio::task::yield_now().await;
     }
     let mut readers = readers.into_iter();
-    let (committed, uncommitted) = (readers.next().expect("two"), readers.next().expect("two"));
+    let committed = readers.next().expect("two");
+    let uncommitted = readers.next().expect("two");
     assert_eq!(uncommitted.0.await.expect("woken"), [(1, "x".to_owned())]);
     assert_eq!(uncommitted.1.await.expect("woken"), ["x"]);
     assert!(!committed.0.is_finished() && !committed.1.is_finished());
@@ -266,7 +269,8 @@ async fn limits_count_only_visible_records() {
             engine = open(&bench);
         }
         for (max_records, max_bytes) in [(1, 1 << 20), (1, 1), (2, 1 << 20), (3, 1 << 20), (500, 1), (500, 300)] {
-            let (mut next, mut got) = (0, Vec::new());
+            let mut next = 0;
+            let mut got = Vec::new();
             while next < end {
                 let request = FetchRequest { max_records, max_bytes, ..read_from(StartPosition::Offset(Offset(next))) };
                 let fetched = engine.fetch(&me(), &name("t"), p(0), request).await.expect("a read");
@@ -304,7 +308,8 @@ async fn a_long_invisible_range_is_skipped_in_bounded_steps_that_return_their_po
     one.end(ABORT).await;
     produce(&engine, "t", vec![to(0, "a")]).await;
     // One batch a read.
-    let (mut next, mut steps) = (0, 0);
+    let mut next = 0;
+    let mut steps = 0;
     let found = loop {
         let fetched = fetch_one_batch(&engine, next, Duration::ZERO).await;
         assert!(fetched.next_offset.0 > next, "it comes on");

@@ -89,7 +89,8 @@ async fn a_topic_that_is_compacted_shows_the_newest_committed_record_of_each_key
             bad.end(ABORT).await;
         }
         // The readers are in the middle of the cached records when these are compacted.
-        let (stable, before) = (marks(&engine, "t").1, all(&engine, "t", 0, 0).await);
+        let stable = marks(&engine, "t").1;
+        let before = all(&engine, "t", 0, 0).await;
         open.send("t", vec![record("a", "open")]).await;
         engine.compact_topic(&me(), &name("t"), LONG, false).await.expect("compacted");
         assert_eq!((marks(&engine, "t").1, before.len()), (stable, 16));
@@ -146,7 +147,8 @@ async fn concurrent_readers_see_ordered_monotonic_marks_and_whole_transactions()
         let is_over = Arc::new(AtomicBool::new(false));
         let mut watchers = JoinSet::new();
         for _ in 0..2 {
-            let (engine, is_over) = (engine.clone(), is_over.clone());
+            let engine = engine.clone();
+            let is_over = is_over.clone();
             watchers.spawn(async move {
                 let mut last = (0, 0, 0);
                 while !is_over.load(Ordering::Acquire) {

@@ -60,7 +60,8 @@ async fn scene(bench: &Bench, loss: Loss) -> Scene {
         }
         Loss::Left | Loss::SessionEnded => 0,
     };
-    let (mut one, two) = (Transactor::start(&engine, "one").await, Transactor::start(&engine, "two").await);
+    let mut one = Transactor::start(&engine, "one").await;
+    let two = Transactor::start(&engine, "two").await;
     one.send("out", (0..3).map(|n| levada_harness::to(0, &format!("t/{lost}/{n}"))).collect()).await;
     one.try_add(offsets("g", Some(&a.id), &[(lost, 3)])).await.expect("A holds it");
     match loss {
@@ -162,7 +163,8 @@ async fn the_wait_continues_over_a_restart_and_a_power_cut() {
             let mut scene = scene(&bench, Loss::Left).await;
             scene.shut_out().await;
             let Scene { engine, one, two, a, b, lost } = scene;
-            let (transactions, members) = ((one.producer, one.open, two.producer), vec![a, b]);
+            let transactions = (one.producer, one.open, two.producer);
+            let members = vec![a, b];
             drop((one.engine, two.engine));
             let bench = match plan {
                 None => {
@@ -173,7 +175,8 @@ async fn the_wait_continues_over_a_restart_and_a_power_cut() {
             };
             let mut kept = kill(engine, members).into_iter();
             let engine = open(&bench);
-            let (a, b) = (kept.next().expect("A").at(&engine), kept.next().expect("B").at(&engine));
+            let a = kept.next().expect("A").at(&engine);
+            let b = kept.next().expect("B").at(&engine);
             let one = Transactor { engine: engine.clone(), producer: transactions.0, open: transactions.1 };
             let two = Transactor { engine: engine.clone(), producer: transactions.2, open: None };
             let mut scene = Scene { engine, one, two, a, b, lost };

@@ -44,7 +44,8 @@ fn start(what: &str, filled: u32, turns: u64) {
         broker.server.stop();
     }
     let [ready, stored, resident] = in_turns(&builds, turns, |build| {
-        let (broker, ready) = (build.start(), Instant::now());
+        let broker = build.start();
+        let ready = Instant::now();
         produce_one(&broker, 0);
         let stored_s = broker.server.ready_seconds + ready.elapsed().as_secs_f64();
         let seen = [broker.server.ready_seconds * 1e3, stored_s * 1e3, broker.server.resident_kib() as f64 / 1024.0];

@@ -67,7 +67,8 @@ impl Nodes {
         let chosen = partitions.iter().find(|it| (it.leader == Some(1)) == is_at_leader).unwrap_or(&partitions[0]);
         let records = [NewRecord { partition: Some(chosen.partition), ..NewRecord::text("x".repeat(1024)) }];
         let times = (chosen.high_watermark..).take(300).map(|offset| {
-            let (key, begun) = (has_key.then(|| format!("{}-{offset}", chosen.partition)), Instant::now());
+            let key = has_key.then(|| format!("{}-{offset}", chosen.partition));
+            let begun = Instant::now();
             let request = client.produce_with_key("bench", &records, AcksWord::All, key.as_deref());
             assert!(!self.runtime.block_on(request).expect("it is stored").duplicate);
             begun.elapsed().as_secs_f64() * 1000.0
@@ -77,7 +78,8 @@ impl Nodes {
 
     /// Kills a leader. Returns its id, and the seconds until its last partition has acknowledged a new record.
     pub(crate) fn kill_leader(&mut self, is_controller: bool) -> (u64, f64) {
-        let (cluster, topic) = (self.any().get("/v1/cluster"), self.any().get("/v1/topics/bench"));
+        let cluster = self.any().get("/v1/cluster");
+        let topic = self.any().get("/v1/topics/bench");
         let mut partitions = topic["partitions"].as_array().expect("partitions").iter();
         let found = partitions.rfind(|partition| (partition["leader"] == cluster["controller"]) == is_controller);
         let [leader, partition] =

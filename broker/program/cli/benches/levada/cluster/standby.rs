@@ -18,7 +18,8 @@ const WAIT_MAX: Duration = Duration::from_secs(120);
 
 pub(crate) fn measure(keys: u64, turns: u64) {
     let numbers: Vec<_> = (0..keys.max(KEYS_MIN)).collect();
-    let (keys, bodies): (_, Vec<_>) = (numbers.len(), numbers.chunks(REQUEST_RECORDS).map(visits::batches).collect());
+    let keys = numbers.len();
+    let bodies: Vec<_> = numbers.chunks(REQUEST_RECORDS).map(visits::batches).collect();
     let seconds: Vec<_> = (0..turns).map(|_| kill_task(&mut with_standbys(&bodies, keys as u64))).collect();
     let longest = seconds.iter().copied().fold(0.0, f64::max);
     let what = format!("node of a count with {keys} keys killed to the next row, with a standby");

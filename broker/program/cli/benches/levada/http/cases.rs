@@ -111,7 +111,8 @@ pub(crate) fn compare(
 
 /// One JSON record a request into `page-cache`, and its latency one by one.
 pub(crate) fn json_one(setting: &Setting<'_>) {
-    let (levada, bare) = (Server::levada(&setting.fresh("levada")), bare::start(&setting.fresh("bare")));
+    let levada = Server::levada(&setting.fresh("levada"));
+    let bare = bare::start(&setting.fresh("bare"));
     create(&levada, "t", 1, "page-cache");
     let body = records_json(1);
     let ours = [request("POST", "/v1/topics/t/records", &[JSON], &body)];
@@ -161,7 +162,8 @@ pub(crate) fn json_one(setting: &Setting<'_>) {
 /// plain writes with syncs.
 pub(crate) fn json_hundred(setting: &Setting<'_>) {
     let levada_dir = setting.fresh("levada");
-    let (levada, bare) = (Server::levada(&levada_dir), bare::start(&setting.fresh("bare")));
+    let levada = Server::levada(&levada_dir);
+    let bare = bare::start(&setting.fresh("bare"));
     create(&levada, "cache", 4, "page-cache");
     create(&levada, "sync", 4, "fsync");
     let body = records_json(100);
@@ -258,7 +260,8 @@ pub(crate) fn batches(setting: &Setting<'_>) {
 
 /// `fsync`, one record a request: against the disk's own fdatasync, and over 200 partitions.
 pub(crate) fn fsync_one(setting: &Setting<'_>) {
-    let (levada, bare) = (Server::levada(&setting.fresh("levada")), bare::start(&setting.fresh("bare")));
+    let levada = Server::levada(&setting.fresh("levada"));
+    let bare = bare::start(&setting.fresh("bare"));
     create(&levada, "sync", 1, "fsync");
     create(&levada, "cache", 1, "page-cache");
     create(&levada, "many", 200, "fsync");
@@ -398,7 +401,8 @@ pub(crate) fn readers(setting: &Setting<'_>) {
 
 /// Records out through WebSockets, as fast as they are read, against a bare server that sends the same messages.
 pub(crate) fn ws_push(setting: &Setting<'_>) {
-    let (levada, bare) = (Server::levada(&setting.fresh("levada")), bare::start(&setting.fresh("bare")));
+    let levada = Server::levada(&setting.fresh("levada"));
+    let bare = bare::start(&setting.fresh("bare"));
     create(&levada, "t", 1, "page-cache");
     let body = records_json(100);
     for _ in 0..6_000 {

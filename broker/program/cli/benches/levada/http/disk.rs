@@ -43,7 +43,8 @@ pub(crate) fn syncs_of_zeros_us(dir: &Path, bytes: usize, rounds: usize) -> Vec<
 pub(crate) fn plain_writes(dir: &Path, chunk: usize, duration: Duration, sync: bool) -> f64 {
     let file = file(dir, "plain");
     let data = vec![b'x'; chunk];
-    let (start, mut end) = (Instant::now(), 0);
+    let start = Instant::now();
+    let mut end = 0;
     while start.elapsed() < duration {
         file.write_all_at(&data, end).expect("the disk takes it");
         end += chunk as u64;

@@ -19,7 +19,8 @@ const GRANTS: usize = 1_000;
 /// A small produce with a token, at a broker with one principal and then with many, against a broker without a login.
 pub(crate) fn token(setting: &Setting<'_>) {
     let dir = setting.fresh("login");
-    let (secured, open) = (Server::levada(&dir), Server::levada(&setting.fresh("open")));
+    let secured = Server::levada(&dir);
+    let open = Server::levada(&setting.fresh("open"));
     create(&secured, "t", 1, "page-cache");
     create(&open, "t", 1, "page-cache");
     let operator = std::fs::read_to_string(dir.join("operator-token")).expect("the broker has written it");

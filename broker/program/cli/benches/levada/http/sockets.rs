@@ -98,7 +98,8 @@ impl Socket {
             while self.read.len() < head + length {
                 self.more().await?;
             }
-            let (first, is_control) = (self.read[0], self.read[0] & 0x08 != 0);
+            let first = self.read[0];
+            let is_control = self.read[0] & 0x08 != 0;
             if !is_control {
                 message.extend_from_slice(&self.read[head..head + length]);
             }
@@ -166,11 +167,13 @@ pub(crate) fn push(
         for _ in 0..sockets {
             open.push(Socket::open(server, path).await.expect("it opens"));
         }
-        let (start, cpu) = (Instant::now(), server.cpu_seconds());
+        let start = Instant::now();
+        let cpu = server.cpu_seconds();
         let tasks: Vec<_> = open
             .into_iter()
             .map(|mut socket| {
-                let (counted, first) = (Arc::clone(&counted), first.to_vec());
+                let counted = Arc::clone(&counted);
+                let first = first.to_vec();
                 tokio::spawn(async move {
                     for text in first {
                         socket.send(&text).await.expect("it reads");
@@ -183,7 +186,8 @@ pub(crate) fn push(
         for task in tasks {
             last = last.max(task.await.expect("the task lives"));
         }
-        let (seconds, cpu) = ((last - start).as_secs_f64(), server.cpu_seconds() - cpu);
+        let seconds = (last - start).as_secs_f64();
+        let cpu = server.cpu_seconds() - cpu;
         let megabytes = counted.load(Ordering::Relaxed) as f64 / 1e6;
         PushMeasurement { megabytes_a_second: megabytes / seconds, server_cpu_us: cpu * 1e6 / megabytes }
     })

@@ -44,7 +44,9 @@ pub(crate) fn connect(broker: &Broker) -> (Runtime, Client) {
 /// Sends the values `{"n":0}`, `{"n":1}` and so on. Returns the start and the duration of each request. A request that is late because
 /// of an earlier response counts from its planned time.
 pub(crate) async fn produce(client: &Client, topic: &str, count: u64, period: Duration) -> Vec<(Instant, Duration)> {
-    let (mut ticks, mut requests, mut answered) = (tokio::time::interval(period), Vec::new(), Instant::now());
+    let mut ticks = tokio::time::interval(period);
+    let mut requests = Vec::new();
+    let mut answered = Instant::now();
     for n in 0..count {
         let planned = ticks.tick().await.into_std();
         let begun = if answered > planned { planned } else { Instant::now() };

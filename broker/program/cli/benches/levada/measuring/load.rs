@@ -30,7 +30,8 @@ pub(crate) struct Measurement {
 impl Measurement {
     /// Ends a load that began at a time, when the server had used so much processor time.
     fn since((start, cpu): (Instant, f64), server: &Server, mut latencies_us: Vec<f64>) -> Self {
-        let (seconds, cpu) = (start.elapsed().as_secs_f64(), server.cpu_seconds() - cpu);
+        let seconds = start.elapsed().as_secs_f64();
+        let cpu = server.cpu_seconds() - cpu;
         latencies_us.sort_by(f64::total_cmp);
         let requests = latencies_us.len() as u64;
         Self { requests, seconds, server_cpu_us: cpu * 1e6 / requests as f64, latencies_us }
@@ -112,14 +113,16 @@ pub(crate) fn run_over_tls(
 pub(crate) fn alternate(loads: [(&Server, &[u8]); 2], connections: usize, duration: Duration) -> [Measurement; 2] {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
-        let (mut streams, mut buffer) = ([Vec::new(), Vec::new()], vec![0; 64 << 10]);
+        let mut streams = [Vec::new(), Vec::new()];
+        let mut buffer = vec![0; 64 << 10];
         for (streams, (server, _)) in streams.iter_mut().zip(loads) {
             for _ in 0..connections {
                 streams.push(TcpStream::connect(("127.0.0.1", server.port)).await.expect("it listens"));
             }
         }
         let mut go = async |duration| {
-            let (start, mut latencies_us) = (Instant::now(), [Vec::new(), Vec::new()]);
+            let start = Instant::now();
+            let mut latencies_us = [Vec::new(), Vec::new()];
             while start.elapsed() < duration {
                 for ((streams, latencies_us), (_, request)) in streams.iter_mut().zip(&mut latencies_us).zip(loads) {
                     let sent = Instant::now();
@@ -154,7 +157,8 @@ fn measure(
                 .into_iter()
                 .map(|script| tokio::spawn(one_connection(server.port, tls.cloned(), script, until)))
                 .collect();
-            let (mut scripts, mut all) = (Vec::new(), Vec::new());
+            let mut scripts = Vec::new();
+            let mut all = Vec::new();
             for task in tasks {
                 let (script, latencies) = task.await.expect("the task lives").expect("all is answered with 2xx");
                 scripts.push(script);

@@ -51,7 +51,9 @@ pub(crate) struct Silences {
 pub(crate) fn values(ids: Range<u64>) -> Vec<String> {
     ids.map(|id| {
         let random = BuildHasherDefault::<DefaultHasher>::new().hash_one(id);
-        let (customer, shop, amount) = (random % CUSTOMERS, (random >> 20) % 100, (random >> 40) % 800 + 100);
+        let customer = random % CUSTOMERS;
+        let shop = (random >> 20) % 100;
+        let amount = (random >> 40) % 800 + 100;
         let time = FIRST_TIME_MS + id / 2;
         let value = format!(
             r#"{{"id":"order-{id:08}","customer":"client-{customer:05}","shop":"shop-{shop:02}","time":{time},"amount":{amount}}}"#
@@ -76,7 +78,8 @@ pub(crate) fn to_batches<T>(items: &[T], record: impl Fn(&T) -> (u64, [String; 2
     for items in items.chunks(BATCH_RECORDS) {
         let mut builder = BatchBuilder::new(NewBatch::default(), 0);
         for (time, [key, value]) in items.iter().map(&record) {
-            let (key, value) = (Some(Bytes::from(key)), Some(Bytes::from(value)));
+            let key = Some(Bytes::from(key));
+            let value = Some(Bytes::from(value));
             builder.push(Timestamp(time.cast_signed()), &Record { key, value, headers: Vec::new() });
         }
         body.extend_from_slice(
@@ -119,7 +122,9 @@ pub(crate) fn filter(values: &[String]) -> u64 {
 
 /// Counts the silences that have at least this length.
 pub(crate) fn silences(values: &[String], length_ms: u64) -> Silences {
-    let (mut last_times, mut ended, mut now) = (HashMap::new(), 0, 0);
+    let mut last_times = HashMap::new();
+    let mut ended = 0;
+    let mut now = 0;
     for order in values.iter().map(|value| parse(value)) {
         now = order.time;
         ended += u64::from(last_times.insert(order.customer, now).is_some_and(|last| now - last >= length_ms));
@@ -130,7 +135,8 @@ pub(crate) fn silences(values: &[String], length_ms: u64) -> Silences {
 impl Count {
     /// Counts in a hash map, and writes nothing. Returns the number of rows that a processor must write.
     pub(crate) fn fold(self, values: &[String]) -> u64 {
-        let (mut counts, mut stream_time) = (HashMap::<_, u64>::new(), 0);
+        let mut counts = HashMap::<_, u64>::new();
+        let mut stream_time = 0;
         for order in values.iter().map(|value| parse(value)) {
             let key = if self.key_field == "shop" { order.shop } else { order.customer };
             stream_time = order.time;

@@ -6,7 +6,8 @@ use super::orders::{FIRST_TIME_MS, to_batches};
 /// A request body with stored batches.
 pub(crate) fn batches(numbers: &[u64]) -> Vec<u8> {
     to_batches(numbers, |&number| {
-        let (high, low) = (scramble(number), scramble(!number));
+        let high = scramble(number);
+        let low = scramble(!number);
         let hex = format!("{high:016x}{low:016x}");
         let user = [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-");
         let value = format!(r#"{{"user":"{user}","shop":"shop-00","time":{FIRST_TIME_MS},"amount":10000}}"#);

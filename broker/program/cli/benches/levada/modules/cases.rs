@@ -58,7 +58,8 @@ pub(crate) fn partitioner(setting: &Setting<'_>) {
         [load::request("POST", &format!("/v1/topics/{topic}/records"), &[JSON], &body)]
     };
     for durability in ["page-cache", "fsync"] {
-        let (ours, theirs) = (format!("module-{durability}"), format!("murmur2-{durability}"));
+        let ours = format!("module-{durability}");
+        let theirs = format!("murmur2-{durability}");
         create(&broker, &theirs, PARTITIONS, json!({ "durability": durability }));
         create(&broker, &ours, PARTITIONS, json!({ "durability": durability, "partitioner": "module:keys" }));
         for connections in [1, 16] {
@@ -129,7 +130,8 @@ fn carry(broker: &Broker, guarantee: &str, sink: &str, (all, passing): (usize, u
         "sink": { "topic": sink },
         "guarantee": guarantee,
     });
-    let (began, cpu) = (Instant::now(), broker.server.cpu_seconds());
+    let began = Instant::now();
+    let cpu = broker.server.cpu_seconds();
     let path = format!("/v1/processors/{sink}");
     broker.json(Method::PUT, &path, &document);
     let task = loop {
@@ -139,7 +141,8 @@ fn carry(broker: &Broker, guarantee: &str, sink: &str, (all, passing): (usize, u
         }
         thread::sleep(Duration::from_millis(5));
     };
-    let (seconds, cpu) = (began.elapsed().as_secs_f64(), broker.server.cpu_seconds() - cpu);
+    let seconds = began.elapsed().as_secs_f64();
+    let cpu = broker.server.cpu_seconds() - cpu;
     assert_eq!((&task["records_in"], &task["records_out"]), (&json!(all), &json!(passing)), "each is carried once");
     broker.ask(Method::DELETE, &path, "", Vec::new());
     Throughput { a_second: all as f64 / seconds, a_cpu_second: all as f64 / cpu }
@@ -150,7 +153,8 @@ pub(crate) fn upload(setting: &Setting<'_>) {
     let broker = Broker::start(&setting.fresh("upload"), &[]);
     create(&broker, "in", 1, json!({}));
     broker.json(Method::POST, "/v1/topics/in/records", &json!({ "records": [{ "value": { "n": 1 } }] }));
-    let (mut seconds, mut of_upload) = (Vec::new(), Vec::new());
+    let mut seconds = Vec::new();
+    let mut of_upload = Vec::new();
     for turn in 0..setting.turns {
         let name = format!("m{turn}");
         create(&broker, &name, 1, json!({}));
@@ -177,7 +181,8 @@ fn marked(wasm: &[u8], mark: u32) -> Vec<u8> {
 
 /// From the start of the program until it is ready, with and without modules that it knows.
 pub(crate) fn start(setting: &Setting<'_>) {
-    let (with, without) = (setting.fresh("start-with"), setting.fresh("start-without"));
+    let with = setting.fresh("start-with");
+    let without = setting.fresh("start-without");
     let broker = Broker::start(&with, &[]);
     for mark in 0..MODULES {
         broker.module(&format!("m{mark}"), &marked(EVERYTHING, mark));
@@ -234,7 +239,8 @@ fn latency_text(turns: &[Measurement]) -> String {
 
 /// Runs a load beside producers whose module never ends; how many of their requests were answered meanwhile.
 fn beside(broker: &Broker, body: &[u8], run: impl Fn() -> Measurement) -> (Measurement, u64) {
-    let (ended, answered) = (AtomicBool::new(false), AtomicU64::new(0));
+    let ended = AtomicBool::new(false);
+    let answered = AtomicU64::new(0);
     let url = format!("http://127.0.0.1:{}/v1/topics/hot/records", broker.server.port);
     let hostile = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");

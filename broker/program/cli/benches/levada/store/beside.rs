@@ -39,7 +39,8 @@ pub(crate) fn produce_latency(durability: &str, turns: u64) {
     for _ in 0..turns {
         without_halts(|| subjects.iter_mut().for_each(Subject::take_turn));
     }
-    let (after, seconds) = (sites[0].traffic(), turns as f64 * TURN.as_secs_f64());
+    let after = sites[0].traffic();
+    let seconds = turns as f64 * TURN.as_secs_f64();
     let [uploads, replay] = [0, 1].map(|way| (after[way] - before[way]) as f64 / 1e6 / seconds);
     let [with, without] = subjects.map(|subject| subject.turns);
     let what =
@@ -61,7 +62,8 @@ impl Subject {
 
     fn take_turn(&mut self) {
         let Self { node, replay, turns } = self;
-        let ((runtime, client), batch) = (connect(&node.0), random_batches(BATCH_RECORDS));
+        let (runtime, client) = connect(&node.0);
+        let batch = random_batches(BATCH_RECORDS);
         let requests = thread::scope(|scope| {
             scope.spawn(|| repeat(BULK_PERIOD, || node.append("bulk", 0, batch.clone())));
             if let Some(reader) = replay {

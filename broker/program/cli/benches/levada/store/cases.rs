@@ -50,7 +50,8 @@ pub(crate) fn table_rate(turns: u64) {
         let batches = orders::batches(&orders::values(first..first + REQUEST_RECORDS), |order| order.customer);
         node.append("orders", first / REQUEST_RECORDS % 4, batches);
     }
-    let (text, time) = (json!({ "type": "string" }), json!({ "type": "string", "format": "date-time" }));
+    let text = json!({ "type": "string" });
+    let time = json!({ "type": "string", "format": "date-time" });
     let columns = json!({ "id": text, "customer": text, "shop": text, "time": time, "amount": { "type": "integer" } });
     let [rate, cpu_rate] = in_turns(&[()], turns, |()| {
         let seconds = measure_seconds(&node, || {
@@ -106,7 +107,8 @@ pub(crate) fn many_partitions(turns: u64) {
     table::figure("a backup of 1,000 partitions with new records", &format!("{:.1} s", median(seconds.collect())));
     nodes.into_iter().for_each(Node::stop);
     let times = in_turns(&sites, 5 * turns, |site| {
-        let (node, ready) = (site.start(&[]), Instant::now());
+        let node = site.start(&[]);
+        let ready = Instant::now();
         produce_to_first(&node, 1);
         let times_ms = [0.0, ready.elapsed().as_secs_f64()].map(|more| (node.0.server.ready_seconds + more) * 1e3);
         node.stop();
@@ -124,7 +126,8 @@ pub(crate) fn many_partitions(turns: u64) {
 
 /// The time that some work takes, and the CPU time of the broker meanwhile.
 fn measure_seconds(node: &Node, work: impl FnOnce()) -> [f64; 2] {
-    let (begun, cpu_seconds) = (Instant::now(), node.0.server.cpu_seconds());
+    let begun = Instant::now();
+    let cpu_seconds = node.0.server.cpu_seconds();
     work();
     [begun.elapsed().as_secs_f64(), node.0.server.cpu_seconds() - cpu_seconds]
 }
@@ -133,8 +136,10 @@ fn measure_peak(site: &Site, what: &str, budget_bytes: usize, work: &dyn Fn(&Nod
     let node = site.start(QUICK_MAINTENANCE);
     let idle_kib = node.0.server.resident_kib();
     work(&node);
-    let (peak_mib, budget_mib) = ((node.0.server.memory_kib("VmHWM:") - idle_kib) / 1024, budget_bytes >> 20);
-    let (what, budget) = (format!("peak memory above idle, {what}"), format!("budget {budget_mib} MiB"));
+    let peak_mib = (node.0.server.memory_kib("VmHWM:") - idle_kib) / 1024;
+    let budget_mib = budget_bytes >> 20;
+    let what = format!("peak memory above idle, {what}");
+    let budget = format!("budget {budget_mib} MiB");
     table::row(&what, &format!("{peak_mib} MiB"), &budget, Turns::single(peak_mib as f64 / budget_mib as f64));
     node.stop();
 }

@@ -41,7 +41,8 @@ impl Site {
     }
 
     pub(crate) fn start(&self, flags: &[&str]) -> Node {
-        let (mut command, mut flags) = (program(), flags.to_vec());
+        let mut command = program();
+        let mut flags = flags.to_vec();
         if let Some(s3) = &self.s3 {
             flags.extend(["--store-url", s3::URL, "--store-endpoint", &s3.endpoint]);
             flags.extend(["--store-region=us-east-1", "--store-credentials=env"]);
@@ -116,7 +117,8 @@ impl Node {
 
 /// Records of 1 KiB that cannot be compressed, as stored batches.
 pub(crate) fn random_batches(records: u64) -> Vec<u8> {
-    let (hasher, mut body) = (BuildHasherDefault::<DefaultHasher>::new(), Vec::new());
+    let hasher = BuildHasherDefault::<DefaultHasher>::new();
+    let mut body = Vec::new();
     for batch in 0..records / BATCH_RECORDS {
         let mut builder = BatchBuilder::new(NewBatch::default(), 0);
         for record in 0..BATCH_RECORDS {

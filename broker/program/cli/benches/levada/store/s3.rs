@@ -48,7 +48,8 @@ impl S3 {
             .build()
             .expect("a runtime");
         let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).expect("a free port");
-        let (endpoint, bucket) = (format!("http://{}", listener.local_addr().expect("it is bound")), Arc::default());
+        let endpoint = format!("http://{}", listener.local_addr().expect("it is bound"));
+        let bucket = Arc::default();
         let router = Router::new().route("/bench", get(list)).route("/bench/{*key}", get(read).put(write));
         let listener = listener.tap_io(|stream| stream.set_nodelay(true).expect("a fresh socket"));
         runtime.spawn(axum::serve(listener, router.with_state(Arc::clone(&bucket))).into_future());
@@ -68,7 +69,8 @@ impl S3 {
 
 async fn write(State(bucket): State<Arc<Bucket>>, Path(key): Path<String>, body: Body) -> Response {
     let is_kept = !(bucket.drops_records.load(Ordering::Relaxed) && key.ends_with(".batches"));
-    let (mut object, mut pieces) = (Vec::with_capacity(body.size_hint().lower() as usize), body.into_data_stream());
+    let mut object = Vec::with_capacity(body.size_hint().lower() as usize);
+    let mut pieces = body.into_data_stream();
     while let Some(piece) = pieces.next().await {
         let Ok(piece) = piece else { return StatusCode::BAD_REQUEST.into_response() };
         bucket.put_bytes.fetch_add(piece.len() as u64, Ordering::Relaxed);

@@ -111,9 +111,11 @@ pub(crate) fn single(setting: &Setting<'_>) {
     create(&broker, "in", 2);
     create(&broker, "out", 1);
     put(&broker, counting(TUMBLING));
-    let (mut next, mut measured) = (0, [const { Vec::new() }; 3]);
+    let mut next = 0;
+    let mut measured = [const { Vec::new() }; 3];
     for round in 0..=3 * setting.turns {
-        let (before, begun) = (syncs(&broker), Instant::now());
+        let before = syncs(&broker);
+        let begun = Instant::now();
         store(&broker, &orders::values(2 * round..2 * round + 1));
         loop {
             let read = broker.get(&format!("/v1/topics/out/partitions/0/records?offset={next}&wait_ms=10000"));
@@ -147,7 +149,8 @@ pub(crate) fn demo(setting: &Setting<'_>) {
         thread::sleep(Duration::from_millis(130));
     }
     let [rates] = in_turns(&[broker], setting.turns, |broker| {
-        let (before, begun) = (syncs(broker), Instant::now());
+        let before = syncs(broker);
+        let begun = Instant::now();
         thread::sleep(TURN);
         [(syncs(broker) - before) / begun.elapsed().as_secs_f64()]
     });
@@ -194,7 +197,8 @@ pub(crate) fn restore(setting: &Setting<'_>) {
         json!({ "group_by": { "json": "/id" }, "window": window, "aggregate": { "count": {} }, "emit": "final" }),
     );
     wait_for(&broker, "records_in", setting.records);
-    let (mut wall, mut cpu) = (Vec::new(), Vec::new());
+    let mut wall = Vec::new();
+    let mut cpu = Vec::new();
     for _ in 0..setting.turns {
         broker.server.kill();
         let begun = Instant::now();
@@ -222,7 +226,8 @@ pub(crate) fn tasks(setting: &Setting<'_>) {
 
 impl Loaded {
     pub(crate) fn new(setting: &Setting<'_>) -> Self {
-        let (broker, values) = (start(setting.dir), orders::values(0..setting.records));
+        let broker = start(setting.dir);
+        let values = orders::values(0..setting.records);
         create(&broker, "in", 1);
         store(&broker, &values);
         Self { broker, values, partitions: 1, turns: setting.turns }
@@ -230,7 +235,8 @@ impl Loaded {
 
     /// With each order in the partition of its customer.
     fn keyed(dir: &Path, setting: &Setting<'_>, partitions: u32) -> Self {
-        let (broker, values) = (start(dir), orders::values(0..setting.records));
+        let broker = start(dir);
+        let values = orders::values(0..setting.records);
         create(&broker, "in", partitions);
         for values in values.chunks(REQUEST_RECORDS) {
             broker.ask(Method::POST, "/v1/topics/in/records", "application/json", orders::keyed(values));
@@ -257,7 +263,8 @@ impl Loaded {
         let looped = (thread_cpu_ns() - begun_ns) / 1e9;
 
         create(broker, "out", self.partitions);
-        let (begun, cpu_before) = (Instant::now(), broker.server.cpu_seconds());
+        let begun = Instant::now();
+        let cpu_before = broker.server.cpu_seconds();
         put(broker, document.clone());
         wait_for(broker, "records_in", values.len() as u64);
         let processor = wait_for(broker, "records_out", rows);

@@ -46,7 +46,8 @@ pub(crate) fn joins(setting: &Setting<'_>) {
     run(&broker, "CREATE TABLE customers (id STRING PRIMARY KEY, name STRING)");
     broker.ask(Method::POST, "/v1/topics/customers/records", "application/json", orders::customers());
     declare_pairs(&broker);
-    let (all, pairs) = (values.len() as u64, values.len() as u64 / 2);
+    let all = values.len() as u64;
+    let pairs = values.len() as u64 / 2;
     store_pairs(&broker, &values[..values.len() / 2]);
 
     let named = "SELECT o.id AS id, c.name, o.amount FROM orders o JOIN customers c ON o.customer = c.id";
@@ -67,7 +68,8 @@ pub(crate) fn bounded(setting: &Setting<'_>) {
     for (what, condition, amount_min) in [("GROUP BY", "", 0), ("WHERE and GROUP BY", "WHERE amount >= 500", 500)] {
         let query =
             format!("SELECT customer, COUNT(*) AS n, SUM(amount) AS total FROM orders {condition} GROUP BY customer");
-        let (mut ours, mut looped) = (Vec::new(), Vec::new());
+        let mut ours = Vec::new();
+        let mut looped = Vec::new();
         for _ in 0..turns {
             let begun_ns = thread_cpu_ns();
             let expected = orders::totals(&values, amount_min);
@@ -85,11 +87,13 @@ pub(crate) fn bounded(setting: &Setting<'_>) {
 
 /// One request at a time, for keys all over a topic with one key for each record.
 pub(crate) fn lookup(setting: &Setting<'_>) {
-    let (broker, values) = (cases::start(setting.dir), orders::values(0..setting.records));
+    let broker = cases::start(setting.dir);
+    let values = orders::values(0..setting.records);
     cases::create(&broker, "invoices", 1);
     store_by_id(&broker, "invoices", &values);
     let mut times_ms = (0..=setting.records / 500).map(|round| {
-        let (offset, begun) = (round * 2_654_435_761 % setting.records, Instant::now());
+        let offset = round * 2_654_435_761 % setting.records;
+        let begun = Instant::now();
         let found = broker.get(&format!("/v1/topics/invoices/lookup?key=order-{offset:08}"));
         assert_eq!(found["offset"], offset, "{found}");
         begun.elapsed().as_secs_f64() * 1e3
@@ -182,7 +186,8 @@ fn store_by_id(broker: &Broker, topic: &str, values: &[String]) {
 /// Runs a persistent query and a document by turns. Both must write `rows`.
 fn compare(loaded: &Loaded, what: &str, query: &Persistent, (other, document): (&str, &Value), rows: u64) {
     let Loaded { broker, values, turns, .. } = loaded;
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    let mut ours = Vec::new();
+    let mut theirs = Vec::new();
     for _ in 0..*turns {
         theirs.push(cpu_seconds(broker, rows, &|| cases::put(broker, document.clone())));
         cases::delete_processor_and_sink(broker);

@@ -36,7 +36,8 @@ pub(crate) fn beside(setting: &Setting<'_>) {
     let (runtime, client) = connect(&broker);
     cases::create(&broker, "other", 1);
     let count = setting.records / 1000;
-    let (mut alone, mut beside) = (Vec::new(), Vec::new());
+    let mut alone = Vec::new();
+    let mut beside = Vec::new();
     runtime.block_on(async {
         for _ in 0..setting.turns {
             // This run checks a result, and gives the query that the last turn has dropped time to end.

@@ -100,7 +100,8 @@ fn compare_starts(run: Run) -> Run {
 
 /// One group with a value for each record, against a hundredth of the values. The memory is 256 MiB for 10 million values.
 fn distinct(input: &Input, values: u64) {
-    let (limit_bytes, few) = ((256 << 20) * values / 10_000_000, Input::new(0..values / 100));
+    let limit_bytes = (256 << 20) * values / 10_000_000;
+    let few = Input::new(0..values / 100);
     let rates = (0..SMALL_TURNS).map(|_| {
         let mut run = Run::new(limit_bytes, values, create_distinct);
         let rate = run.add(&few).rate;
@@ -155,7 +156,9 @@ impl Run {
         self.broker.ask(Method::POST, &format!("{PROCESSOR}/pause"), "", Vec::new());
         self.store(input);
         let server = &self.broker.server;
-        let (begun, cpu_before, bytes_before) = (Instant::now(), server.cpu_seconds(), server.written_bytes());
+        let begun = Instant::now();
+        let cpu_before = server.cpu_seconds();
+        let bytes_before = server.written_bytes();
         self.broker.ask(Method::POST, &format!("{PROCESSOR}/resume"), "", Vec::new());
         sql::wait_for_rows(&self.broker, self.records);
         let records = input.numbers.len() as f64;
@@ -192,11 +195,13 @@ impl Run {
     fn restart(mut self, meanwhile: fn(&TempDir)) -> (Self, f64, String) {
         self.broker.server.kill();
         meanwhile(&self.dir);
-        let (next, begun) = (Input::new(0..1), Instant::now());
+        let next = Input::new(0..1);
+        let begun = Instant::now();
         self.broker = cases::start_with_memory(self.dir.path(), self.limit_bytes);
         self.store(&next);
         sql::wait_for_rows(&self.broker, self.records);
-        let (cpu, wall) = (self.broker.server.cpu_seconds(), begun.elapsed().as_secs_f64());
+        let cpu = self.broker.server.cpu_seconds();
+        let wall = begun.elapsed().as_secs_f64();
         let peak_mib = self.broker.server.memory_kib("VmHWM:") / 1024;
         self.check_counts(&next);
         (self, cpu, format!("{cpu:.2} s ({wall:.2} s of wall time, at most {peak_mib} MiB resident)"))
@@ -234,7 +239,8 @@ impl Run {
     fn print_memory(&self, idle_kib: u64) {
         let above_mib = (self.broker.server.memory_kib("VmHWM:") - idle_kib) as f64 / 1024.0;
         let limit_mib = self.limit_bytes as f64 / f64::from(1 << 20);
-        let (ours, limit) = (format!("{above_mib:.0} MiB"), format!("the limit {limit_mib:.0} MiB"));
+        let ours = format!("{above_mib:.0} MiB");
+        let limit = format!("the limit {limit_mib:.0} MiB");
         table::row("… its peak of resident memory above idle", &ours, &limit, Turns::single(above_mib / limit_mib));
     }
 }

@@ -170,7 +170,8 @@ fn read_sources(args: &RecordArgs, sources: &[ProcessorSource]) -> anyhow::Resul
         let count = records.len();
         return Err(Usage(format!("the input has {count} records; a test has at most {DRY_RUN_RECORDS_MAX}")).into());
     }
-    let (mut by_topic, mut before) = (Sources::new(), None);
+    let mut by_topic = Sources::new();
+    let mut before = None;
     for mut it in records {
         let topic = topic_of(it.topic.as_deref(), sources);
         let topic = topic.map_err(|reason| anyhow!("line {} of {}: {reason}", it.line, args.name()))?;

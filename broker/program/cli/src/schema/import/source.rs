@@ -95,7 +95,8 @@ impl Source {
 }
 
 async fn read_contents(client: &Client) -> anyhow::Result<Contents> {
-    let (subjects, contexts) = (client.subjects().await?, client.schema_contexts().await?);
+    let subjects = client.subjects().await?;
+    let contexts = client.schema_contexts().await?;
     let in_names = subjects.iter().filter_map(|subject| subject.strip_prefix(':')?.split_once(':')).map(|it| it.0);
     if let Some(context) =
         contexts.iter().map(String::as_str).chain(in_names).find(|it| it.starts_with('.') && *it != ".")
@@ -143,7 +144,8 @@ fn supported<T: DeserializeOwned>(object: Value, name: &str) -> anyhow::Result<T
 
 /// Merges the versions of all subjects. Those with a reference that is missing come last, and the broker rejects them.
 fn references_first(mut histories: Vec<VecDeque<SubjectSchema>>) -> Vec<SubjectSchema> {
-    let (mut ordered, mut placed) = (Vec::new(), BTreeSet::new());
+    let mut ordered = Vec::new();
+    let mut placed = BTreeSet::new();
     loop {
         let before = ordered.len();
         for history in &mut histories {

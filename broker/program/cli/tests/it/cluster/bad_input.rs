@@ -37,7 +37,8 @@ async fn a_joiner_that_cannot_be_reached_back_is_no_member_until_its_address_is_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_the_controller_cannot_call_says_so() {
-    let (links, mut nodes) = (Links::default(), Nodes::new());
+    let links = Links::default();
+    let mut nodes = Nodes::new();
     let proxy = links.proxy(nodes.address(2)).await;
     nodes.flags.insert(2, format!("--advertise={proxy}"));
     nodes.start(1);

@@ -140,7 +140,8 @@ async fn back_up_under_load(broker: &Broker, orders: &mut Orders) -> Backup {
 
 /// Compares each sink with a bounded query of the sources.
 async fn compare(broker: &Broker) {
-    let (server, seed) = (&broker.server, seed());
+    let server = &broker.server;
+    let seed = seed();
     let joined = "FROM orders o JOIN customers c ON o.customer = c.id";
     let located = server.select(&format!("o.id, o.customer, c.city, LEN(c.address) {joined} ORDER BY 1"));
     assert_eq!(server.select("id, customer, city, letters FROM located ORDER BY 1"), located, "seed {seed}");

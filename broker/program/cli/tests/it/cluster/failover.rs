@@ -32,7 +32,8 @@ struct Producers {
 
 impl Producers {
     fn start(nodes: &Nodes, at: &[u32]) -> Self {
-        let (requests, is_stopped) = (Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default());
+        let requests = Arc::<AtomicU64>::default();
+        let is_stopped = Arc::<AtomicBool>::default();
         let tasks = at.iter().map(|node| produce(nodes.at(*node).client.clone(), requests.clone(), is_stopped.clone()));
         Self { tasks: tasks.collect(), requests, is_stopped }
     }
@@ -66,7 +67,9 @@ async fn produce(client: Client, requests: Arc<AtomicU64>, is_stopped: Arc<Atomi
 
 /// Checks that a node has each acknowledged record at its offset, so many records without a key, and nothing else.
 async fn check_records(nodes: &Nodes, node: u32, acknowledged: &Places, keyless: usize) {
-    let (expected, mut records, mut cursor) = (acknowledged.len() + keyless, Vec::new(), "earliest".to_owned());
+    let expected = acknowledged.len() + keyless;
+    let mut records = Vec::new();
+    let mut cursor = "earliest".to_owned();
     loop {
         let page = nodes.at(node).client.fetch_topic("orders", &cursor, Some(10_000), 0).await.expect("a page");
         if page.records.is_empty() {

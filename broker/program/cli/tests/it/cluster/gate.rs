@@ -19,7 +19,8 @@ impl Gate {
     /// The proxy ends with the runtime.
     pub(super) async fn start(node: SocketAddr, bytes_max: usize) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let (address, bytes_left) = (listener.local_addr().expect("it is bound"), Arc::new(Semaphore::new(bytes_max)));
+        let address = listener.local_addr().expect("it is bound");
+        let bytes_left = Arc::new(Semaphore::new(bytes_max));
         let gate = Self { address, bytes_left: bytes_left.clone() };
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
@@ -41,7 +42,8 @@ impl Gate {
 async fn forward(mut client: TcpStream, node: SocketAddr, bytes_left: Arc<Semaphore>) -> io::Result<()> {
     let mut node = TcpStream::connect(node).await?;
     client.set_nodelay(true).and(node.set_nodelay(true))?;
-    let ((mut requests, mut to_client), (mut responses, mut to_node)) = (client.split(), node.split());
+    let (mut requests, mut to_client) = client.split();
+    let (mut responses, mut to_node) = node.split();
     let limited = async {
         let mut buffer = [0; 4 << 10];
         while let length @ 1.. = requests.read(&mut buffer).await? {

@@ -29,7 +29,9 @@ enum Fault {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn transactions_keep_all_guarantees_under_kills_pauses_and_cut_links() {
-    let (seed, links, mut nodes) = (seed(), Links::default(), Nodes::new());
+    let seed = seed();
+    let links = Links::default();
+    let mut nodes = Nodes::new();
     for node in 1..=3 {
         let proxy = links.proxy(nodes.address(node)).await;
         nodes.flags.insert(node, format!("--advertise={proxy} --node-timeout-ms=3000 --replica-lag-ms=3000"));
@@ -38,7 +40,8 @@ async fn transactions_keep_all_guarantees_under_kills_pauses_and_cut_links() {
     let setting = Setting { timeout_ms: TIMEOUT_MS, ..prepare(&nodes.at(1).server).await };
     let load = Arc::new(Workload::new(HttpBroker::new(3), setting));
     (1..=3).for_each(|node| load.broker().up(&nodes.at(node).server.url));
-    let (tasks, mut dice) = (start(&load, seed), Dice::new(seed));
+    let tasks = start(&load, seed);
+    let mut dice = Dice::new(seed);
     let faults = [Fault::CutIncoming, Fault::Kill, Fault::Pause, Fault::Cut, Fault::CutOutgoing];
     for fault in (0..soak()).flat_map(|_| faults) {
         let enough = load.ended().0 + PACE;
@@ -57,8 +60,10 @@ async fn transactions_keep_all_guarantees_under_kills_pauses_and_cut_links() {
 
 /// The first node of `order` has the fault until the cluster has reacted. Clients continue to use it, unless it is killed.
 async fn fail_and_repair(nodes: &mut Nodes, links: &Links, broker: &HttpBroker, fault: Fault, order: [u32; 3]) {
-    let ([victim, witness, _], [own, second, third]) = (order, order.map(|node| nodes.address(node)));
-    let (incoming, outgoing) = ([(second, own), (third, own)], [(own, second), (own, third)]);
+    let [victim, witness, _] = order;
+    let [own, second, third] = order.map(|node| nodes.address(node));
+    let incoming = [(second, own), (third, own)];
+    let outgoing = [(own, second), (own, third)];
     match fault {
         Fault::Kill => {
             broker.down(&nodes.at(victim).server.url);

@@ -18,7 +18,8 @@ impl Links {
     /// Starts the proxy of a node, and returns the address to advertise. It ends with the runtime.
     pub(super) async fn proxy(&self, node: SocketAddr) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let (links, address) = (self.clone(), listener.local_addr().expect("it is bound"));
+        let links = self.clone();
+        let address = listener.local_addr().expect("it is bound");
         tokio::spawn(async move {
             while let Ok((caller, _)) = listener.accept().await {
                 tokio::spawn(links.clone().forward(caller, node));
@@ -40,7 +41,8 @@ impl Links {
         let link = (from.ok_or(io::ErrorKind::InvalidData)?, node);
         let mut called = TcpStream::connect(node).await?;
         caller.set_nodelay(true).and(called.set_nodelay(true))?;
-        let ((requests, to_caller), (responses, to_called)) = (caller.split(), called.split());
+        let (requests, to_caller) = caller.split();
+        let (responses, to_called) = called.split();
         tokio::try_join!(self.copy(link, requests, to_called), self.copy(link, responses, to_caller)).map(drop)
     }
 
@@ -50,7 +52,8 @@ impl Links {
         mut from: impl AsyncRead + Unpin,
         mut to: impl AsyncWrite + Unpin,
     ) -> io::Result<()> {
-        let (mut buffer, mut cut) = (vec![0; 64 << 10], self.0.subscribe());
+        let mut buffer = vec![0; 64 << 10];
+        let mut cut = self.0.subscribe();
         loop {
             let length = from.read(&mut buffer).await?;
             cut.wait_for(|cut| !cut.contains(&link)).await.expect("this has the sender");

@@ -197,7 +197,8 @@ async fn a_running_cluster_moves_from_its_secret_to_tls_and_a_login_without_a_st
     // One client has the same JWT from the first step to the last, and another one the operator token of each node.
     write_file(&nodes.path("jwks.json"), JWKS);
     let jwt = format!("--jwt-keys={} --jwt-issuer=https://login.example", nodes.path("jwks.json").display());
-    let (kafka_ports, mut stored) = ([(); 3].map(|()| ReservedPort::new()), 0);
+    let kafka_ports = [(); 3].map(|()| ReservedPort::new());
+    let mut stored = 0;
     for (node, port) in (1..).zip(&kafka_ports) {
         let rejected = as_operator(&nodes, 3, "token create app").failed(1);
         assert!(rejected.contains("runs with --auth=off"), "{rejected}");

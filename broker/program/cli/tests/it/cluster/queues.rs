@@ -31,7 +31,8 @@ async fn start(flag: &str) -> Nodes {
 }
 
 async fn store(nodes: &Nodes, value: &str) {
-    let (client, records) = (&nodes.at(OTHER).client, [NewRecord::text(value)]);
+    let client = &nodes.at(OTHER).client;
+    let records = [NewRecord::text(value)];
     client.produce_with_retries("t", &records, AcksWord::All, value, PATIENCE).await.expect("it is stored");
 }
 

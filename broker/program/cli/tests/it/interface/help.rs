@@ -39,7 +39,8 @@ pub(super) fn add_command(listing: &mut Listing, words: &[&str]) {
 
 /// The entries of the lists in a help, each with the heading of its list.
 fn entries(help: &str) -> Vec<(&str, String)> {
-    let (mut heading, mut entries) = ("", Vec::new());
+    let mut heading = "";
+    let mut entries = Vec::new();
     for line in help.lines().filter(|line| !line.trim().is_empty()) {
         let text = line.trim_start();
         match line.len() - text.len() {

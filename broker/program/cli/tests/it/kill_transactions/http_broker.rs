@@ -250,7 +250,8 @@ impl Broker for HttpBroker {
         let entries: Vec<_> = records
             .iter()
             .map(|(partition, value): &(Partition, Value)| {
-                let (topic, index) = (partition.topic.as_str(), partition.index.0);
+                let topic = partition.topic.as_str();
+                let index = partition.index.0;
                 json!({ "topic": topic, "partition": index, "value_text": value.to_string() })
             })
             .collect();

@@ -67,7 +67,8 @@ impl Broker {
     pub(crate) async fn filtered(&self, topic: &str, filter: &str) -> Result<Vec<String>, Problem> {
         let url = format!("{}/v1/topics/{topic}/partitions/0/records", self.server.url);
         let query = [("filter", filter), ("max_records", "10000"), ("max_bytes", "16777216"), ("format", "text")];
-        let (mut values, mut next) = (Vec::new(), 0);
+        let mut values = Vec::new();
+        let mut next = 0;
         let wait = Wait::patient();
         // A read ends early if its module is slow.
         loop {
@@ -92,7 +93,8 @@ impl Broker {
 
     /// The committed records of a partition.
     pub(crate) async fn partition(&self, topic: &str, partition: u32) -> Vec<Record> {
-        let (mut all, mut next) = (Vec::new(), 0);
+        let mut all = Vec::new();
+        let mut next = 0;
         loop {
             let query =
                 FetchQuery { max_records: Some(10_000), max_bytes: Some(16 << 20), ..FetchQuery::from_offset(next) };

@@ -243,11 +243,13 @@ async fn batch_counts(broker: &Broker, topic: &str) -> usize {
     let query = FetchQuery { max_bytes: Some(32 << 20), ..FetchQuery::from_offset(0) };
     let bytes = broker.client.fetch_batches(topic, 0, &query).await.expect("batches");
     let number = |at: usize| i32::from_be_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
-    let (mut at, mut sum) = (0, 0);
+    let mut at = 0;
+    let mut sum = 0;
     while at < bytes.len() {
         assert!(bytes.len() >= at + BATCH_HEAD_BYTES, "a whole batch");
         let is_control = bytes[at + 22] & 0x20 != 0;
-        let (last_delta, count) = (number(at + 23), number(at + 57));
+        let last_delta = number(at + 23);
+        let count = number(at + 57);
         assert_eq!(last_delta + 1, count, "offsets are dense");
         sum += if is_control { 0 } else { usize::try_from(count).expect("a count") };
         at += 12 + usize::try_from(number(at + 8)).expect("a length");

@@ -102,7 +102,8 @@ async fn outcome(broker: &Broker, it: &Hostile) -> bool {
 }
 
 async fn used(broker: &Broker, it: &Hostile) {
-    let (name, filter) = (it.name, format!("module:{}", it.name));
+    let name = it.name;
+    let filter = format!("module:{}", it.name);
     match it.outcome {
         Outcome::ConfigRefused(words) => {
             let at_read = broker.filtered("stored", &filter).await.expect_err(name);

@@ -74,7 +74,8 @@ fn expected(inputs: &[Record]) -> Expected {
 /// Checks the numbers of outputs and dead letters, and their order.
 fn once(expected: &Expected, sink: &[Record], aside: &[Record], context: &str) {
     at_most_once(expected, sink, aside, context);
-    let (outputs, letters) = (counted(sink.iter().map(key)), counted(aside.iter().map(key)));
+    let outputs = counted(sink.iter().map(key));
+    let letters = counted(aside.iter().map(key));
     for (key, (position, wanted, wanted_letters)) in expected {
         let count = |of: &BTreeMap<String, u64>| of.get(key).copied().unwrap_or_default();
         assert_eq!(
@@ -121,7 +122,8 @@ async fn processors_lose_no_record_and_with_exactly_once_repeat_none_after_kill_
         drop(broker);
         broker = Broker::of(Server::on(dir.path(), FLAGS));
         // Read the sink first, so that the inputs of all its records are read after it.
-        let (sink, aside) = (broker.all("exactly").await, broker.letters("exactly").await);
+        let sink = broker.all("exactly").await;
+        let aside = broker.letters("exactly").await;
         let inputs = expected(&broker.all("in").await);
         at_most_once(&inputs, &sink, &aside, &format!("seed {seed}, kill {kill}"));
     }

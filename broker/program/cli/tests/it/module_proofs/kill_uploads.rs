@@ -64,7 +64,9 @@ async fn after_kill_9_an_upload_is_stored_completely_or_not_at_all() {
     broker.put("m", stamp(0)).await;
     let mut longest = begun.elapsed();
     modules.insert("m".to_owned(), KnownVersions { stamps: BTreeMap::from([(1, 0)]), active: 1 });
-    let (mut acknowledged, mut unknown, mut stored) = (0, 0, 0);
+    let mut acknowledged = 0;
+    let mut unknown = 0;
+    let mut stored = 0;
     for kill in 1..=KILLS * soak() {
         let number = u32::try_from(kill).expect("small");
         let name = if dice.falls(30) { format!("new-{kill}") } else { "m".to_owned() };
@@ -117,7 +119,8 @@ async fn killed(server: &Server, upload: &Upload, moment: Moment) -> bool {
         }
         Moment::New(folder) => {
             let client = Client::new(&server.url).expect("a valid address");
-            let (name, activate) = (upload.name.clone(), upload.activate);
+            let name = upload.name.clone();
+            let activate = upload.activate;
             let before = names(&server.dir.join(folder));
             let put = tokio::spawn(async move { client.put_module(&name, wasm.into(), activate).await });
             while !put.is_finished() && names(&server.dir.join(folder)) == before {

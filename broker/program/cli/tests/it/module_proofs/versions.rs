@@ -129,7 +129,8 @@ async fn new_versions_under_load_lose_and_repeat_no_record() {
     }
     load.stop.store(true, Ordering::SeqCst);
     let produced: HashMap<_, _> = producers.join_all().await.into_iter().collect();
-    let (reads, accepted) = (reads.await.expect("all reads are right"), accepted.await.expect("all is judged"));
+    let reads = reads.await.expect("all reads are right");
+    let accepted = accepted.await.expect("all is judged");
     broker.wait_for_no_lag("p").await;
     assert_eq!(broker.stored("judged").await, accepted);
     let mut next: HashMap<u32, (u64, u32)> = HashMap::new();

@@ -98,7 +98,8 @@ fn rule(server: &Server, subject: &str, name: &str) -> Value {
 
 #[test]
 fn a_second_broker_gets_all_versions_and_a_repetition_copies_only_what_is_new() {
-    let (old, new) = (Server::new(&[]), Server::new(&[]));
+    let old = Server::new(&[]);
+    let new = Server::new(&[]);
     register(&old, "z --type=protobuf", MONEY);
     register(&old, "a --type=protobuf --reference=money.proto=z", PAYMENT);
     register(&old, "orders --type=avro", ORDER);
@@ -132,7 +133,8 @@ fn a_second_broker_gets_all_versions_and_a_repetition_copies_only_what_is_new() 
 
 #[test]
 fn confluents_responses_are_copied_with_their_ids_and_texts() {
-    let (mock, server) = (Mock::start(&[]), Server::new(&[]));
+    let mock = Mock::start(&[]);
+    let server = Server::new(&[]);
     let printed = mock.import_into(&server);
     assert_eq!((printed.code, printed.err.as_str()), (Some(0), ""));
     let listed = fields(&server, "schema list", &["subject", "version", "id", "schema"]);
@@ -161,7 +163,8 @@ fn an_import_keeps_each_version_of_confluent_and_no_new_schema_gets_one_of_its_i
 #[test]
 fn a_rejected_version_is_reported_and_the_others_and_the_mode_stay() {
     let taken = json!({ "subject": "gone", "version": 1, "id": 1, "schema": LEGACY });
-    let (mock, server) = (Mock::start(&[("/subjects/gone/versions/1?", taken)]), Server::new(&[]));
+    let mock = Mock::start(&[("/subjects/gone/versions/1?", taken)]);
+    let server = Server::new(&[]);
     register(&server, "own --type=avro", ORDER);
     levada(&server, "schema config --mode=readonly").ok();
     let printed = mock.import_into(&server);
@@ -190,7 +193,8 @@ fn rule_sets_and_contexts_are_refused_before_any_change() {
 
 #[test]
 fn the_old_registry_never_gets_the_brokers_token_and_no_message_has_its_password() {
-    let (mock, server) = (Mock::start(&[]), Server::new(&[]));
+    let mock = Mock::start(&[]);
+    let server = Server::new(&[]);
     let mut command = server.command(&["schema", "import", "--from-url", &mock.url]);
     let error = run(command.env("LEVADA_TOKEN", "lvd_hidden"), b"").failed(1);
     assert!(error.contains("with 0 credentials") && error.contains("--from-login-file"), "{error}");

@@ -20,7 +20,8 @@ impl Provider {
     pub(super) fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let issuer = format!("http://{}", listener.local_addr().expect("it is bound"));
-        let (key, (id_tokens, unused)) = (KeyPair::generate_for(&PKCS_ED25519).expect("a key"), channel());
+        let key = KeyPair::generate_for(&PKCS_ED25519).expect("a key");
+        let (id_tokens, unused) = channel();
         // One document serves as the discovery document and as the keys.
         let description = json!({
             "issuer": issuer, "authorization_endpoint": issuer, "token_endpoint": issuer, "jwks_uri": issuer,
@@ -45,7 +46,9 @@ impl Provider {
 
 /// Its rejection repeats the code, which the broker must not pass on.
 fn respond(mut stream: &TcpStream, description: &Value, id_tokens: &Receiver<String>) {
-    let (mut input, mut head, mut body) = (BufReader::new(stream), String::new(), String::new());
+    let mut input = BufReader::new(stream);
+    let mut head = String::new();
+    let mut body = String::new();
     while input.read_line(&mut head).expect("a line") > "\r\n".len() {}
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
     input.take(length.unwrap_or(0)).read_to_string(&mut body).expect("a body");

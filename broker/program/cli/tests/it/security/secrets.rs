@@ -25,7 +25,8 @@ const CLUSTER_SECRET: &str = "what-all-nodes-of-this-cluster-share-2d8e6a4c0f";
 /// RabbitMQ logged the `Authorization` header (CVE-2025-50200), and Grafana let a token in a URL leak (CVE-2023-1387).
 #[tokio::test]
 async fn no_secret_is_shown_after_every_kind_of_credential_was_sent_to_every_place() {
-    let (home, provider) = (Home::new(), Provider::start());
+    let home = Home::new();
+    let provider = Provider::start();
     write_file(&home.path("oidc-secret"), OIDC_SECRET);
     write_file(&home.path("cluster-secret"), CLUSTER_SECRET);
     let flags = format!(
@@ -36,7 +37,8 @@ async fn no_secret_is_shown_after_every_kind_of_credential_was_sent_to_every_pla
     let broker = home.start(&flags);
     broker.levada("topic create t").ok();
     broker.levada("grant everyone consume").ok();
-    let (token, revoked) = (broker.secret("token create a"), broker.secret("token create a"));
+    let token = broker.secret("token create a");
+    let revoked = broker.secret("token create a");
     broker.levada(&format!("token revoke {revoked}")).ok();
     let first_link = broker.ready["login_link"].as_str().expect("a link");
     let session = broker.open_link(first_link).await;
@@ -97,7 +99,8 @@ async fn no_secret_is_shown_after_every_kind_of_credential_was_sent_to_every_pla
 async fn through_provider(broker: &Broker<'_>, provider: &Provider, responses: &mut Vec<String>) -> Vec<String> {
     let browser = reqwest::Client::builder().no_proxy().redirect(Policy::none()).build().expect("a client");
     let begun = browser.get(format!("{}/v1/session/oidc", broker.url)).send().await.expect("a response");
-    let (attempt, page) = (header(&begun, "set-cookie"), Url::parse(&header(&begun, "location")).expect("a URL"));
+    let attempt = header(&begun, "set-cookie");
+    let page = Url::parse(&header(&begun, "location")).expect("a URL");
     let [state, nonce] =
         ["state", "nonce"].map(|name| page.query_pairs().find(|(own, _)| own == name).expect(name).1.into_owned());
     let basic = BASE64_STANDARD.encode(format!("levada:{OIDC_SECRET}"));
@@ -120,7 +123,8 @@ fn header(response: &reqwest::Response, name: &str) -> String {
 
 /// Lets a node start with a damaged invitation, and then join with the whole one. Returns its secrets, and all that was printed.
 fn invite_node(broker: &Broker<'_>) -> ([String; 2], String) {
-    let (guest, written) = (Home::new(), broker.levada("cluster invite invitation"));
+    let guest = Home::new();
+    let written = broker.levada("cluster invite invitation");
     let text = broker.home.read("invitation");
     write_file(&guest.path("damaged"), &text[1..]);
     write_file(&guest.path("whole"), &text);
@@ -136,8 +140,10 @@ fn invite_node(broker: &Broker<'_>) -> ([String; 2], String) {
 
 /// Sends a secret to each place of a request that takes one, and to those where users put one by mistake.
 async fn over_http(broker: &Broker<'_>, cookie_name: &str, secret: &str) -> Vec<String> {
-    let (http, url) = (http_client(), &broker.url);
-    let (whoami, session) = (format!("{url}/v1/whoami"), format!("{url}/v1/session"));
+    let http = http_client();
+    let url = &broker.url;
+    let whoami = format!("{url}/v1/whoami");
+    let session = format!("{url}/v1/session");
     let mut responses = Vec::new();
     for request in [
         http.get(&whoami).bearer_auth(secret),

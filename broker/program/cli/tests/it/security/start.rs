@@ -66,7 +66,8 @@ async fn the_first_principal_turns_the_login_on_and_ends_auth_off() {
 
 #[tokio::test]
 async fn the_link_goes_to_a_terminal_but_not_to_a_pipe_or_the_journal() {
-    let (home, (screen, terminal)) = (Home::new(), terminal());
+    let home = Home::new();
+    let (screen, terminal) = terminal();
     let mut child = home.serve("--auth=on").stdout(terminal).stderr(Stdio::null()).spawn().expect("it starts");
     let lines = BufReader::new(screen).lines().map_while(Result::ok);
     let shown: String = lines.take_while(|line| !line.contains("levada grant")).collect();

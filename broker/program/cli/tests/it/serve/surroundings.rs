@@ -59,10 +59,12 @@ fn a_broker_whose_log_cannot_be_written_starts_works_and_stops() {
 
 #[tokio::test]
 async fn a_log_that_is_not_read_delays_neither_requests_nor_the_shutdown() {
-    let (dir, (_reader, writer)) = (TempDir::new().expect("a temporary directory"), io::pipe().expect("a pipe"));
+    let dir = TempDir::new().expect("a temporary directory");
+    let (_reader, writer) = io::pipe().expect("a pipe");
     let server = logging_to(writer, dir.path(), &["--log-level=debug"]);
     // Each request is logged with its path. Together they are much more than a pipe holds.
-    let (client, url) = (http_client(), format!("{}/v1/{}", server.url, "x".repeat(4_000)));
+    let client = http_client();
+    let url = format!("{}/v1/{}", server.url, "x".repeat(4_000));
     for _ in 0..100 {
         let response = client.get(&url).timeout(PATIENCE).send().await;
         assert_eq!(response.expect("a response").status(), 404);
@@ -73,7 +75,8 @@ async fn a_log_that_is_not_read_delays_neither_requests_nor_the_shutdown() {
 
 #[tokio::test]
 async fn a_broker_that_cannot_print_its_address_says_so_and_continues() {
-    let (dir, port) = (TempDir::new().expect("a temporary directory"), ReservedPort::new());
+    let dir = TempDir::new().expect("a temporary directory");
+    let port = ReservedPort::new();
     let log = dir.path().join("log.txt");
     let mut command = program();
     command.args(["serve", &format!("--listen={}", port.address()), "--data-dir"]).arg(dir.path());
@@ -124,7 +127,8 @@ fn json_on_a_terminal_has_no_control_characters() {
     server.pipe(&["produce", "t"], "\"a\u{9b}b\"\n").ok();
     let consume = ["consume", "t", "--output", "ndjson"];
     assert!(server.levada(&consume).ok().contains("a\u{9b}b"));
-    let ((mut screen, terminal), mut shown) = (terminal(), Vec::new());
+    let (mut screen, terminal) = terminal();
+    let mut shown = Vec::new();
     let mut child = server.command(&consume).stdout(terminal).spawn().expect("it starts");
     // A closed terminal returns an error (EIO).
     drop(screen.read_to_end(&mut shown));

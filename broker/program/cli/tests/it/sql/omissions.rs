@@ -113,7 +113,8 @@ impl<'a> User<'a> {
             let header = response.headers().get("levada-omissions").map(|it| it.to_str().expect("text"));
             said.push((format!("look-up of {key}"), header.unwrap_or_default().to_owned()));
         }
-        let (select, next) = (format!("SELECT n FROM {result}"), format!("{result}_next"));
+        let select = format!("SELECT n FROM {result}");
+        let next = format!("{result}_next");
         let mut commands = vec![vec!["sql", &select], vec!["topic", "lookup", &next, "a"]];
         commands.extend([vec!["topic", "describe", result], vec!["processor", "describe", result]]);
         if self.reads_sources {
@@ -161,7 +162,8 @@ fn warnings_of(lines: &[Value]) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn late_skipped_and_dead_records_show_wherever_a_result_is_read_also_after_a_restart() {
-    let (dir, flags) = (TempDir::new().expect("a temporary directory"), ["--auth=on", "--modules=false"]);
+    let dir = TempDir::new().expect("a temporary directory");
+    let flags = ["--auth=on", "--modules=false"];
     let server = Server::on(dir.path(), &flags);
     let operator = User::operator(&server);
     operator.sql("CREATE STREAM r_keys (k STRING); INSERT INTO r_keys VALUES ('a')").await;

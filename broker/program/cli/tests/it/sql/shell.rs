@@ -37,7 +37,8 @@ impl Shell {
         let [input, output, errors] = [(); 3].map(|()| terminal.try_clone().expect("a copy"));
         command.env("TERM", "xterm");
         let child = command.stdin(input).stdout(output).stderr(errors).spawn().expect("it starts");
-        let (mut shown, (to, screen)) = (keyboard.try_clone().expect("a copy"), mpsc::channel());
+        let mut shown = keyboard.try_clone().expect("a copy");
+        let (to, screen) = mpsc::channel();
         thread::spawn(move || {
             let mut bytes = [0; 4096];
             while shown.read(&mut bytes).is_ok_and(|count| count > 0 && to.send(bytes[..count].to_vec()).is_ok()) {}

@@ -27,7 +27,8 @@ struct Expected {
 
 impl Feed {
     async fn load(file: &str, key_field: &'static str) -> Self {
-        let (broker, path) = (Broker::new(&[]), format!("{CRATE}/{file}"));
+        let broker = Broker::new(&[]);
+        let path = format!("{CRATE}/{file}");
         broker.topic("in", 1, json!({})).await;
         broker.store("in", &feed_records(&std::fs::read_to_string(&path).expect("the feed"))).await;
         Self { broker, path, key_field }
@@ -66,7 +67,9 @@ impl Feed {
 #[tokio::test]
 async fn earthquakes_per_network_and_hour_drop_fewer_records_with_more_grace() {
     let feed = Feed::load("data/earthquakes.ndjson", "network").await;
-    let (records, mut latest, mut out_of_order) = (feed.broker.all("in").await, 0, 0);
+    let records = feed.broker.all("in").await;
+    let mut latest = 0;
+    let mut out_of_order = 0;
     for record in &records {
         let earthquake: Value = serde_json::from_slice(record.value.as_ref().expect("a value")).expect("JSON");
         let time = earthquake["time"].as_i64().expect("a time");

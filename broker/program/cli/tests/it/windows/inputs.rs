@@ -31,7 +31,8 @@ async fn each_spelling_of_a_time_gives_the_same_windows() {
     let values = (0..3).map(|event| json!({ "t": Vec::from_iter(spellings.iter().map(|(_, times)| &times[event])) }));
     broker.store("in", &records(values)).await;
     for (index, (unit, _)) in spellings.iter().enumerate() {
-        let (name, mut timestamp) = (format!("p{index}"), json!({ "json": format!("/t/{index}") }));
+        let name = format!("p{index}");
+        let mut timestamp = json!({ "json": format!("/t/{index}") });
         timestamp.as_object_mut().expect("an object").extend(unit.map(|unit| ("unit".to_owned(), json!(unit))));
         let window = json!({ "tumbling": { "size_ms": 60_000 } });
         broker

@@ -60,7 +60,8 @@ async fn sinks_are_the_same_record_for_record_after_kill_9() {
     start_processors(&broker, "killed").await;
     let records = feed_records(FEED);
     for part in records.chunks(records.len().div_ceil(usize::try_from(KILLS * soak()).expect("a small number"))) {
-        let (before, begun) = (broker.sunk("killed-running").await, Instant::now());
+        let before = broker.sunk("killed-running").await;
+        let begun = Instant::now();
         broker.store("wide", part).await;
         broker.store("in", part).await;
         // The kill comes a random number of requests after the next write to a sink: before, during or after a commit.

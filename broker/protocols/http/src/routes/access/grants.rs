@@ -104,7 +104,8 @@ async fn change(
 ) -> Result<Json<ChangedGrants>, ProblemResponse> {
     // So that the rejection names the permission for the change, and not that for the comparison.
     engine.authorize(who, Operation::Alter, Resource::Cluster)?;
-    let (requested, before) = (read(request)?, engine.describe_access(who)?);
+    let requested = read(request)?;
+    let before = engine.describe_access(who)?;
     let changes = requested.iter().map(|(to, grant)| kind(to.clone(), grant.clone())).collect();
     let after = engine.change_access(who, changes).await?;
     let mut changed = BTreeMap::new();

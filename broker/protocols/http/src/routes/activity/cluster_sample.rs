@@ -10,7 +10,9 @@ use crate::sample_ring::OwnSample;
 
 /// The sums of all members, for an interval of this length.
 pub(super) fn add_up(members: BTreeMap<u32, Option<OwnSample>>, interval_ms: u64) -> ClusterSample {
-    let (mut broker, mut nodes, mut missing_nodes) = (BrokerSample::default(), Vec::new(), Vec::new());
+    let mut broker = BrokerSample::default();
+    let mut nodes = Vec::new();
+    let mut missing_nodes = Vec::new();
     let mut topics = BTreeMap::<String, [u64; 3]>::new();
     for (node, sample) in members {
         let Some(sample) = sample else {

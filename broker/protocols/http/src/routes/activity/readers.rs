@@ -77,7 +77,8 @@ async fn of_processors(
     if let Some(infos) = described {
         return Ok(infos.iter().flat_map(of_processor).collect());
     }
-    let (image, mut readers) = (backend.processors.engine().image(), Vec::new());
+    let image = backend.processors.engine().image();
+    let mut readers = Vec::new();
     for (name, processor) in &image.processors {
         if backend.engine.allows(who, Operation::Describe, Resource::Processor(name)) {
             let sources = processor.spec.sources.iter();
@@ -105,7 +106,8 @@ fn of_processor(info: &ProcessorInfo) -> impl Iterator<Item = Reader> {
 }
 
 fn reader(topic: &str, kind: ReaderKind, name: &str) -> Reader {
-    let (topic, name) = (topic.to_owned(), name.to_owned());
+    let topic = topic.to_owned();
+    let name = name.to_owned();
     Reader {
         topic,
         kind,

@@ -59,7 +59,8 @@ pub(crate) async fn take_samples(state: AppState) {
 impl Snapshot {
     /// The positions of processors wait for the disk. If it is slow, the `earlier` totals stay, and a later sample has the counts.
     async fn take(Backend { engine, processors, .. }: &Backend, earlier: &ProcessorTotals) -> Self {
-        let (activity, at) = (engine.activity().await, Instant::now());
+        let activity = engine.activity().await;
+        let at = Instant::now();
         let processors =
             match timeout(INTERVAL / 2, processors.processors(&Principal::broker(), None, usize::MAX)).await {
                 Ok(Ok((all, _))) => {
@@ -72,8 +73,11 @@ impl Snapshot {
 }
 
 fn sample(state: &AppState, engine: &Engine, before: &Snapshot, now: &Snapshot) -> Sample {
-    let (old, new) = (&before.activity, &now.activity);
-    let (mut topics, mut groups, mut processors) = (topics(old, new), groups(old, new), processors(before, now));
+    let old = &before.activity;
+    let new = &now.activity;
+    let mut topics = topics(old, new);
+    let mut groups = groups(old, new);
+    let mut processors = processors(before, now);
     let broker = BrokerSample {
         records_in: topics.iter().map(|topic| topic.records_in).sum(),
         records_out: topics.iter().map(|topic| topic.records_out).sum(),

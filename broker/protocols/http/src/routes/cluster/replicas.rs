@@ -139,7 +139,8 @@ async fn reassign(
     _: NoParams,
     JsonBody(change): JsonBody<ReassignPartition>,
 ) -> Result<Json<ChangedPartitions>, ProblemResponse> {
-    let (topic, replicas): (_, Vec<_>) = (topic(&change.topic)?, change.replicas.into_iter().map(NodeId).collect());
+    let topic = topic(&change.topic)?;
+    let replicas: Vec<_> = change.replicas.into_iter().map(NodeId).collect();
     let changed = engine.reassign_partition(&who, &topic, PartitionIndex(change.partition), Some(&replicas)).await?;
     Ok(Json(ChangedPartitions { partitions: vec![partition(&changed)] }))
 }

@@ -226,7 +226,9 @@ fn topics(names: &[String]) -> Result<Vec<TopicName>, Problem> {
     if names.is_empty() || names.len() > GROUP_TOPICS_MAX {
         return Err(invalid_field("/topics", format!("expected 1 to {GROUP_TOPICS_MAX} topics, got {}", names.len())));
     }
-    let (mut topics, mut errors, mut seen) = (Vec::with_capacity(names.len()), Vec::new(), HashSet::new());
+    let mut topics = Vec::with_capacity(names.len());
+    let mut errors = Vec::new();
+    let mut seen = HashSet::new();
     for (index, name) in names.iter().enumerate() {
         match TopicName::new(name) {
             Ok(topic) if seen.insert(name) => topics.push(topic),

@@ -55,7 +55,9 @@ fn read<'a, O>(
     entries: impl Iterator<Item = (&'a str, u32, O)>,
     mut repeated_at: impl FnMut(usize, &'a str, u32, &O) -> Option<(String, String)>,
 ) -> Result<Vec<WithPartition<O>>, Problem> {
-    let (mut partitions, mut invalid, mut repeated) = (Vec::new(), Vec::new(), Vec::new());
+    let mut partitions = Vec::new();
+    let mut invalid = Vec::new();
+    let mut repeated = Vec::new();
     for (index, (topic, partition, value)) in entries.enumerate() {
         repeated.extend(repeated_at(index, topic, partition, &value));
         match TopicName::new(topic) {

@@ -156,7 +156,8 @@ fn side(records: &[DryRunRecord], side: levada_processors::DryRunSide) -> DryRun
     let failed: Vec<_> = failed.collect();
     let mut fault = failed.first().map(|failure| failure.reason.clone());
     let answered: Vec<_> = side.answered(records.len()).collect();
-    let (mut outputs, mut verdicts) = (Vec::new(), None);
+    let mut outputs = Vec::new();
+    let mut verdicts = None;
     match side.output {
         Err(error) => fault = Some(error.to_string()),
         Ok(levada_processors::DryRunOutput::Verdicts(results)) => {
@@ -208,7 +209,8 @@ fn write_verdicts<'a>(
 ) -> Vec<DryRunVerdict> {
     let mut verdicts = Vec::new();
     for (input, given, verdict) in results {
-        let (input, mut reason) = (input as u64, None);
+        let input = input as u64;
+        let mut reason = None;
         let verdict = match verdict {
             Verdict::Pass => {
                 outputs.push(output(input, given, given.timestamp, &given.record));

@@ -75,7 +75,8 @@ pub(super) async fn explain(
     ProcessorPath(name): ProcessorPath,
     mut params: Params,
 ) -> Result<Json<WindowExplanation>, ProblemResponse> {
-    let (key, start) = (params.text("key"), params.time("window_start")?);
+    let key = params.text("key");
+    let start = params.time("window_start")?;
     params.finish()?;
     let key = key.ok_or_else(|| Problem::new(ErrorCode::InvalidParameter, "the query parameter key is missing"))?;
     let explained = processors.explain_window(&who, &name, key, start).await.map_err(problem)?;

@@ -110,7 +110,8 @@ impl Intake {
     /// The lines that have arrived: at least one, unless the body is at its end.
     pub(crate) async fn collect_lines(&mut self) -> Vec<Line> {
         let mut sent = Vec::new();
-        let (mut bytes, mut is_long) = (0, false);
+        let mut bytes = 0;
+        let mut is_long = false;
         loop {
             while let Some(line) = self.splitter.next_line() {
                 bytes += line.text.as_ref().map_or(0, Bytes::len);

@@ -118,7 +118,8 @@ impl Upload {
     /// # Errors
     /// If the body has lines, and none is stored.
     async fn until_stored(&mut self) -> Result<Bytes, Problem> {
-        let (mut results, mut held) = (Vec::new(), self.app.incoming().of(&self.target.who).join());
+        let mut results = Vec::new();
+        let mut held = self.app.incoming().of(&self.target.who).join();
         while self.accepted == 0 && self.refused < LEADING_REFUSED_LINES_MAX {
             let sent = if self.refused == 0 {
                 timeout(FIRST_LINE_WAIT, self.collect_lines()).await.unwrap_or_default()
@@ -277,7 +278,8 @@ impl Upload {
 
     fn last_line(&mut self) -> Option<Bytes> {
         let problem = self.intake.finish()?;
-        let (accepted, refused) = (self.accepted, self.refused);
+        let accepted = self.accepted;
+        let refused = self.refused;
         let mut out = Vec::new();
         write_line(&mut out, &LineAnswer::Done { done: problem.is_none(), accepted, refused, problem });
         Some(out.into())

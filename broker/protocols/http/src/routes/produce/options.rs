@@ -98,7 +98,9 @@ pub(super) fn once(headers: &HeaderMap, acks: Acks) -> Result<OnceHeaders, Probl
             Ok(OnceHeaders(Idempotence::Key { key: key.to_owned(), body_digest: [0; 32] }))
         }
         (None, Some(id), Some(epoch), Some(sequence)) => {
-            let (id, epoch, sequence) = (ProducerId(id), ProducerEpoch(epoch), Sequence(sequence));
+            let id = ProducerId(id);
+            let epoch = ProducerEpoch(epoch);
+            let sequence = Sequence(sequence);
             Ok(OnceHeaders(Idempotence::Producer { id, epoch, sequence }))
         }
         (None, ..) => Err(invalid("Producer-Id, Producer-Epoch and Producer-Sequence need each other")),

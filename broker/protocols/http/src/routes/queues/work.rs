@@ -35,7 +35,8 @@ pub(super) async fn receive(
     _: NoParams,
     OptionalJsonBody(body): OptionalJsonBody<Receive>,
 ) -> Result<Response, ProblemResponse> {
-    let (form, has_accepts) = (form_of(body.format), !body.accept.is_empty());
+    let form = form_of(body.format);
+    let has_accepts = !body.accept.is_empty();
     let received = engine.receive(&who, &name, receive_request(body)?).await.map_err(|error| {
         // These errors can also end the wait, which begins after the accepts are stored.
         let may_be_late = matches!(error, QueueError::Read(_) | QueueError::Denied(_) | QueueError::Group(_));

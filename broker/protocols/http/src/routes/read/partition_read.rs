@@ -35,7 +35,8 @@ pub(crate) enum NextItem<'p> {
 impl PartitionRead {
     pub(crate) fn new(mut fetched: Fetched) -> Self {
         let gaps: VecDeque<Gap> = gaps(&fetched).collect();
-        let (partition, next_offset) = (fetched.partition, fetched.next_offset);
+        let partition = fetched.partition;
+        let next_offset = fetched.next_offset;
         let position = gaps.front().map_or(fetched.from, |gap| fetched.from.min(Offset(gap.from)));
         let writer = RecordWriter::new(&fetched);
         Self { partition, writer, records: fetched.take_records().peekable(), gaps, position, next_offset }

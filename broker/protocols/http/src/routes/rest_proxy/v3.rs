@@ -187,7 +187,8 @@ impl Upload {
             return Some(vec![Err(problem.into())]);
         }
         self.is_empty = false;
-        let (mut prepared, mut known) = (Vec::with_capacity(lines.len()), Known::new());
+        let mut prepared = Vec::with_capacity(lines.len());
+        let mut known = Known::new();
         let Target { engine, who, topic } = &self.to.target;
         let wire = engine.wire_format(who, topic).await.map_err(|error| produce::problem(error, produce::no_pointer));
         for parsed in parse_all(who, lines, self.intake.too_long()).await {

@@ -99,7 +99,8 @@ fn accept_request(sent: &levada_api::TransactionAccept) -> Result<TransactionAcc
 /// # Errors
 /// All invalid names of topics.
 fn records(parsed: ExecuteIn, encoding: &mut Encoding) -> Result<Vec<ExecuteRecord>, Problem> {
-    let (mut records, mut invalid) = (Vec::with_capacity(parsed.records.len()), Vec::new());
+    let mut records = Vec::with_capacity(parsed.records.len());
+    let mut invalid = Vec::new();
     for (index, (topic, sent)) in parsed.records.into_iter().enumerate() {
         match TopicName::new(&topic) {
             Ok(topic) => records.push(ExecuteRecord { topic, record: convert(index, sent, encoding) }),

@@ -31,7 +31,8 @@ pub(super) async fn begin(
     _: NoParams,
     JsonBody(begin): JsonBody<BeginTransaction>,
 ) -> Result<(StatusCode, Json<BegunTransaction>), ProblemResponse> {
-    let (id, epoch) = (ProducerId(begin.producer_id), ProducerEpoch(begin.producer_epoch));
+    let id = ProducerId(begin.producer_id);
+    let epoch = ProducerEpoch(begin.producer_epoch);
     let transaction = engine.begin_transaction(&who, id, epoch).await.map_err(problem)?;
     Ok((StatusCode::CREATED, Json(BegunTransaction { transaction: transaction.to_string() })))
 }

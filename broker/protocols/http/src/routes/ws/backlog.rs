@@ -211,7 +211,8 @@ impl Backlog {
     /// The gap before the records of a read, if it is the next item.
     fn next_gap(&mut self, positions: &mut impl ClientPositions) -> Option<StreamGap> {
         let (topic, Rest::Gap(gap)) = self.parts.front()? else { return None };
-        let (topic, gap) = (*topic, stream_gap(&self.id, &self.topics[*topic], gap));
+        let topic = *topic;
+        let gap = stream_gap(&self.id, &self.topics[topic], gap);
         self.parts.pop_front();
         positions.set(topic, PartitionIndex(gap.partition), Offset(gap.to));
         Some(gap)
@@ -225,7 +226,8 @@ impl Backlog {
         let rendering = Rendering { form: value_form(self.form), one_line: false };
         let mut frame = RecordsFrame::default();
         while let Some((topic, rest)) = self.parts.front_mut() {
-            let (topic, partition) = (*topic, rest.partition());
+            let topic = *topic;
+            let partition = rest.partition();
             let part = match rest {
                 Rest::Records(part) => part,
                 Rest::Text(text) => {
@@ -283,7 +285,8 @@ impl Backlog {
         let mut sent_bytes = 0;
         loop {
             let (topic, Rest::Batches(left)) = self.parts.front_mut()? else { return None };
-            let (topic, partition) = (*topic, left.partition);
+            let topic = *topic;
+            let partition = left.partition;
             if sent.is_empty()
                 && let Some(gap) = left.gap()
             {
@@ -400,7 +403,9 @@ struct Batches {
 
 impl Batches {
     fn new(fetched: Fetched) -> Self {
-        let (partition, at, gaps) = (fetched.partition, begin(&fetched), gaps(&fetched).collect());
+        let partition = fetched.partition;
+        let at = begin(&fetched);
+        let gaps = gaps(&fetched).collect();
         // The last batch is sent whole, even if the read ends within it.
         let batches_end = fetched.batches.last().map_or(Offset(0), |batch| batch.header().next_offset());
         let next_offset = fetched.next_offset.max(batches_end);

@@ -102,7 +102,9 @@ mod tests {
                 (1..100_u64).prop_map(|bytes| (None, bytes)),
             ], 0..60),
         ) {
-            let (mut credit, mut granted, mut sent) = (CreditBalance::default(), 0, 0);
+            let mut credit = CreditBalance::default();
+            let mut granted = 0;
+            let mut sent = 0;
             for (grant, bytes) in steps {
                 match grant {
                     Some(n) => {
@@ -125,7 +127,8 @@ mod tests {
             for bytes in &grants {
                 credit.add(Credit { records: None, bytes: Some(*bytes) });
             }
-            let (granted, mut sent) = (grants.iter().sum::<u64>(), 0);
+            let granted = grants.iter().sum::<u64>();
+            let mut sent = 0;
             for size in sizes {
                 let fits = sent + size <= granted;
                 prop_assert_eq!(credit.spend(1, size, false), fits, "with others");

@@ -32,7 +32,8 @@ pub(super) struct LoginWatch {
 impl LoginWatch {
     pub(super) fn new(engine: &Engine, who: &Principal) -> Self {
         let notice = engine.login_time_left(who).map_or(NOTICE, |left| NOTICE.min(left / 2));
-        let (engine, who) = (engine.clone(), who.clone());
+        let engine = engine.clone();
+        let who = who.clone();
         Self { next: Box::pin(next_event(engine.clone(), who.clone(), Some(notice))), engine, who }
     }
 

@@ -100,7 +100,8 @@ impl Member {
         if join.topics.is_empty() {
             join.topics = topics_of(context, &group).await?;
         }
-        let (session_ms, is_static) = (join.session_timeout_ms, join.instance_id.is_some());
+        let session_ms = join.session_timeout_ms;
+        let is_static = join.instance_id.is_some();
         let join = join_request(join, &context.client)?;
         let topics = join.topics.clone();
         let joined = context.engine.join_group(&context.who, &group, join).await;
@@ -124,7 +125,8 @@ impl Member {
         let heartbeat_ms = (session_ms / HEARTBEATS_A_SESSION).clamp(1, HEARTBEAT_MS_MAX);
         let mut heartbeats = interval(Duration::from_millis(heartbeat_ms));
         heartbeats.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (engine, who) = (context.engine.clone(), context.who.clone());
+        let engine = context.engine.clone();
+        let who = context.who.clone();
         let permissions = ReadPermissions { engine: engine.clone(), who: who.clone(), topics, filter: None };
         Ok(Self {
             denial: Box::pin(permissions.lost()),
@@ -248,7 +250,10 @@ impl Member {
         let max_bytes = READ_BYTES_DEFAULT;
         let fetch = GroupFetch { cursor, max_records: READ_RECORDS_MAX, max_bytes, wait };
         let MemberCalls { engine, who, group, member, .. } = &self.calls;
-        let (engine, who, group, member) = (engine.clone(), who.clone(), group.clone(), member.clone());
+        let engine = engine.clone();
+        let who = who.clone();
+        let group = group.clone();
+        let member = member.clone();
         let result = Box::pin(async move { engine.fetch_group(&who, &group, &member, fetch).await });
         Fetching { result, since: Instant::now(), waits }
     }
@@ -301,7 +306,8 @@ impl Member {
     /// Returns whether it has changed.
     fn set_membership(&mut self, membership: Membership) -> bool {
         let before = std::mem::replace(&mut self.membership, membership);
-        let (was_idle, is_idle) = (before.state == MemberState::Idle, self.membership.state == MemberState::Idle);
+        let was_idle = before.state == MemberState::Idle;
+        let is_idle = self.membership.state == MemberState::Idle;
         let has_changed = self.membership.assignment != before.assignment
             || self.membership.revoked != before.revoked
             || is_idle != was_idle;
@@ -314,7 +320,8 @@ impl Member {
         self.out.backlog().retain(|topic, partition| kept.contains(&(topic, partition)));
         self.uncommitted
             .retain(|partition, _| kept.contains(&(&partition.0, partition.1)) || revoked.contains(partition));
-        let (membership, cursor) = (heartbeat(&self.membership), self.positions.cursor());
+        let membership = heartbeat(&self.membership);
+        let cursor = self.positions.cursor();
         self.out.push_frame(&ServerFrame::Rebalance { id: self.out.id().clone(), membership, cursor });
         true
     }
@@ -327,7 +334,8 @@ impl Member {
             // The next read begins with the gap.
             ResetCause::BelowStart => return,
         };
-        let (id, topic) = (self.out.id().clone(), reset.topic.to_string());
+        let id = self.out.id().clone();
+        let topic = reset.topic.to_string();
         let gap = StreamGap { id, topic, partition: reset.partition.0, from: None, to: reset.to.0, cause };
         self.out.push_frame(&ServerFrame::Gap(gap));
     }
@@ -354,8 +362,10 @@ impl Member {
                         self.uncommitted.remove(&partition);
                     }
                 }
-                let (id, result) = (self.out.id().clone(), committed(result));
-                let (committed, refused) = (result.committed, result.refused);
+                let id = self.out.id().clone();
+                let result = committed(result);
+                let committed = result.committed;
+                let refused = result.refused;
                 self.out.push_frame(&ServerFrame::Committed { id, committed, refused });
                 Ok(())
             }

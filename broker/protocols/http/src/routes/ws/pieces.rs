@@ -108,12 +108,15 @@ mod tests {
         fn bytes_leave_in_the_order_in_which_they_came(
             steps in prop::collection::vec((0..2 * SHARED_BYTES_MIN, 0..2 * SHARED_BYTES_MIN), 1..12),
         ) {
-            let (mut pieces, mut expected, mut source) = (Pieces::default(), Vec::new(), (0..251).cycle());
+            let mut pieces = Pieces::default();
+            let mut expected = Vec::new();
+            let mut source = (0..251).cycle();
             for (added, removed) in steps {
                 let piece: Vec<u8> = source.by_ref().take(added).collect();
                 expected.extend_from_slice(&piece);
                 pieces.push(piece.into());
-                let (removed, mut taken) = (removed.min(expected.len()), Vec::new());
+                let removed = removed.min(expected.len());
+                let mut taken = Vec::new();
                 pieces.remove_first(removed, |piece| taken.extend_from_slice(&piece));
                 prop_assert!(expected.drain(..removed).eq(taken));
                 prop_assert!(pieces.len() == expected.len() && pieces.to_vec() == expected);

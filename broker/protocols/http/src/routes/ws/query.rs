@@ -147,7 +147,8 @@ impl LineQueue {
         let mut frame = br#"{"type":"sql","id":"#.to_vec();
         serde_json::to_writer(&mut frame, &self.id).expect("an id is plain data");
         frame.extend_from_slice(br#","lines":"#);
-        let (mut separator, mut has_row) = (b'[', false);
+        let mut separator = b'[';
+        let mut has_row = false;
         while let Some((line_type, line)) = self.chunk.get(self.next) {
             if needs_credit(line_type) && !self.credit.spend(1, line.len() as u64, !has_row) {
                 break;

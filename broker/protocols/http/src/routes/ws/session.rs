@@ -382,7 +382,8 @@ impl Session {
 
     fn subscribe(&mut self, subscribe: Subscribe) -> Result<(), Box<BadFrame>> {
         let channels = self.open_channels(subscribe.id.clone())?;
-        let (who, client) = (self.who.clone(), Arc::clone(&self.client));
+        let who = self.who.clone();
+        let client = Arc::clone(&self.client);
         self.tasks.spawn(channels::serve(self.engine.clone(), self.state.clone(), who, client, subscribe, channels));
         Ok(())
     }

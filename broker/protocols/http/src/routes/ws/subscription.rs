@@ -107,7 +107,9 @@ impl Subscription {
             None => reader,
         }
         .patient();
-        let (positions, is_whole, lag) = (reader.positions(), reader.is_whole(), reader.lag());
+        let positions = reader.positions();
+        let is_whole = reader.is_whole();
+        let lag = reader.lag();
         let subscribed = ServerFrame::Subscribed {
             id: context.id.clone(),
             positions: group_places(&topics, &positions),
@@ -213,7 +215,8 @@ impl Subscription {
             // Before the client has everything, a read does not wait: it may find only offsets without records.
             let longest = if self.reports_progress { PROGRESS_INTERVAL } else { Duration::MAX };
             let wait = if self.out.is_caught_up() { longest } else { Duration::ZERO };
-            let (bytes, texts) = (chunk_bytes(self.form), Arc::clone(&self.texts));
+            let bytes = chunk_bytes(self.form);
+            let texts = Arc::clone(&self.texts);
             let allowed = throttle.check(Quota::BytesOut);
             self.reader = Reader::Reading(Box::pin(async move {
                 let read = match allowed {
@@ -276,7 +279,8 @@ impl Subscription {
     /// Adds a `progress` frame if one is pending and no records wait before it.
     fn report_progress(&mut self) {
         if let Some(dropped) = self.unreported.take_if(|_| self.out.is_empty()) {
-            let (id, cursor) = (self.out.id().clone(), self.positions.cursor());
+            let id = self.out.id().clone();
+            let cursor = self.positions.cursor();
             self.out.push_frame(&ServerFrame::Progress { id, cursor, lag: self.lag, dropped });
         }
     }

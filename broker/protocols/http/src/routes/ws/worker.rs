@@ -164,7 +164,8 @@ impl Worker {
     }
 
     fn acknowledge(&mut self, request: Acknowledge) {
-        let (calls, id) = (self.calls.clone(), self.id.clone());
+        let calls = self.calls.clone();
+        let id = self.id.clone();
         self.acknowledging.push_back(Box::pin(async move {
             match calls.engine.acknowledge(&calls.who, &calls.queue, request).await {
                 Ok(refused) | Err(QueueError::LockLost { refused }) => {

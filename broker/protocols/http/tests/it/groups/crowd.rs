@@ -56,7 +56,8 @@ async fn groups_are_listed_page_by_page_by_name() {
         let join = json!({ "topics": ["t"] });
         harness.json(Method::POST, &format!("/v1/groups/g{n:02}/members"), &join).await.expect(201);
     }
-    let (mut names, mut cursor) = (Vec::new(), String::new());
+    let mut names = Vec::new();
+    let mut cursor = String::new();
     loop {
         let page = harness.get(&format!("/v1/groups?limit=7{cursor}")).await.expect(200).json();
         let groups = page["groups"].as_array().expect("groups");

@@ -100,13 +100,18 @@ async fn crashed_disks() -> Vec<(Acknowledgements, SimStorage)> {
     let disk = SimStorage::new(Arc::new(SystemClock));
     let harness = Arc::new(start_on(&disk).await);
     harness.json(Method::POST, "/v1/topics", &json!({ "name": "t", "partitions": PARTITIONS })).await.expect(201);
-    let (answered, stop) = (Arc::new(Mutex::new(Acknowledgements::default())), Arc::new(AtomicBool::new(false)));
+    let answered = Arc::new(Mutex::new(Acknowledgements::default()));
+    let stop = Arc::new(AtomicBool::new(false));
     let mut tasks = JoinSet::new();
     for number in 0..WORKERS {
-        let (harness, answered, stop) = (Arc::clone(&harness), Arc::clone(&answered), Arc::clone(&stop));
+        let harness = Arc::clone(&harness);
+        let answered = Arc::clone(&answered);
+        let stop = Arc::clone(&stop);
         tasks.spawn(async move { worker(&harness, number, &answered, &stop).await });
     }
-    let (feeding, read, stopped) = (Arc::clone(&harness), Arc::clone(&answered), Arc::clone(&stop));
+    let feeding = Arc::clone(&harness);
+    let read = Arc::clone(&answered);
+    let stopped = Arc::clone(&stop);
     tasks.spawn(async move {
         let mut stored = 0;
         while !stopped.load(Ordering::Relaxed) {
@@ -164,7 +169,8 @@ async fn after_a_power_cut_in_a_rebalance_nothing_is_lost_repeated_or_reset() {
         let mut members: Vec<Member<'_>> = Vec::new();
         for SavedMember { id, cursor } in answered.members.values() {
             let last = json!({ "state": "assigning" });
-            let (id, cursor) = (id.clone(), cursor.clone());
+            let id = id.clone();
+            let cursor = cursor.clone();
             let member = Member { harness: &harness, group: "g".to_owned(), id, cursor, last };
             // It may have left before the power cut, and this may be in the log.
             if there.contains(&json!(member.id)) {

@@ -16,7 +16,8 @@ async fn a_member_loses_a_deleted_topic_and_continues_with_the_others() {
     let mut member = Member::join(&harness, "g", &["gone", "stays"]).await;
     member.until(|member| member.assignment().len() == 2).await;
     member.commit().await.expect(200);
-    let (old, id) = (member.clone(), harness.get("/v1/topics/gone").await.expect(200).json()["id"].clone());
+    let old = member.clone();
+    let id = harness.get("/v1/topics/gone").await.expect(200).json()["id"].clone();
     harness.delete("/v1/topics/gone").await.expect(204);
     store_in(&harness, "stays", 0, 1).await;
     let records =

@@ -13,7 +13,8 @@ const PAGE: (&str, &str) = ("origin", "https://app.example.test");
 #[tokio::test]
 async fn a_session_ends_with_a_logout_with_its_token_and_after_twelve_hours() {
     let broker = Secured::start(|_| {}).await;
-    let (kept, revoked) = (broker.token("a").await, broker.token("a").await);
+    let kept = broker.token("a").await;
+    let revoked = broker.token("a").await;
     let first = log_in(&broker, &json!({ "token": kept.secret })).await.expect(200);
     assert!(first.header("set-cookie").ends_with("; Max-Age=43200; Path=/; HttpOnly; SameSite=Strict"), "{first:?}");
     let cookies = [cookie_of(&first), session(&broker, &revoked.secret).await, session(&broker, &kept.secret).await];
@@ -39,7 +40,8 @@ async fn login_code(broker: &Harness) -> serde_json::Value {
 #[tokio::test]
 async fn a_link_works_once_and_for_an_hour() {
     let broker = Secured::start(|_| {}).await;
-    let (used, late) = (login_code(&broker).await, login_code(&broker).await);
+    let used = login_code(&broker).await;
+    let late = login_code(&broker).await;
     assert_eq!(log_in(&broker, &used).await.expect(200).json()["principal"], "operator");
     log_in(&broker, &used).await.expect(401);
     broker.advance(3_600_000).await;
@@ -50,7 +52,8 @@ async fn a_link_works_once_and_for_an_hour() {
 async fn the_cookie_works_only_for_the_brokers_own_pages() {
     let broker = Secured::start(|options| options.server.allowed_origins = vec![PAGE.1.to_owned()]).await;
     let cookie = session(&broker, broker.token.as_deref().expect("it is secured")).await;
-    let (cookie, own) = (("cookie", cookie.as_str()), broker.url(""));
+    let cookie = ("cookie", cookie.as_str());
+    let own = broker.url("");
     for (headers, is_own) in [
         (&[cookie][..], false),
         (&[cookie, PAGE], false),

@@ -98,10 +98,13 @@ async fn every_way_to_log_in_has_the_same_permissions() {
     broker.topic("other").await;
     broker.grant("a", "produce", "own").await;
     let token = broker.token("a").await.secret;
-    let (header, cookie, origin) = (bearer(&token), session(&broker, &token).await, broker.url(""));
+    let header = bearer(&token);
+    let cookie = session(&broker, &token).await;
+    let origin = broker.url("");
     let protocol = format!("levada.v1, levada.token.{token}");
     for (topic, status, frame) in [("own", 200, "produced"), ("other", 403, "error")] {
-        let (path, records) = (format!("/v1/topics/{topic}/records"), json!([{ "value": 1 }]));
+        let path = format!("/v1/topics/{topic}/records");
+        let records = json!([{ "value": 1 }]);
         let basic = broker.request_without_login(Method::POST, &path).basic_auth("", Some(&token));
         for request in [basic, request_with(&broker, Method::POST, &path, &[("cookie", &cookie), ("origin", &origin)])]
         {
@@ -141,7 +144,8 @@ async fn a_deletion_needs_its_permission_and_does_not_reveal_the_topic() {
 async fn a_token_in_the_url_is_rejected_and_neither_logged_nor_repeated() {
     let broker = Secured::start(|_| {}).await;
     let token = broker.token("a").await.secret;
-    let (mut log, mut shown) = (Log::record(), String::new());
+    let mut log = Log::record();
+    let mut shown = String::new();
     for name in ["ticket", "token", "access_token", "%74icket"] {
         shown += &detail(&get_with(&broker, &format!("/v1/topics?{name}={token}"), &[]).await.expect(401));
         shown += &detail(&broker.get(&format!("/v1/topics?{name}={token}")).await.expect(if name == "ticket" {
@@ -169,7 +173,8 @@ async fn no_log_metric_error_or_list_has_a_secret() {
     let ticket =
         broker.json_as(&token, Method::POST, "/v1/tickets", &json!({ "topics": ["t"] })).await.json()["ticket"].clone();
     log_in(&broker, &json!({ "code": code })).await.expect(200);
-    let (cookie, operator) = (session(&broker, &token).await, broker.token.clone().expect("it is secured"));
+    let cookie = session(&broker, &token).await;
+    let operator = broker.token.clone().expect("it is secured");
     let secrets = [token.as_str(), &operator, &cookie, code.as_str().expect("text"), ticket.as_str().expect("text")];
     let mut shown = Vec::new();
     for sent in secrets.iter().flat_map(|secret| [*secret, &secret[..secret.len() - 1]]) {

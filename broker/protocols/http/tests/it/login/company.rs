@@ -130,7 +130,8 @@ impl Provider {
     fn approve(&self, broker: &Secured, attempt: &Attempt, more: &Value) -> String {
         let mut claims = claims(broker, &self.issuer, more);
         claims.as_object_mut().expect("an object").entry("nonce").or_insert(json!(attempt.query["nonce"]));
-        let (mut state, code) = (self.state.lock(), format!("code-{}", attempt.query["nonce"]));
+        let mut state = self.state.lock();
+        let code = format!("code-{}", attempt.query["nonce"]);
         let id_token = sign(state.seed, "EdDSA", &claims);
         state.codes.insert(code.clone(), (attempt.query.clone(), id_token));
         format!("{CALLBACK}?code={code}&state={}&session_state=1", attempt.query["state"])
@@ -170,7 +171,8 @@ impl ProviderState {
 
 async fn serve(listener: TcpListener, state: Arc<Mutex<ProviderState>>) {
     loop {
-        let (mut stream, mut head) = (BufReader::new(listener.accept().await.expect("a connection").0), String::new());
+        let mut stream = BufReader::new(listener.accept().await.expect("a connection").0);
+        let mut head = String::new();
         while stream.read_line(&mut head).await.expect("a line") > "\r\n".len() {}
         let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
         let mut body = String::new();
@@ -232,7 +234,8 @@ pub(crate) async fn log_in_through_a_provider(contract: Arc<Contract>) {
 async fn only_the_browser_that_has_begun_a_login_finishes_it_and_only_once() {
     let provider = Provider::start().await;
     let broker = provider.start_broker(Arc::new(Contract::load())).await;
-    let (own, other) = (begin(&broker).await, begin(&broker).await);
+    let own = begin(&broker).await;
+    let other = begin(&broker).await;
     let callback = provider.approve(&broker, &own, &json!({}));
     let cookie = [("cookie", own.cookie.as_str())];
     assert_shows(&get_with(&broker, &callback, &[]).await, "has not begun the login");

@@ -8,7 +8,8 @@ use crate::secured::{Secured, Token};
 
 /// One field of all entries of a list, read in pages of two.
 async fn listed(broker: &Harness, list: &str, query: &str, field: &str) -> Vec<Value> {
-    let (mut all, mut cursor) = (Vec::new(), String::new());
+    let mut all = Vec::new();
+    let mut cursor = String::new();
     loop {
         let page = broker.get(&format!("/v1/{list}?limit=2&{query}{cursor}")).await.expect(200).json();
         let entries = page[list].as_array().expect("a list");

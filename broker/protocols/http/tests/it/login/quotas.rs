@@ -14,7 +14,8 @@ use crate::ws::client::Client;
 async fn a_request_beyond_the_quota_gets_429_with_its_wait_and_has_no_effect() {
     let broker = Secured::start(|_| {}).await;
     broker.grant("everyone", "develop", "").await;
-    let (a, b) = (broker.token("a").await.secret, broker.token("b").await.secret);
+    let a = broker.token("a").await.secret;
+    let b = broker.token("b").await.secret;
     broker.json(Method::PATCH, "/v1/quotas/everyone", &json!({ "requests_per_second": 2 })).await.expect(200);
     for token in [&a, &a, &b] {
         broker.get_as(token, "/v1/topics").await.expect(200);
@@ -48,7 +49,8 @@ async fn ask(connection: &mut Raw, token: &str) -> Answer {
 #[tokio::test]
 async fn a_connection_counts_once_until_it_is_closed_also_as_a_websocket() {
     let broker = Secured::start(|_| {}).await;
-    let (token, address) = (broker.token("a").await.secret, broker.node.address());
+    let token = broker.token("a").await.secret;
+    let address = broker.node.address();
     let mut older = Raw::connect(address).await;
     ask(&mut older, &token).await.expect(200);
     broker.json(Method::PATCH, "/v1/quotas/a", &json!({ "connections": 2 })).await.expect(200);

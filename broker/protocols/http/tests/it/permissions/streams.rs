@@ -43,7 +43,8 @@ async fn log_in(broker: &Secured, grants: Vec<Grant>) -> User {
 async fn open(broker: &Secured, user: &User, request: &str) -> LocalBoxFuture<'static, Value> {
     let (method, path, body) = split(request);
     if path.contains("wait_ms") {
-        let (mut log, mut poll) = (Log::record(), Raw::connect(broker.node.address()).await);
+        let mut log = Log::record();
+        let mut poll = Raw::connect(broker.node.address()).await;
         poll.send(format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {}\r\n\r\n", user.token))
             .await;
         log.wait_for(&["request received"]).await;
@@ -113,7 +114,8 @@ async fn each_stream_ends_with_a_problem_when_its_login_or_a_permission_of_its_r
 #[tokio::test]
 async fn a_handler_that_waits_without_a_check_of_its_own_ends_with_its_login() {
     let broker = start().await;
-    let (user, mut request) = (log_in(&broker, Vec::new()).await, Raw::connect(broker.node.address()).await);
+    let user = log_in(&broker, Vec::new()).await;
+    let mut request = Raw::connect(broker.node.address()).await;
     let headers = format!("host: localhost\r\nauthorization: Bearer {}\r\nexpect: 100-continue", user.token);
     let content = "content-type: application/json\r\ncontent-length: 100";
     request.send(format!("POST /v1/topics HTTP/1.1\r\n{headers}\r\n{content}\r\n\r\n")).await;

@@ -130,7 +130,8 @@ async fn a_key_keeps_its_window_when_partitions_are_added() {
 
 #[tokio::test]
 async fn only_a_dry_run_lists_its_options_among_the_expected_fields() {
-    let (harness, document) = (start().await, counting(json!({ "colour": 1 })));
+    let harness = start().await;
+    let document = counting(json!({ "colour": 1 }));
     let refused = put(&harness, "p", &document).await.expect(422).json().to_string();
     assert!(refused.contains("commit_interval_ms") && !refused.contains("max_records"), "{refused}");
     let refused = harness.json(Method::POST, "/v1/processors/p/dry-run", &document).await.expect(422).json();

@@ -151,7 +151,8 @@ async fn an_explanation_names_the_versions_of_the_steps_before_a_regrouping() {
     let new = modules::put(&harness, "m?activate=true", new).await.expect(201).json();
     produce(&harness, "more", "b@2 c@2").await;
     sink(&harness, 4, "/value").await;
-    let (old, new) = (&old["digest"], &new["digest"]);
+    let old = &old["digest"];
+    let new = &new["digest"];
     for (key, digests) in [("a", json!([old])), ("b", json!([old, new])), ("c", json!([new]))] {
         assert_eq!(column(&explain(&harness, key, 0).await["modules"], "/digest"), digests, "{key}");
     }

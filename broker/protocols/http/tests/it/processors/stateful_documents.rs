@@ -28,7 +28,8 @@ async fn an_output_needs_the_permission_to_write_but_not_in_a_dry_run() {
     for name in ["a_m", "b_m"] {
         modules::put(&broker, name, stateful_counter(json!({}))).await.expect(201);
     }
-    let (path, wanted) = ("/v1/processors/a_p", counter(["a_in", "a_out", "b_alerts", "a_m"]));
+    let path = "/v1/processors/a_p";
+    let wanted = counter(["a_in", "a_out", "b_alerts", "a_m"]);
     for (document, words) in [(&wanted, "write topic b_alerts"), (&counter(["a_in", "a_out", "a_out", "b_m"]), "b_m")] {
         let refused = broker.json_as(&token, Method::PUT, path, document).await.expect(403).json();
         assert!(refused["detail"].as_str().is_some_and(|detail| detail.contains(words)), "{refused}");

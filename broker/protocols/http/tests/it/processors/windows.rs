@@ -70,7 +70,8 @@ pub(super) fn column(list: &Value, pointer: &str) -> Value {
 
 /// The entries of processor `p` as `KEY@START=VALUE`, from all pages.
 pub(super) async fn state(harness: &Harness, query: &str) -> String {
-    let (mut entries, mut cursor) = (Vec::new(), String::new());
+    let mut entries = Vec::new();
+    let mut cursor = String::new();
     loop {
         let page = harness.get(&format!("/v1/processors/p/state?{query}{cursor}")).await.expect(200).json();
         for entry in page["entries"].as_array().expect("a list") {

@@ -63,7 +63,8 @@ async fn batches_are_stored_and_read_unchanged() {
     assert_eq!(answer["records"][3], json!({ "partition": 0, "offset": 13, "timestamp": 1_700_000_000_000_u64 }));
 
     let mut bytes = stored(&harness).await;
-    let (mut next, sent) = (Offset(0), sealed(plain()));
+    let mut next = Offset(0);
+    let sent = sealed(plain());
     while !bytes.is_empty() {
         let batch = Batch::parse(&mut bytes).expect("whole batches");
         assert_eq!(batch.header().base_offset, next);

@@ -45,7 +45,8 @@ async fn records_sent_as_json_are_read_unchanged() {
 }
 
 async fn read_back(harness: &Harness, topic: &str) -> String {
-    let (mut text, mut offset) = (String::new(), "0".to_owned());
+    let mut text = String::new();
+    let mut offset = "0".to_owned();
     loop {
         let path = format!("/v1/topics/{topic}/partitions/0/records?offset={offset}&max_records=10000");
         let request = harness.request(Method::GET, &path).header("accept", "application/x-ndjson");

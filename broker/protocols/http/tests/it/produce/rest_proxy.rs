@@ -166,7 +166,8 @@ async fn v3_reports_each_object_in_order_and_rejects_invalid_ones_alone() {
 #[tokio::test]
 async fn v3_selects_a_schema_in_each_way() {
     let harness = start(1, json!({ "schema.decode": "any" })).await;
-    let (data, counted) = (json!({ "name": "a" }), json!({ "n": 1 }));
+    let data = json!({ "name": "a" });
+    let counted = json!({ "n": 1 });
     let second = USER.replace(r#""default":"""#, r#""default":"x""#);
     let cases = [
         (json!({ "type": "AVRO", "schema": USER, "data": data }), json!(["AVRO", "t-value", 1, 1, 9])),
@@ -268,7 +269,8 @@ async fn the_bytes_of_both_versions_count_against_the_quota() {
     broker.topic("t").await;
     broker.grant("everyone", "produce", "t").await;
     broker.json(Method::PATCH, "/v1/quotas/everyone", &json!({ "bytes_in_per_second": 1024 })).await.expect(200);
-    let (media, data) = ("application/vnd.kafka.json.v2+json", "x".repeat(5_000));
+    let media = "application/vnd.kafka.json.v2+json";
+    let data = "x".repeat(5_000);
     for (user, path, sent) in [
         ("a", "/topics/t", json!({ "records": [{ "value": data }] })),
         ("b", V3, json!({ "value": { "type": "STRING", "data": data } })),

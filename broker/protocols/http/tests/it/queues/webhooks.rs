@@ -49,11 +49,13 @@ async fn refuse(mut stream: TcpStream) -> io::Result<u64> {
 
 #[tokio::test]
 async fn a_failing_webhook_shows_in_the_metrics_and_its_secrets_show_nowhere() {
-    let (endpoint, mut log) = (Endpoint::start().await, Log::record());
+    let endpoint = Endpoint::start().await;
+    let mut log = Log::record();
     let node = Secured::start(|options| endpoint.allow(options)).await;
     node.topic("t").await;
     put(&node, "g", "t", json!({})).await.expect(201);
-    let (url, headers) = (endpoint.url(), json!({ "authorization": "Bearer 31415926" }));
+    let url = endpoint.url();
+    let headers = json!({ "authorization": "Bearer 31415926" });
     let created = node.json(Method::PUT, PATH, &json!({ "url": url, "headers": headers })).await.expect(201).json();
     let secret = created["secret"].as_str().and_then(|text| text.strip_prefix("whsec_")).expect("a secret");
     store(&node, "t", 1).await;

@@ -16,7 +16,8 @@ use crate::ws::client::offsets;
 
 /// Sends a receive that waits, and returns when its handler runs.
 async fn wait_for_records(harness: &Harness, token: Option<&str>) -> Raw {
-    let (mut log, mut poll) = (Log::record(), Raw::connect(harness.node.address()).await);
+    let mut log = Log::record();
+    let mut poll = Raw::connect(harness.node.address()).await;
     let login = token.map_or(String::new(), |token| format!("authorization: Bearer {token}\r\n"));
     let body = r#"{"wait_ms":60000}"#;
     let headers = format!("host: localhost\r\n{login}content-type: application/json\r\ncontent-length: {}", body.len());
@@ -57,7 +58,8 @@ async fn each_list_of_an_acknowledgement_has_its_effect_and_the_metrics_show_it(
 async fn a_receipt_of_an_earlier_delivery_is_refused_by_each_call() {
     let harness = with_records(2).await;
     let first = receive(&harness, "g", 2).await;
-    let (old, good) = (&first[0]["receipt"], &first[1]["receipt"]);
+    let old = &first[0]["receipt"];
+    let good = &first[1]["receipt"];
     post(&harness, "g/acknowledge", json!({ "release": [old], "delay_ms": 0 })).await.expect(200);
     let again = receive(&harness, "g", 2).await;
     assert_eq!((offsets(&again), &again[0]["delivery_count"]), (vec![0], &json!(2)));

@@ -54,7 +54,8 @@ async fn a_stream_of_a_log_ends_with_a_problem_also_while_it_is_paused() {
     let steps = json!([{ "transform": { "module": "m", "config": {} } }]);
     let put = node.request(Method::PUT, "/v1/processors/p").json(&document("t", "other", steps));
     node.send(put).await.expect(201);
-    let (module, processor) = (Loss::Grant(ResourceKind::Module, "m"), Loss::Grant(ResourceKind::Processor, "p"));
+    let module = Loss::Grant(ResourceKind::Module, "m");
+    let processor = Loss::Grant(ResourceKind::Processor, "p");
     for (number, (loss, paths)) in [
         (Loss::Expiry, &["modules/m", "processors/p"][..]),
         (Loss::Revocation, &["modules/m", "processors/p"]),
@@ -82,13 +83,15 @@ async fn a_stream_of_a_log_ends_with_a_problem_also_while_it_is_paused() {
 /// Pulsar CVE-2023-31007: a connection outlives its credential.
 #[tokio::test]
 async fn a_long_poll_of_a_partition_a_topic_or_a_group_ends_with_its_status() {
-    let (mut log, node) = (Log::record(), start().await);
+    let mut log = Log::record();
+    let node = start().await;
     for loss in Loss::OF_TOPIC {
         let user = node.user("user").await;
         let member = node.join(&user).await;
         let mut polls = Vec::new();
         for path in ["/v1/topics/t/partitions/0/records?offset=0", "/v1/topics/t/records?from=latest", &member] {
-            let (mut poll, id) = (Raw::connect(node.node.address()).await, format!("poll-{}", polls.len()));
+            let mut poll = Raw::connect(node.node.address()).await;
+            let id = format!("poll-{}", polls.len());
             let headers = format!("host: localhost\r\nauthorization: Bearer {}\r\nx-request-id: {id}", user.token);
             poll.send(format!("GET {path}&wait_ms=60000 HTTP/1.1\r\n{headers}\r\n\r\n")).await;
             log.wait_for(&["request received", &id]).await;
@@ -131,7 +134,8 @@ async fn an_upload_ends_with_a_last_problem_while_it_is_idle_and_while_it_is_pau
 #[tokio::test]
 async fn an_upload_rejects_its_lines_while_the_permission_is_missing() {
     let node = start().await;
-    let (user, loss) = (node.user("user").await, Loss::Grant(ResourceKind::Topic, "t"));
+    let user = node.user("user").await;
+    let loss = Loss::Grant(ResourceKind::Topic, "t");
     let (lines, mut results) = node.upload(&user, "{").await;
     node.lose(&user, loss).await;
     lines.send("\"value\":1}\n".into()).expect("it is open");

@@ -83,7 +83,8 @@ async fn a_read_is_rejected_until_the_last_response_is_paid_for() {
     let member = node.join(&user).await;
     node.store("t", 1000).await;
     node.set_quota(&user, Quota::BytesOut, 1000).await;
-    let (partition, record) = ("/v1/topics/t/partitions/0/records", "/v1/topics/t/partitions/0/records/0");
+    let partition = "/v1/topics/t/partitions/0/records";
+    let record = "/v1/topics/t/partitions/0/records/0";
     for path in [partition, record, &format!("{record}?raw"), "/v1/topics/t/records", &member] {
         let wait_ms = node.get_as(&user.token, path).await.expect(200).body.len() as u64 - 999;
         assert_exceeds(&node.get_as(&user.token, path).await.expect(429).json(), Quota::BytesOut, wait_ms..=wait_ms);

@@ -31,7 +31,8 @@ async fn rejected_by_the_gate(broker: &Secured) {
     let cookie = session(broker, &token).await;
     log_in(broker, &json!({ "token": token })).await.expect(429);
     for (path, method, _) in broker.contract.operations().filter(|(_, _, operation)| operation["security"].is_null()) {
-        let (method, path) = (method_of(method), filled(path));
+        let method = method_of(method);
+        let path = filled(path);
         broker.send(broker.request_without_login(method.clone(), &path)).await.expect(401);
         let of_neighbor =
             request_with(broker, method.clone(), &path, &[("cookie", &cookie), ("sec-fetch-site", "same-site")]);

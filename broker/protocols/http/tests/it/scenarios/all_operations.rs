@@ -15,7 +15,8 @@ use crate::raw;
 /// Runs the scenario.
 pub(crate) async fn run(harness: &Harness) {
     for (path, method, operation) in harness.contract.operations().filter(|(path, ..)| !is_catalog(path)) {
-        let (method, path) = (method_of(method), filled(path));
+        let method = method_of(method);
+        let path = filled(path);
         if is_confluent(&path) {
             refused_in_the_form_of_confluent(harness, &method, &path, media_of(operation)).await;
             continue;

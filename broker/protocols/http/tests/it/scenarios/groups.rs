@@ -103,8 +103,8 @@ async fn members_come_and_go(harness: &Harness) {
     commit(json!({ "offsets": [invoice_position(99)] })).await.expect(422);
     commit(json!({ "offsets": [{ "topic": "orders", "partition": 0, "offset": 0 }] })).await.expect(409);
     let reject = |offset: u64| {
-        let (path, body) =
-            (format!("{member}/reject"), json!({ "records": [invoice_position(offset)], "reason": "illegible" }));
+        let path = format!("{member}/reject");
+        let body = json!({ "records": [invoice_position(offset)], "reason": "illegible" });
         async move { harness.json(Method::POST, &path, &body).await }
     };
     let letters = reject(0).await.expect(200).json();

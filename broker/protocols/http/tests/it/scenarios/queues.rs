@@ -91,7 +91,8 @@ async fn a_queue_of_kafka_clients_conflicts(harness: &Harness, endpoint: &Endpoi
         principal: None,
         topics: Some(vec![TopicName::new("tasks").expect("a name")]),
     };
-    let (engine, name) = (harness.node.engine().expect("it is open"), GroupName::new("shared").expect("a name"));
+    let engine = harness.node.engine().expect("it is open");
+    let name = GroupName::new("shared").expect("a name");
     engine.share_heartbeat(&Principal::operator(), &name, join).await.expect("it joins");
     for (method, path, body, code) in [
         (Method::POST, "/receive", json!({}), "queue-conflict"),

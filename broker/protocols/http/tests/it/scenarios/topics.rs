@@ -143,7 +143,8 @@ async fn listed_page_by_page(harness: &Harness) {
     for n in 0..5 {
         harness.topic(&format!("page-{n}")).await;
     }
-    let (mut names, mut cursor) = (Vec::new(), String::new());
+    let mut names = Vec::new();
+    let mut cursor = String::new();
     loop {
         let page = harness.get(&format!("/v1/topics?limit=2{cursor}")).await.expect(200).json();
         let topics = page["topics"].as_array().expect("topics");

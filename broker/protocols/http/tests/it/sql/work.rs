@@ -20,7 +20,8 @@ async fn run_as(node: &Secured, user: &User, sql: &str) -> Answer {
 #[tokio::test]
 async fn heavy_queries_of_each_kind_stop_no_other_principal_and_end_with_their_client_or_login() {
     let node = Secured::start(|_| {}).await;
-    let (a, b) = (new_token(node.engine(), "a", None).await, new_token(node.engine(), "b", None).await);
+    let a = new_token(node.engine(), "a", None).await;
+    let b = new_token(node.engine(), "b", None).await;
     for name in ["a", "b"] {
         node.grant(name, "develop", &format!("{name}_")).await;
     }

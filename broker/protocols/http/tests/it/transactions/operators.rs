@@ -52,7 +52,8 @@ async fn the_list_comes_in_pages() {
     for id in &ids {
         transaction(&harness, id).await;
     }
-    let (mut seen, mut cursor) = (Vec::new(), String::new());
+    let mut seen = Vec::new();
+    let mut cursor = String::new();
     loop {
         let page = harness.get(&format!("/v1/transactions?limit=3{cursor}")).await.expect(200).json();
         let open = page["transactions"].as_array().expect("a list");

@@ -30,8 +30,8 @@ async fn every_kind_of_produce_request_works_in_a_transaction() {
     assert_eq!(last, json!({ "done": true, "accepted": 2, "refused": 1 }));
     let raw = harness.send(request("/v1/topics/t/raw", "application/json").body("\"raw\"")).await.expect(200).json();
     let number = |name: &str| producer[name].as_i64().expect("a number");
-    let (id, epoch) =
-        (ProducerId(number("producer_id")), ProducerEpoch(i16::try_from(number("producer_epoch")).expect("small")));
+    let id = ProducerId(number("producer_id"));
+    let epoch = ProducerEpoch(i16::try_from(number("producer_epoch")).expect("small"));
     let offset = i32::try_from(raw["offset"].as_u64().expect("an offset")).expect("small");
     let new =
         NewBatch { producer: Some((id, epoch, Sequence(offset + 1))), transactional: true, ..NewBatch::default() };
@@ -153,8 +153,8 @@ async fn parameters_that_exclude_transactions_are_rejected() {
     let lines = lines.header("transaction", &transaction).header("producer-sequence", "0").body("{\"value\":1}");
     harness.send(lines).await.expect(400);
     let number = |name: &str| producer[name].as_i64().expect("a number");
-    let (id, epoch) =
-        (ProducerId(number("producer_id")), ProducerEpoch(i16::try_from(number("producer_epoch")).expect("small")));
+    let id = ProducerId(number("producer_id"));
+    let epoch = ProducerEpoch(i16::try_from(number("producer_epoch")).expect("small"));
     let of = |producer, transactional| batch(NewBatch { producer, transactional, ..NewBatch::default() }, &["1"]);
     let own = Some((id, epoch, Sequence(0)));
     for (bytes, with) in [

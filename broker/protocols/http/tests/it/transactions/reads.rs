@@ -75,7 +75,8 @@ async fn feed(harness: &Harness, from: &str, isolation: &str, count: usize) -> V
     let path = format!("/v1/topics/t/records?from={from}&isolation={isolation}");
     let request = harness.request(Method::GET, &path).header("accept", "text/event-stream");
     let mut response = harness.stream(request).await;
-    let (mut text, mut values) = (String::new(), Vec::new());
+    let mut text = String::new();
+    let mut values = Vec::new();
     while values.len() < count {
         let piece = response.chunk().await.expect("a whole stream").expect("it continues for ever");
         text.push_str(std::str::from_utf8(&piece).expect("ASCII"));

@@ -92,7 +92,8 @@ async fn a_hundred_consecutive_invalid_frames_close_the_socket() {
 #[tokio::test]
 async fn binary_and_too_large_messages_close_the_socket() {
     let harness = Harness::start(|options| options.server.max_body_bytes = 1_000).await;
-    let (first, on) = (OpCode::Data(Data::Text), OpCode::Data(Data::Continue));
+    let first = OpCode::Data(Data::Text);
+    let on = OpCode::Data(Data::Continue);
     for (messages, code) in [
         (vec![Message::binary(vec![1, 2, 3])], 1003),
         (vec![fragment(vec![0xff, 0xfe], first, true)], 1007),

@@ -107,7 +107,9 @@ async fn a_client_that_never_reads_is_closed_with_a_reason_and_does_not_slow_oth
         Wait::within(PATIENCE)
             .until("it has subscribed", async || gauge(&harness, "levada_websocket_subscriptions").await == 1)
             .await;
-        let (mut read_bytes, mut cursor, mut count) = (0, Value::Null, 0);
+        let mut read_bytes = 0;
+        let mut cursor = Value::Null;
+        let mut count = 0;
         loop {
             match slow.message().await.expect("a close with a reason") {
                 Message::Text(text) => {

@@ -113,8 +113,10 @@ async fn a_socket_without_a_login_is_closed_when_the_login_is_turned_on() {
 #[tokio::test]
 async fn a_lost_permission_ends_only_the_subscription_that_needs_it() {
     let node = Secured::with_topics(|_| {}).await;
-    let (topic, group) = (Loss::Grant(ResourceKind::Topic, "t"), Loss::Grant(ResourceKind::Group, "g"));
-    let (filter, module) = (json!({ "filter": "module:m" }), Loss::Grant(ResourceKind::Module, "m"));
+    let topic = Loss::Grant(ResourceKind::Topic, "t");
+    let group = Loss::Grant(ResourceKind::Group, "g");
+    let filter = json!({ "filter": "module:m" });
+    let module = Loss::Grant(ResourceKind::Module, "m");
     let cases = [(Some(json!({})), topic), (Some(filter), module), (None, topic), (None, group)];
     for (number, (wish, loss)) in cases.iter().enumerate() {
         for credit in [0, 10] {
@@ -146,7 +148,8 @@ async fn a_lost_permission_ends_only_the_subscription_that_needs_it() {
 #[tokio::test]
 async fn a_paused_subscription_sees_a_lost_permission() {
     let node = Secured::with_topics(|_| {}).await;
-    let (user, loss) = (node.user("user").await, Loss::Grant(ResourceKind::Topic, "t"));
+    let user = node.user("user").await;
+    let loss = Loss::Grant(ResourceKind::Topic, "t");
     node.use_up(&user, Quota::BytesOut).await;
     let mut client = open(&node, &user).await;
     client.subscribe(json!({})).await;
@@ -168,7 +171,8 @@ async fn after_expiring_a_new_token_continues_the_subscription_and_ends_it_in_tu
     node.pass_time_of_day(1).await;
     assert_eq!(client.next().await, json!({ "type": "expiring", "expires_in_ms": 30_000 }));
 
-    let (stranger, new) = (node.user("stranger").await, node.user("user").await);
+    let stranger = node.user("stranger").await;
+    let new = node.user("user").await;
     let mistyped = User { token: new.token[..new.token.len() - 1].to_owned(), name: new.name.clone(), id: new.id };
     for (wrong, words) in [(&stranger, "another principal"), (&mistyped, "mistyped")] {
         let error = authenticate(&mut client, wrong).await;

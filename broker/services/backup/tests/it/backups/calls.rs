@@ -120,7 +120,8 @@ fn a_lost_store_is_forgotten_and_the_local_records_go_to_a_new_one() {
 #[test]
 fn each_call_needs_alter_on_the_cluster_and_changes_are_audited() {
     on_site(1, async |site| {
-        let (node, [admin, viewer]) = (site.node(1), ["admin", "viewer"].map(Principal::named));
+        let node = site.node(1);
+        let [admin, viewer] = ["admin", "viewer"].map(Principal::named);
         let grants = [("admin", Operation::Alter), ("viewer", Operation::Describe)].map(|(to, operation)| {
             AccessChange::Grant(Subject::new(to).expect("a name"), Grant::on_cluster(&[operation]))
         });

@@ -116,7 +116,8 @@ fn each_door_finds_each_damage_of_each_kind_of_object() {
 }
 
 async fn pass_all_doors(site: &Site, object: Object, damage: Damage) {
-    let (node, case) = (site.node(1), format!("{object:?} {damage:?}"));
+    let node = site.node(1);
+    let case = format!("{object:?} {damage:?}");
     let table = [("iceberg.enable", json!(true)), ("iceberg.commit.ms", json!(1_000))];
     for (topic, config) in [("t", &[][..]), ("c", &compacted()), ("rows", &table), ("other", &[])] {
         create(&node, topic, 1, config).await;
@@ -163,7 +164,8 @@ async fn pass_all_doors(site: &Site, object: Object, damage: Damage) {
     // What only a read has found stays known.
     assert_eq!(still_bad(verify(&node, false, false).await), by_read, "verify again: {case}");
     let described = describe(&node).await;
-    let (bad, topic) = (&described.health.bad[0], object.topic.map(name));
+    let bad = &described.health.bad[0];
+    let topic = object.topic.map(name);
     assert_eq!((described.state, bad.kind, &bad.topic), (StoreState::Damaged, object.kind, &topic), "{case}");
     // A backup stores its own object and the modules again.
     if object.topic.is_some() {
@@ -352,7 +354,8 @@ fn a_repair_does_not_replace_good_objects_of_a_compacted_topic_with_a_damaged_lo
             write_large(&node, "c", first..first + 3).await;
             site.back_up().await;
         }
-        let (disk, id) = (site.disk(1), node.topic_id("c").to_string());
+        let disk = site.disk(1);
+        let id = node.topic_id("c").to_string();
         for segment in disk.paths().into_iter().filter(|path| path.contains(&id) && path.ends_with(".log")).take(2) {
             disk.corrupt(segment, 512, 1);
         }

@@ -28,7 +28,8 @@ fn a_restore_at_any_step_of_a_sweep_is_whole_or_fails() {
     {
         on_site(1, async |site| {
             let first = two_backups(&site).await;
-            let (mut pause, new) = (site.bucket.pause_before(Call::Put, ".floor"), site.empty_site().await);
+            let mut pause = site.bucket.pause_before(Call::Put, ".floor");
+            let new = site.empty_site().await;
             pause.reached().await;
             // Only now, because the checks of earlier sweeps list the tiers too.
             if !is_restored {
@@ -57,7 +58,8 @@ fn a_restore_fails_if_a_whole_sweep_comes_before_its_claim() {
     sweep_regularly();
     on_site(1, async |site| {
         let first = two_backups(&site).await;
-        let (pause, new) = (site.bucket.pause_before(Call::Put, ".claim"), site.empty_site().await);
+        let pause = site.bucket.pause_before(Call::Put, ".claim");
+        let new = site.empty_site().await;
         let options = RestoreOptions { backup: Some(first.to_string()), ..new.restore_options() };
         let (restored, ()) = tokio::join!(restore(options, &|_| ()), async {
             pass_sweep().await;
@@ -73,7 +75,8 @@ fn a_restore_fails_if_a_whole_sweep_comes_before_its_claim() {
 fn of_two_restores_at_the_same_time_one_fails() {
     on_site(1, async |site| {
         two_backups(&site).await;
-        let (one, other) = (site.empty_site().await, site.empty_site().await);
+        let one = site.empty_site().await;
+        let other = site.empty_site().await;
         let pause = site.bucket.pause_before(Call::Put, ".claim");
         let (slow, fast) = tokio::join!(restore(one.restore_options(), &|_| ()), async {
             pause.reached().await;

@@ -52,7 +52,8 @@ fn processor(sink: &str, aggregation: Option<AggregationSpec>) -> ProcessorSpec 
 #[test]
 fn a_cluster_comes_back_from_the_bucket_alone_and_grows_again() {
     on_site(3, async |site| {
-        let (node, wasm) = (site.node(2), module(&["transform"], json!({})));
+        let node = site.node(2);
+        let wasm = module(&["transform"], json!({}));
         let module_name = ModuleName::new("m").expect("a name");
         create(&node, "t", 2, &[("retention.ms", json!(-1))]).await;
         create(&node, "c", 1, &compacted()).await;
@@ -128,7 +129,8 @@ fn a_restored_registry_has_its_schemas_and_gives_no_lost_id_again() {
 #[test]
 fn the_trial_and_the_time_limits_of_a_module_continue_after_a_restore() {
     on_site(1, async |site| {
-        let (node, m) = (site.node(1), ModuleName::new("m").expect("a name"));
+        let node = site.node(1);
+        let m = ModuleName::new("m").expect("a name");
         for more in [json!({}), json!({ "traps_on": "0" })] {
             node.put_module(&me(), &m, module(&["transform"], more), false).await.expect("it is taken");
         }
@@ -303,7 +305,9 @@ fn a_restore_shows_its_progress_and_a_dry_run_writes_nothing() {
         create(&site.node(1), "c", 2, &compacted()).await;
         write(&site.node(1), "c", 0..50).await;
         site.back_up().await;
-        let (new, before, shown) = (site.empty_site().await, site.bucket.paths(), Mutex::new(Vec::new()));
+        let new = site.empty_site().await;
+        let before = site.bucket.paths();
+        let shown = Mutex::new(Vec::new());
         let dry =
             restore(RestoreOptions { dry_run: true, ..new.restore_options() }, &|_| ()).await.expect("it is whole");
         assert!(site.bucket.paths() == before && new.disk(1).list("data".as_ref()).is_err());
@@ -312,7 +316,9 @@ fn a_restore_shows_its_progress_and_a_dry_run_writes_nothing() {
             restore(new.restore_options(), &|progress| shown.lock().push(progress)).await.expect("it is restored");
         assert!(report.download_bytes > 0 && dry == RestoreReport { cluster_id: None, ..report.clone() });
         let shown: Vec<_> = shown.lock().iter().map(|it| (it.step, it.done, it.total)).collect();
-        let (check, download, bytes) = (RestoreStep::Check, RestoreStep::Download, report.download_bytes);
+        let check = RestoreStep::Check;
+        let download = RestoreStep::Download;
+        let bytes = report.download_bytes;
         assert_eq!(shown, [(check, 2, 2), (download, 0, bytes), (download, bytes, bytes)]);
         assert_fails(restore(new.restore_options(), &|_| ()).await, "a restore needs an empty directory");
     });
@@ -330,9 +336,11 @@ fn a_missing_or_damaged_object_fails_a_restore_which_leaves_no_claim_and_an_empt
             .await
             .expect("taken");
         site.back_up().await;
-        let (new, tier) = (site.empty_site().await, node.topic_id("t").to_string());
+        let new = site.empty_site().await;
+        let tier = node.topic_id("t").to_string();
         for path in site.bucket.paths().iter().filter(|path| !path.ends_with("store.json")) {
-            let (missing, damaged) = (site.bucket.copy(), site.bucket.copy());
+            let missing = site.bucket.copy();
+            let damaged = site.bucket.copy();
             missing.remove(path);
             damaged.damage(path, 20);
             // The batches of a tier are not downloaded.

@@ -43,7 +43,8 @@ pub(super) fn find(site: &Site, wanted: &[u8]) -> Vec<String> {
 #[test]
 fn no_object_has_a_secret_and_a_restore_keeps_principals_and_grants_but_no_token() {
     on_site(1, async |site| {
-        let (node, alice) = (site.node(1), Subject::new("alice").expect("a name"));
+        let node = site.node(1);
+        let alice = Subject::new("alice").expect("a name");
         let new = CreateTopic { name: name("t"), partitions: 1, config: set(&[("iceberg.enable", json!(true))]) };
         node.create_topic(&me(), new).await.expect("it is created");
         write(&node, "t", 0..3).await;

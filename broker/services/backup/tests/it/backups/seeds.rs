@@ -43,8 +43,10 @@ async fn act(node: &Node, dice: &mut Dice) {
 async fn check_whole(site: &Site) {
     let node = site.node(site.controller().await);
     node.confirm_metadata().await.expect("a quorum");
-    let (image, bucket) = (node.image(), site.bucket.copy());
-    let (own, paths) = (image.store.as_ref().expect("a store"), bucket.paths());
+    let image = node.image();
+    let bucket = site.bucket.copy();
+    let own = image.store.as_ref().expect("a store");
+    let paths = bucket.paths();
     assert!(!own.is_taken_over);
     let store = bucket.root().store(own.id);
     for (topic, stored) in &image.stored {
@@ -65,7 +67,9 @@ async fn check_whole(site: &Site) {
 }
 
 async fn run(seed: u64) {
-    let (site, mut dice, mut deletes) = (Site::start(3).await, Dice::new(seed), 0);
+    let site = Site::start(3).await;
+    let mut dice = Dice::new(seed);
+    let mut deletes = 0;
     for topic in TOPICS {
         site.node(1).create_topic(&me(), new_topic(topic)).await.expect("it is created");
     }

@@ -21,7 +21,8 @@ fn a_sweep_deletes_exactly_what_the_base_does_not_need_and_no_writer_can_publish
     on_site(1, async |site| {
         let node = site.node(1);
         create(&node, "t", 1, &[]).await;
-        let (topic, mut backups) = (node.topic_id("t"), Vec::new());
+        let topic = node.topic_id("t");
+        let mut backups = Vec::new();
         for round in 0..3 {
             write(&node, "t", round..round + 1).await;
             backups.push(site.back_up().await.id);
@@ -56,7 +57,8 @@ fn a_topic_that_is_created_again_has_no_old_record_and_an_earlier_backup_has_the
         // The base has neither topic.
         create(&node, "t", 1, &[("iceberg.enable", json!(true))]).await;
         write(&node, "t", 0..5).await;
-        let (old, earlier) = (node.topic_id("t").to_string(), site.back_up().await.id);
+        let old = node.topic_id("t").to_string();
+        let earlier = site.back_up().await.id;
         node.delete_topic(&me(), &name("t")).await.expect("it is deleted");
         create(&node, "t", 1, &[]).await;
         write(&node, "t", 0..2).await;

@@ -93,7 +93,8 @@ fn a_deleted_topic_comes_back_at_any_node_with_its_offsets_and_survives_that_nod
             site.back_up().await;
             let starts = vec![(p(1), Offset(2)), (p(2), Offset(5))];
             site.node(1).truncate_topic(&me(), &name("t"), starts).await.expect("it is truncated");
-            let (with_topic, old) = (site.back_up().await, site.node(1).image().topics[&name("t")].clone());
+            let with_topic = site.back_up().await;
+            let old = site.node(1).image().topics[&name("t")].clone();
             delete(&site.node(1), "t").await;
             site.back_up().await;
 
@@ -303,7 +304,8 @@ fn a_truncated_topic_comes_back_whole_and_one_that_was_created_again_names_the_b
 #[test]
 fn settings_that_no_longer_fit_are_changed_and_named() {
     on_site(3, async |site| {
-        let (node, validator) = (site.node(1), ModuleName::new("m").expect("a name"));
+        let node = site.node(1);
+        let validator = ModuleName::new("m").expect("a name");
         node.put_module(&me(), &validator, module(&["transform"], json!({})), true).await.expect("it is taken");
         let config = [
             ("replication.factor", json!(3)),
@@ -438,8 +440,10 @@ fn after_a_power_cut_at_any_moment_the_topic_is_whole_or_absent_and_can_be_resto
             let mut absent_count = 0;
             // Each round lets the disk take more changes, until the restore ends first.
             for changes in (0..).map(|round| round * 3) {
-                let (victim, topic) = (site.controller().await, format!("copy-{changes}"));
-                let (node, request) = (site.node(victim), wanted("t", &topic));
+                let victim = site.controller().await;
+                let topic = format!("copy-{changes}");
+                let node = site.node(victim);
+                let request = wanted("t", &topic);
                 site.disk(victim).fail_after(changes);
                 let restored = tokio::time::timeout(10 * SECOND, try_restore(&node, request)).await;
                 let has_failed = site.disk(victim).has_failed();
@@ -489,7 +493,8 @@ fn of_two_requests_for_one_name_one_succeeds_although_calls_of_the_store_fail() 
 #[test]
 fn a_restore_needs_its_permissions_and_space_and_is_audited() {
     on_site(1, async |site| {
-        let (node, admin) = (site.node(1), Principal::named("admin"));
+        let node = site.node(1);
+        let admin = Principal::named("admin");
         let backup = back_up_three_objects(&site, "compact").await;
         let other = AccessChange::Grant(Subject::new("other").expect("a name"), Grant::on_cluster(&[Operation::Alter]));
         node.change_access(&operator(), vec![other]).await.expect("the login is on");

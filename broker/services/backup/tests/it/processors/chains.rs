@@ -44,8 +44,10 @@ fn each_backup_of_a_chain_under_load_gives_the_batch_answer() {
 }
 
 async fn run(seed: u64) {
-    let (site, mut dice) = (Site::start(3).await, Dice::new(seed));
-    let (node, small) = (site.node(1), [("segment.bytes", json!(2_048))]);
+    let site = Site::start(3).await;
+    let mut dice = Dice::new(seed);
+    let node = site.node(1);
+    let small = [("segment.bytes", json!(2_048))];
     sql(&node, &[&ORDERS.replace("=1", "=3"), ACCOUNTS, NAMED, CITIES, TOTALS, SIZES].concat()).await;
     sql(&node, &format!("CREATE TABLE tree AS {TREE}")).await;
     for topic in ["notes", "picked", "copied"] {
@@ -60,7 +62,9 @@ async fn run(seed: u64) {
     put(&node, ProcessorSpec { guarantee: Guarantee::AtLeastOnce, ..copy("picked", "copied") }).await;
     site.bucket.set_faults(Faults { jitter: Duration::from_millis(60), ..Faults::default() });
 
-    let (is_done, has_killed, mut load_dice) = (Cell::new(false), Cell::new(false), dice.fork());
+    let is_done = Cell::new(false);
+    let has_killed = Cell::new(false);
+    let mut load_dice = dice.fork();
     let load = async {
         for step in (0..).take_while(|_| !is_done.get()) {
             let note = if load_dice.falls(20) { format!("no JSON {step}") } else { json!({"id": step}).to_string() };

@@ -150,7 +150,8 @@ fn a_backup_uploads_only_the_new_part_of_a_change_log_and_a_repair_mends_it() {
         assert!((50_000..200_000).contains(&added_bytes), "{added_bytes}");
 
         site.bucket.damage(&first[0], 100);
-        let (puts, options) = (site.bucket.calls(Call::Put), site.restore_options());
+        let puts = site.bucket.calls(Call::Put);
+        let options = site.restore_options();
         let dry_run = levada_backup::RestoreOptions { dry_run: true, skips_damaged: true, ..options };
         let report = levada_backup::restore(dry_run, &|_| ()).await.expect("it is checked");
         assert_eq!((report.reset_processors, site.bucket.calls(Call::Put)), (vec![called("sizes")], puts));
@@ -185,7 +186,8 @@ fn a_query_that_is_created_during_a_backup_is_in_it_with_its_state() {
 #[test]
 fn late_records_and_the_rows_of_an_iceberg_table_that_come_during_a_backup_are_not_there_twice() {
     on_site(1, async |site| {
-        let (node, kept) = (site.node(1), ("retention.ms", json!(-1)));
+        let node = site.node(1);
+        let kept = ("retention.ms", json!(-1));
         let small = [kept.clone(), ("segment.bytes", json!(1_024))];
         create(&node, "in", 1, &small).await;
         create(&node, "late", 1, &small).await;

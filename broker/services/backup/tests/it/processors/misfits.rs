@@ -171,7 +171,8 @@ fn tasks_continue_by_themselves_if_the_node_of_the_backup_does_not_release_them(
     on_site(3, async |site| {
         sql(&site.node(1), &[ORDERS, TOTALS].concat()).await;
         let held = site.leader("orders", 0).await;
-        let (maker, node) = (site.node(site.other_than(&[held])), site.node(held));
+        let maker = site.node(site.other_than(&[held]));
+        let node = site.node(held);
         site.block(Calls::all().to(held).named("backup-step"), Effect::LoseResponse);
         tokio::time::timeout(SECOND, maker.backup_service.back_up(&me(), None))
             .await

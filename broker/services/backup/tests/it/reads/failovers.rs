@@ -21,7 +21,8 @@ fn a_replay_at_any_node_continues_over_local_removals_and_a_failover() {
         for node in 1..=3 {
             readers.push((topic_reader(&site.node(node)).await, Vec::new()));
         }
-        let (mut member, mut member_got) = (Member::join(&site.node(1)).await, Vec::new());
+        let mut member = Member::join(&site.node(1)).await;
+        let mut member_got = Vec::new();
         for step in 0..20 {
             match step {
                 2 => cool(&site, 0..1, 30).await,
@@ -83,7 +84,8 @@ fn a_follower_that_begins_again_before_it_knows_the_first_upload_reports_no_high
         });
         let site = site.await;
         let controller = site.controller().await;
-        let (late, leader) = (site.other_than(&[controller]), site.node(controller));
+        let late = site.other_than(&[controller]);
+        let leader = site.node(controller);
         create_on(&site, &[&[controller, late]]).await;
         write(&leader, 0, 0..1).await;
         site.in_sync().await;
@@ -109,7 +111,8 @@ fn a_follower_that_begins_again_before_it_knows_the_first_upload_reports_no_high
 fn a_replica_that_never_had_the_records_finds_their_epochs_in_the_store() {
     on_site(3, async |site| {
         create_on(&site, &[&[1]]).await;
-        let (node, mut ends) = (site.node(1), Vec::new());
+        let node = site.node(1);
+        let mut ends = Vec::new();
         for (at, next_leader) in [(0..7, 2), (7..13, 3)] {
             write(&node, 0, at.clone()).await;
             cool(&site, 0..1, at.end).await;

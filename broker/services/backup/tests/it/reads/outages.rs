@@ -71,7 +71,8 @@ fn each_reader_gets_its_hot_records_then_an_error_and_later_the_cold_records() {
             let node = site.node(1);
             fill(&site).await;
             outage.begin(&site);
-            let (mut reader, mut member) = (topic_reader(&node).await, Member::join(&node).await);
+            let mut reader = topic_reader(&node).await;
+            let mut member = Member::join(&node).await;
             let began = Instant::now();
             assert_eq!(all(&node, "t", 0, 3).await, records(3..4));
             let hot = reader.next(100, 1 << 20, Duration::ZERO).await.expect("a read");
@@ -108,7 +109,8 @@ fn a_stream_waits_for_the_store_and_gets_new_records_meanwhile() {
         let node = site.node(1);
         fill(&site).await;
         Outage::Down.begin(&site);
-        let (mut stream, mut got) = (topic_reader(&node).await.patient(), [vec![], vec![]]);
+        let mut stream = topic_reader(&node).await.patient();
+        let mut got = [vec![], vec![]];
         let reading = async {
             loop {
                 let parts = stream.next(100, 1 << 20, SECOND).await.expect("a stream has no error");

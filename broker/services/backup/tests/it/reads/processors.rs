@@ -36,7 +36,8 @@ fn processors_wait_for_a_hung_store_without_their_permits_and_then_process_each_
     let partitions = limits::PROCESSOR_BATCHES_EACH_MAX as u32;
     let sinks = (0..limits::PROCESSOR_BATCHES_AT_ONCE_MAX as u32 / partitions).map(|number| format!("out{number}"));
     on_site(1, async |site| {
-        let (node, count) = (site.node(1), u64::from(partitions) * 7);
+        let node = site.node(1);
+        let count = u64::from(partitions) * 7;
         create(&node, "t", partitions, &settings()).await;
         for number in 0..count {
             produce(&node, "t", vec![to(number as u32 % partitions, &value(number))]).await;

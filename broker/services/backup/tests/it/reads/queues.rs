@@ -18,8 +18,8 @@ fn a_failing_store_costs_a_queue_no_record_no_delivery_and_no_dead_letter() {
         create_on(&site, &[&[1], &[1]]).await;
         write(&node, 0, 0..3).await;
         // The first queue has its outline when the store fails, and the second has none.
-        let (begun, new) =
-            (Worker::create(&node, "begun", "t", &[]).await, Worker::create(&node, "new", "t", &[]).await);
+        let begun = Worker::create(&node, "begun", "t", &[]).await;
+        let new = Worker::create(&node, "new", "t", &[]).await;
         let first = begun.receive(1).await;
         cool(&site, 0..1, 3).await;
         site.bucket.set_faults(Faults { is_down: true, ..Faults::default() });

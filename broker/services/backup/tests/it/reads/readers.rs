@@ -70,7 +70,8 @@ async fn replay(engine: &Engine, topic: &str, mut from: StartPosition, isolation
 
 /// The offsets of the records that a Kafka consumer gets.
 async fn kafka_replay(engine: &Engine, topic: &str) -> Vec<u64> {
-    let (mut found, mut from) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut from = 0;
     loop {
         let fetched =
             kafka_fetch(engine, topic, &BTreeMap::from([(0, from)]), 1 << 20).await.remove(0).expect("a read");
@@ -84,7 +85,8 @@ async fn kafka_replay(engine: &Engine, topic: &str) -> Vec<u64> {
 #[test]
 fn reads_and_lookups_equal_those_of_a_topic_without_a_tier() {
     on_site(1, async |site| {
-        let (node, mut dice) = (site.node(1), Dice::new(1));
+        let node = site.node(1);
+        let mut dice = Dice::new(1);
         create(&node, "t", 1, &[("segment.bytes", json!(1_024)), ("local.retention.bytes", json!(1_500))]).await;
         create(&node, "twin", 1, &[("remote.storage.enable", json!(false))]).await;
         write_twice(&node, &mut dice, Idempotence::default()).await;
@@ -158,7 +160,8 @@ fn readers_that_do_not_wait_get_all_records_of_a_slow_store_whatever_the_cache_k
             cool(&site, 0..2, 12).await;
             bucket.set_faults(Faults { latency: LATENCY, ..Faults::default() });
             let node = site.node(1);
-            let (mut reader, mut member) = (topic_reader(&node).await, Member::join(&node).await);
+            let mut reader = topic_reader(&node).await;
+            let mut member = Member::join(&node).await;
             let mut got = [vec![], vec![], vec![], vec![]];
             while got[..2].concat().len() < 24 {
                 let parts = reader.next(100, 1 << 20, Duration::ZERO).await.expect("a read");
@@ -186,8 +189,8 @@ fn a_fetch_of_500_cold_partitions_and_a_hot_one_advances_all_within_its_bytes() 
         cool(&site, 0..COLD, 1).await;
         write(&node, COLD, 0..1).await;
         set_latency(&site, LATENCY);
-        let (mut positions, began) =
-            ((0..=COLD).map(|partition| (partition, 0)).collect::<BTreeMap<_, _>>(), Instant::now());
+        let mut positions = (0..=COLD).map(|partition| (partition, 0)).collect::<BTreeMap<_, _>>();
+        let began = Instant::now();
         while !positions.is_empty() {
             let results = kafka_fetch(&node, "t", &positions, BYTES_MAX).await;
             let fetched: Vec<_> = results.into_iter().map(|result| result.expect("a read")).collect();

@@ -187,7 +187,8 @@ fn a_partition_without_a_leader_stops_no_other_and_after_an_unclean_election_its
         let controller = site.controller().await;
         let node = site.node(controller);
         create_table(&node, 2, &[("replication.factor", json!(1))]).await;
-        let (writer, lost) = (site.leader("t", 0).await, site.leader("t", 1).await);
+        let writer = site.leader("t", 0).await;
+        let lost = site.leader("t", 1).await;
         assert!(writer != lost && controller != lost);
         write(&node, 1, [1, 2]).await;
         caught_up(&node).await;
@@ -281,12 +282,15 @@ async fn lose_positions(node: &Node) {
 
 /// Returns the rows of the table, and the committed records of the topic.
 async fn run_with_faults(seed: u64, loses_positions: bool) -> [Vec<Row>; 2] {
-    let (site, mut dice) = (Site::start(3).await, Dice::new(seed));
+    let site = Site::start(3).await;
+    let mut dice = Dice::new(seed);
     create_table(&site.node(1), 3, &[]).await;
     site.bucket.set_faults(Faults { fail_percent: 30, lose_percent: 30, jitter: SECOND / 2, ..Faults::default() });
     for step in 0..if is_soak() { 6 } else { 2 } {
-        let (writer, first) = (site.leader("t", 0).await, 10 * step);
-        let (node, partition) = (site.node(writer), dice.below(3) as u32);
+        let writer = site.leader("t", 0).await;
+        let first = 10 * step;
+        let node = site.node(writer);
+        let partition = dice.below(3) as u32;
         let transaction = begin_with(&node, "t", "writer", numbered(partition, first..first + 3)).await;
         write(&node, dice.below(3) as u32, first + 3..first + 6).await;
         let outcome = [TransactionOutcome::Commit, TransactionOutcome::Abort][dice.below(2)];
@@ -312,7 +316,8 @@ async fn run_with_faults(seed: u64, loses_positions: bool) -> [Vec<Row>; 2] {
         caught_up(&site.node(1)).await;
         lose_positions(&site.node(1)).await;
     }
-    let (node, mut expected) = (site.node(1), Vec::new());
+    let node = site.node(1);
+    let mut expected = Vec::new();
     for partition in 0..3 {
         for (offset, value) in all(&node, "t", partition, 0).await {
             let n = serde_json::from_str::<Value>(&value).expect("JSON")["n"].as_u64().expect("a number");

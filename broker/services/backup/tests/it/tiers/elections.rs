@@ -125,7 +125,8 @@ fn local_retention_that_does_not_wait_for_the_store_is_found() {
 #[test]
 fn an_upload_of_an_open_transaction_is_found() {
     assert_found(PlantedFault::UnstableUploaded, "O4", 1, async |site| {
-        let (node, id) = (site.node(1), TransactionalId::new("p").expect("an id"));
+        let node = site.node(1);
+        let id = TransactionalId::new("p").expect("an id");
         create_on(site, &[&[1]], &[]).await;
         produce(&node, "t", vec![to(0, &value(0))]).await;
         let producer = node.init_transactional_producer(&me(), &id, 60_000).await.expect("it starts");

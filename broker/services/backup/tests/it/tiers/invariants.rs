@@ -71,15 +71,16 @@ impl Invariants {
 impl Observed {
     async fn check(&mut self, site: &Site, image: &Image, index: PartitionIndex) -> Result<(), String> {
         let topic = &image.topics[&name("t")];
-        let (row, replicas) =
-            (image.tier(topic.id, index).expect("it has a tier"), &topic.partitions[index.0 as usize]);
+        let row = image.tier(topic.id, index).expect("it has a tier");
+        let replicas = &topic.partitions[index.0 as usize];
         let is_new = row.version > self.row.version;
         if is_new && row.start < std::mem::replace(&mut self.row, row.clone()).start {
             return Err("O2: the row's start has fallen".into());
         }
         self.check_footers(site, &format!("{}/", names::tier_directory(topic.id, index)))?;
         // Before the first await, so that all is of one moment.
-        let (bucket, mut local) = (is_new.then(|| site.bucket.copy()), Vec::new());
+        let bucket = is_new.then(|| site.bucket.copy());
+        let mut local = Vec::new();
         for node in site.running() {
             let mut own = site.node(node).local_replicas().into_iter().map(|(_, replica)| replica);
             let Some(replica) = own.find(|replica| replica.key() == (topic.id, index)) else { continue };
@@ -117,7 +118,8 @@ impl Observed {
 
     /// Returns its batches below the row's end.
     fn check_replica(&mut self, replica: &Arc<Partition>) -> Result<Vec<BatchHeader>, String> {
-        let (start, end) = (replica.local_start(), replica.log_end());
+        let start = replica.local_start();
+        let end = replica.log_end();
         if start > self.row.end {
             return Err(format!("O1: a log begins at {start}"));
         }

@@ -28,7 +28,8 @@ fn writes_hot_reads_starts_and_elections_continue_and_uploads_catch_up_afterward
         ] {
             move_to_store(&site).await;
             site.bucket.set_faults(faults);
-            let (began, local_start) = (Instant::now(), starts(&site, 2).1);
+            let began = Instant::now();
+            let local_start = starts(&site, 2).1;
             write(&site, end..end + 6).await;
             assert!(began.elapsed() < SECOND, "{faults:?}");
             let former = site.leader("t", 0).await;
@@ -76,8 +77,10 @@ fn the_calls_during_an_outage_become_rare_and_read_no_log() {
 #[test]
 fn a_node_with_a_wrong_url_writes_nothing_there_and_calls_no_record_lost() {
     simulate(1, async {
-        let (wrong, is_wrong) = (SimStore::new(1), Arc::new(AtomicBool::new(false)));
-        let (other, uses_other) = (wrong.clone(), is_wrong.clone());
+        let wrong = SimStore::new(1);
+        let is_wrong = Arc::new(AtomicBool::new(false));
+        let other = wrong.clone();
+        let uses_other = is_wrong.clone();
         let site = Site::start_with(1, move |_, options| {
             if uses_other.load(Ordering::Relaxed) {
                 options.store.as_mut().expect("a store").root = other.root();

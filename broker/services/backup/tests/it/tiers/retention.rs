@@ -92,7 +92,8 @@ fn a_forecast_counts_each_record_once_and_local_retention_is_no_loss() {
         create_on(&site, &[&[1]], &[("retention.ms", json!(-1))]).await;
         write(&site, 0..7).await;
         move_to_store(&site).await;
-        let (group, offset) = (GroupName::new("g").expect("a name"), StartPosition::Earliest);
+        let group = GroupName::new("g").expect("a name");
+        let offset = StartPosition::Earliest;
         let commit = OffsetCommit { topic: name("t"), partition: p(0), offset };
         site.node(1).commit_group_offsets(&me(), &group, vec![commit], false).await.expect("committed");
         age(&site, 1).await;

@@ -165,7 +165,8 @@ impl Run {
     }
 
     async fn write_transaction(&self, value: &str, outcome: TransactionOutcome) -> Option<()> {
-        let (node, id) = (self.site.node(1), TransactionalId::new("p").expect("an id"));
+        let node = self.site.node(1);
+        let id = TransactionalId::new("p").expect("an id");
         let producer = node.init_transactional_producer(&me(), &id, 600_000).await.ok()?;
         let transaction = node.begin_transaction(&me(), producer.id, producer.epoch).await.ok()?;
         let mut offsets = Vec::new();
@@ -183,7 +184,8 @@ impl Run {
     }
 
     async fn strike_and_heal(&self, mut dice: Dice) {
-        let (latency, jitter) = (Duration::from_millis(20), Duration::from_millis(200));
+        let latency = Duration::from_millis(20);
+        let jitter = Duration::from_millis(200);
         // Until the store has something.
         eventually("a record is uploaded", async || row(&self.site).end > Offset(0)).await;
         self.site.bucket.set_faults(Faults {
@@ -208,7 +210,9 @@ impl Run {
     }
 
     async fn strike(&self, dice: &mut Dice) {
-        let (site, node, partition) = (&self.site, 2 + dice.below(2) as u32, dice.below(2) as u32);
+        let site = &self.site;
+        let node = 2 + dice.below(2) as u32;
+        let partition = dice.below(2) as u32;
         let kind = match self.mistake {
             Some(Mistake::OldMarks) => 8,
             Some(Mistake::Planted(PlantedFault::ShortLogLeads)) => 12,

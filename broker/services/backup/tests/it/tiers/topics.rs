@@ -131,7 +131,8 @@ fn nothing_uses_the_store_until_the_last_node_is_upgraded() {
         let site = Site::start_with(3, move |node, options| {
             options.cluster.feature_level = if node == 1 { shared.load(Ordering::Relaxed) } else { STORE_LEVEL };
         });
-        let (site, older) = (site.await, "node 1 runs a version without object storage");
+        let site = site.await;
+        let older = "node 1 runs a version without object storage";
         let node = site.node(2);
         create(&node, "t", 1, &[(TIER, json!("false")), ("local.retention.ms", json!("1000"))]).await;
         create(&node, "u", 1, &[]).await;

@@ -34,14 +34,17 @@ async fn uploaded_to(site: &Site, end: u64) {
 
 /// Flips a bit of the second record in a node's first segment.
 fn damage_log(site: &Site, node: u32) {
-    let (disk, id) = (site.disk(node), site.node(1).topic_id("t").to_string());
+    let disk = site.disk(node);
+    let id = site.node(1).topic_id("t").to_string();
     let path = disk.paths().into_iter().find(|path| path.contains(&id) && path.ends_with(".log")).expect("a segment");
     disk.corrupt(path, SEGMENT_BYTES / 2, 1);
 }
 
 /// The offsets that a reader gets from the log start on, and the gaps that it is shown.
 async fn read_with_gaps(engine: &Engine) -> (Vec<u64>, Vec<Damage>) {
-    let (mut from, mut offsets, mut gaps) = (Offset(0), Vec::new(), Vec::new());
+    let mut from = Offset(0);
+    let mut offsets = Vec::new();
+    let mut gaps = Vec::new();
     loop {
         let fetched = fetch(engine, "t", 0, StartPosition::Offset(from)).await.expect("a read");
         if std::mem::replace(&mut from, fetched.next_offset) == fetched.next_offset {
@@ -128,7 +131,8 @@ fn a_leader_that_pauses_after_its_puts_publishes_nothing_and_its_objects_are_swe
         let paused = site.bucket.pause_after(Call::Put, ".manifest");
         write(&site, 0..4).await;
         paused.reached().await;
-        let (orphans, version) = (paths(&site, "/tier/"), row(&site).version);
+        let orphans = paths(&site, "/tier/");
+        let version = row(&site).version;
         let successor = site.bucket.pause_before(Call::Put, ".batches");
         site.pause(2);
         successor.reached().await;
@@ -170,7 +174,8 @@ fn a_lost_answer_or_a_power_cut_at_any_step_of_an_upload_loses_no_record() {
         create_on(&site, &[&[1]], &[]).await;
         write(&site, 0..3).await;
         move_to_store(&site).await;
-        let (mut invariants, mut end) = (Invariants::default(), 3);
+        let mut invariants = Invariants::default();
+        let mut end = 3;
         for ((call, part), cuts_power) in STEPS.into_iter().flat_map(|step| [(step, false), (step, true)]) {
             let checked = site.bucket.pause_after(Call::Get, "store.json");
             write(&site, end..end + 4).await;
@@ -200,12 +205,15 @@ fn a_lost_answer_or_a_power_cut_at_any_step_of_an_upload_loses_no_record() {
 fn a_disk_that_fails_at_any_step_of_a_publication_and_a_removal_loses_no_record() {
     on_site(1, async |site| {
         create_on(&site, &[&[1]], &[]).await;
-        let (mut invariants, mut outcomes) = (Invariants::default(), Vec::new());
+        let mut invariants = Invariants::default();
+        let mut outcomes = Vec::new();
         for step in 0.. {
-            let (first, end) = (3 * step, 3 * step + 3);
+            let first = 3 * step;
+            let end = 3 * step + 3;
             let paused = site.bucket.pause_after(Call::Put, ".manifest");
             write(&site, first..end).await;
-            let (node, who) = (site.node(1), me());
+            let node = site.node(1);
+            let who = me();
             let (_, ()) = tokio::join!(node.backup_service.back_up(&who, Some(SECOND)), async {
                 paused.reached().await;
                 site.disk(1).fail_after(if is_soak() { step } else { 3 * step });
@@ -292,7 +300,8 @@ fn uploads_that_end_together_share_a_command() {
 #[test]
 fn the_uploads_of_a_node_wait_for_its_memory() {
     on_site(1, async |site| {
-        let (node, mebibytes) = (site.node(1), (limits::TIER_UPLOAD_MEMORY_BYTES >> 20) / 3 + 1);
+        let node = site.node(1);
+        let mebibytes = (limits::TIER_UPLOAD_MEMORY_BYTES >> 20) / 3 + 1;
         create(&node, "t", 3, &[("max.message.bytes", json!(2 << 20))]).await;
         let large = to(0, &"x".repeat(1 << 20));
         for partition in (0..3).cycle().take(3 * mebibytes) {

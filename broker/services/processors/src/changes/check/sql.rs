@@ -84,8 +84,8 @@ fn check_join(join: &ProcessorJoin, aggregation: &AggregationSpec, wrong: &mut W
     }
     let is_look_up = is_right_table && join.left.on.is_some();
     let keeps_right = matches!(join.kind, JoinKindWord::Right | JoinKindWord::Full);
-    let (only_streams, needs_key) =
-        ("only a join of two streams has it", "a stream needs the expressions of its join key");
+    let only_streams = "only a join of two streams has it";
+    let needs_key = "a stream needs the expressions of its join key";
     let needs_bound = "a join of two streams needs it, so that old rows leave the state";
     let rules = [
         (!is_left_table && join.left.on.is_none(), "/join/left/on", needs_key),

@@ -89,7 +89,8 @@ impl KeyFields {
         judged.skip(FlawKind::NoKey { step, is_tombstone }, record.offset, || {
             let reader = step.map_or("group_by".to_owned(), |step| format!("the rekey of step {step}"));
             let pointers: Vec<_> = self.pointers.iter().map(ToString::to_string).collect();
-            let (pointers, part) = (pointers.join(" and "), if self.is_of_key { "key" } else { "value" });
+            let pointers = pointers.join(" and ");
+            let part = if self.is_of_key { "key" } else { "value" };
             let cause = format!("skipped, because {reader} finds no key at {pointers} of the {part}");
             if is_tombstone {
                 let remedy = r#"to keep deletes, take the key from their JSON key, with "of":"key""#;

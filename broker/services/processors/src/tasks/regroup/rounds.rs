@@ -93,7 +93,8 @@ impl Rounds {
     }
 
     fn begin(&mut self, task: &Task, processors: &Processors) -> &mut Round {
-        let (overdue, now) = (self.ripe.clone(), Instant::now());
+        let overdue = self.ripe.clone();
+        let now = Instant::now();
         if let Some(ends) = self.noted.take_due(now) {
             self.ripe = ends;
         }

@@ -163,7 +163,8 @@ impl Task {
         Rejection { module, step, attempts, reason, .. }: &Rejection,
     ) -> Result<(), Halt> {
         let spec = &self.plan.spec;
-        let (location, reason) = ((topic.clone(), *partition, *offset), in_words_of(spec, reason));
+        let location = (topic.clone(), *partition, *offset);
+        let reason = in_words_of(spec, reason);
         let (named, (timestamp, record)) = match (&spec.on_error.then, record) {
             (Then::Skip, _) => {
                 let findings = &mut self.sources[source].counts.findings;
@@ -208,7 +209,8 @@ impl Task {
         mut records: Vec<ProduceRecord>,
         origins: Origins,
     ) -> Result<Stored, Halt> {
-        let (state, owner) = (topic.state_full(), self.owner(processors)?);
+        let state = topic.state_full();
+        let owner = self.owner(processors)?;
         let read = self.sources[0].topic.name();
         let source = if read.is_internal() { &self.plan.spec.sources[0].topic } else { read };
         if let Some(setting) = processors.engine.topic(source).map(|source| source.state().config.schema_decode)
@@ -270,15 +272,18 @@ impl Task {
     /// Reads a batch; none if the records were removed or cannot be read. Then the position moves. Also none if they
     /// come from the store: the next turn waits for them before it gets its permits.
     async fn read(&mut self, engine: &EngineHandle, index: usize) -> Result<Option<Input>, Halt> {
-        let (bytes, source) = (self.batch_bytes(), &mut self.sources[index]);
-        let (from, until) = (source.position.next, source.bisection.end());
+        let bytes = self.batch_bytes();
+        let source = &mut self.sources[index];
+        let from = source.position.next;
+        let until = source.bisection.end();
         if !source.partition.try_load(from).map_err(FetchError::from)? {
             return Ok(None);
         }
         let read =
             Input::read(engine, self.plan.user.who(), &source.topic, &source.partition, from, until, bytes).await;
         source.follow_epoch()?;
-        let (topic, partition) = (source.topic.name(), source.partition.index());
+        let topic = source.topic.name();
+        let partition = source.partition.index();
         let input = match read {
             Err(
                 FetchError::BelowStart { log_start_offset: next, .. }
@@ -323,7 +328,8 @@ impl Task {
     /// The position of a source, as the place of a failure.
     pub(crate) fn at_position(&self, source: usize) -> FailedRecord {
         let source = &self.sources[source];
-        let (topic, partition) = (source.topic.name().clone(), source.partition.index());
+        let topic = source.topic.name().clone();
+        let partition = source.partition.index();
         FailedRecord { topic, partition, offset: source.position.next, record: None }
     }
 

@@ -55,7 +55,10 @@ mod tests {
     /// Processes records up to `count` as a task does, if those of `poison` fail. Returns which failed alone, and the
     /// number of parts.
     fn search(count: u64, poison: &[u64], attempts: u32) -> (Vec<u64>, usize) {
-        let (mut bisection, mut position, mut found, mut parts) = (Bisection::default(), 0, Vec::new(), 0);
+        let mut bisection = Bisection::default();
+        let mut position = 0;
+        let mut found = Vec::new();
+        let mut parts = 0;
         while position < count {
             let end = bisection.end().map_or(count, |end| end.0.min(count));
             parts += 1;

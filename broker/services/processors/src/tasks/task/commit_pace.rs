@@ -54,7 +54,8 @@ impl CommitPace {
 
     /// Decides after a turn whether the task commits now. `running` is the number of commits on this node.
     pub(super) fn decide(&mut self, has_caught_up: bool, running: usize) -> bool {
-        let (now, is_quiet) = (Instant::now(), has_caught_up && running < FEW_COMMITS);
+        let now = Instant::now();
+        let is_quiet = has_caught_up && running < FEW_COMMITS;
         let is_due = self.due.is_some_and(|due| due <= now || (is_quiet && self.has_credit()));
         self.is_delayed = is_due && now < self.pause_end && !is_quiet;
         is_due && !self.is_delayed

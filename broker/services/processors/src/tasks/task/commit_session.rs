@@ -194,7 +194,8 @@ impl CommitSession {
                 portion.iter().for_each(|(time, record)| builder.push(*time, record));
                 builder.finish().expect("it is not compressed")
             });
-            let (batches, check) = (vec![batch.await], SequenceCheck::Assigned);
+            let batches = vec![batch.await];
+            let check = SequenceCheck::Assigned;
             let append =
                 partition.push(NewAppend { keyless, waits_for_next: true, ..NewAppend::new(batches, check) })?;
             self.add_pending(PendingWrite::Internal(append, count as u64), bytes, partition.waiting_appends()).await?;

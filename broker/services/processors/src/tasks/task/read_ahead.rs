@@ -36,8 +36,12 @@ impl Task {
         let Some(permits) = self.plan.permits.try_take(&processors.batch_places, self.plan.has_modules()) else {
             return false;
         };
-        let (topic, partition, bytes) = (source.topic.clone(), source.partition.clone(), self.batch_bytes());
-        let (engine, pipeline, user) = (processors.engine.clone(), source.pipeline.clone(), self.plan.user.clone());
+        let topic = source.topic.clone();
+        let partition = source.partition.clone();
+        let bytes = self.batch_bytes();
+        let engine = processors.engine.clone();
+        let pipeline = source.pipeline.clone();
+        let user = self.plan.user.clone();
         let mut job = JoinSet::new();
         job.spawn(async move {
             let _permits = permits;

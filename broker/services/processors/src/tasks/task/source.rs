@@ -56,7 +56,9 @@ impl Source {
         pipeline: Arc<Pipeline>,
         progress: Arc<Progress>,
     ) -> Self {
-        let (position, counts, bisection) = (Position::at(Offset(0)), Counts::default(), Bisection::default());
+        let position = Position::at(Offset(0));
+        let counts = Counts::default();
+        let bisection = Bisection::default();
         Self {
             topic,
             partition,
@@ -75,7 +77,8 @@ impl Source {
 
     /// The second position in the same partition.
     pub(crate) fn copy(&self) -> Self {
-        let (topic, partition) = (self.topic.clone(), self.partition.clone());
+        let topic = self.topic.clone();
+        let partition = self.partition.clone();
         Self { is_copy: true, ..Self::new(topic, partition, self.pipeline.clone(), Arc::default()) }
     }
 
@@ -109,7 +112,8 @@ impl Source {
     pub(super) fn follow_epoch(&mut self) -> Result<(), Halt> {
         let epoch = self.partition.leader_epoch();
         if self.may_have_lost_records() {
-            let (topic, partition) = (self.topic.name(), self.partition.index());
+            let topic = self.topic.name();
+            let partition = self.partition.index();
             return Err(Halt::Restart(format!("{topic} partition {partition} had an unclean election")));
         }
         self.position.leader_epoch = self.position.leader_epoch.max(Some(epoch));
@@ -118,7 +122,8 @@ impl Source {
 
     /// Whether a read would move the position.
     pub(crate) fn has_news(&self) -> bool {
-        let (partition, next) = (&self.partition, self.position.next);
+        let partition = &self.partition;
+        let next = self.position.next;
         partition.log_start() > next
             || next > partition.high_watermark()
             || partition.last_stable_offset() > next
@@ -167,7 +172,8 @@ impl Source {
 
     /// Counts offsets that cannot be processed. The range may be empty.
     pub(super) fn count_lost(&mut self, offsets: Range<Offset>, detail: &str) {
-        let (count, first) = (offsets.end.0.saturating_sub(offsets.start.0), self.location(offsets.start));
+        let count = offsets.end.0.saturating_sub(offsets.start.0);
+        let first = self.location(offsets.start);
         self.counts.lost += count;
         let cause = "lost before the processor could read them";
         self.counts.findings.count(cause, WarningRule::Recent, count, || (first, detail.to_owned()));
@@ -218,7 +224,8 @@ impl Batch {
     /// For the next outputs of a window task: the release records before them as one, and the offset of the release
     /// record that ends them.
     pub(crate) fn releases_around(&self, position: Offset) -> (Option<ReleasedTime>, Option<Offset>) {
-        let (releases, first) = (&self.judged.releases, self.offset_of(self.index_of(position)));
+        let releases = &self.judged.releases;
+        let first = self.offset_of(self.index_of(position));
         let before = within(releases, &(position..first), |(offset, _)| *offset).iter().map(|(_, released)| *released);
         let before =
             before.reduce(|a, b| ReleasedTime { limit: a.limit.max(b.limit), is_last: a.is_last || b.is_last });

@@ -26,7 +26,8 @@ pub(crate) async fn append_rows(
     if rows.is_empty() {
         return Ok(());
     }
-    let (topic, state) = (task.plan.sink.id(), task.plan.sink.state_full());
+    let topic = task.plan.sink.id();
+    let state = task.plan.sink.state_full();
     let partition = PartitionIndex(change_log.partition.0 % state.active_count);
     task.session.add_partitions(processors, &[change_log, TopicPartition { topic, partition }]).await?;
     let records = rows.into_iter().map(|row| (row.timestamp, row.record)).collect();
@@ -39,7 +40,8 @@ pub(super) async fn delete_read_rows(source: &Source, processors: &Processors) {
     if source.is_copy || !StateLayout::is_rows(topic.name()) {
         return;
     }
-    let (start, segments) = (partition.log_start(), partition.size_bytes() / limits::PROCESSOR_SEGMENT_BYTES);
+    let start = partition.log_start();
+    let segments = partition.size_bytes() / limits::PROCESSOR_SEGMENT_BYTES;
     let segment_offsets = partition.high_watermark().0.saturating_sub(start.0).checked_div(segments);
     if segment_offsets.is_some_and(|offsets| position.next > start.advance(offsets / 2)) {
         delete_before(processors, partition.clone(), position.next).await;

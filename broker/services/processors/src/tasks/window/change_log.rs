@@ -112,11 +112,13 @@ impl Store {
         let text = serde_json::to_vec(note).expect("plain data has a JSON form");
         let changes = run_blocking(move || state.operator.changes(&text)).await?;
 
-        let (log, now) = (self.log(), processors.engine.now());
+        let log = self.log();
+        let now = processors.engine.now();
         if changes.begins_sweep {
             log.refresh().await?;
         }
-        let (log_end, log_epoch) = (log.high_watermark(), log.leader_epoch());
+        let log_end = log.high_watermark();
+        let log_epoch = log.leader_epoch();
         let blocks = changes
             .blocks
             .iter()
@@ -130,7 +132,8 @@ impl Store {
     /// The note before the first commit with this input. It begins where the metadata say, and not at the group's offset, which a
     /// task of an earlier generation could have written.
     pub(super) fn first_note(&self) -> Note {
-        let (layout, topic) = (&self.shared.layout, self.shared.input_id);
+        let layout = &self.shared.layout;
+        let topic = self.shared.input_id;
         let start = SourcePosition { topic, partition: self.index, next: Offset(0), leader_epoch: None };
         Note {
             generation: self.shared.generation,

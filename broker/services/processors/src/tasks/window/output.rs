@@ -148,7 +148,8 @@ impl WindowOutput {
         failed_windows: &mut FailedWindows,
         results: Option<ResultOutput>,
     ) -> Result<(), Halt> {
-        let (plan, Self { outcome, sink, late, unused }) = (task.plan.clone(), self);
+        let plan = task.plan.clone();
+        let Self { outcome, sink, late, unused } = self;
         let rows = &outcome.rows;
         let (locations, late): (Vec<_>, Vec<_>) = late.into_iter().unzip();
         let partitions = sink.as_ref().map_or(&[][..], |sink| &sink.partitions);
@@ -184,7 +185,8 @@ impl WindowOutput {
             |part| part.iter().map(|index| late[*index].clone()).collect(),
         );
         for (index, rejection) in stored.await? {
-            let ((topic, partition, offset), late) = (locations[index].clone(), &late[index]);
+            let (topic, partition, offset) = locations[index].clone();
+            let late = &late[index];
             let failed =
                 FailedRecord { topic, partition, offset, record: late.timestamp.zip(Some(late.record.clone())) };
             task.count_error(0, &format!("the late record at offset {offset}"), &rejection);
@@ -262,7 +264,8 @@ pub(super) async fn store_all<T>(
     size_bytes: impl Fn(&T) -> usize,
     build: impl Fn(&[usize]) -> Vec<ProduceRecord>,
 ) -> Result<Vec<(usize, Rejection)>, Halt> {
-    let (mut rejected, mut next) = (Vec::new(), 0);
+    let mut rejected = Vec::new();
+    let mut next = 0;
     while next < items.len() {
         let end = next + portion_len(items[next..].iter().take(PORTION_ROWS_MAX).map(&size_bytes));
         // The next part is the last one.
@@ -319,7 +322,8 @@ fn late_windows(late: &LateRecord) -> String {
 }
 
 fn describe_late(output: &Output, late: &LateRecord, calls: Calls<'_>) -> String {
-    let ((topic, partition, offset), time) = (source_location(output, calls), output.timestamp.0);
+    let (topic, partition, offset) = source_location(output, calls);
+    let time = output.timestamp.0;
     format!(
         "the record at offset {offset} of {topic} partition {partition} is late: its time {time} is {} before the stream \
          time, and the windows {} are closed",

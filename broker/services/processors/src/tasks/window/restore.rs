@@ -39,7 +39,8 @@ impl Store {
         if self.is_usable().await {
             return Ok(());
         }
-        let (engine, end) = (&processors.engine, self.stable_end().await?);
+        let engine = &processors.engine;
+        let end = self.stable_end().await?;
         let mut reader = self.begin_reading(engine).await?;
         while reader.next < end {
             reader = self.read_next(engine, &processors.restores, reader).await?;
@@ -53,7 +54,8 @@ impl Store {
             true => Some(Operator::new(aggregation.operator, can_merge(engine, aggregation).await?)),
             false => None,
         };
-        let (options, waits_for_time) = (aggregation.operator, aggregation.waits_for_time());
+        let options = aggregation.operator;
+        let waits_for_time = aggregation.waits_for_time();
         let finished = self.change(move |this, windows| {
             let state = windows.as_mut().expect("the reader has begun");
             if let Err(error) = state.operator.finish_restore(reader.commits) {
@@ -282,7 +284,8 @@ async fn can_merge(engine: &EngineHandle, aggregation: &Aggregation) -> Result<b
     if !overlap || aggregation.options.emit != Emit::Final {
         return Ok(true);
     }
-    let (aggregator, moment) = (aggregation.load(engine, None).await.map_err(Halt::Backoff)?, engine.moment(None));
+    let aggregator = aggregation.load(engine, None).await.map_err(Halt::Backoff)?;
+    let moment = engine.moment(None);
     let merges = aggregator.run(ModuleWork::Process, move |aggregator| supports_merge(aggregator, moment));
     match merges.await.map_err(Halt::Backoff)?.map_err(ProcessError::from) {
         Err(ProcessError::Unavailable(error)) => Err(Halt::Backoff(error.to_string())),

@@ -45,8 +45,8 @@ impl ResultOutput {
         task.sources[0].counts.add_located(&self.judged, &all, &|index| {
             self.cause_of(index, outcome).unwrap_or_else(|| (topic.clone(), partition, offset))
         });
-        let (rows, mut rejected) =
-            (std::mem::take(&mut self.judged.outputs), std::mem::take(&mut self.judged.rejected));
+        let rows = std::mem::take(&mut self.judged.outputs);
+        let mut rejected = std::mem::take(&mut self.judged.rejected);
         let mut stored = rows.len();
         if task.plan.sink.name().is_internal() {
             append_rows(task, processors, change_log, rows).await?;
@@ -84,8 +84,10 @@ async fn produce_rows(
     outcome: &Outcome,
     rows: &[Output],
 ) -> Result<Vec<(usize, Rejection)>, Halt> {
-    let (sink, state) = (task.plan.sink.clone(), task.plan.sink.state_full());
-    let (count, latest) = (state.active_count, latest_time(&state, processors.engine.now()));
+    let sink = task.plan.sink.clone();
+    let state = task.plan.sink.state_full();
+    let count = state.active_count;
+    let latest = latest_time(&state, processors.engine.now());
     let partitions = Vec::from_iter(rows.iter().map(|row| {
         let window = usize::try_from(row.offset.0).ok().and_then(|index| outcome.rows.get(index));
         let group = window.filter(|row| row.window.is_some()).map(|row| row.key.as_bytes());

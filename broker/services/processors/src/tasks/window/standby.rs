@@ -51,7 +51,8 @@ impl Standby {
 
     /// Runs until it is dropped, or the engine is closed.
     pub(crate) async fn run(mut self) {
-        let (change_log, partition) = (self.store.shared.change_log.clone(), self.store.index);
+        let change_log = self.store.shared.change_log.clone();
+        let partition = self.store.index;
         let mut last_reason = String::new();
         loop {
             let Err(halt) = self.follow().await;
@@ -99,7 +100,8 @@ impl Standby {
                 reader = self.store.read_next(&processors.engine, &processors.standby_reads, reader).await?;
                 continue;
             }
-            let (woken, growth) = (Arc::new(Notify::new()), self.memory.growth());
+            let woken = Arc::new(Notify::new());
+            let growth = self.memory.growth();
             let _waiter = self.log.waiters().register(Isolation::ReadCommitted, reader.next, &woken);
             self.store.check_reader(&reader)?;
             self.store.tidy(&processors.engine, Load::Idle).await?;
@@ -121,7 +123,8 @@ impl Standby {
 
     /// Whether the log needs no standby. Its first segment can have deleted blocks, which only a replica can measure.
     async fn is_log_short(&self) -> bool {
-        let (bytes, start) = (self.log.size_bytes(), self.log.log_start());
+        let bytes = self.log.size_bytes();
+        let start = self.log.log_start();
         let Some(replica) = self.log.replica().filter(|_| bytes > self.log_bytes_min) else {
             return bytes <= self.log_bytes_min;
         };

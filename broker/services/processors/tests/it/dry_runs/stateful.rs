@@ -105,7 +105,8 @@ async fn try_some(
     until: Option<i64>,
     other: Option<ProcessorSpec>,
 ) -> Result<ProcessorDryRun, ProcessorError> {
-    let (until, other) = (until.map(Timestamp), other.map(|spec| CompareWith::Document(Box::new(spec))));
+    let until = until.map(Timestamp);
+    let other = other.map(|spec| CompareWith::Document(Box::new(spec)));
     engine.processors.dry_run_processor(&me(), spec, StartPosition::Earliest, max_records, until, other).await
 }
 

@@ -69,7 +69,8 @@ fn a_task_that_is_cut_off_from_the_metadata_does_not_disturb_its_successor() {
     simulate(2, async {
         let cluster = start(3, 3).await;
         let controller = cluster.controller().await;
-        let (engine, cut) = (cluster.node(controller), cluster.other_than(&[controller]));
+        let engine = cluster.node(controller);
+        let cut = cluster.other_than(&[controller]);
         put(&engine, aggregating(count())).await;
         process(&engine, one_each(1)).await;
         // It still reaches the coordinators, but gets no news of the metadata.
@@ -106,7 +107,8 @@ fn every_node_reports_the_state_the_log_and_the_explanations_of_all_tasks() {
         for time in [11, 12, 1] {
             process(&cluster.node(2), one_each(time)).await;
         }
-        let (mut cursor, mut lines) = (0, Vec::new());
+        let mut cursor = 0;
+        let mut lines = Vec::new();
         for engine in cluster.running().into_iter().map(|node| cluster.node(node)) {
             assert_eq!(values(&engine).await, ["2"; 3]);
             assert_eq!(Vec::from_iter(info(&engine).await.tasks.iter().map(|task| task.dropped_late)), [1; 3]);

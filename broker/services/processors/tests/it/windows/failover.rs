@@ -52,7 +52,8 @@ fn compare(first_seed: u64, spec: &ProcessorSpec, grows: bool) {
 
 /// Returns the outputs by key. A single node gets no faults. With `grows`, the source gets another partition before a fault.
 async fn run(nodes: u32, seed: u64, spec: &ProcessorSpec, grows: bool) -> Vec<String> {
-    let (cluster, mut dice) = (start(nodes, 3).await, Dice::new(seed));
+    let cluster = start(nodes, 3).await;
+    let mut dice = Dice::new(seed);
     if spec.stateful().is_some() {
         put_modules(&cluster.node(1)).await;
     }

@@ -159,7 +159,8 @@ async fn a_processor_whose_restore_waits_for_the_disk_can_be_paused_and_reset() 
 #[tokio::test]
 async fn no_checkpoint_is_written_below_the_second_watermark_although_it_would_fit() {
     let first = with_large_state(1, None).await;
-    let (disk, host) = (first.disk.restart(), first.host.clone());
+    let disk = first.disk.restart();
+    let host = first.host.clone();
     disk.remove(&state_files(&disk)[0]);
     disk.set_free_bytes(1 << 30);
     let bench = first.bench.with(disk.clone());
@@ -303,7 +304,8 @@ impl File for Faulty<Arc<dyn File>> {
 
 /// Also returns the fault of the disk, which the test can change.
 fn restart_on_faulty_disk(broker: &Broker, fault: Option<Fault>) -> (Broker, Arc<Mutex<Option<Fault>>>) {
-    let (disk, fault) = (broker.disk.restart(), Arc::new(Mutex::new(fault)));
+    let disk = broker.disk.restart();
+    let fault = Arc::new(Mutex::new(fault));
     let bench = broker.bench.with(Faulty { inner: disk.clone(), fault: fault.clone() });
     let options = EngineOptions { modules: Some(Arc::new(broker.host.clone())), ..bench.options() };
     let engine = Node::open_with_memory(options, LIMIT_BYTES).expect("the engine opens");
@@ -364,7 +366,8 @@ async fn until_task_waits(broker: &Broker, words: &str) {
 
 async fn check_final_rows(broker: &Broker, count: usize) {
     broker.catch_up().await;
-    let (mut rows, mut expected) = (broker.rows().await, windows(count));
+    let mut rows = broker.rows().await;
+    let mut expected = windows(count);
     rows.sort();
     expected.sort();
     assert_eq!(rows, expected);

@@ -152,7 +152,8 @@ async fn a_new_version_migrates_the_state_once_and_can_be_rolled_back() {
 #[tokio::test]
 async fn a_version_that_cannot_take_over_the_state_is_refused_and_the_old_one_continues() {
     let mut broker = Broker::new(1).await;
-    let (named, sessions) = (modules::named("m"), windowed(WindowShape::Session { gap_ms: 5 }, 0, EmitSpec::Final));
+    let named = modules::named("m");
+    let sessions = windowed(WindowShape::Session { gap_ms: 5 }, 0, EmitSpec::Final);
     modules::put(&broker, "m", module(&["aggregator"], json!({"state_version": 1}))).await;
     put(&broker, aggregating(by_module("m", sessions.clone()))).await;
     broker.process("a@1").await;

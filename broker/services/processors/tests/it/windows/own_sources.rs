@@ -33,7 +33,8 @@ async fn each_source_of_an_aggregate_has_its_own_key_and_time_or_those_of_the_do
     let warning = info(&broker).await.warning.expect("a record is skipped");
     assert!(warning.contains("finds no key at /who") && warning.contains("offset 2 of own"), "{warning}");
 
-    let (who, processor) = (me(), called(P));
+    let who = me();
+    let processor = called(P);
     let explained = broker.processors.explain_window(&who, &processor, "a".to_owned(), Some(Timestamp(0))).await;
     let explained = explained.expect("it is there");
     let times: Vec<_> = explained.records.iter().map(|record| (&*record.topic, record.time)).collect();

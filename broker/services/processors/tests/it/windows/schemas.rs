@@ -73,7 +73,8 @@ async fn unchanged_parts_keep_their_bytes_and_changed_ones_are_json_without_a_fr
     for form in OrderForm::ALL {
         let (broker, orders) = Broker::with_orders(1, form).await;
         let key = register(&broker, "in-key", SchemaType::Avro, STRING).await;
-        let (small, large) = (keyed(key, orders.record("a", 1)), keyed(key, orders.record("b", 9)));
+        let small = keyed(key, orders.record("a", 1));
+        let large = keyed(key, orders.record("b", 9));
         modules::put(&broker, "f", module(&["transform"], json!({}))).await;
         let passing = [above(5), json!({"select": {"where": "ROWKEY = 'b'"}}), json!({"transform": {"module": "f"}})];
         broker.run(json!({"steps": passing}), vec![small, large.clone()]).await;
@@ -106,7 +107,11 @@ async fn a_record_that_does_not_decode_follows_on_error_and_a_redrive_sends_its_
         assert!(header(&letters[1], "error").starts_with("the value names schema 77"), "{letters:?}");
 
         pause(&broker, true).await;
-        let (rate, to, from, wait, remaining) = (None, None, None, Duration::from_secs(60), Vec::new());
+        let rate = None;
+        let to = None;
+        let from = None;
+        let wait = Duration::from_secs(60);
+        let remaining = Vec::new();
         let redrive = Redrive { max: 9, rate, max_redrives: 1, to, from, dry_run: false, wait, remaining };
         let report = broker.redrive::<RedriveFailed>(&me(), &name("in.dead-letter"), redrive).await.expect("it runs");
         assert!(report.results.iter().all(|result| result.outcome == RedriveOutcome::Sent));
@@ -321,7 +326,8 @@ async fn dry_runs_of_processors_and_modules_get_json_and_list_the_records_that_d
 
         modules::put(&broker, "f", module(&["transform"], json!({}))).await;
         let input = DryRunInput::Topic { topic: name("in"), from: StartPosition::Earliest, max_records: 9 };
-        let (world, config) = (ModuleWorld::Transform, json!({"drop": r#""n":9"#}).to_string());
+        let world = ModuleWorld::Transform;
+        let config = json!({"drop": r#""n":9"#}).to_string();
         let request = DryRun { world, version: None, config, input, compare_with: None, partition_count: None };
         let tried =
             broker.processors.dry_run_module(&me(), &modules::named("f"), request).await.expect("it runs").tried;
@@ -337,7 +343,8 @@ fn a_task_at_a_node_that_lags_waits_for_the_first_schema_and_for_a_later_one() {
         let cluster = super::cluster::start(3, 3).await;
         let controller = cluster.controller().await;
         let partition = u32::from(cluster.leader("in", 0).await == controller);
-        let (worker, other) = (cluster.leader("in", partition).await, cluster.node(controller));
+        let worker = cluster.leader("in", partition).await;
+        let other = cluster.node(controller);
         assert_ne!(worker, controller);
         put(&other, parsed(&json!({"steps": [{"map": {"pick": ["/n"]}}], "guarantee": "at-least-once"}))).await;
         super::cluster::process(&other, in_partition(partition, [record("", "{}")])).await;

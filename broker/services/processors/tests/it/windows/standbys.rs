@@ -59,7 +59,8 @@ async fn until_standbys(engine: &Node) {
 
 /// Moves a node's replica of a topic to a new node.
 async fn replace_replica(cluster: &Cluster, topic: &str, node: u32) {
-    let (old, new) = (cluster.id(node), cluster.id(cluster.add_node().await));
+    let old = cluster.id(node);
+    let new = cluster.id(cluster.add_node().await);
     let mut replicas = cluster.replicas(1, topic, 0).row.replicas.clone();
     replicas.iter_mut().filter(|replica| **replica == old).for_each(|replica| *replica = new);
     cluster.node(1).reassign_partition(&me(), &name(topic), p(0), Some(&replicas)).await.expect("it exists");

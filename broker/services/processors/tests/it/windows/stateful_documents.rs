@@ -108,7 +108,9 @@ async fn another_config_grace_expiry_and_output_keep_states_and_timers_and_anoth
 
 #[tokio::test]
 async fn a_version_becomes_active_only_with_the_world_the_config_and_a_migration_that_works() {
-    let (broker, who, named) = (with_module().await, me(), modules::named("m"));
+    let broker = with_module().await;
+    let who = me();
+    let named = modules::named("m");
     put(&broker, plain()).await;
     broker.process("a@1").await;
     for wasm in [module(&["aggregator"], json!({})), stateful_counter(json!({"refuses": true}))] {
@@ -182,7 +184,8 @@ async fn a_value_that_is_not_json_fails_also_if_it_should_have_the_key_or_the_ti
 
 #[tokio::test]
 async fn the_reader_of_an_output_waits_for_its_writer_and_learns_what_it_lacks() {
-    let (broker, output) = (with_module().await, [name("late")]);
+    let broker = with_module().await;
+    let output = [name("late")];
     put(&broker, counter(&json!({}), json!({"timestamp": {"json": "/t"}, "commit_interval_ms": 200}))).await;
     pause(&broker, true).await;
     produce(&broker, "in", vec![event("a", 1), record("a", "{}"), event("b", 20)]).await;

@@ -22,7 +22,8 @@ fn events(count: usize) -> Vec<ProduceRecord> {
 
 /// Starts partition 1 of the source empty, on another node.
 async fn lose_records(cluster: &Cluster, engine: &Node) {
-    let (controller, lost) = (cluster.controller().await, cluster.leader("in", 1).await);
+    let controller = cluster.controller().await;
+    let lost = cluster.leader("in", 1).await;
     cluster.kill(lost);
     eventually("it has no leader", async || cluster.replicas(controller, "in", 1).leader.is_none()).await;
     engine.reassign_partition(&me(), &name("in"), p(1), Some(&[cluster.id(controller)])).await.expect("it exists");

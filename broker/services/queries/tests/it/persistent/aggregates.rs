@@ -29,7 +29,9 @@ fn by_city(customers: &BTreeMap<usize, (&str, usize)>) -> BTreeMap<String, Value
 fn a_count_by_city_over_the_changes_of_a_database_equals_the_database() {
     for seed in seeds(2) {
         simulate(seed, async {
-            let (cluster, mut dice, mut customers) = (Cluster::start(1).await, Dice::new(seed), BTreeMap::new());
+            let cluster = Cluster::start(1).await;
+            let mut dice = Dice::new(seed);
+            let mut customers = BTreeMap::new();
             let mut node = cluster.node(1);
             node.sql(
                 "CREATE TABLE customers (id INT PRIMARY KEY, after STRUCT<city STRING, age INT>) WITH (KEY_FORMAT='JSON', PARTITIONS=3);
@@ -42,7 +44,8 @@ fn a_count_by_city_over_the_changes_of_a_database_equals_the_database() {
                 let mut records = Vec::new();
                 for time in wave * 25..(wave + 1) * 25 {
                     // As Debezium writes them: a delete has no `after`, and a tombstone follows it.
-                    let (id, row) = (dice.below(12), (!dice.falls(30)).then(|| (*dice.pick(&CITIES), dice.below(90))));
+                    let id = dice.below(12);
+                    let row = (!dice.falls(30)).then(|| (*dice.pick(&CITIES), dice.below(90)));
                     let before = match row {
                         Some(row) => customers.insert(id, row),
                         None => customers.remove(&id),
@@ -65,7 +68,8 @@ fn a_count_by_city_over_the_changes_of_a_database_equals_the_database() {
 #[test]
 fn a_summary_has_each_step_once_after_kills_and_shows_its_state() {
     simulate(1, async {
-        let (cluster, mut dice) = (Cluster::start(1).await, Dice::new(1));
+        let cluster = Cluster::start(1).await;
+        let mut dice = Dice::new(1);
         let mut node = cluster.node(1);
         node.sql(
             "CREATE STREAM orders_stream (order_id VARCHAR, customer_id VARCHAR, total DOUBLE, status VARCHAR, created_at TIMESTAMP)
@@ -88,7 +92,8 @@ fn a_summary_has_each_step_once_after_kills_and_shows_its_state() {
         let last = json!({ "customer_id": "c", "order_count": 8, "total_spent": 0.8 });
         assert_eq!((rows[7].value.as_ref(), rows[7].time), (Some(&last), 1_011));
 
-        let (name, query) = (processor_name("orders_summary"), StateQuery { limit: 9, ..StateQuery::default() });
+        let name = processor_name("orders_summary");
+        let query = StateQuery { limit: 9, ..StateQuery::default() };
         let (entries, _) = node.processors.processor_state(&me(), &name, query).await.unwrap();
         assert_eq!(serde_json::from_slice::<Value>(entries[0].value.as_ref().unwrap()).unwrap(), last);
         let explained = node.processors.explain_window(&me(), &name, "c".to_owned(), None::<Timestamp>).await.unwrap();

@@ -27,7 +27,8 @@ async fn write_numbered(
 fn a_join_over_history_writes_the_same_rows_in_each_run_with_kills() {
     for seed in seeds(3) {
         simulate(seed, async {
-            let (cluster, mut dice) = (Cluster::start(1).await, Dice::new(seed));
+            let cluster = Cluster::start(1).await;
+            let mut dice = Dice::new(seed);
             let mut node = cluster.node(1);
             node.sql(
                 "CREATE STREAM orders (n INT, item STRING) WITH (PARTITIONS=3);
@@ -63,7 +64,8 @@ fn a_join_over_history_writes_the_same_rows_in_each_run_with_kills() {
 fn a_query_with_two_stages_counts_each_row_once_after_the_loss_of_each_node() {
     for seed in seeds(1) {
         simulate(seed, async {
-            let (cluster, mut dice) = (Cluster::start(3).await, Dice::new(seed));
+            let cluster = Cluster::start(3).await;
+            let mut dice = Dice::new(seed);
             let statements = "CREATE TABLE users (id STRING PRIMARY KEY, city STRING) WITH (PARTITIONS=3);
                               CREATE TABLE cities AS SELECT city, COUNT(*) AS n FROM users GROUP BY city";
             cluster.node(1).sql(statements).await;
@@ -133,7 +135,9 @@ fn keys_of_two_columns_match_in_six_partitions_and_in_one_and_through_two_joins(
         .await;
         let mut wanted = Vec::new();
         for n in 0..12 {
-            let (shop, item, city) = (200 + n % 2, format!("i{}", n / 2), ["Faro", "Porto"][n as usize % 2]);
+            let shop = 200 + n % 2;
+            let item = format!("i{}", n / 2);
+            let city = ["Faro", "Porto"][n as usize % 2];
             node.sql(&format!("INSERT INTO prices VALUES ({shop}, '{item}', {n})")).await;
             let sale = record_at("", &json!({ "shop": shop, "item": item }).to_string(), n.into());
             produce(&node, "sales", vec![ProduceRecord { partition: Some(p(n % 6)), ..sale }]).await;

@@ -122,7 +122,8 @@ fn the_extremes_of_a_large_table_follow_its_updates_and_deletes_also_after_power
         TOPK(name, 2) AS top FROM t";
     simulate(1, async {
         set_streams_memory(LESS_THAN_THE_STATE);
-        let (cluster, mut dice) = (Cluster::start(1).await, Dice::new(1));
+        let cluster = Cluster::start(1).await;
+        let mut dice = Dice::new(1);
         let mut node = cluster.node(1);
         node.sql(&format!("CREATE TABLE t (id STRING PRIMARY KEY, name STRING); CREATE TABLE e AS {EXTREMES}")).await;
         let mut table = BTreeMap::new();

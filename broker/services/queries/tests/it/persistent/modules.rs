@@ -43,7 +43,8 @@ async fn write(node: &Node, topic: &str, values: &[&str]) {
 fn a_version_that_gives_a_function_two_results_fails_its_trial() {
     simulate(1, async {
         let (cluster, _) = start().await;
-        let (node, name) = (cluster.node(1), ModuleName::new("upper").unwrap());
+        let node = cluster.node(1);
+        let name = ModuleName::new("upper").unwrap();
         node.sql("CREATE STREAM out AS SELECT shout(v) AS a FROM s").await;
         node.put_module(&me(), &name, module(&["transform"], json!({ "emits": 2 })), false).await.unwrap();
         node.try_module(&me(), &name, 2, 600_000).await.unwrap();

@@ -37,7 +37,8 @@ async fn write_bad_records(node: &Node) {
 }
 
 async fn assert_names_bad_records(node: Node) {
-    let (of_windows, of_copy) = (results(&node, "w").await, results(&node, "copy").await);
+    let of_windows = results(&node, "w").await;
+    let of_copy = results(&node, "copy").await;
     assert_eq!((of_windows.len(), of_copy.len()), (1, 3));
     let causes = [
         "1 record late for a window: raise GRACE PERIOD",

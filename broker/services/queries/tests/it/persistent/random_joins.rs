@@ -73,13 +73,15 @@ impl Run {
             ),
             Shape::ForeignKey => ("TABLE", "l.k, ", "ON l.refers = r.k".to_owned()),
         };
-        let (columns, kind) = ("l.id AS a, r.id AS b, LEN(CONCAT(l.pad, r.pad)) AS bytes", self.kind);
+        let columns = "l.id AS a, r.id AS b, LEN(CONCAT(l.pad, r.pad)) AS bytes";
+        let kind = self.kind;
         format!("{left}; {right}; CREATE {result} out AS SELECT {key}{columns} FROM l {kind} JOIN r {on}")
     }
 
     /// The next records of a side. Those of a stream are not in order. A table begins with a row for all keys but two.
     fn wave(&mut self, wave: usize, side: usize) -> Vec<ProduceRecord> {
-        let (is_table, dice) = (self.is_table(side), &mut self.dice);
+        let is_table = self.is_table(side);
+        let dice = &mut self.dice;
         let mut times: Vec<_> = (0..WAVE_RECORDS).map(|_| (wave * WAVE_MS + dice.below(WAVE_MS)) as i64).collect();
         if is_table {
             times.sort_unstable();
@@ -183,7 +185,8 @@ fn joined(row: &Value) -> Joined {
 }
 
 async fn abort(node: &Node, topic: &str, records: Vec<ProduceRecord>) {
-    let (id, who) = (TransactionalId::new("aborts").unwrap(), me());
+    let id = TransactionalId::new("aborts").unwrap();
+    let who = me();
     let producer = node.init_transactional_producer(&who, &id, 60_000).await.unwrap();
     let transaction = node.begin_transaction(&who, producer.id, producer.epoch).await.unwrap();
     let once = Idempotence::Transaction { transaction, sequence: None };
@@ -196,8 +199,8 @@ fn check_with_kills(shape: Shape, kinds: &[&'static str]) {
     for (seed, kind) in seeds(kinds.len() as u64).zip(kinds.iter().cycle()) {
         evicted_bytes += simulate(seed, async {
             set_streams_memory(MEMORY_BYTES);
-            let (cluster, mut run) =
-                (Cluster::start(1).await, Run { shape, kind, dice: Dice::new(seed), sides: Default::default() });
+            let cluster = Cluster::start(1).await;
+            let mut run = Run { shape, kind, dice: Dice::new(seed), sides: Default::default() };
             let mut node = cluster.node(1);
             node.sql(&run.statements()).await;
             for wave in 0..WAVES {
@@ -242,8 +245,8 @@ fn a_join_continues_exactly_once_after_the_node_of_its_regroup_task_is_lost() {
         seeds(2).zip([(Shape::StreamTable, "LEFT"), (Shape::Streams, "FULL")].into_iter().cycle())
     {
         simulate(seed, async {
-            let (cluster, mut run) =
-                (Cluster::start(3).await, Run { shape, kind, dice: Dice::new(seed), sides: Default::default() });
+            let cluster = Cluster::start(3).await;
+            let mut run = Run { shape, kind, dice: Dice::new(seed), sides: Default::default() };
             cluster.node(1).sql(&run.statements()).await;
             cluster.in_sync().await;
             let lost = cluster.leader("l", 0).await;

@@ -89,7 +89,8 @@ fn each_relation_has_the_rows_of_a_bounded_query_after_power_cuts_also_in_a_stat
     for seed in seeds(2) {
         simulate(seed, async {
             set_streams_memory(if seed % 2 == 0 { 1 << 30 } else { 128 << 10 });
-            let (cluster, mut dice) = (Cluster::start(1).await, Dice::new(seed));
+            let cluster = Cluster::start(1).await;
+            let mut dice = Dice::new(seed);
             let mut node = cluster.node(1);
             node.sql(SOURCES).await;
             for (index, (kind, query)) in QUERIES.iter().enumerate() {
@@ -106,7 +107,8 @@ fn each_relation_has_the_rows_of_a_bounded_query_after_power_cuts_also_in_a_stat
             }
             for (index, (_, query)) in QUERIES.iter().enumerate() {
                 results(&node, &format!("q{index}")).await;
-                let (stored, once) = (node.sql(&format!("SELECT * FROM q{index}")).await, node.rows(query).await);
+                let stored = node.sql(&format!("SELECT * FROM q{index}")).await;
+                let once = node.rows(query).await;
                 assert!(warnings_of(&stored).is_empty() && !once.is_empty(), "seed {seed}, {query}: {stored:?}");
                 assert_eq!(sorted(rows_of(&stored)), sorted(once), "seed {seed}, {query}");
             }
@@ -157,7 +159,8 @@ fn the_newest_row_is_the_last_record_and_a_stream_gets_each_first_row_once() {
     on_one_node(async |node| {
         let rank =
             |order| format!("SELECT g, n FROM s QUALIFY ROW_NUMBER() OVER (PARTITION BY g ORDER BY {order}) = 1");
-        let (newest, first) = (rank("ROWTIME DESC"), rank("ROWTIME"));
+        let newest = rank("ROWTIME DESC");
+        let first = rank("ROWTIME");
         node.sql(&format!("{ONE_PARTITION}; CREATE TABLE newest AS {newest}; CREATE STREAM first AS {first}")).await;
         write_rows(&node, &[("a", 5, 10), ("a", 9, 20), ("b", 7, 20), ("a", 2, 20)]).await;
         let rows = current(&results(&node, "newest").await);

@@ -173,7 +173,8 @@ impl Run {
     async fn start(seed: u64, cluster: impl Future<Output = Cluster>) -> Self {
         println!("seed {seed}");
         levada_harness::Node::set_state_limits(MEMORY_BYTES, 1);
-        let (cluster, mut dice) = (cluster.await, Dice::new(seed));
+        let cluster = cluster.await;
+        let mut dice = Dice::new(seed);
         let workload = Workload::start(&cluster.node(1), dice.fork()).await;
         cluster.in_sync().await;
         let mut run = Self { cluster, workload, dice, earlier_files: BTreeMap::new() };
@@ -193,7 +194,8 @@ impl Run {
 
     /// Stores records at the node `client`, until the victim is at a random write or sync of a state file.
     async fn cut_power_inside_a_checkpoint(&mut self, victim: u32, client: u32, seen: &mut Seen) {
-        let (disk, node) = (self.cluster.disk(victim), self.cluster.node(client));
+        let disk = self.cluster.disk(victim);
+        let node = self.cluster.node(client);
         self.earlier_files.extend(state_files(&disk).map(|path| ((victim, path.clone()), disk.contents(path))));
         disk.fail_after_changes_in(FOLDER, self.dice.below(CHANGES_MAX) as u64);
         let load = async {
@@ -252,7 +254,8 @@ impl Run {
 
     /// Moves topics with one partition to these nodes. The first node becomes the leader.
     async fn place(&self, topics: &[&str], nodes: [u32; 3]) {
-        let (node, replicas) = (self.cluster.node(1), nodes.map(|node| self.cluster.id(node)));
+        let node = self.cluster.node(1);
+        let replicas = nodes.map(|node| self.cluster.id(node));
         for topic in topics {
             node.reassign_partition(&me(), &name(topic), p(0), Some(&replicas)).await.expect("it exists");
         }
@@ -304,7 +307,9 @@ async fn log_sizes(node: &Node) -> BTreeMap<&'static str, u64> {
 }
 
 async fn blocks(node: &Node, query: &str) -> Vec<bytes::Bytes> {
-    let (topic, mut blocks, mut next) = (format!("__processor.{query}.state"), Vec::new(), Offset(0));
+    let topic = format!("__processor.{query}.state");
+    let mut blocks = Vec::new();
+    let mut next = Offset(0);
     loop {
         let fetched = fetch(node, &topic, 0, StartPosition::Offset(next)).await.expect("a read");
         if fetched.next_offset == next {

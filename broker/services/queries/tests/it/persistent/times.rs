@@ -42,7 +42,8 @@ fn rows_before_1970_count_wherever_no_window_needs_their_time() {
             ["people p", "latest p", "people p JOIN towns t ON p.id = t.id", "latest p JOIN towns t ON p.id = t.id"];
         for (source, name) in sources.into_iter().zip(["a", "b", "c", "d"]) {
             let query = format!("SELECT COUNT(*) AS n, MIN(p.ROWTIME) AS first FROM {source}");
-            let (lines, wanted) = (node.sql(&query).await, json!({"n": 2, "first": -152_668_800_000_i64}));
+            let lines = node.sql(&query).await;
+            let wanted = json!({"n": 2, "first": -152_668_800_000_i64});
             assert_eq!((rows_of(&lines), warnings_of(&lines)), (vec![wanted.clone()], vec![]), "{query}");
             node.sql(&format!("CREATE TABLE {name} AS {query}")).await;
             assert_eq!(current(&results(&node, name).await)["[]"], wanted, "{query}");

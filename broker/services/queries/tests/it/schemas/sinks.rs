@@ -83,7 +83,8 @@ fn a_new_column_is_a_new_version_and_an_incompatible_sink_changes_nothing() {
         let create =
             "CREATE OR REPLACE STREAM out WITH (VALUE_FORMAT='AVRO', VALUE_AVRO_SCHEMA_FULL_NAME='shop.Out') AS SELECT";
         node.sql(&format!("CREATE STREAM s (a INT, b STRING); {create} a FROM s; {create} a, b FROM s")).await;
-        let (image, ids) = (node.processors.engine().image(), versions(&node, "out-value"));
+        let image = node.processors.engine().image();
+        let ids = versions(&node, "out-value");
         assert!(ids.len() == 2 && image.registry.schemas[&ids[1]].text.contains("Out"), "{ids:?}");
         let error = node.error(&format!("{create} b AS a FROM s")).await;
         assert!(matches!(error.cause, QueryCause::Registry(RegistryError::Incompatible { .. })), "{error:?}");

@@ -191,7 +191,8 @@ fn of_two_nodes_that_declare_one_name_at_once_one_succeeds() {
     simulate(1, async {
         let (cluster, _) = start(3).await;
         let [a, b] = [2, 3].map(|number| {
-            let (node, sql) = (cluster.node(number), format!("CREATE STREAM s (a INT) WITH (KAFKA_TOPIC='t{number}')"));
+            let node = cluster.node(number);
+            let sql = format!("CREATE STREAM s (a INT) WITH (KAFKA_TOPIC='t{number}')");
             async move { node.try_sql(&me(), sql_request(&sql)).await }
         });
         let ((Ok(done), Err(error)) | (Err(error), Ok(done))) = tokio::join!(a, b) else {

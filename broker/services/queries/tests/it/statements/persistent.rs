@@ -127,7 +127,8 @@ fn the_stages_of_a_query_are_paused_reset_resumed_and_deleted_together() {
         let done = node.sql(&format!("{CITIES}; INSERT INTO customers VALUES ('a', 'Faro'), ('b', 'Faro')")).await;
         assert_eq!(done[0]["processors"], json!(["cities.1", "cities"]));
         assert_eq!(column(&node, "SELECT n FROM cities", "n").await, [2]);
-        let (first, processors) = (called("cities.1"), cluster.node(2).processors);
+        let first = called("cities.1");
+        let processors = cluster.node(2).processors;
         let rows_id = image(&node).topics[&name("__processor.cities.1.rows")].id;
         assert!(matches!(processors.reset_processor(&me(), &first, EARLIEST).await, Err(ProcessorError::Running)));
         for stage in ["cities.1", "cities"] {

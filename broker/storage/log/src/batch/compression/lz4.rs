@@ -91,7 +91,8 @@ mod tests {
 
     #[test]
     fn linked_blocks_and_a_missing_end_mark_are_not_portable_but_stay_readable() {
-        let (linked, mut cut) = (frame(FrameInfo::new().block_mode(BlockMode::Linked)), frame(FrameInfo::new()));
+        let linked = frame(FrameInfo::new().block_mode(BlockMode::Linked));
+        let mut cut = frame(FrameInfo::new());
         cut.truncate(cut.len() - 4);
         for (frame, cause) in [(linked, "linked blocks"), (cut, "no end mark")] {
             assert!(check_portable(&frame).expect_err(cause).to_string().contains(cause));

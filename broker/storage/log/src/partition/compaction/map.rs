@@ -145,7 +145,8 @@ mod tests {
     proptest! {
         #[test]
         fn it_knows_what_a_naive_map_knows(keys in prop::collection::vec(0..4_000_u16, 0..3_000)) {
-            let (mut map, mut naive) = (OffsetMap::new(1 << 20), HashMap::new());
+            let mut map = OffsetMap::new(1 << 20);
+            let mut naive = HashMap::new();
             for (offset, key) in keys.iter().enumerate() {
                 let offset = Offset(offset as u64);
                 assert!(map.note(&key.to_be_bytes(), offset));

@@ -142,7 +142,9 @@ impl Output {
         if header.is_control() {
             self.dropped_markers.insert(header.base_offset);
         }
-        let (from, to, leader_epoch) = (header.base_offset, header.next_offset(), header.leader_epoch);
+        let from = header.base_offset;
+        let to = header.next_offset();
+        let leader_epoch = header.leader_epoch;
         self.leader_epoch = leader_epoch;
         self.add_hole(Hole { from, to, leader_epoch, is_lost: false })
     }

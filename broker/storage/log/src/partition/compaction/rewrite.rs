@@ -81,7 +81,9 @@ pub(super) fn rewrite(
     covered: Offset,
     stop: &AtomicBool,
 ) -> Result<Outcome, CompactionError> {
-    let (outcome, aborted, remaining) = (Outcome::default(), Aborted::default(), Remaining::default());
+    let outcome = Outcome::default();
+    let aborted = Aborted::default();
+    let remaining = Remaining::default();
     let mut rewrite = Rewrite { plan, map, covered, outcome, aborted, remaining, kept: Vec::new() };
     let mut output: Option<Output> = None;
     let taken = plan.sources.partition_point(|segment| segment.base_offset() < covered);
@@ -207,7 +209,8 @@ impl Rewrite<'_> {
     /// A marker stays while a batch of its transaction is left below, then for the time of a tombstone (KIP-534), and
     /// while the state of its producer is derived from it.
     fn marker(&mut self, batch: &Batch, out: &mut Output) -> Result<(), CompactionError> {
-        let (header, now) = (batch.header(), self.plan.now.earliest);
+        let header = batch.header();
+        let now = self.plan.now.earliest;
         let Some(id) = header.producer_id.filter(|_| batch.control().is_some()) else { return Ok(out.keep(batch)?) };
         if self.remaining.end(id) {
             return Ok(out.keep(batch)?);

@@ -164,7 +164,9 @@ fn checked(bytes: &[u8], size_bytes: usize) -> Option<&[u8]> {
 /// The version and the generation.
 fn parse_slot(bytes: &[u8]) -> Option<(u16, u64)> {
     let mut body = checked(bytes, SLOT_BYTES)?;
-    let (magic, version, _flags) = (body.get_u32(), body.get_u16(), body.get_u16());
+    let magic = body.get_u32();
+    let version = body.get_u16();
+    let _flags = body.get_u16();
     (magic == MAGIC).then(|| (version, body.get_u64()))
 }
 
@@ -193,7 +195,8 @@ fn find_entry(file: &Bytes, generation: u64, from: usize) -> Option<(usize, Pars
 }
 
 fn scan(file: &Bytes, generation: u64) -> JournalContents {
-    let (mut found, mut next) = (Vec::new(), ENTRIES_AT as usize);
+    let mut found = Vec::new();
+    let mut next = ENTRIES_AT as usize;
     while let Some((at, parsed)) = find_entry(file, generation, next) {
         let gap = next as u64..at as u64;
         next = at + parsed.size_bytes;

@@ -22,7 +22,8 @@ pub(super) fn restore_all<'a>(
     entries: &'a [JournalEntry],
 ) -> Result<Vec<Vec<&'a JournalEntry>>, OpenError> {
     // In the order of their first entries, so that a simulation repeats itself.
-    let (mut logs, mut places) = (Vec::<Vec<&JournalEntry>>::new(), HashMap::new());
+    let mut logs = Vec::<Vec<&JournalEntry>>::new();
+    let mut places = HashMap::new();
     for entry in entries {
         let place = *places.entry((entry.log.topic, entry.log.partition)).or_insert(logs.len());
         logs.resize_with(places.len(), Vec::new);
@@ -66,7 +67,8 @@ pub(super) fn find_log(
 
 /// Makes the entries of one log durable in its newest segment.
 pub(super) fn restore(state: &State, listing: &Listing, entries: &[&JournalEntry]) -> Result<(), OpenError> {
-    let (storage, dir) = (&*state.storage, &state.dir);
+    let storage = &*state.storage;
+    let dir = &state.dir;
     let (mut checkpoint_file, checkpoint) =
         if listing.has_checkpoint { CheckpointFile::open(storage, dir)? } else { (CheckpointFile::new(dir), None) };
     identity::check(state, listing, checkpoint.as_ref())?;

@@ -65,7 +65,8 @@ impl Journal {
 
     /// Durably stores all entries of one log. A file that it has is from a replay of the same entries that did not finish.
     pub(super) fn store_waiting(&self, entries: &[&JournalEntry]) -> Result<(), StorageError> {
-        let (log, unfinished) = (entries[0].log, self.path.with_file_name(NEW_FILE));
+        let log = entries[0].log;
+        let unfinished = self.path.with_file_name(NEW_FILE);
         let path = self.waiting_path(log);
         replace_file(&*self.storage, &path, &unfinished, &format::file_with(entries))?;
         tracing::warn!(path = %path.display(), "the newest records of a log wait in a file until the log can be opened");

@@ -139,10 +139,12 @@ impl PartitionLog {
     }
 
     fn install(&mut self, written: &Written) -> Result<(), StorageError> {
-        let (storage, dir) = (&*self.state.storage, &self.state.dir);
+        let storage = &*self.state.storage;
+        let dir = &self.state.dir;
         let swap = Swap { base: written.base, next: written.next };
         let extent = Extent { bytes: Some(written.bytes), next_offset: written.next };
-        let (log, index) = (Kind::Cleaned.path(dir, written.base), Kind::CleanedIndex.path(dir, written.base));
+        let log = Kind::Cleaned.path(dir, written.base);
+        let index = Kind::CleanedIndex.path(dir, written.base);
         let new = Arc::new(Segment::pinned(&self.state, written.base, extent, &log, &index)?);
         compaction::commit(storage, dir, swap)?;
         // Readers use the new segment before any file of an old one is removed.

@@ -98,7 +98,8 @@ impl PartitionLog {
             SnapshotAt::Empty(offset) if offset <= end => offset,
             _ => Offset(0),
         };
-        let (mut from, mut producers) = (empty, Producers::default());
+        let mut from = empty;
+        let mut producers = Producers::default();
         for offset in self.snapshot_files.iter().rev().filter(|offset| (empty..=end).contains(*offset)) {
             if let Some(found) = snapshot::read(&self.state, *offset)? {
                 (from, producers) = (*offset, found);
@@ -126,7 +127,8 @@ impl PartitionLog {
     fn cut(&mut self, end: Offset) -> Result<(), StorageError> {
         let segments = self.state.segments();
         let last = segments.partition_point(|segment| segment.base_offset() <= end).saturating_sub(1);
-        let (segment, newer) = (&segments[last], &segments[last + 1..]);
+        let segment = &segments[last];
+        let newer = &segments[last + 1..];
         let end = segment.boundary(&self.state, end)?;
         self.spares.clear();
         self.save_cut(segment, end)?;
@@ -225,7 +227,9 @@ impl PartitionLog {
 
     /// Writes the files of a log that begins where the leader's does, and has no segment yet.
     fn write_start(&mut self, leader: &LogSnapshot) -> Result<(), StorageError> {
-        let (storage, dir, start) = (&*self.state.storage, &self.state.dir, leader.start);
+        let storage = &*self.state.storage;
+        let dir = &self.state.dir;
+        let start = leader.start;
         let mut snapshot = SnapshotAt::Empty(start);
         if !leader.producers.is_empty() {
             snapshot::write(storage, dir, start, &snapshot::encode(&leader.producers, self.state.identity, start))?;

@@ -63,7 +63,8 @@ impl PartitionLog {
 
     /// The entry for the last batches of the log, if they begin where it is durable. A roll among them has synced the first ones.
     fn new_entry<'a>(&'a self, batches: &'a [Batch]) -> Option<NewEntry<'a>> {
-        let (durable_end, end) = (self.state.durable_end(), self.active.end);
+        let durable_end = self.state.durable_end();
+        let end = self.active.end;
         let batches = &batches[batches.iter().position(|batch| batch.header().base_offset == durable_end)?..];
         if self.poison.is_some() || self.state.plants.skip_sync || batches.last()?.header().next_offset() != end.offset
         {

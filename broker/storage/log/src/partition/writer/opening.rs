@@ -60,7 +60,8 @@ impl PartitionLog {
         // The recovery may cut the log.
         self.leave_journal()?;
         let (state, found, recovery) = self.read_files(now)?;
-        let (log_start, log_end) = (self.state.log_start(), self.state.log_end());
+        let log_start = self.state.log_start();
+        let log_end = self.state.log_end();
         if found.is_on_disk && found.active.end.offset < log_end {
             return Err(OpenError::Inconsistent {
                 path: self.state.dir.display().to_string(),
@@ -97,7 +98,8 @@ impl PartitionLog {
 
     /// Adds the damage that was known before to what the scan has found: that does not read all. Repaired damage is forgotten.
     fn confirm_damage(&self, from: Offset, recovery: &mut Recovery) {
-        let (from, end) = (from.max(self.state.log_start()), self.state.log_end());
+        let from = from.max(self.state.log_start());
+        let end = self.state.log_end();
         if from >= end || recovery.damage.iter().any(|damage| damage.from <= from && from < damage.to) {
             return;
         }

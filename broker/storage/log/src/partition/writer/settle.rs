@@ -112,7 +112,8 @@ impl PartitionLog {
     }
 
     pub(super) fn checkpoint_now(&self, clean: bool) -> Checkpoint {
-        let (compaction, synced_end) = (self.state.compaction(), self.state.synced_end());
+        let compaction = self.state.compaction();
+        let synced_end = self.state.synced_end();
         Checkpoint {
             recovery_point: synced_end,
             log_start: self.state.log_start(),

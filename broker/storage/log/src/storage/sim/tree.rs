@@ -97,7 +97,8 @@ impl Tree {
 
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         let node = self.node(from)?;
-        let (from, to) = (self.entry_name(from)?, self.entry_name(to)?);
+        let from = self.entry_name(from)?;
+        let to = self.entry_name(to)?;
         if from != to {
             self.change(Change::Rename { from, to, node });
         }

@@ -116,7 +116,8 @@ fn record_header(name: &str, value: Option<&'static [u8]>) -> Header {
 #[test]
 fn a_batch_is_taken_from_the_front_and_the_rest_is_left() {
     let new = NewBatch::default();
-    let (first, second) = (bytes_of(new, &[(Timestamp(1), text("a"))]), bytes_of(new, &[(Timestamp(2), text("bb"))]));
+    let first = bytes_of(new, &[(Timestamp(1), text("a"))]);
+    let second = bytes_of(new, &[(Timestamp(2), text("bb"))]);
     let all = [&first[..], &second, b"rest"].concat();
 
     let mut shared = Bytes::copy_from_slice(&all);

@@ -145,7 +145,9 @@ fn a_control_batch_that_ends_no_transaction_is_no_marker() {
         let batch = build(NewBatch { compression, producer, transactional, control }, &[(BASE, record)]);
         batch.stamp(Offset(0), LeaderEpoch(0)).control().map(|marker| (marker.end, marker.coordinator_epoch.0))
     };
-    let (none, abort, epoch_5) = (Compression::None, "\0\0\0\0", "\0\0\0\0\0\x05");
+    let none = Compression::None;
+    let abort = "\0\0\0\0";
+    let epoch_5 = "\0\0\0\0\0\x05";
     assert_eq!(control(none, true, true, abort, epoch_5), Some((TransactionEnd::Abort, 5)));
     // A later version may have more, and begins as this one does.
     assert_eq!(control(none, true, true, abort, "\0\x01\0\0\0\x05more"), Some((TransactionEnd::Abort, 5)));

@@ -40,8 +40,10 @@ fn ruin(disk: &SimStorage, path: &str) -> Vec<SimStorage> {
 /// How many offsets are lost for a reader of the whole log.
 fn lost_offsets(disk: &SimStorage) -> u64 {
     let (log, _): (_, Recovery) = reopen(&copy(disk)).expect("opens");
-    let (reader, end) = (log.reader(), log.marks().log_end);
-    let (mut at, mut lost) = (Offset(0), 0);
+    let reader = log.reader();
+    let end = log.marks().log_end;
+    let mut at = Offset(0);
+    let mut lost = 0;
     while at < end {
         let chunk = reader.read(at, 1 << 20, end).expect("reads");
         lost += chunk.gaps.iter().map(|gap| gap.to.0 - gap.from.0).sum::<u64>();
@@ -70,7 +72,8 @@ fn a_damaged_swap_file_loses_nothing_while_its_sources_are_there() {
 
 #[test]
 fn a_damaged_swap_file_whose_sources_are_partly_gone_costs_no_more_than_the_better_of_both() {
-    let (mut swaps, mut taken) = (0, 0);
+    let mut swaps = 0;
+    let mut taken = 0;
     in_the_middle_of_a_swap(|disk, swap, _| {
         let without = copy(disk);
         let of_swap = disk.paths().into_iter().filter(|path| path.contains("swap") || path.contains("cleaned"));

@@ -27,8 +27,10 @@ fn damage(disk: &SimStorage) -> Damage {
 
 /// The gaps that a reader of the whole log gets.
 fn gaps(log: &PartitionLog) -> Vec<Damage> {
-    let (reader, end) = (log.reader(), log.marks().log_end);
-    let (mut at, mut gaps) = (log.marks().log_start, Vec::new());
+    let reader = log.reader();
+    let end = log.marks().log_end;
+    let mut at = log.marks().log_start;
+    let mut gaps = Vec::new();
     while at < end {
         let chunk = reader.read(at, 300, end).expect("reads");
         gaps.extend(chunk.gaps);

@@ -122,7 +122,9 @@ fn interrupted_read(joins: bool) -> usize {
     let compacted = run(&mut log, 0).expect("runs");
     let segments_before = segment_count(&storage.disk);
     // No file of a sealed segment is open: a reader must open them by their names.
-    let (reader, end, before) = (log.reader(), log.marks().log_end, records(&log, 0).len());
+    let reader = log.reader();
+    let end = log.marks().log_end;
+    let before = records(&log, 0).len();
     for _ in 0..2 {
         log.maintain(Timestamp(0), Offset(0)).expect("maintains");
     }
@@ -132,7 +134,8 @@ fn interrupted_read(joins: bool) -> usize {
         log.install_compacted(compacted).expect("installs").expect("is current");
         swapped.store(true, std::sync::atomic::Ordering::Release);
     }));
-    let (mut at, mut found) = (Offset(0), Vec::new());
+    let mut at = Offset(0);
+    let mut found = Vec::new();
     while at < end {
         let chunk = reader.read(at, 1 << 20, end).expect("reads");
         assert_eq!(chunk.gaps, []);

@@ -23,7 +23,8 @@ fn stored(appended: &Appended) -> Offset {
 fn repeats_of_emptied_batches_are_known_without_a_snapshot_and_their_epoch_continues() {
     let disk = disk();
     let mut log = open(&disk, options());
-    let (producer, key) = (ProducerId(3), derived_producer_id(99));
+    let producer = ProducerId(3);
+    let key = derived_producer_id(99);
     let mut first_offsets = Vec::new();
     for n in 0..7 {
         first_offsets.push(stored(&stage(&mut log, producer, 2 * n, &["a", "b"])));

@@ -164,15 +164,19 @@ fn a_reader_in_the_middle_of_a_segment_continues_over_the_swap() {
             .0
     };
     let mut log = open();
-    let (is_done, written) = (AtomicBool::new(false), AtomicU64::new(0));
+    let is_done = AtomicBool::new(false);
+    let written = AtomicU64::new(0);
     std::thread::scope(|scope| {
         for max_bytes in [1, 400, 1 << 20] {
-            let (reader, is_done, written) = (log.reader(), &is_done, &written);
+            let reader = log.reader();
+            let is_done = &is_done;
+            let written = &written;
             scope.spawn(move || {
                 let mut is_last = false;
                 while !is_last {
                     is_last = is_done.load(Ordering::Acquire);
-                    let (mut at, end) = (Offset(0), Offset(written.load(Ordering::Acquire)));
+                    let mut at = Offset(0);
+                    let end = Offset(written.load(Ordering::Acquire));
                     while at < end {
                         let chunk = reader.read(at, max_bytes, end).expect("reads");
                         assert_eq!(chunk.gaps, []);

@@ -46,10 +46,13 @@ impl History {
     }
 
     fn step(&mut self, node: &mut Node) -> Result<(), Box<dyn Error>> {
-        let (kind, index) = (self.below(18), self.below(LOGS as u64) as usize);
-        let (start, end) = (node.logs[index].marks().log_start.0, node.logs[index].marks().log_end.0);
+        let kind = self.below(18);
+        let index = self.below(LOGS as u64) as usize;
+        let start = node.logs[index].marks().log_start.0;
+        let end = node.logs[index].marks().log_end.0;
         let at = end.saturating_sub(self.below(3)).max(start);
-        let (log, must) = (&mut node.logs[index], &mut self.expected[index].must);
+        let log = &mut node.logs[index];
+        let must = &mut self.expected[index].must;
         match kind {
             0 | 1 => {
                 // A cut within compacted batches would remove more.
@@ -140,10 +143,12 @@ fn a_crash_at_any_change_loses_nothing_durable_and_restores_nothing_removed() {
     let seeds = std::env::var("LEVADA_POWER_CUT_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(0);
     for seed in [2, 15, 22].into_iter().chain(100..100 + seeds) {
         for changes in 0.. {
-            let (mut history, disk) = (History { random: seed, expected: Default::default() }, disk());
+            let mut history = History { random: seed, expected: Default::default() };
+            let disk = disk();
             disk.fail_after(changes);
             let result = history.run(&disk);
-            let (case, plan) = (format!("seed {seed}, {changes} changes"), CrashPlan::seeded(seed << 32 | changes, 1));
+            let case = format!("seed {seed}, {changes} changes");
+            let plan = CrashPlan::seeded(seed << 32 | changes, 1);
             // A kill or a power cut, a power cut during the start, and one after the next start.
             let disk = if changes % 3 == 0 { disk.restart() } else { disk.crash(&plan) };
             disk.fail_after(history.below(25));

@@ -32,14 +32,16 @@ fn has_cached_reads(path: &Path) -> bool {
 }
 
 fn flip_bit(path: &Path, position: u64) {
-    let (file, mut byte) = (first_segment(path), [0]);
+    let file = first_segment(path);
+    let mut byte = [0];
     file.read_at(&mut byte, position).expect("it is read");
     file.write_at(&[IoSlice::new(&[byte[0] ^ 1])], position).expect("it is written");
 }
 
 /// Compares reads from each offset, and returns the offsets from which one batch was cached.
 fn compare_reads(log: &PartitionLog) -> Vec<u64> {
-    let (reader, mut cached) = (log.reader(), Vec::new());
+    let reader = log.reader();
+    let mut cached = Vec::new();
     for from in 0..END.0 {
         for (max_bytes, bound) in [(1, END), (700, END), (9_000, END), (1 << 20, END), (9_000, Offset(from + 5))] {
             let expected = reader.read_committed(Offset(from), max_bytes, bound).expect("it is readable");

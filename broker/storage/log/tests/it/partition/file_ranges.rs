@@ -44,7 +44,9 @@ fn find(log: &PartitionLog, from: u64, now: i64) -> Option<FileRange> {
 
 /// Compares the ranges from each offset with reads, and returns the offsets from which one was found.
 fn compare_reads(log: &PartitionLog) -> Vec<u64> {
-    let (reader, end, mut found) = (log.reader(), log.marks().log_end, Vec::new());
+    let reader = log.reader();
+    let end = log.marks().log_end;
+    let mut found = Vec::new();
     for from in 0..end.0 {
         for (max_bytes, bound) in [(1, end), (MAX_BYTES, end), (usize::MAX, end), (usize::MAX, Offset(from + 21))] {
             let Some(range) = reader.find_checked(Offset(from), max_bytes, bound, Timestamp(WRITTEN_AT)) else {

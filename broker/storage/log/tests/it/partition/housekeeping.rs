@@ -54,7 +54,8 @@ fn sizes_and_times_count_from_any_offset() {
         maintain(&mut log, now);
         append(&mut log, batch_at(0, &["x", "y"]), now);
     }
-    let (reader, now) = (log.reader(), Timestamp(4_000));
+    let reader = log.reader();
+    let now = Timestamp(4_000);
     let batch_bytes = reader.size_bytes() / 6;
     let batches =
         [0, 1, 2, 4, 7, 11, 12].map(|from| reader.size_bytes_from(Offset(from)).expect("reads") / batch_bytes);
@@ -187,7 +188,8 @@ fn a_reader_continues_undisturbed_while_the_writer_appends_and_retention_removes
             .map(|_| {
                 let reader = log.reader();
                 scope.spawn(move || {
-                    let (mut at, mut read) = (Offset(0), 0);
+                    let mut at = Offset(0);
+                    let mut read = 0;
                     while read < 2_000 {
                         match reader.read(at, 3_000, Offset(u64::MAX)) {
                             Ok(chunk) => {

@@ -145,7 +145,8 @@ fn all_logs_share_one_memory_limit_and_idle_ones_free_memory() {
         let settings = LogOptions { producer_memory: memory.clone(), ..options() };
         open(&dir.path().join(name), settings).0
     };
-    let (mut quiet, mut busy) = (open("quiet"), open("busy"));
+    let mut quiet = open("quiet");
+    let mut busy = open("busy");
     let is_repeat = |log: &mut PartitionLog, key: u64| {
         repeat_of(&stage(log, batch_of(derived_producer_id(key).0, 0, 0, &["x"]), 1))
     };

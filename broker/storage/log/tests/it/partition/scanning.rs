@@ -82,7 +82,9 @@ fn overwrite(path: &Path, position: u64, bytes: &[u8]) -> Vec<u8> {
 fn served(dir: &Path) -> (Vec<Batch>, Vec<(Offset, Offset)>) {
     let (log, _) = open(dir, options());
     let end = log.marks().log_end;
-    let (mut batches, mut gaps, mut at) = (Vec::new(), Vec::new(), Offset(0));
+    let mut batches = Vec::new();
+    let mut gaps = Vec::new();
+    let mut at = Offset(0);
     while at < end {
         let chunk = log.reader().read(at, 1 << 20, end).expect("reads");
         gaps.extend(chunk.gaps.iter().map(|gap| (gap.from, gap.to)));
@@ -186,7 +188,8 @@ fn a_batch_in_the_value_of_a_damaged_record_is_none_of_the_log() {
 
     let files = segment_files(dir.path()).expect("lists");
     let whole = scan(&files);
-    let (start, size) = (whole.batches[0].bytes().len() as u64, whole.batches[1].bytes().len() as u64);
+    let start = whole.batches[0].bytes().len() as u64;
+    let size = whole.batches[1].bytes().len() as u64;
     overwrite(&files[0].path, start, &[0xff; HEADER_BYTES]);
     let found = assert_agreed(dir.path());
     assert_eq!(found.batches, [&whole.batches[..1], &whole.batches[2..]].concat());
@@ -247,7 +250,8 @@ fn a_batch_that_is_appended_during_a_scan_is_no_damage() {
     let dir = TempDir::new().expect("a directory");
     let batches = stored(dir.path());
     let newest = SegmentFile { end: None, ..segment_files(dir.path()).expect("lists").remove(0) };
-    let (second, length) = (batches[0].bytes().len(), fs::read(&newest.path).expect("a file").len());
+    let second = batches[0].bytes().len();
+    let length = fs::read(&newest.path).expect("a file").len();
     for written in [second, second + HEADER_BYTES] {
         let rest = overwrite(&newest.path, written as u64, &vec![0; length - written]);
         let mut scan = SegmentScan::open(&newest).expect("opens");

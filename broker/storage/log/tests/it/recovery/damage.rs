@@ -258,7 +258,8 @@ fn a_flipped_bit_beyond_the_recovery_point_ends_the_log_there_and_it_continues()
     for _ in 0..5 {
         runner.run(&[Operation::Stage { source: Source::Producer(1), records: 2, value_bytes: 20 }, Operation::Write]);
     }
-    let (disk, model) = (disk.restart(), runner.model);
+    let disk = disk.restart();
+    let model = runner.model;
     let path = files(&disk, ".log").pop().expect("a segment");
     for (bytes, offsets) in places(&model, &disk, &path) {
         for position in bytes {

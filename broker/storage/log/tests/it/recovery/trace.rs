@@ -186,7 +186,10 @@ pub(super) fn build(
 pub(super) fn full() -> Vec<Operation> {
     use Operation::{Maintain, NextEpoch, PrepareAhead, Retain, Stage, Sync, Truncate, Write};
     let of = |source, records| Stage { source, records, value_bytes: 60 };
-    let (plain, one, two, key) = (Source::NoProducer, Source::Producer(1), Source::Producer(2), Source::Key(9));
+    let plain = Source::NoProducer;
+    let one = Source::Producer(1);
+    let two = Source::Producer(2);
+    let key = Source::Key(9);
     let mut trace = Vec::new();
     // One by one, as a lone client: zeros are written ahead of the third.
     for source in [plain, one, key, one] {

@@ -28,7 +28,8 @@ pub(super) fn read_all(
     end: Offset,
     max_bytes: usize,
 ) -> Result<(Vec<Batch>, Vec<Damage>), String> {
-    let (mut batches, mut gaps) = (Vec::new(), Vec::new());
+    let mut batches = Vec::new();
+    let mut gaps = Vec::new();
     let mut at = from;
     while at < end {
         let chunk = reader.read(at, max_bytes, end).map_err(|error| format!("read of {at}: {error}"))?;
@@ -63,7 +64,8 @@ pub(super) fn after_power_cut(disk: &SimStorage, model: &Model, faults: PlantedF
     let (again, recovery) = open(&disk.restart(), options(), false, faults).map_err(|error| error.to_string())?;
     ensure!(recovery.damage.is_empty(), "damaged by what came after: {:?}", recovery.damage);
     ensure!(again.marks() == log.marks(), "{:?} after {:?}", again.marks(), log.marks());
-    let (kept, reread) = (log.reader(), again.reader());
+    let kept = log.reader();
+    let reread = again.reader();
     let all = |reader: &LogReader| read_all(reader, marks.log_start, log.marks().log_end, 400);
     ensure!(all(&kept)? == all(&reread)?, "a restart changes what is read");
     Ok(())

@@ -142,7 +142,8 @@ impl Pair {
             }
             29..=31 => self.elect(self.follower())?,
             32 => {
-                let (which, seed) = (self.below(2) as usize, self.below(1 << 30));
+                let which = self.below(2) as usize;
+                let seed = self.below(1 << 30);
                 self.crash(which, &CrashPlan::seeded(seed, 512))?;
             }
             33 => {
@@ -259,8 +260,10 @@ impl Pair {
     /// One fetch of the follower, and what it does with the response.
     pub(super) fn fetch(&mut self) -> Result<(), Failure> {
         let max_bytes = 1 + self.below(600) as usize;
-        let (leader, follower) = (self.leader, self.follower());
-        let (marks, reader) = (self.replicas[leader].log.marks(), self.replicas[leader].log.reader());
+        let leader = self.leader;
+        let follower = self.follower();
+        let marks = self.replicas[leader].log.marks();
+        let reader = self.replicas[leader].log.reader();
         let from = self.replicas[follower].end();
         let own = self.replicas[follower].log.reader();
         let last_epoch = own.last_epoch()?;
@@ -394,12 +397,13 @@ impl Pair {
     /// Each replica that is in sync has the right last stable offset, and nothing is damaged.
     fn check(&self) -> Result<(), Failure> {
         for (which, Replica { log, .. }) in self.replicas.iter().enumerate() {
-            let (marks, reader) = (log.marks(), log.reader());
+            let marks = log.marks();
+            let reader = log.reader();
             ensure!(reader.damage_count() == 0, "{which} has damage: {:?}", reader.damage());
             if which == self.leader || self.is_in_sync {
                 ensure!(marks.log_end >= self.high_watermark, "{which} ends at {}", marks.log_end);
-                let (stable, right) =
-                    (reader.last_stable_at(self.high_watermark)?, self.stable(self.high_watermark, log));
+                let stable = reader.last_stable_at(self.high_watermark)?;
+                let right = self.stable(self.high_watermark, log);
                 let is_right = stable == right || Some(stable) == self.first_undecided(marks.log_start);
                 ensure!(is_right, "the last stable offset of {which} is {stable}, not {right}: {marks:?}");
             }
@@ -427,7 +431,8 @@ impl Pair {
         self.check()?;
         let end = self.high_watermark;
         for (which, Replica { log, .. }) in self.replicas.iter().enumerate() {
-            let (marks, reader) = (log.marks(), log.reader());
+            let marks = log.marks();
+            let reader = log.reader();
             ensure!((marks.log_end, marks.high_watermark) == (end, end), "{which} has {marks:?}, not {end}");
             let stable = marks.last_stable;
             let chunk = reader.read_committed(marks.log_start, usize::MAX, stable)?;
@@ -451,7 +456,8 @@ impl Pair {
             // Compaction and retention remove the begin of transactions that were decided.
             let is_whole = !self.is_compacted && marks.log_start == Offset(0);
             for bound in (0..=end.0).map(Offset).filter(|_| is_whole) {
-                let (stable, right) = (reader.last_stable_at(bound)?, self.stable(bound, log));
+                let stable = reader.last_stable_at(bound)?;
+                let right = self.stable(bound, log);
                 let is_boundary = self.committed.0.iter().any(|entry| entry.header.next_offset() == bound);
                 ensure!(!is_boundary || stable == right, "{which} is stable up to {stable} of {bound}, not {right}");
             }

@@ -32,7 +32,8 @@ fn plain(key: &str, value: Option<&str>) -> Append {
 
 /// Copies all that a leader has.
 fn copy(leader: &PartitionLog, follower: &mut PartitionLog) {
-    let (from, end) = (follower.marks().log_end, leader.marks().log_end);
+    let from = follower.marks().log_end;
+    let end = leader.marks().log_end;
     for batch in leader.reader().read_stored(from, usize::MAX, end).expect("reads").batches {
         follower.append_stored(batch, Timestamp(0)).expect("continues the log");
     }
@@ -100,7 +101,8 @@ fn idempotent_append(epoch: i16, sequence: i32) -> Append {
 
 #[test]
 fn a_cover_that_begins_before_the_end_of_the_log_is_stored_from_there_on() {
-    let (mut leader, mut follower) = (open(&disk()), open(&disk()));
+    let mut leader = open(&disk());
+    let mut follower = open(&disk());
     for value in ["1", "2", "3"] {
         store(&mut leader, plain("a", Some(value)), 2);
     }
@@ -187,7 +189,8 @@ fn a_compaction_keeps_tombstones_from_a_limit_on_and_reports_the_removed_ones() 
 #[test]
 fn a_follower_that_copies_meanwhile_gets_the_tombstones_only_if_compaction_keeps_them() {
     for is_kept in [true, false] {
-        let (mut leader, mut follower) = (open(&disk()), open(&disk()));
+        let mut leader = open(&disk());
+        let mut follower = open(&disk());
         for (key, value) in [("a", Some("1")), ("a", None), ("b", Some("1"))] {
             store(&mut leader, plain(key, value), 0);
         }
@@ -216,7 +219,8 @@ fn a_hole_is_reported_at_each_open_until_it_is_repaired() {
     disk.overwrite(&newest, &whole[..whole.len() / 2]);
     let damage = |disk: &SimStorage| {
         let storage = std::sync::Arc::new(disk.clone());
-        let (dir, options) = (std::path::Path::new("/p"), crate::transactions::options());
+        let dir = std::path::Path::new("/p");
+        let options = crate::transactions::options();
         let opened = PartitionLog::open(storage, dir, crate::IDENTITY, options, Timestamp(0), false).expect("opens");
         (opened.1.damage, opened.0)
     };

@@ -118,7 +118,8 @@ fn error_kind(result: std::io::Result<Arc<dyn File>>) -> Option<ErrorKind> {
 #[test]
 fn a_rename_replaces_its_target() {
     each(|storage, dir| {
-        let (old, new) = (dir.join("old"), dir.join("new"));
+        let old = dir.join("old");
+        let new = dir.join("new");
         let file = storage.open(&new).expect("created");
         write(&*file, b"new", 0);
         write(&*storage.open(&old).expect("created"), b"old", 0);

@@ -209,8 +209,10 @@ fn a_crashed_disk_keeps_the_time_of_the_last_sync() {
 
 #[test]
 fn a_replaced_file_is_the_old_or_the_new_one_after_a_power_cut_and_the_old_one_on_a_full_disk() {
-    let (path, unfinished) = (Path::new("/d/file"), Path::new("/d/file.new"));
-    let (old, new) = (vec![1; 700], vec![2; 900]);
+    let path = Path::new("/d/file");
+    let unfinished = Path::new("/d/file.new");
+    let old = vec![1; 700];
+    let new = vec![2; 900];
     for changes in 0.. {
         let disk = SimStorage::with_block_bytes(Arc::new(ManualClock::at(Timestamp(0))), 512);
         disk.create_dir(Path::new("/d")).expect("creates");

@@ -9,7 +9,8 @@ use super::*;
 /// A log of several segments whose every batch is synced, with its index and snapshot at the end.
 fn settled() -> (SimStorage, History) {
     let disk = disk();
-    let (mut log, mut history) = (open(&disk), History::default());
+    let mut log = open(&disk);
+    let mut history = History::default();
     for round in 0..5_i16 {
         let how = if round % 2 == 0 { ABORT } else { COMMIT };
         let appends = [
@@ -83,7 +84,8 @@ fn a_chunk_that_lies_about_where_it_ends_is_found_out() {
         let honest = whole.contents(&path);
         for start in (0..honest.len()).filter(|at: &usize| honest[*at..].starts_with(b"LVTX")) {
             let number = |at| u32::from_be_bytes(honest[at..at + 4].try_into().expect("four"));
-            let (aborted, opened) = (number(start + POSITION_AT + 4), number(start + OPEN_COUNT_AT));
+            let aborted = number(start + POSITION_AT + 4);
+            let opened = number(start + OPEN_COUNT_AT);
             let end = start + OPEN_COUNT_AT + 4 + 33 * aborted as usize + 18 * opened as usize;
             for (field, change) in [(TO_AT + 7, 1), (TO_AT + 7, 3), (POSITION_AT + 3, 1), (POSITION_AT + 3, 0x3d)] {
                 let mut lie = honest.clone();
@@ -105,8 +107,10 @@ fn a_chunk_that_lies_about_where_it_ends_is_found_out() {
 
 /// All committed records that a reader gets, around damage.
 fn committed(log: &PartitionLog) -> Vec<RecordRef> {
-    let (reader, marks) = (log.reader(), log.marks());
-    let (mut at, mut records) = (marks.log_start, Vec::new());
+    let reader = log.reader();
+    let marks = log.marks();
+    let mut at = marks.log_start;
+    let mut records = Vec::new();
     while at < marks.last_stable {
         let chunk = reader.read_committed(at, 300, marks.last_stable).expect("reads");
         let data = chunk

@@ -79,7 +79,8 @@ impl History {
     }
 
     pub(crate) fn aborted(&self) -> Vec<AbortedTransaction> {
-        let (mut open, mut aborted) = (HashMap::new(), Vec::new());
+        let mut open = HashMap::new();
+        let mut aborted = Vec::new();
         for Entry { header, marker, .. } in &self.0 {
             let Some(producer_id) = header.producer_id.filter(|_| header.is_transactional()) else { continue };
             match marker {
@@ -206,13 +207,16 @@ impl History {
     /// Committed records are read as they are, both by a reader that looks up each batch and by one that follows the markers as
     /// Kafka's consumers do.
     fn is_read(&self, reader: &LogReader, from: Offset, stable: Offset, max_bytes: usize) -> Result<(), String> {
-        let (mut looked_up, mut followed, mut at) = (Vec::new(), Vec::new(), from);
+        let mut looked_up = Vec::new();
+        let mut followed = Vec::new();
+        let mut at = from;
         while at < stable {
             let chunk = reader.read_committed(at, max_bytes, stable).map_err(|error| format!("read: {error}"))?;
             ensure!(chunk.next_offset > at, "a read of {at} below {stable} does not advance");
             ensure!(chunk.gaps.is_empty(), "gaps: {:?}", chunk.gaps);
             ensure!(chunk.aborted.is_sorted(), "out of order: {:?}", chunk.aborted);
-            let (mut begun, mut waiting) = (Vec::new(), chunk.aborted.as_slice());
+            let mut begun = Vec::new();
+            let mut waiting = chunk.aborted.as_slice();
             for batch in &chunk.batches {
                 let header = batch.header();
                 while let Some((first, rest)) =

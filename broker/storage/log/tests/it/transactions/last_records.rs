@@ -49,7 +49,8 @@ impl Scenario {
                 put(&mut self.log, plain(&keys), 0).expect("is accepted");
             }
             Event::Data(id, records) => {
-                let (keys, at) = (keys(*records), usize::try_from(*id).expect("small"));
+                let keys = keys(*records);
+                let at = usize::try_from(*id).expect("small");
                 let keys: Vec<_> = keys.iter().map(String::as_str).collect();
                 put(&mut self.log, data(*id, self.epochs[at], self.sequences[at], &keys), 0).expect("is accepted");
                 self.sequences[at] += i32::try_from(*records).expect("small");
@@ -78,7 +79,8 @@ impl Scenario {
 
     /// The offsets of all records that a reader gets.
     fn records(&self, is_committed: bool) -> Vec<u64> {
-        let (reader, marks) = (self.log.reader(), self.log.marks());
+        let reader = self.log.reader();
+        let marks = self.log.marks();
         let chunk = match is_committed {
             true => reader.read_committed(marks.log_start, 1 << 20, marks.last_stable),
             false => reader.read(marks.log_start, 1 << 20, marks.log_end),

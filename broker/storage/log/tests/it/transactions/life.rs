@@ -72,7 +72,8 @@ impl Scenario {
                 let next = if *epoch > 0 { 0 } else { next };
                 let mut append = data(id, (current + epoch).max(0), (next + sequence).max(0), &names(keys));
                 if !transactional {
-                    let (header, keys) = (*append.batch.header(), names(keys));
+                    let header = *append.batch.header();
+                    let keys = names(keys);
                     let producer = Some((ProducerId(id), header.producer_epoch, header.base_sequence));
                     append.batch = batch(NewBatch { producer, ..NewBatch::default() }, &keys);
                 }

@@ -8,7 +8,8 @@ use super::*;
 fn aborted_transactions_forgotten_after_a_restart_are_detected() {
     let faults = PlantedFaults { forget_aborted: true, ..PlantedFaults::default() };
     let disk = disk();
-    let (mut log, mut history) = (open_with(&disk, faults), History::default());
+    let mut log = open_with(&disk, faults);
+    let mut history = History::default();
     for append in [data(1, 0, 0, &["a"]), end(1, 1, ABORT, 0)] {
         let Ok(Appended::Stored(batch)) = put(&mut log, append, 0) else { panic!("is accepted") };
         history.push(&batch);

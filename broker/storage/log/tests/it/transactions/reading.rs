@@ -39,7 +39,8 @@ fn read_until(reader: &LogReader, bound: &AtomicU64, is_over: &AtomicBool) -> us
 fn no_reader_sees_an_aborted_record_while_the_log_is_compacted_and_truncated_under_it() {
     let disk = disk();
     let mut log = open(&disk);
-    let (bound, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
+    let bound = AtomicU64::new(0);
+    let is_over = AtomicBool::new(false);
     let readers: Vec<_> = (0..2).map(|_| log.reader()).collect();
     thread::scope(|scope| {
         let reading: Vec<_> =

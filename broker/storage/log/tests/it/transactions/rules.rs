@@ -30,7 +30,8 @@ fn a_position_moves_past_markers_and_aborted_records() {
         assert_eq!(committed(&log, 0).next_offset, Offset(0));
         put(&mut log, end(1, 1, how, 0), 0).expect("is accepted");
         for log in [&log, &open(&disk.restart())] {
-            let (marks, chunk) = (log.marks(), committed(log, 0));
+            let marks = log.marks();
+            let chunk = committed(log, 0);
             assert_eq!((marks.log_end, marks.last_stable, marks.durable_stable), (Offset(2), Offset(2), Offset(2)));
             assert_eq!((counting(&chunk), chunk.next_offset), (records, Offset(2)));
             let behind = committed(log, 1);
@@ -239,7 +240,8 @@ fn a_time_is_found_at_a_record_that_counts_and_at_no_marker() {
     put(&mut log, with_append_time(end(1, 1, ABORT, 0), 7), 0).expect("is accepted");
     put(&mut log, with_append_time(end(2, 1, COMMIT, 0), 8), 0).expect("is accepted");
     put(&mut log, with_append_time(plain(&["c"]), 9), 0).expect("is accepted");
-    let (reader, end) = (log.reader(), log.marks().last_stable);
+    let reader = log.reader();
+    let end = log.marks().last_stable;
     let reported = |found: Result<Option<(Offset, Timestamp)>, _>| found.expect("reads").map(|(offset, _)| offset.0);
     for (time, any, committed) in [(5, 0, 1), (6, 1, 1), (7, 4, 4), (8, 4, 4), (9, 4, 4)] {
         assert_eq!(reported(reader.offset_for_time(Timestamp(time), end)), Some(any), "{time}");

@@ -101,7 +101,8 @@ fn with_two_tasks_and_two_failures_every_order_of_events_is_atomic_and_ends() {
 
 #[test]
 fn with_a_commit_that_drops_a_reservation_every_order_of_events_is_atomic_and_ends() {
-    let (task_commits, epochs) = (Some(DROP_EPOCH), DROP_EPOCH + 2);
+    let task_commits = Some(DROP_EPOCH);
+    let epochs = DROP_EPOCH + 2;
     let small = Small { task_commits, starts: 1, deaths: 1, time_outs: soak(), lates: 0, epochs, on_the_way: 2 };
     explore(small, STATES_MIN);
 }

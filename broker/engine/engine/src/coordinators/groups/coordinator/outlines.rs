@@ -141,7 +141,9 @@ impl GroupCoordinator {
             return self.truncate_queue(queue, &wanted).await;
         }
         let WantedOutline { request, partition } = &wanted;
-        let (index, from, form) = (partition.index(), request.from, request.form.clone());
+        let index = partition.index();
+        let from = request.from;
+        let form = request.form.clone();
         match partition.try_load(from) {
             Ok(true) => {}
             Ok(false) => return Ok(Some(Obstacle::Loading(Box::new(wanted)))),

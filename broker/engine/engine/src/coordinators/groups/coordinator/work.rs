@@ -91,8 +91,11 @@ impl GroupCoordinator {
         request: QueueReceive,
         is_last: bool,
     ) -> Result<QueueResult<ReceiveReply>, GroupError> {
-        let (mut outcomes, mut refusals, mut must_confirm) = (outcomes, None, is_last);
-        let (mut receipts, mut rounds_left) = (Vec::new(), IDLE_READS_MIN);
+        let mut outcomes = outcomes;
+        let mut refusals = None;
+        let mut must_confirm = is_last;
+        let mut receipts = Vec::new();
+        let mut rounds_left = IDLE_READS_MIN;
         let result = loop {
             let mut obstacles = self.extend_outlines(&queue, &request.scope, request.max_records).await?;
             let outcomes = std::mem::replace(&mut outcomes, Outcomes::none());
@@ -141,7 +144,8 @@ impl GroupCoordinator {
         scope: QueueScope,
         most: u64,
     ) -> Result<u64, GroupError> {
-        let (woken, deadline) = (Arc::default(), Instant::now() + NEWS_WAIT);
+        let woken = Arc::default();
+        let deadline = Instant::now() + NEWS_WAIT;
         let _watch = self.watches().register(&Watched::Queue(queue.clone()), &woken);
         while Instant::now() < deadline {
             let obstacles = self.extend_outlines(&queue, &scope, most).await?;

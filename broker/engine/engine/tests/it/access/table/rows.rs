@@ -416,13 +416,14 @@ fn rejection() -> RejectRecords {
 }
 
 fn redrive(dry_run: bool) -> Redrive {
-    let (from, wait) = (Some(EARLIEST), Duration::from_secs(1));
+    let from = Some(EARLIEST);
+    let wait = Duration::from_secs(1);
     Redrive { max: 10, rate: None, max_redrives: 3, to: None, from, dry_run, wait, remaining: Vec::new() }
 }
 
 fn dry_run() -> DryRun {
-    let (world, input) =
-        (ModuleWorld::Transform, DryRunInput::Topic { topic: name("t"), from: EARLIEST, max_records: 2 });
+    let world = ModuleWorld::Transform;
+    let input = DryRunInput::Topic { topic: name("t"), from: EARLIEST, max_records: 2 };
     DryRun { world, version: None, config: "{}".to_owned(), input, compare_with: None, partition_count: None }
 }
 

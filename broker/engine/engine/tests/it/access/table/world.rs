@@ -111,8 +111,8 @@ impl World {
             (self.list_schemas(who, "", true), self.registry_settings(who, Some(&named_subject("s-key"))).await),
         );
         for summary in self.list_groups(who, None, 100).await.expect("a list") {
-            let (described, offsets) =
-                (self.describe_group(who, &summary.group).await, self.kafka_offsets(who, &summary.group).await);
+            let described = self.describe_group(who, &summary.group).await;
+            let offsets = self.kafka_offsets(who, &summary.group).await;
             write!(state, "{described:?} {offsets:?}").expect("a string takes every text");
         }
         write!(state, "{:?}", self.list_queues(who, None, 100).await).expect("a string takes every text");
@@ -122,7 +122,9 @@ impl World {
 
 /// Counts the records of `in` after the module `m`.
 pub(super) fn counting() -> ProcessorSpec {
-    let (aggregate, emit, sink_key) = (AggregateSpec::Count, EmitSpec::Changes, SinkKey::Window);
+    let aggregate = AggregateSpec::Count;
+    let emit = EmitSpec::Changes;
+    let sink_key = SinkKey::Window;
     let count = AggregationSpec { group_by: None, window: None, aggregate, emit, idle_ms: None, late: None, sink_key };
     failing(Then::Skip, ProcessorSpec { aggregation: Some(count), ..spec(vec![transform("m")]) })
 }

@@ -27,7 +27,8 @@ fn failure(produced: &Produced) -> (ClusterCause, bool) {
 fn pipelined_appends_keep_their_order_share_calls_and_count_once() {
     simulate(1, async {
         let (cluster, Roles { outsider, .. }) = start(12).await;
-        let (engine, calls_before) = (cluster.node(outsider), cluster.calls(PARTITIONS));
+        let engine = cluster.node(outsider);
+        let calls_before = cluster.calls(PARTITIONS);
         let mut accepted = Vec::new();
         for round in 0..50 {
             let records = (0..12).map(|partition| to(partition, &round.to_string())).collect();
@@ -120,7 +121,9 @@ fn a_key_is_known_at_every_node_after_an_election_and_more_partitions() {
 fn a_rolling_restart_fails_no_keyed_request() {
     simulate(6, async {
         let (cluster, _) = start(4).await;
-        let (engine, is_done, mut sent) = (cluster.node(4), Cell::new(false), Vec::new());
+        let engine = cluster.node(4);
+        let is_done = Cell::new(false);
+        let mut sent = Vec::new();
         let load = async {
             while !is_done.get() {
                 let key = format!("{:05}", sent.len());

@@ -47,7 +47,8 @@ fn every_kind_of_start_sees_a_record_as_soon_as_it_is_acknowledged() {
     simulate(1, async {
         let (cluster, Roles { leader, follower, outsider }) = start(1).await;
         for (offset, node) in (0..14).zip([follower, outsider].into_iter().cycle()) {
-            let (engine, time) = (cluster.node(node), Timestamp(1_000 + offset as i64));
+            let engine = cluster.node(node);
+            let time = Timestamp(1_000 + offset as i64);
             produce(&cluster.node(leader), "t", vec![ProduceRecord { timestamp: Some(time), ..to(0, "a") }]).await;
             let (from, expected) = match offset / 2 {
                 0 => (StartPosition::Offset(Offset(offset)), offset),
@@ -94,9 +95,12 @@ fn a_cursor_continues_at_every_node_also_at_a_replica_that_is_far_behind() {
 fn waiting_readers_share_one_watch_which_ends_after_them() {
     simulate(3, async {
         let (cluster, Roles { leader, outsider, .. }) = start(1).await;
-        let (engine, who, topic) = (cluster.node(outsider), me(), name("t"));
+        let engine = cluster.node(outsider);
+        let who = me();
+        let topic = name("t");
         let poll = FetchRequest { wait: LONG, ..read_from(StartPosition::Offset(Offset(0))) };
-        let (calls_before, began) = (cluster.calls(WATCH) + cluster.calls(PARTITIONS), Instant::now());
+        let calls_before = cluster.calls(WATCH) + cluster.calls(PARTITIONS);
+        let began = Instant::now();
         let (reads, _) =
             tokio::join!(join_all((0..100).map(|_| engine.fetch(&who, &topic, p(0), poll.clone()))), async {
                 pass(Duration::from_secs(15)).await;
@@ -134,10 +138,12 @@ fn a_partition_without_a_leader_is_never_called_empty_and_delays_no_other() {
     simulate(5, async {
         let cluster = Cluster::start(3).await;
         create(&cluster.node(1), "t", 2, &[("replication.factor", json!(1))]).await;
-        let (alive, dead) = (cluster.leader("t", 0).await, cluster.leader("t", 1).await);
+        let alive = cluster.leader("t", 0).await;
+        let dead = cluster.leader("t", 1).await;
         let engine = cluster.node(cluster.other_than(&[alive, dead]));
         produce(&engine, "t", vec![to(1, "late")]).await;
-        let (mut request, mut stream) = (reader(&engine, EARLIEST).await, [reader(&engine, EARLIEST).await.patient()]);
+        let mut request = reader(&engine, EARLIEST).await;
+        let mut stream = [reader(&engine, EARLIEST).await.patient()];
         cluster.kill(dead);
         let refused = request.next(1, 1, Duration::ZERO).await;
         assert!(matches!(refused, Err(FetchError::Cluster(_))), "{refused:?}");

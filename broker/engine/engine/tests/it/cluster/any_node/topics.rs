@@ -20,7 +20,8 @@ fn a_node_with_old_metadata_finds_new_topics_and_partitions() {
         let cluster = Cluster::start(3).await;
         let controller = cluster.controller().await;
         let behind = cluster.other_than(&[controller]);
-        let (first, second) = (cluster.node(controller), cluster.node(behind));
+        let first = cluster.node(controller);
+        let second = cluster.node(behind);
         for partition in [0, 1] {
             cluster.block(Calls::all().to(behind), Effect::Hold);
             if partition == 0 {
@@ -48,7 +49,8 @@ fn a_retry_at_a_node_that_has_missed_new_partitions_stores_no_second_copy() {
     simulate(1, async {
         let (cluster, Roles { leader, .. }) = start(1).await;
         let behind = cluster.other_than(&[leader, cluster.controller().await]);
-        let (engine, old) = (cluster.node(leader), cluster.node(behind));
+        let engine = cluster.node(leader);
+        let old = cluster.node(behind);
         let raft = cluster.block(Calls::all().to(behind).named("quorum-raft"), Effect::Hold);
         let more = AlterTopic { partitions: Some(8), ..AlterTopic::default() };
         engine.alter_topic(&me(), &name("t"), more).await.expect("altered");
@@ -70,7 +72,10 @@ fn a_retry_at_a_node_that_has_missed_new_partitions_stores_no_second_copy() {
 fn a_node_that_was_paused_reads_the_new_topic_of_a_name() {
     simulate(1, async {
         let (cluster, Roles { leader, outsider, .. }) = start(1).await;
-        let (engine, paused, who, topic) = (cluster.node(leader), cluster.node(outsider), me(), name("t"));
+        let engine = cluster.node(leader);
+        let paused = cluster.node(outsider);
+        let who = me();
+        let topic = name("t");
         let both = [name("t"), name("kept")];
         create(&paused, "kept", 1, &[]).await;
         cluster.pause(outsider);
@@ -169,7 +174,9 @@ fn truncated_records_do_not_return_with_the_next_leader() {
 fn a_node_without_a_replica_checks_the_keys_and_compacts_all_replicas() {
     simulate(5, async {
         let (cluster, Roles { leader, outsider, .. }) = start(1).await;
-        let (engine, who, topic) = (cluster.node(outsider), me(), name("t"));
+        let engine = cluster.node(outsider);
+        let who = me();
+        let topic = name("t");
         produce(&cluster.node(leader), "t", vec![record("", "no key")]).await;
         produce(&cluster.node(leader), "t", vec![record("k", "old"), record("k", "new")]).await;
         let config = [("cleanup.policy".to_owned(), Some(json!("compact")))].into();

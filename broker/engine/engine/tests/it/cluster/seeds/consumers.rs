@@ -90,7 +90,8 @@ impl Consumers {
             self.committed.lock().values().sum::<u64>() >= written.len() as u64
         })
         .await;
-        let (engine, mut stored) = (self.nodes.cluster.node(self.nodes.cluster.other_than(&[])), Vec::new());
+        let engine = self.nodes.cluster.node(self.nodes.cluster.other_than(&[]));
+        let mut stored = Vec::new();
         for partition in 0..PARTITIONS {
             let records = all(&engine, KEYED, partition, 0).await;
             assert_eq!(*self.received.lock().entry(p(partition)).or_default(), records);
@@ -115,7 +116,8 @@ impl Consumers {
         let joined = self.nodes.until_answered(|engine| async move {
             engine.join_group(&me(), &group(KEYED), join.clone()).await.map_err(of_member)
         });
-        let (member, mut cursor) = (&joined.await?.member_id, None);
+        let member = &joined.await?.member_id;
+        let mut cursor = None;
         while !dice.falls(5) {
             let fetched = self.nodes.until_answered(|engine| self.fetch(engine, member, cursor.clone())).await?;
             if dice.falls(70) {
@@ -141,7 +143,8 @@ impl Consumers {
             engine.fetch_group(&me(), &group(KEYED), member, fetch).await.map_err(of_member)?;
         assert_eq!(resets, [], "no record is lost");
         for part in parts {
-            let (partition, mut received) = (part.fetched.partition, self.received.lock());
+            let partition = part.fetched.partition;
+            let mut received = self.received.lock();
             let received = received.entry(partition).or_default();
             for record @ (offset, _) in values(&part.fetched) {
                 assert!(committed.get(&partition) <= Some(&offset), "{partition}/{offset} came after {committed:?}");

@@ -63,7 +63,8 @@ impl Deliveries {
 
     pub(super) fn add(&mut self, jobs: &[Job], requested: Instant) {
         for job in jobs {
-            let (value, received) = (job.value.clone(), Instant::now());
+            let value = job.value.clone();
+            let received = Instant::now();
             let locked_until = requested + self.rules.lock;
             let delivery = Delivery { value, requested, received, locked_until, end: None, confirmed: None };
             let twin =
@@ -110,7 +111,8 @@ impl Deliveries {
             let mut last_of_key = BTreeMap::new();
             for (offset, value) in records {
                 let at = (partition, *offset);
-                let (deliveries, attempts) = (self.records.get(&at).unwrap_or(&unseen), attempts.get(&at).copied());
+                let deliveries = self.records.get(&at).unwrap_or(&unseen);
+                let attempts = attempts.get(&at).copied();
                 let mut checked = self.check_end(value, deliveries, attempts).and_then(|()| check_locks(deliveries));
                 let key = value.split_once(':').expect("a key").0;
                 if let Some(earlier) = last_of_key.insert(key, (deliveries, attempts))
@@ -128,7 +130,8 @@ impl Deliveries {
         copied.sort();
         outputs.sort();
         assert_eq!(outputs, copied, "exactly the confirmed outputs are stored");
-        let (records, deliveries) = (self.records.len(), all.count());
+        let records = self.records.len();
+        let deliveries = all.count();
         format!("{records} records, {deliveries} deliveries, {} outputs, {} letters", outputs.len(), letters.len())
     }
 

@@ -62,7 +62,8 @@ impl<'a> Faults<'a> {
     }
 
     async fn strike(&mut self) {
-        let (cluster, machines) = (self.cluster, self.cluster.machines());
+        let cluster = self.cluster;
+        let machines = self.cluster.machines();
         let node = *self.dice.pick(&machines);
         let other = machines[(node as usize + self.dice.below(machines.len() - 1)) % machines.len()];
         match self.dice.below(40) {
@@ -124,7 +125,8 @@ impl<'a> Faults<'a> {
     /// As an operator does it: the dead node is removed, and a new one joins in its place.
     async fn replace_disk(&mut self, node: u32) {
         self.heal(None).await;
-        let (cluster, lost) = (self.cluster, self.cluster.id(node));
+        let cluster = self.cluster;
+        let lost = self.cluster.id(node);
         cluster.lose_disk(node);
         cluster.restart(node).await;
         eventually("the node without a disk is removed", async || {

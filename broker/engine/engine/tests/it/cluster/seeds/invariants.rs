@@ -53,7 +53,8 @@ impl Invariants {
     }
 
     pub(crate) fn check(&self, cluster: &Cluster) -> Result<(), String> {
-        let (mut all, mut replicas) = (self.0.lock(), Vec::new());
+        let mut all = self.0.lock();
+        let mut replicas = Vec::new();
         for engine in cluster.running().into_iter().map(|node| cluster.node(node)) {
             let view = engine.describe_cluster();
             // Most partitions of the internal topics stay empty.
@@ -84,7 +85,9 @@ impl Invariants {
     pub(super) fn check_quiet(&self, cluster: &Cluster) -> Result<(), String> {
         for node in cluster.running() {
             for (topic, replica) in cluster.node(node).local_replicas() {
-                let (index, stable, end) = (replica.index(), replica.last_stable_offset(), replica.log_end());
+                let index = replica.index();
+                let stable = replica.last_stable_offset();
+                let end = replica.log_end();
                 if stable != end {
                     return Err(format!("{topic}/{index} at node {node} ends at {end}, and is stable up to {stable}"));
                 }
@@ -126,7 +129,9 @@ impl Observed {
         if !self.counts(node) {
             return Ok(());
         }
-        let (end, high_watermark, stable) = (replica.log_end(), replica.high_watermark(), replica.last_stable_offset());
+        let end = replica.log_end();
+        let high_watermark = replica.high_watermark();
+        let stable = replica.last_stable_offset();
         let needed = if self.row.has_committed(node) { self.committed } else { high_watermark };
         if end < needed {
             return Err(format!("lacks committed records: it ends at {end}, and not at {needed}"));

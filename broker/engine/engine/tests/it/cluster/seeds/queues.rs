@@ -68,7 +68,8 @@ impl Load {
         for topic in ["out", "keyed.dead-letter"] {
             create(&engine, topic, 1, &[]).await;
         }
-        let (lock_ms, deliveries) = (LOCK.as_millis().to_string(), DELIVERIES_MAX.to_string());
+        let lock_ms = LOCK.as_millis().to_string();
+        let deliveries = DELIVERIES_MAX.to_string();
         let order = if rules.is_ordered { "key" } else { "none" };
         Worker::create(&engine, QUEUE, KEYED, &[(LOCK_MS, &lock_ms), (DELIVERIES, &deliveries), ("order", order)])
             .await;
@@ -78,7 +79,8 @@ impl Load {
 
     /// The value of a record is its key, a colon and a number of its own.
     async fn write(&self) {
-        let (mut dice, mut count) = (Dice::new(random_seed()), 0);
+        let mut dice = Dice::new(random_seed());
+        let mut count = 0;
         while !self.is_stopped.load(Ordering::Relaxed) {
             let once = Idempotence::Key { key: count.to_string(), body_digest: [7; 32] };
             let records = (0..=dice.below(4)).map(|_| {
@@ -180,7 +182,8 @@ impl Load {
 
     /// Returns a summary.
     async fn check(&self) -> String {
-        let (engine, mut records) = (self.any_node(), Vec::new());
+        let engine = self.any_node();
+        let mut records = Vec::new();
         for partition in 0..PARTITIONS {
             records.push(all(&engine, KEYED, partition, 0).await);
         }
@@ -192,7 +195,8 @@ impl Load {
                 .is_ok_and(|open| open.unread == 0 && open.transactions.is_empty())
         })
         .await;
-        let (outputs, letters) = (stored(&engine, "out").await, letters(&engine, "keyed.dead-letter").await);
+        let outputs = stored(&engine, "out").await;
+        let letters = letters(&engine, "keyed.dead-letter").await;
         let queue = Worker::new(&engine, QUEUE).describe().await;
         assert_eq!((queue.dead_letters, queue.lost, queue.discarded), (letters.len() as u64, 0, 0));
         self.history.lock().check(&records, outputs, &letters)

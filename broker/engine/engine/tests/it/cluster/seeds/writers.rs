@@ -65,7 +65,8 @@ impl Writer {
     }
 
     pub(super) async fn check_at_all_nodes(&self) {
-        let (cluster, topic) = (&self.nodes.cluster, self.topic);
+        let cluster = &self.nodes.cluster;
+        let topic = self.topic;
         for node in cluster.running().into_iter().filter(|_| !self.may_have_lost()) {
             let (from, found) = self.read_all(&cluster.node(node)).await;
             let written: Vec<_> = (from..self.acknowledged).map(|number| (number, self.value(number))).collect();
@@ -103,7 +104,8 @@ impl Writer {
     }
 
     async fn write(&self, engine: Engine) -> Result<Vec<Offset>, Refusal> {
-        let (number, (id, epoch)) = (self.acknowledged, self.producer);
+        let number = self.acknowledged;
+        let (id, epoch) = self.producer;
         let value = self.value(number);
         let key = if value.is_empty() { number - TOMBSTONE_DISTANCE } else { number };
         let mut new = ProduceRecord { partition: Some(p(0)), ..record(&key.to_string(), &value) };
@@ -114,7 +116,8 @@ impl Writer {
 
     /// A node that knows the epoch of an acknowledged record returns the record, or says that it cannot answer.
     async fn read_back(&self, engine: Engine, epoch: Option<LeaderEpoch>) -> Result<(), Refusal> {
-        let (number, value) = (self.acknowledged, self.value(self.acknowledged));
+        let number = self.acknowledged;
+        let value = self.value(self.acknowledged);
         if self.epoch_at(&engine) < epoch || value.is_empty() {
             return Ok(());
         }

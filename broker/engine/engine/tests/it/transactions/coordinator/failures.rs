@@ -449,7 +449,8 @@ async fn a_request_dropped_at_any_await_leaves_nothing_half_done() {
                 2 => poll_times(try_start(&engine, "a"), times).await.is_some_and(|done| done.is_ok()),
                 3 => poll_times(try_start(&engine, "b"), times).await.is_some_and(|done| done.is_ok()),
                 _ => {
-                    let (me, offsets) = (me(), offsets_of("g", "t", 1));
+                    let me = me();
+                    let offsets = offsets_of("g", "t", 1);
                     let added = engine.add_transaction_offsets(&me, transaction, offsets);
                     poll_times(added, times).await.is_some_and(|done| done.is_ok())
                 }

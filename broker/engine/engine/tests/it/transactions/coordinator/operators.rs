@@ -24,7 +24,8 @@ async fn an_operator_lists_open_transactions_and_may_abort_them() {
         open.insert(of, transaction);
     }
     assert_eq!(engine.stats().transactions_open, 7);
-    let (mut listed, mut after) = (Vec::new(), None);
+    let mut listed = Vec::new();
+    let mut after = None;
     loop {
         let page = engine.transactions(&me(), after.as_ref(), 3).await.expect("a page");
         assert_eq!(page.unread, 0);

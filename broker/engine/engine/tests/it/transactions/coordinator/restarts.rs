@@ -148,7 +148,8 @@ async fn a_coordinator_that_dies_between_prepare_and_markers_finishes_by_itself_
 #[tokio::test]
 async fn an_end_interrupted_at_any_step_is_atomic() {
     for outcome in [COMMIT, ABORT] {
-        let (mut is_undone, mut finished_by_itself) = (false, false);
+        let mut is_undone = false;
+        let mut finished_by_itself = false;
         for changes in 0.. {
             let (bench, disk) = Bench::sim();
             let engine = bench.open();

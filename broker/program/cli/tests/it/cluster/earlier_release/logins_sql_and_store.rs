@@ -39,7 +39,8 @@ impl User<'_> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_cluster_opens_with_all_its_data_and_continues() {
-    let (mut nodes, kafka) = (unpack(FIXTURE), ReservedPort::new());
+    let mut nodes = unpack(FIXTURE);
+    let kafka = ReservedPort::new();
     let flags = format!("--auth=on {}", store_flag(&nodes));
     nodes.flags = [(1, format!("{flags} --kafka-listen={}", kafka.address())), (2, flags.clone()), (3, flags)].into();
     nodes.start_together(&[1, 2, 3]);
@@ -57,7 +58,8 @@ async fn the_cluster_opens_with_all_its_data_and_continues() {
 #[test]
 fn the_backup_restores_with_its_records_grants_and_table() {
     let nodes = unpack(FIXTURE);
-    let (store, restored) = (store_flag(&nodes), nodes.path("restored"));
+    let store = store_flag(&nodes);
+    let restored = nodes.path("restored");
     levada(&["store", "restore", &store, "--accept-loss", "--data-dir", restored.to_str().expect("text")]).ok();
     let server = Server::on(&restored, &[&store]);
     let operator = User { server: &server, token_file: &restored.join("operator-token") };
@@ -90,7 +92,8 @@ async fn topics_of_billing(port: &ReservedPort, mechanism: ScramMechanism) -> us
         ["r=", "s=", "i="].map(|key| challenge.split(',').find_map(|field| field.strip_prefix(key)).expect(key));
     let salt = BASE64_STANDARD.decode(salt).expect("Base64");
     let salted = mechanism.salt_password(b"winter-garden", &salt, iterations.parse().expect("a number"));
-    let (key, last) = (mechanism.sign(&salted, b"Client Key"), format!("c=biws,r={nonce}"));
+    let key = mechanism.sign(&salted, b"Client Key");
+    let last = format!("c=biws,r={nonce}");
     let signature = mechanism.sign(&mechanism.hash(&key), format!("{first},{challenge},{last}").as_bytes());
     let proof = BASE64_STANDARD.encode(Vec::from_iter(key.iter().zip(&signature).map(|(one, other)| one ^ other)));
     let response = client.call(&sasl_authenticate::Request { auth_bytes: format!("{last},p={proof}").into() }).await;
@@ -130,7 +133,8 @@ fn continue_the_table(user: &User<'_>) {
     user.pipe("produce orders", r#"{"id":"6","total":"much","size":"S","_deleted":true}"#).ok();
     let columns = ["id", "total", "size", "_deleted"];
     let rows = table_rows(|| user.levada("topic describe orders --output=json").json(), 7, &columns);
-    let (small, medium) = (r#""S""#, r#""M""#);
+    let small = r#""S""#;
+    let medium = r#""M""#;
     let expected = json!([
         [0, 0.5, small, false],
         [1, 1.5, medium, false],

@@ -33,17 +33,20 @@ pub(super) fn group(request: &DryRunModule) -> Result<DryRunInput, Problem> {
     if topics.len() > GROUP_TOPICS_MAX {
         return Err(invalid_field("/topics", format!("a dry run has at most {GROUP_TOPICS_MAX} topics")));
     }
-    let (mut names, mut engine_topics) = (HashSet::new(), Vec::with_capacity(topics.len()));
+    let mut names = HashSet::new();
+    let mut engine_topics = Vec::with_capacity(topics.len());
     for (index, given) in topics.iter().enumerate() {
         let pointer = format!("/topics/{index}/topic");
         let topic = TopicName::new(&given.topic).map_err(|error| invalid_field(&pointer, error.to_string()))?;
         if !names.insert(topic.clone()) {
             return Err(invalid_field(pointer, "the topic is there twice"));
         }
-        let (partitions, lags) = (given.partitions, given.lags.clone());
+        let partitions = given.partitions;
+        let lags = given.lags.clone();
         engine_topics.push(levada_processors::DryRunTopic { topic, partitions, lags });
     }
-    let (mut ids, mut engine_members) = (HashSet::new(), Vec::with_capacity(members.len()));
+    let mut ids = HashSet::new();
+    let mut engine_members = Vec::with_capacity(members.len());
     for (index, given) in members.iter().enumerate() {
         let member = member(index, given, &names)?;
         if !ids.insert(member.member_id.clone()) {

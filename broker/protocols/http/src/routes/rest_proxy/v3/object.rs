@@ -84,7 +84,8 @@ pub(super) fn parse(text: &[u8]) -> Result<(ProduceRecord, [Option<Form>; 2]), P
     let mut forms = [None, None];
     for (part, sent) in RecordPart::BOTH.into_iter().zip([object.key, object.value]) {
         let Some(mut sent) = sent else { continue };
-        let (pointer, data) = (format!("/{part}"), sent.data.take());
+        let pointer = format!("/{part}");
+        let data = sent.data.take();
         let bytes = data.map(|data| sent.format.unwrap_or(ProxyFormat::Json).read(&data)).transpose();
         *record.part_mut(part) = bytes.map_err(|expected| invalid(&pointer, "data", expected))?;
         let form = sent.form().map_err(|(name, detail)| invalid(&pointer, name, &detail))?;

@@ -49,7 +49,9 @@ fn any_credits() -> impl Strategy<Value = Vec<Credit>> {
 }
 
 fn fetched(log: &[Section]) -> Fetched {
-    let (mut at, mut batches, mut gaps) = (0, Vec::new(), Vec::new());
+    let mut at = 0;
+    let mut batches = Vec::new();
+    let mut gaps = Vec::new();
     for Section { lost, sizes } in log {
         if *lost > 0 {
             gaps.push(Damage { from: Offset(at), to: Offset(at + lost) });
@@ -109,7 +111,8 @@ fn a_batch_that_cannot_be_decoded_is_an_error_without_credit_and_is_never_passed
     let mut backlog = Backlog::new(FrameId::Number(1), StreamForm::Json);
     backlog.add_topic(TopicName::new("t").expect("a name"));
     backlog.push(vec![Read { topic: 0, fetched, text: None }]);
-    let (mut credit, mut position) = (CreditBalance::default(), Position(0));
+    let mut credit = CreditBalance::default();
+    let mut position = Position(0);
     credit.add(Credit { records: Some(1), bytes: None });
     let frame = backlog.next(&mut credit, &mut position, 0).expect("sound").expect("a frame");
     assert_eq!((offsets_in(&frame).0, position.0), (vec![(0, true)], 1));
@@ -133,7 +136,9 @@ fn a_small_frame_has_no_unused_memory() {
 
 /// The text of all frames of a read, with the last credit unlimited.
 fn frames_of(read: Read, form: StreamForm, credits: &[Credit]) -> Vec<Vec<u8>> {
-    let (mut credit, mut position, mut frames) = (CreditBalance::default(), Position(0), Vec::new());
+    let mut credit = CreditBalance::default();
+    let mut position = Position(0);
+    let mut frames = Vec::new();
     let mut backlog = Backlog::new(FrameId::Number(1), form);
     backlog.add_topic(TopicName::new("t").expect("a name"));
     backlog.push(vec![read]);
@@ -190,7 +195,10 @@ proptest! {
         if end > 0 {
             backlog.push(vec![Read { topic: 0, fetched, text: None }]);
         }
-        let (mut credit, mut position, mut sent_offsets, mut granted) = (CreditBalance::default(), Position(0), Vec::new(), 0_u64);
+        let mut credit = CreditBalance::default();
+        let mut position = Position(0);
+        let mut sent_offsets = Vec::new();
+        let mut granted = 0_u64;
         let all = Credit { records: Some(u64::MAX / 2), bytes: Some(u64::MAX / 2) };
         for (step, grant) in credits.iter().chain([&all]).enumerate() {
             credit.add(*grant);

@@ -158,7 +158,8 @@ impl Survey {
 
     /// Runs the steps on the next batch. They have no effects, and the task handles failed records when it reaches them.
     async fn read(&mut self, task: &Task, processors: &Processors, source: &Source, end: Offset) -> Result<(), Halt> {
-        let (engine, pipeline) = (&processors.engine, &source.pipeline);
+        let engine = &processors.engine;
+        let pipeline = &source.pipeline;
         source.partition.wait_for_load(self.next).await;
         let Some(_permits) = task.permits(processors).await else { return Ok(()) };
         let size = ReadSize { records: MODULE_CALL_RECORDS_MAX, bytes: READ_BYTES_DEFAULT };

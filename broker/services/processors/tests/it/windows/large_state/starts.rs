@@ -30,8 +30,10 @@ async fn after_a_power_cut_a_task_reads_only_the_end_of_its_log() {
 
 #[tokio::test]
 async fn a_file_that_is_missing_cut_or_of_another_log_is_rebuilt() {
-    let (broker, other) = (with_large_state(1, None).await, with_large_state(1, None).await);
-    let ((path, own), (_, foreign)) = (file_of(&broker).await, file_of(&other).await);
+    let broker = with_large_state(1, None).await;
+    let other = with_large_state(1, None).await;
+    let (path, own) = file_of(&broker).await;
+    let (_, foreign) = file_of(&other).await;
     for content in [None, Some(&[][..]), Some(&own[..10_000]), Some(&foreign)] {
         let disk = broker.disk.restart();
         content.map_or_else(|| disk.remove(&path), |content| disk.overwrite(&path, content));

@@ -68,8 +68,8 @@ fn each_timer_that_fails_has_a_dead_letter_with_its_key_and_state_and_is_gone() 
             assert_eq!(headers, [STATE, "script", "2"], "a redrive does not send it to the source");
             let key = String::from_utf8_lossy(letter.key.as_deref().expect("a key"));
             let error = header(&letter, "error");
-            let (what, cause) =
-                (error.split(" failed: ").next().expect("a text"), error.rsplit(": ").next().expect("a text"));
+            let what = error.split(" failed: ").next().expect("a text");
+            let cause = error.rsplit(": ").next().expect("a text");
             letters.push(format!("{key}={}, {what}, {cause}", parsed(letter.value.as_deref())));
         }
         letters.sort();
