@@ -1,4 +1,4 @@
-//! The folders are the layers: no crate uses a layer above its own. Not here: the arrows between single crates (`ARROWS`).
+//! The folders are the layers: no crate uses a layer above its own.
 
 use std::path::Path;
 
