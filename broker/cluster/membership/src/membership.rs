@@ -18,7 +18,7 @@ use levada_metadata::Command;
 use levada_model::{ClusterId, NodeId};
 use levada_partition::LogDirectory;
 use levada_peers::{PeerError, PeerRejection};
-use levada_replication::UPKEEP_LEVEL;
+use levada_replication::RELEASE_3_LEVEL;
 use levada_threads::{WatchedValue, boxed, run_blocking};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -181,7 +181,7 @@ impl Membership {
         let node = self.metadata.node();
         let kafka = &metadata.host.options.kafka_listeners;
         while metadata.image().nodes.get(node).is_some_and(|own| own.kafka_listeners != *kafka)
-            && self.wait_until(|| metadata.image().nodes.feature_level() >= UPKEEP_LEVEL).await
+            && self.wait_until(|| metadata.image().nodes.feature_level() >= RELEASE_3_LEVEL).await
         {
             match metadata.propose(Command::SetListeners { node, kafka: kafka.clone() }).await {
                 Ok(_) | Err(MetadataError::Refused(_)) => return,

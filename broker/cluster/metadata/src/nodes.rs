@@ -80,7 +80,7 @@ impl Image {
         self.cluster_id = cluster_id;
         self.next_producer_id.0 += RECOVERY_PRODUCER_IDS;
         // Below this level no schema was registered, and an older version can still open the result.
-        if self.nodes.feature_level() >= levada_replication::SCHEMAS_LEVEL {
+        if self.nodes.feature_level() >= levada_replication::RELEASE_4_LEVEL {
             Arc::make_mut(&mut self.registry).skip_ids();
         }
         for (id, image) in &mut Arc::make_mut(&mut self.nodes).0 {

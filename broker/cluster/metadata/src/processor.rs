@@ -308,7 +308,7 @@ impl ProcessorSpec {
     }
 
     /// A JSON pointer to the first field of the document that nodes below
-    /// [`STREAM_TIME_LEVEL`](levada_replication::STREAM_TIME_LEVEL) do not know.
+    /// [`RELEASE_3_LEVEL`](levada_replication::RELEASE_3_LEVEL) do not know.
     #[must_use]
     pub fn newer_field(&self) -> Option<String> {
         let rekeys = self.steps.iter().enumerate().filter_map(|(index, step)| match step {
@@ -323,7 +323,7 @@ impl ProcessorSpec {
         self.time_unit.map(|_| "/timestamp/unit".to_owned()).or(key.map(|(at, _)| at)).or(offset)
     }
 
-    /// A JSON pointer to the first field of the document that nodes below [`STATEFUL_LEVEL`](levada_replication::STATEFUL_LEVEL)
+    /// A JSON pointer to the first field of the document that nodes below [`RELEASE_4_LEVEL`](levada_replication::RELEASE_4_LEVEL)
     /// do not know.
     #[must_use]
     pub fn stateful_field(&self) -> Option<String> {

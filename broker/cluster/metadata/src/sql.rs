@@ -28,7 +28,7 @@ pub struct SqlSpec {
     /// The steps for the results of its state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<AfterSpec>,
-    /// A JSON pointer to the first part of the texts that nodes below [`SCHEMAS_LEVEL`](levada_replication::SCHEMAS_LEVEL) do not know.
+    /// A JSON pointer to the first part of the texts that nodes below [`RELEASE_4_LEVEL`](levada_replication::RELEASE_4_LEVEL) do not know.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schema_field: Option<String>,
 }
@@ -104,7 +104,7 @@ impl QuerySpec {
 }
 
 impl ProcessorSpec {
-    /// A JSON pointer to the first field of the document that nodes below [`SQL_LEVEL`](levada_replication::SQL_LEVEL) do not know.
+    /// A JSON pointer to the first field of the document that nodes below [`RELEASE_3_LEVEL`](levada_replication::RELEASE_3_LEVEL) do not know.
     #[must_use]
     pub fn sql_field(&self) -> Option<String> {
         let step = self.steps.iter().enumerate().find_map(|(index, step)| match step {
@@ -125,7 +125,7 @@ impl ProcessorSpec {
         Some(field.to_owned())
     }
 
-    /// The same for [`RELATIONS_LEVEL`](levada_replication::RELATIONS_LEVEL).
+    /// The same for [`RELEASE_4_LEVEL`](levada_replication::RELEASE_4_LEVEL).
     #[must_use]
     pub fn relation_field(&self) -> Option<String> {
         match self.aggregation.as_ref().map(|aggregation| &aggregation.aggregate) {

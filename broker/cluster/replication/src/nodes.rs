@@ -8,113 +8,6 @@ use serde::{Deserialize, Serialize};
 /// The node that founds a cluster. It has all partitions of a data directory from before there were clusters.
 pub const FIRST_NODE: NodeId = NodeId(1);
 
-/// Says which commands and peer calls this version knows. The first change after a release raises it, and all changes until the next
-/// release share that one level.
-pub const FEATURE_LEVEL: u32 = 15;
-
-/// From this feature level on, a node may ask a leader to become [final](crate::Leader::is_final).
-pub const EPOCH_START_LEVEL: u32 = 2;
-
-/// From this feature level on, processors hold stream time back, report the records that they do not use, and have the fields of
-/// documents that came with these.
-pub const STREAM_TIME_LEVEL: u32 = 3;
-
-/// From this feature level on, nodes know that the leader of a classic group may skip the assignment (KIP-814).
-pub const SKIP_ASSIGNMENT_LEVEL: u32 = 3;
-
-/// From this feature level on, coordinators know the calls and the record for the settings of groups.
-pub const GROUP_SETTINGS_LEVEL: u32 = 3;
-
-/// From this feature level on, the metadata may have principals, credentials, quotas, audit entries and certificates of nodes.
-pub const ACCESS_LEVEL: u32 = 4;
-
-/// From this feature level on, nodes read the windows of all zstd levels.
-pub const LARGE_WINDOWS_LEVEL: u32 = 3;
-
-/// From this feature level on, nodes accept the marked ids of producers whose epoch never changes.
-pub const FIXED_EPOCH_LEVEL: u32 = 3;
-
-/// From this feature level on, coordinators know the participants that the transactional id of a processor has reserved.
-pub const RESERVATION_LEVEL: u32 = 5;
-
-/// From this feature level on, the row of a processor's sink may name a `timestamp`.
-pub const SINK_TIME_LEVEL: u32 = 9;
-
-/// From this feature level on, the accumulator of a built-in sum may have the rest of its rounding.
-pub const EXACT_SUM_LEVEL: u32 = 9;
-
-/// From this feature level on, stream time waits for the pending rows of writers, and a release record may be the last one.
-pub const PENDING_ROWS_LEVEL: u32 = 9;
-
-/// From this feature level on, the metadata may have declarations of SQL, and documents with rows, expressions, joins and tables.
-pub const SQL_LEVEL: u32 = 6;
-
-/// From this feature level on, the rows of a document may have `decodes_payload`.
-pub const PAYLOAD_LEVEL: u32 = 9;
-
-/// From this feature level on, topics may have a tier or a table, and the metadata may have the rows of an object store.
-pub const STORE_LEVEL: u32 = 7;
-
-/// From this feature level on, the metadata may have the health of the object store, and nodes repair its objects for each other.
-pub const STORE_CHECK_LEVEL: u32 = 9;
-
-/// From this feature level on, nodes know rebalances, and report their disks, their listeners and the rates of their topics.
-pub const UPKEEP_LEVEL: u32 = 8;
-
-/// From this feature level on, nodes read the manifests of tables that have `column_sizes`, and follow `$ref`, `enum` and the like in
-/// `iceberg.schema`.
-pub const TABLE_FORMS_LEVEL: u32 = 9;
-
-/// From this feature level on, the positions of processors have their counts, which no node gives to a client.
-pub const COMMITTED_COUNTS_LEVEL: u32 = 9;
-
-/// From this feature level on, the change log of an SQL aggregate may have entries, and merges of sessions that are not complete.
-pub const ENTRIES_LEVEL: u32 = 10;
-
-/// From this feature level on, backups hold the tasks of processors and have their state, and internal topics may have a tier.
-pub const STATE_BACKUP_LEVEL: u32 = 10;
-
-/// From this feature level on, the metadata know the commands that restore one topic.
-pub const RESTORE_TOPIC_LEVEL: u32 = 10;
-
-/// From this feature level on, the metadata may have modules of the world `stateful`, documents with `stateful`, and sources with a
-/// name, a group key or a time of their own.
-pub const STATEFUL_LEVEL: u32 = 11;
-
-/// From this feature level on, the version of a module may have a trial.
-pub const TRIAL_LEVEL: u32 = 11;
-
-/// From this level on, nodes know inner queries, ranks and `OVER` in documents, and the functions of SQL that came with them.
-pub const RELATIONS_LEVEL: u32 = 12;
-
-/// From this level on, the metadata may have schemas, and topics and documents may have the settings and formats that use them.
-pub const SCHEMAS_LEVEL: u32 = 13;
-
-/// From this level on, coordinators may have queues, and the metadata may have webhooks.
-pub const QUEUES_LEVEL: u32 = 14;
-
-/// From this level on, an unclean election notes from which epoch offsets are used again, a coordinator tells the new records of a
-/// queue from its retries, and a webhook may set its `Content-Type`.
-pub const WEBHOOK_LANES_LEVEL: u32 = 15;
-
-/// From this level on, coordinators may store the owner of a queue.
-pub const QUEUE_OWNERS_LEVEL: u32 = 15;
-
-/// From this level on, the metadata may have views, and documents may have the SQL that came with them.
-pub const VIEWS_LEVEL: u32 = 15;
-/// From this level on, a module has time limits, and nodes ask for logs and statistics by the name of a module.
-pub const MODULE_LIMITS_LEVEL: u32 = 15;
-
-/// From this feature level on, the logical types of Kafka Connect give columns their types, and a table may have columns of dates.
-pub const CONNECT_TYPES_LEVEL: u32 = 15;
-
-/// From this level on, topics may have the setting `wire.format`, and its default for a new topic is `confluent`.
-pub const WIRE_FORMAT_LEVEL: u32 = 15;
-
-/// From this level on, a new schema is stored as revised, and may have all syntax that Confluent accepts. The registry's configs may
-/// have `normalize` and `validates`.
-pub const REVISED_SCHEMAS_LEVEL: u32 = 15;
-
 /// All nodes that have ever joined. Removed ones stay, so that no id is given twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -136,7 +29,7 @@ pub struct NodeImage {
     pub membership: Membership,
     /// What it has reported about itself.
     pub details: NodeDetails,
-    /// `HOST:PORT` for the Kafka clients of each listener that has a name. Empty below [`UPKEEP_LEVEL`].
+    /// `HOST:PORT` for the Kafka clients of each listener that has a name. Empty below [`RELEASE_3_LEVEL`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub kafka_listeners: BTreeMap<String, String>,
 }
@@ -151,7 +44,7 @@ pub struct NodeDetails {
     pub kafka_address: Option<String>,
     /// Nodes of one rack can fail together.
     pub rack: Option<String>,
-    /// The [`FEATURE_LEVEL`] of its version.
+    /// The [`FEATURE_LEVEL`](crate::FEATURE_LEVEL) of its version.
     pub feature_level: u32,
 }
 

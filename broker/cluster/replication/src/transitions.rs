@@ -6,7 +6,7 @@ use levada_model::{Incarnation, LeaderEpoch, NodeId, Offset, PartitionIndex, Top
 use serde::{Deserialize, Serialize};
 
 use crate::faults::PlantedFault;
-use crate::nodes::{QUEUES_LEVEL, WEBHOOK_LANES_LEVEL};
+use crate::levels::{RELEASE_4_LEVEL, RELEASE_5_LEVEL};
 use crate::row::{EpochStart, PartitionImage, RowView};
 
 /// The image of a recovered node can be old. Its epochs rise by this much, to pass all that it has missed.
@@ -194,7 +194,7 @@ impl RowView<'_> {
     pub fn recover(&self, node: NodeId) -> PartitionImage {
         let leader_epoch = LeaderEpoch(self.row.leader_epoch.0 + RECOVERY_EPOCHS);
         // From this level on, webhooks have sent ids. Keeping them unique is worth a result that only this version opens.
-        let has_ids = self.nodes.0.values().any(|it| it.details.feature_level >= QUEUES_LEVEL);
+        let has_ids = self.nodes.0.values().any(|it| it.details.feature_level >= RELEASE_4_LEVEL);
         PartitionImage {
             stage: self.row.stage,
             start_at: self.row.start_at,
@@ -276,7 +276,7 @@ impl RowView<'_> {
         }
         self.make_leader(next, node);
         next.unclean = Some(next.leader_epoch);
-        if self.nodes.feature_level() >= WEBHOOK_LANES_LEVEL {
+        if self.nodes.feature_level() >= RELEASE_5_LEVEL {
             next.reused_from.get_or_insert(next.leader_epoch);
         }
         next.last = None;

@@ -87,7 +87,7 @@ pub use levada_peers::{
     PeerCall, PeerError, PeerFuture, PeerMessage, PeerRejection, PeerTls, Peers, REDEEM_CALL, TLS_CALL_PREFIX,
 };
 pub use levada_replicas::ReplicationStats;
-pub use levada_replication::{ClusterTiming, FEATURE_LEVEL, UPKEEP_LEVEL};
+pub use levada_replication::{ClusterTiming, FEATURE_LEVEL, RELEASE_3_LEVEL};
 pub use levada_schema_registry::{
     Decoder, Encoding, NewSchema, Origins, PartEncoding, SchemaCause, SchemaFault, TableColumns, column_takes,
     keep_stored, value_versions, wanted_by,

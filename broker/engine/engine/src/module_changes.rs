@@ -21,7 +21,7 @@ use levada_model::limits::{MODULE_TIME_LIMIT_MS, MODULES_MAX};
 use levada_model::{ModuleName, ModuleRef, Principal, Resource, ShareUse, ShareUsed, Timestamp, check_share};
 use levada_module_registry::{ModuleSource, config_error, host_error};
 use levada_partition::FenceError;
-use levada_replication::{MODULE_LIMITS_LEVEL, STATEFUL_LEVEL};
+use levada_replication::{RELEASE_4_LEVEL, RELEASE_5_LEVEL};
 use levada_threads::run_blocking;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -171,7 +171,7 @@ impl ModuleChanges {
         check_time_limit("record_ms", record_ms, max.record_ms)?;
         check_time_limit("start_ms", start_ms, max.start_ms)?;
         if record_ms.or(start_ms).is_some() {
-            if let Some(node) = self.context.metadata.image().nodes.first_below(MODULE_LIMITS_LEVEL) {
+            if let Some(node) = self.context.metadata.image().nodes.first_below(RELEASE_5_LEVEL) {
                 return Err(ModuleError::OlderNode { node, feature: "time limits of modules" });
             }
             self.propose(&who, Command::LimitModule { name: name.clone(), record_ms, start_ms }, |_| true).await?;
@@ -251,7 +251,7 @@ impl ModuleChanges {
         let image = self.context.metadata.image();
         // An older node cannot read metadata with this world.
         if new.worlds.contains(&ModuleWorld::Stateful)
-            && let Some(node) = image.nodes.first_below(STATEFUL_LEVEL)
+            && let Some(node) = image.nodes.first_below(RELEASE_4_LEVEL)
         {
             return Err(ModuleError::OlderNode { node, feature: "stateful modules" });
         }

@@ -13,7 +13,7 @@ use levada_model::{
     DenialCause, Denied, Operation, Principal, Resource, SchemaGuid, SchemaId, SchemaReference, SchemaType, ShareUse,
     Subject, check_share, leaves_reserve, limits, share_of,
 };
-use levada_replication::{REVISED_SCHEMAS_LEVEL, SCHEMAS_LEVEL};
+use levada_replication::{RELEASE_4_LEVEL, RELEASE_5_LEVEL};
 use levada_schema_registry::{Candidate, NewSchema, Purpose, SchemaRequest};
 use levada_threads::{CpuWork, run_for};
 
@@ -122,17 +122,17 @@ pub(crate) fn with_numbers(registry: &RegistryImage, mut new: NewSchema) -> Resu
 
 /// Checks that all nodes know the registry.
 pub(crate) fn check_level(image: &Image) -> Result<(), RegistryError> {
-    image.nodes.first_below(SCHEMAS_LEVEL).map_or(Ok(()), |node| Err(RegistryError::OlderNode(node)))
+    image.nodes.first_below(RELEASE_4_LEVEL).map_or(Ok(()), |node| Err(RegistryError::OlderNode(node)))
 }
 
 /// Checks that all nodes know a feature of level 15, if a change has one.
 fn check_feature(image: &Image, feature: Option<&'static str>) -> Result<(), RegistryError> {
-    let older = image.nodes.first_below(REVISED_SCHEMAS_LEVEL).zip(feature);
+    let older = image.nodes.first_below(RELEASE_5_LEVEL).zip(feature);
     older.map_or(Ok(()), |(node, feature)| Err(RegistryError::NewerFeature { node, feature }))
 }
 
 fn is_revised(image: &Image, kind: SchemaType) -> bool {
-    kind != SchemaType::Avro && image.nodes.first_below(REVISED_SCHEMAS_LEVEL).is_none()
+    kind != SchemaType::Avro && image.nodes.first_below(RELEASE_5_LEVEL).is_none()
 }
 
 impl Context {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use levada_api::Reader;
-use levada_engine::{PeerCall, PeerMessage, PeerRejection, UPKEEP_LEVEL};
+use levada_engine::{PeerCall, PeerMessage, PeerRejection, RELEASE_3_LEVEL};
 use levada_model::TopicName;
 use levada_model::limits::READERS_LISTED_MAX;
 use serde::{Deserialize, Serialize};
@@ -50,7 +50,7 @@ pub(crate) async fn ask_others<C: PeerCall>(backend: &Backend, call: &C) -> Vec<
     let engine = backend.processors.engine();
     let nodes = engine.image().nodes.clone();
     let mut answers =
-        if nodes.feature_level() >= UPKEEP_LEVEL { engine.ask_others(call, ANSWER_WAIT).await } else { Vec::new() };
+        if nodes.feature_level() >= RELEASE_3_LEVEL { engine.ask_others(call, ANSWER_WAIT).await } else { Vec::new() };
     let others = nodes.members().filter(|(node, _)| *node != engine.node()).map(|(node, _)| {
         let index = answers.iter().position(|(asked, _)| *asked == node);
         (node.0, index.and_then(|index| answers.swap_remove(index).1.ok()))

@@ -12,7 +12,7 @@ use levada_membership::MetadataError;
 use levada_metadata::{BadObject, Command, Image, StoreChange, StoreHealth};
 use levada_model::{BackupId, PartitionIndex, Principal, ProcessorName, Timestamp, TopicName};
 use levada_object_store::{Store, names};
-use levada_replication::STATE_BACKUP_LEVEL;
+use levada_replication::RELEASE_4_LEVEL;
 use levada_threads::boxed;
 
 use crate::check::Depth;
@@ -130,7 +130,7 @@ async fn upload(
 
 fn needs_cut(image: &Image) -> bool {
     let has_processors = !image.processors.is_empty() || !image.states.is_empty();
-    has_processors && image.nodes.feature_level() >= STATE_BACKUP_LEVEL
+    has_processors && image.nodes.feature_level() >= RELEASE_4_LEVEL
 }
 
 /// Lists the partitions that are behind, by their ids in the positions, and by their names in the result.

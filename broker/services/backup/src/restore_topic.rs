@@ -17,7 +17,7 @@ use levada_engine::{EngineHandle, RestoredLogs, TopicError};
 use levada_metadata::{Command, Image, ObjectKind, RestoredTopicSpec, StoreChange, TopicImage};
 use levada_model::{Denied, Operation, Principal, Resource, TopicId, TopicName};
 use levada_object_store::Store;
-use levada_replication::RESTORE_TOPIC_LEVEL;
+use levada_replication::RELEASE_4_LEVEL;
 use levada_threads::{boxed, random_id};
 use tokio::time::timeout;
 
@@ -159,7 +159,7 @@ async fn check_request(engine: &EngineHandle, request: &RestoreTopic) -> Result<
     }
     engine.catch_up().await.map_err(BackupError::from)?;
     let image = engine.image();
-    if let Some(node) = image.nodes.first_below(RESTORE_TOPIC_LEVEL) {
+    if let Some(node) = image.nodes.first_below(RELEASE_4_LEVEL) {
         return Err(RestoreTopicError::OlderNode(node));
     }
     let store = store_of(engine, &image).ok_or(BackupError::Unused)?;

@@ -13,7 +13,7 @@ use levada_model::{
     ClusterError, ModuleDigest, ModuleName, NodeId, Operation, Principal, ProcessorName, Resource, limits,
 };
 use levada_peers::PeerCall;
-use levada_replication::MODULE_LIMITS_LEVEL;
+use levada_replication::RELEASE_5_LEVEL;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -137,7 +137,7 @@ impl NodeReports {
 
     fn for_all_nodes(&self, version: VersionName) -> VersionName {
         match version {
-            VersionName::Named(_, digest) if self.engine.image().nodes.first_below(MODULE_LIMITS_LEVEL).is_some() => {
+            VersionName::Named(_, digest) if self.engine.image().nodes.first_below(RELEASE_5_LEVEL).is_some() => {
                 VersionName::Unnamed(digest)
             }
             version => version,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use levada_api::{DryRunSchema, SchemaDryRun, SqlChunk, SqlRequest};
 use levada_engine::{FetchError, Fetched};
 use levada_model::{Operation, Principal, Resource, Subject, TopicName};
-use levada_replication::PAYLOAD_LEVEL;
+use levada_replication::RELEASE_4_LEVEL;
 use levada_sql::limits::SQL_WAIT_MS_MAX;
 use levada_sql::plan::{Plan, Settings, topics_to_sample};
 use levada_sql::syntax::{Statement, parse_statements};
@@ -140,7 +140,7 @@ impl QueryService {
             let params = &request.params;
             let start = request.from.clone();
             let idle_ms = request.idle_ms;
-            let has_older_node = engine.image().nodes.feature_level() < PAYLOAD_LEVEL;
+            let has_older_node = engine.image().nodes.feature_level() < RELEASE_4_LEVEL;
             let settings =
                 Settings { params, start, idle_ms, now_ms: engine.now().0, sampled_fields: &fields, has_older_node };
             let planned = catalog::plan(&engine, &who, &statement, &settings)?;

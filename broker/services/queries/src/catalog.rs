@@ -13,7 +13,7 @@ use levada_model::{
     DecodedSchemas, ModuleName, ModuleRef, Operation, Principal, ProcessorName, RecordPart, Resource, SchemaId,
     SchemaType, Subject, TopicConfig, TopicName,
 };
-use levada_replication::CONNECT_TYPES_LEVEL;
+use levada_replication::RELEASE_5_LEVEL;
 use levada_sql::plan::{
     self, Declaration, FunctionDeclaration, NamedSchema, ObjectKind, Plan, SchemaFacts, Settings, TopicFacts,
 };
@@ -254,7 +254,7 @@ impl plan::Catalog for Catalog<'_> {
         let message = named.full_name.clone().filter(|_| schema.kind() == SchemaType::Protobuf);
         let found = schema.message(message.as_deref()).map_err(|error| format!("in the schema {id}, {error}"))?;
         let stored_type = type_of(&schema.shape(found));
-        let has_connect_types = part == RecordPart::Value && self.image.nodes.feature_level() >= CONNECT_TYPES_LEVEL;
+        let has_connect_types = part == RecordPart::Value && self.image.nodes.feature_level() >= RELEASE_5_LEVEL;
         let sql_type = if has_connect_types { type_of(&schema.connect_shape(found)) } else { stored_type.clone() };
         Ok(Some(SchemaFacts { id: id.0, kind: schema.kind(), message, sql_type, stored_type }))
     }

@@ -9,7 +9,7 @@ use levada_metadata::{Command, Image, WebhookImage};
 use levada_model::limits::WEBHOOKS_MAX;
 use levada_model::{GroupName, Operation, Principal, Resource, ShareUse, TopicName, check_share};
 use levada_processors::{ProcessorError, RecordSteps};
-use levada_replication::{QUEUES_LEVEL, WEBHOOK_LANES_LEVEL};
+use levada_replication::{RELEASE_4_LEVEL, RELEASE_5_LEVEL};
 use levada_threads::boxed;
 
 use crate::client::check_url;
@@ -38,7 +38,7 @@ impl WebhookService {
         let engine = &self.senders.engine;
         engine.authorize(who, Operation::Alter, Resource::Group(queue))?;
         engine.catch_up().await.map_err(ProcessorError::from)?;
-        if engine.image().nodes.first_below(QUEUES_LEVEL).is_some() {
+        if engine.image().nodes.first_below(RELEASE_4_LEVEL).is_some() {
             return Err(QueueError::OlderNode.into());
         }
         loop {
@@ -47,7 +47,7 @@ impl WebhookService {
             let old = image.webhooks.get(queue);
             let (webhook, url) =
                 to_image(&document, old.map(|old| &**old), (who.without_login(), topic), engine.now())?;
-            if let Some(node) = image.nodes.first_below(WEBHOOK_LANES_LEVEL).filter(|_| replaces_own_header(&webhook)) {
+            if let Some(node) = image.nodes.first_below(RELEASE_5_LEVEL).filter(|_| replaces_own_header(&webhook)) {
                 let reason =
                     format!("the version of node {node} cannot send your Content-Type or User-Agent; upgrade it first");
                 return Err(WebhookError::Document(vec![("/headers".to_owned(), reason)]));

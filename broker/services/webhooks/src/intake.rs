@@ -10,7 +10,7 @@ use levada_access::Quota;
 use levada_engine::{Acknowledge, EngineHandle, QueueError, QueueScope, Receive, Received, ReceivedPart};
 use levada_model::GroupName;
 use levada_model::limits::READ_BYTES_DEFAULT;
-use levada_replication::WEBHOOK_LANES_LEVEL;
+use levada_replication::RELEASE_5_LEVEL;
 use levada_threads::spawn_task;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -126,7 +126,7 @@ impl Intake {
             lock: None,
             accept: Vec::new(),
         };
-        let scope = if engine.image().nodes.feature_level() >= WEBHOOK_LANES_LEVEL {
+        let scope = if engine.image().nodes.feature_level() >= RELEASE_5_LEVEL {
             context.status.lock().pace.scope(self.lane)
         } else {
             QueueScope::Topic

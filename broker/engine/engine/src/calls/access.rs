@@ -13,7 +13,7 @@ use levada_metadata::{Command, Image};
 use levada_model::limits::ACCESS_CHANGES_MAX;
 use levada_model::{DenialCause, Denied, Operation, Principal, Resource, Timestamp};
 use levada_peers::PeerCall;
-use levada_replication::ACCESS_LEVEL;
+use levada_replication::RELEASE_3_LEVEL;
 use levada_threads::boxed;
 use serde::{Deserialize, Serialize};
 
@@ -146,7 +146,7 @@ impl Engine {
     /// Checks that all nodes know the commands about principals and keys.
     pub(super) async fn check_access_level(&self) -> Result<(), AccessError> {
         self.parts.context.metadata.catch_up().await?;
-        let older = self.parts.context.metadata.image().nodes.first_below(ACCESS_LEVEL);
+        let older = self.parts.context.metadata.image().nodes.first_below(RELEASE_3_LEVEL);
         older.map_or(Ok(()), |node| Err(AccessError::OlderNode(node)))
     }
 

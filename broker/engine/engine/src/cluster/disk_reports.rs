@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use levada_model::NodeId;
 use levada_peers::PeerCall;
-use levada_replication::UPKEEP_LEVEL;
+use levada_replication::RELEASE_3_LEVEL;
 use levada_threads::run_blocking;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
@@ -44,7 +44,7 @@ pub(crate) async fn report_disk(context: Arc<Context>) {
         let begun = Instant::now();
         if let Some(disk) = context.disks.report_of(node)
             && (disk.is_critical() || sent != Some(disk.state) || due <= begun)
-            && context.metadata.image().nodes.feature_level() >= UPKEEP_LEVEL
+            && context.metadata.image().nodes.feature_level() >= RELEASE_3_LEVEL
         {
             (sent, due) = (Some(disk.state), begun + REPORT_INTERVAL);
             context.ask_others(&ReportDisk { node, disk }, MEASURE_INTERVAL).await;

@@ -11,7 +11,7 @@ use levada_metadata::{Command, Image, Move, Rebalance, RebalanceChange, Rebalanc
 use levada_model::{NodeId, limits};
 use levada_partition::PartitionKey;
 use levada_peers::PeerCall;
-use levada_replication::UPKEEP_LEVEL;
+use levada_replication::RELEASE_3_LEVEL;
 use levada_threads::run_blocking;
 use serde::{Deserialize, Serialize};
 
@@ -65,7 +65,7 @@ impl ReplicaSizes {
 impl Sizes {
     async fn read(context: &Context, call: ReplicaSizes) -> Self {
         let mut answers = vec![(context.node(), Ok(call.answer(context)))];
-        if context.metadata.image().nodes.feature_level() >= UPKEEP_LEVEL {
+        if context.metadata.image().nodes.feature_level() >= RELEASE_3_LEVEL {
             answers.extend(context.ask_others(&call, ANSWER_WAIT_MAX).await);
         }
         let mut sizes = Self { replicas: BTreeMap::new(), failure: None };
@@ -96,7 +96,7 @@ impl Context {
 
 /// Plans a rebalance of this image.
 pub(crate) async fn plan(context: &Context, image: &Arc<Image>) -> Result<RebalancePlan, AdminError> {
-    if let Some(node) = image.nodes.first_below(UPKEEP_LEVEL) {
+    if let Some(node) = image.nodes.first_below(RELEASE_3_LEVEL) {
         return Err(AdminError::RebalanceBlocked(format!("node {node} has an older version; upgrade it")));
     }
     if let Some(obstacle) = image.rebalance_obstacle() {

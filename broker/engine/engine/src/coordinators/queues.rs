@@ -18,7 +18,7 @@ use levada_access_control::PlacesByKey;
 use levada_coordinator::{QueueRefusal, QueueScope, QueueView};
 use levada_engine_errors::{GroupError, QueueError, RefusedReceipt};
 use levada_model::{Denied, GroupName, LockId, Operation, Principal, Resource, TopicName};
-use levada_replication::QUEUES_LEVEL;
+use levada_replication::RELEASE_4_LEVEL;
 use levada_threads::random_id;
 
 use crate::coordinators::groups::{GroupKind, Groups, QueueReport, QueueResult, refuse_internal};
@@ -48,7 +48,7 @@ impl Queues {
 
     /// Whether all nodes know queues.
     fn are_enabled(&self) -> bool {
-        self.context.metadata.image().nodes.feature_level() >= QUEUES_LEVEL
+        self.context.metadata.image().nodes.feature_level() >= RELEASE_4_LEVEL
     }
 
     /// The coordinator of an existing queue.

@@ -8,7 +8,7 @@ use levada_engine_errors::ModuleError;
 use levada_extension::{ModuleDescription, ModuleWorld};
 use levada_metadata::{Command, Image, ModuleImage, Rollback, TrialImage};
 use levada_model::{ModuleName, ModuleRef, Principal, Timestamp};
-use levada_replication::TRIAL_LEVEL;
+use levada_replication::RELEASE_4_LEVEL;
 use tokio::time::{Instant, sleep_until};
 
 use super::followers::Follower;
@@ -88,7 +88,7 @@ impl ModuleChanges {
                 _ => Command::ActivateModule { name, version },
             });
         };
-        if let Some(node) = image.nodes.first_below(TRIAL_LEVEL) {
+        if let Some(node) = image.nodes.first_below(RELEASE_4_LEVEL) {
             return Err(ModuleError::OlderNode { node, feature: "trials" });
         }
         let previous = proven_version(module, now);

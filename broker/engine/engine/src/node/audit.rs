@@ -5,7 +5,7 @@ use std::sync::Arc;
 use levada_access::{AccessChange, AccessImage, AuditEntry, Credential, TrustChange, Verifier};
 use levada_metadata::{Command, Image, RebalanceChange, RegistryChange, Rollback, StoreChange};
 use levada_model::{Compatibility, CredentialId, Principal, RegistryMode};
-use levada_replication::{ACCESS_LEVEL, ReplicaChange, RowChange};
+use levada_replication::{RELEASE_3_LEVEL, ReplicaChange, RowChange};
 
 use crate::node::context::Context;
 
@@ -16,7 +16,8 @@ impl Context {
         let image = self.metadata.image();
         let turns_login_on =
             matches!(&command, Command::ChangeAccess(all) if all.iter().any(AccessChange::stores_subject));
-        let is_audited = (self.access.needs_login() || turns_login_on) && image.nodes.feature_level() >= ACCESS_LEVEL;
+        let is_audited =
+            (self.access.needs_login() || turns_login_on) && image.nodes.feature_level() >= RELEASE_3_LEVEL;
         let is_routine = *who == Principal::broker() && !matches!(command, Command::RollBackModule { .. });
         if !is_audited || is_routine {
             return command;

@@ -8,7 +8,7 @@ use levada_membership::MetadataError;
 use levada_metadata::{Command, Image, Refusal, StoreChange, StoreImage};
 use levada_model::{ConfigKey, StoreId, TableConfig, TierConfig, TopicConfig, TopicName, WireFormat};
 use levada_object_store::StoreRoot;
-use levada_replication::{SCHEMAS_LEVEL, STORE_LEVEL, TABLE_FORMS_LEVEL, WIRE_FORMAT_LEVEL};
+use levada_replication::{RELEASE_3_LEVEL, RELEASE_4_LEVEL, RELEASE_5_LEVEL};
 use levada_threads::{boxed, random_id};
 use serde_json::Value;
 
@@ -36,16 +36,16 @@ impl Context {
                 .map_err(|cause| TopicError::StoreRequired(format!("{name}: {cause}")))?;
         }
         if let Some(setting) = new.keys().find(|name| ConfigKey::needs_schemas_level(name))
-            && let Some(node) = self.metadata.image().nodes.first_below(SCHEMAS_LEVEL)
+            && let Some(node) = self.metadata.image().nodes.first_below(RELEASE_4_LEVEL)
         {
             return Err(TopicError::OlderNode { setting: setting.clone(), node });
         }
         if new.contains_key(WireFormat::SETTING)
-            && let Some(node) = self.metadata.image().nodes.first_below(WIRE_FORMAT_LEVEL)
+            && let Some(node) = self.metadata.image().nodes.first_below(RELEASE_5_LEVEL)
         {
             return Err(TopicError::OlderNode { setting: WireFormat::SETTING.to_owned(), node });
         }
-        if self.metadata.image().nodes.feature_level() < TABLE_FORMS_LEVEL && TableConfig::needs_forms_level(old, new) {
+        if self.metadata.image().nodes.feature_level() < RELEASE_4_LEVEL && TableConfig::needs_forms_level(old, new) {
             let message = "iceberg.schema: a node runs a version that finds other columns in it; upgrade all nodes first, or \
                 give each property one \"type\"";
             return Err(TopicError::StoreRequired(message.to_owned()));
@@ -134,7 +134,7 @@ impl Context {
 }
 
 fn check_level(image: &Image) -> Result<(), String> {
-    match image.nodes.first_below(STORE_LEVEL) {
+    match image.nodes.first_below(RELEASE_3_LEVEL) {
         Some(node) => Err(format!("node {node} runs a version without object storage; upgrade all nodes first")),
         None => Ok(()),
     }

@@ -23,7 +23,7 @@ use crate::node::context::Context;
 /// How long a node waits for the outline of a leader, before it reads the records itself.
 const LEADER_WAIT: Duration = Duration::from_secs(1);
 
-/// Asks for an outline. From [`QUEUES_LEVEL`](levada_replication::QUEUES_LEVEL) on.
+/// Asks for an outline. From [`RELEASE_4_LEVEL`](levada_replication::RELEASE_4_LEVEL) on.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct ReadOutline {
     pub(crate) partition: TopicPartition,

@@ -10,7 +10,7 @@ use levada_extension::{
 };
 use levada_metadata::{AggregateSpec, AggregationSpec, EmitSpec, ProcessorSpec, WindowShape};
 use levada_model::{ModuleRef, Principal};
-use levada_replication::EXACT_SUM_LEVEL;
+use levada_replication::RELEASE_4_LEVEL;
 use levada_sql::{AggregatePlan, Fault, OverPlan, OverRows, SqlAggregator};
 use levada_threads::run_blocking;
 
@@ -88,7 +88,7 @@ impl AggregatorSource {
             sql: Arc::default(),
             over: Arc::default(),
         };
-        if let Some(exact) = self.exact.as_ref().filter(|_| engine.image().nodes.feature_level() >= EXACT_SUM_LEVEL) {
+        if let Some(exact) = self.exact.as_ref().filter(|_| engine.image().nodes.feature_level() >= RELEASE_4_LEVEL) {
             loaded.source.native = exact.clone();
         }
         if let Some(named) = self.module.as_deref().map(OperatorModule::name) {

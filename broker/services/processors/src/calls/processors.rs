@@ -9,7 +9,7 @@ use levada_engine::{Forecast, Lag};
 use levada_extension::LogPage;
 use levada_metadata::{Image, ProcessorSpec, StartPosition, StateLayout};
 use levada_model::{Denied, Operation, Principal, ProcessorName, Resource, Timestamp, TopicName};
-use levada_replication::{ACCESS_LEVEL, SQL_LEVEL};
+use levada_replication::RELEASE_3_LEVEL;
 use levada_streams::{StateEntry, StateQuery};
 use levada_threads::boxed;
 
@@ -63,7 +63,7 @@ impl ProcessorService {
         known: Arc<Image>,
         change: StatementChange,
     ) -> Result<bool, ProcessorError> {
-        if let Some(node) = known.nodes.first_below(SQL_LEVEL) {
+        if let Some(node) = known.nodes.first_below(RELEASE_3_LEVEL) {
             return Err(ProcessorError::OlderNode(node));
         }
         if self.engine.is_closing() {
@@ -398,7 +398,7 @@ impl ProcessorService {
 
 /// The principal of this name, or why it cannot own a processor.
 fn find_owner(image: &Image, name: &str) -> Result<Principal, String> {
-    if image.nodes.feature_level() < ACCESS_LEVEL {
+    if image.nodes.feature_level() < RELEASE_3_LEVEL {
         return Err("a node of the cluster does not know this yet: upgrade all nodes first".to_owned());
     }
     if name == Principal::operator().as_str() {

@@ -15,10 +15,7 @@ use levada_metadata::{
     SourceTime, StatefulSpec, Then, WindowShape, WindowSpec,
 };
 use levada_model::{ModuleRef, Operation, Principal, Resource, TopicName, dead_letter, limits};
-use levada_replication::{
-    PAYLOAD_LEVEL, RELATIONS_LEVEL, SCHEMAS_LEVEL, SINK_TIME_LEVEL, SQL_LEVEL, STATEFUL_LEVEL, STREAM_TIME_LEVEL,
-    VIEWS_LEVEL,
-};
+use levada_replication::{RELEASE_3_LEVEL, RELEASE_4_LEVEL, RELEASE_5_LEVEL};
 use levada_sql::plan::with_newest_sql;
 use levada_sql::with_newer_sql;
 use levada_streams::supports_merge;
@@ -49,12 +46,12 @@ pub(crate) async fn check(
         engine.catch_up().await?;
     }
     if spec.stateful_field().is_some()
-        && let Some(node) = engine.image().nodes.first_below(STATEFUL_LEVEL)
+        && let Some(node) = engine.image().nodes.first_below(RELEASE_4_LEVEL)
     {
         return Err(ProcessorError::OlderNode(node));
     }
     if spec.sql.schema_field.is_some()
-        && let Some(node) = engine.image().nodes.first_below(SCHEMAS_LEVEL)
+        && let Some(node) = engine.image().nodes.first_below(RELEASE_4_LEVEL)
     {
         return Err(ProcessorError::OlderNode(node));
     }
@@ -66,22 +63,22 @@ pub(crate) async fn check(
             with_newest_sql(|| with_newer_sql(|| Pipeline::check(&spec)))
         })
         .await;
-        if has_newest_sql && let Some(node) = engine.image().nodes.first_below(VIEWS_LEVEL) {
+        if has_newest_sql && let Some(node) = engine.image().nodes.first_below(RELEASE_5_LEVEL) {
             return Err(ProcessorError::OlderNode(node));
         }
         wrong.extend(compiled.err());
         needs_relations |= has_newer_sql;
     }
-    if needs_relations && let Some(node) = engine.image().nodes.first_below(RELATIONS_LEVEL) {
+    if needs_relations && let Some(node) = engine.image().nodes.first_below(RELEASE_4_LEVEL) {
         return Err(ProcessorError::OlderNode(node));
     }
     let level = engine.image().nodes.feature_level();
-    let sink_time = (level < SINK_TIME_LEVEL && has_sink_time(spec)).then(|| "/sink/row/timestamp".to_owned());
-    let unknown = spec.sql_field().filter(|_| level < SQL_LEVEL).or(sink_time);
-    if let Some(field) = unknown.or_else(|| spec.newer_field().filter(|_| level < STREAM_TIME_LEVEL)) {
+    let sink_time = (level < RELEASE_4_LEVEL && has_sink_time(spec)).then(|| "/sink/row/timestamp".to_owned());
+    let unknown = spec.sql_field().filter(|_| level < RELEASE_3_LEVEL).or(sink_time);
+    if let Some(field) = unknown.or_else(|| spec.newer_field().filter(|_| level < RELEASE_3_LEVEL)) {
         wrong.push((field, OLDER_NODE.to_owned()));
     }
-    if level < PAYLOAD_LEVEL {
+    if level < RELEASE_4_LEVEL {
         sql::reject_payloads(spec, &mut wrong);
     }
     check_topics(engine, who, spec, new_topic, &mut wrong);

@@ -21,7 +21,7 @@ use levada_engine::Topic;
 use levada_extension::TopicPartition;
 use levada_metadata::{StartPosition, StateLayout, Then};
 use levada_model::{Offset, PartitionIndex, Record, Timestamp, TopicName, limits};
-use levada_replication::STREAM_TIME_LEVEL;
+use levada_replication::RELEASE_3_LEVEL;
 use levada_streams::DELAY_STEP;
 use levada_threads::{CpuWork, run_for};
 use tokio::time::Instant;
@@ -126,7 +126,7 @@ impl RegroupTask {
 
     /// Begins to hold stream time back, if that is needed and possible.
     async fn begin_hold(&mut self, task: &Task, processors: &Processors) -> Result<(), Halt> {
-        if self.aggregation.has_stream_time() && processors.engine.image().nodes.feature_level() >= STREAM_TIME_LEVEL {
+        if self.aggregation.has_stream_time() && processors.engine.image().nodes.feature_level() >= RELEASE_3_LEVEL {
             task.refresh_sources().await?;
             let sources = self.sources(task);
             let ends: Vec<_> = sources.iter().map(|source| source.partition.last_stable_offset()).collect();

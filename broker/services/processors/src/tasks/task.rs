@@ -22,7 +22,7 @@ use levada_extension::{LogLevel, TopicPartition};
 use levada_metadata::{ProcessorSpec, Then};
 use levada_model::{Backoff, GroupName, Offset, Principal, TopicId, limits};
 use levada_partition::Isolation;
-use levada_replication::STREAM_TIME_LEVEL;
+use levada_replication::RELEASE_3_LEVEL;
 use levada_threads::WatchedValue;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -386,7 +386,7 @@ impl Task {
         let mut has_any = false;
         for findings in self.sources.iter_mut().map(|it| &mut it.counts.findings).filter(|it| !it.is_empty()) {
             // Reports and change logs go to other nodes.
-            match engine.image().nodes.feature_level() >= STREAM_TIME_LEVEL {
+            match engine.image().nodes.feature_level() >= RELEASE_3_LEVEL {
                 true => findings.stamp(self.plan.definition.image.version, engine.now()),
                 false => *findings = Findings::default(),
             }

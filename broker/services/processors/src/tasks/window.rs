@@ -18,7 +18,7 @@ use std::time::Duration;
 use levada_extension::{CallBatch, LogLevel, ModuleDigest, Moment};
 use levada_metadata::Then;
 use levada_model::{Offset, Timestamp, limits};
-use levada_replication::ENTRIES_LEVEL;
+use levada_replication::RELEASE_4_LEVEL;
 use levada_streams::{Calls, MigrationCursor, ProcessError};
 use levada_threads::run_blocking;
 use tokio::sync::OnceCell;
@@ -137,7 +137,7 @@ impl Work for WindowTask {
         if let Some(reason) = state.oversized_key.take() {
             return Err(Halt::failed(reason));
         }
-        if processors.engine.image().nodes.feature_level() >= ENTRIES_LEVEL {
+        if processors.engine.image().nodes.feature_level() >= RELEASE_4_LEVEL {
             state.operator.allow_entries();
         }
         let has_backlog = state.operator.has_backlog();

@@ -6,7 +6,7 @@ use levada_engine::{CreateTopic, TopicError};
 use levada_metadata::{Command, QuerySpec};
 use levada_model::{Operation, Resource, TopicName};
 use levada_processors::{ProcessorError, StatementChange};
-use levada_replication::{SCHEMAS_LEVEL, VIEWS_LEVEL};
+use levada_replication::{RELEASE_4_LEVEL, RELEASE_5_LEVEL};
 use levada_sql::plan::{CreatePlan, Declaration, IfExists, NewTopic, ObjectKind};
 use levada_sql::syntax::differs_only_by_case;
 use levada_sql::{Span, SqlError};
@@ -37,11 +37,11 @@ impl Attempt<'_> {
             self.check_hidden_topics(&name, &topic, span)?;
         }
         // An older node would give the columns in another order than the others.
-        if self.image.nodes.first_below(VIEWS_LEVEL).is_some() {
+        if self.image.nodes.first_below(RELEASE_5_LEVEL).is_some() {
             declaration.selected = None;
         }
         let stored = Some(self.to_stored_source(serde_json::to_string(&declaration), old.is_some(), span)?);
-        if let Some(node) = self.image.nodes.first_below(SCHEMAS_LEVEL).filter(|_| declaration.schemas.is_some()) {
+        if let Some(node) = self.image.nodes.first_below(RELEASE_4_LEVEL).filter(|_| declaration.schemas.is_some()) {
             return Err(ProcessorError::OlderNode(node).into());
         }
         let prepared = self.prepare_schemas(&topic, &mut schemas, query.as_mut()).await?;

@@ -14,7 +14,7 @@ use levada_model::{Backoff, LeaderEpoch, NodeId, Offset, PartitionIndex, limits}
 use levada_object_store::{STORE_BACKOFF, Store, StoreError};
 use levada_partition::PartitionKey;
 use levada_peers::PeerCall;
-use levada_replication::STORE_CHECK_LEVEL;
+use levada_replication::RELEASE_4_LEVEL;
 use levada_threads::{WatchedValue, boxed, run_blocking};
 use levada_topic_catalog::{Topic, Visits};
 use parking_lot::Mutex;
@@ -167,7 +167,7 @@ impl Uploader {
     /// Whether a node knows the calls about failed uploads and repairs.
     pub(super) fn can_check(&self, node: NodeId) -> bool {
         let image = self.context.metadata.image();
-        image.nodes.members().any(|(id, member)| id == node && member.details.feature_level >= STORE_CHECK_LEVEL)
+        image.nodes.members().any(|(id, member)| id == node && member.details.feature_level >= RELEASE_4_LEVEL)
     }
 
     pub(super) fn context(&self) -> &Context {

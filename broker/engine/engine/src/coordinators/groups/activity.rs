@@ -12,7 +12,7 @@ use levada_coordinator::{Coordinator, GroupState, GroupView};
 use levada_model::{GroupName, Offset, PartitionIndex, TopicName, limits};
 use levada_partition::Isolation;
 use levada_peers::PeerCall;
-use levada_replication::UPKEEP_LEVEL;
+use levada_replication::RELEASE_3_LEVEL;
 use serde::{Deserialize, Serialize};
 
 use super::Groups;
@@ -23,7 +23,7 @@ const ANSWER_WAIT: Duration = Duration::from_millis(400);
 /// Groups by name, and the number of all groups of their nodes.
 type SelectedGroups = (BTreeMap<GroupName, GroupActivity>, u64);
 
-/// Asks a node below [`UPKEEP_LEVEL`] for all groups that it coordinates.
+/// Asks a node below [`RELEASE_3_LEVEL`] for all groups that it coordinates.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ReadGroupActivity;
 
@@ -90,7 +90,7 @@ impl Groups {
     /// The selected groups of all nodes that answer soon. Older nodes add all their other groups.
     pub(crate) async fn activity(&self, selection: &GroupSelection) -> SelectedGroups {
         let (mut all, mut count) = self.activity_here(selection);
-        let answers: Vec<_> = if self.context.metadata.image().nodes.feature_level() >= UPKEEP_LEVEL {
+        let answers: Vec<_> = if self.context.metadata.image().nodes.feature_level() >= RELEASE_3_LEVEL {
             self.context
                 .ask_others(selection, ANSWER_WAIT)
                 .await

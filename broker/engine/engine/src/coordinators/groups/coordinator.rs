@@ -102,7 +102,7 @@ coordinator_calls! {
     Repeatable SessionTimeout = session_timeout(group: GroupName) -> Option<u64>;
     Gathered ConfiguredGroups = configured_groups() -> Vec<GroupName>;
 
-    // From `QUEUES_LEVEL` on.
+    // From `RELEASE_4_LEVEL` on.
     OncePerEpoch PutQueue = put_queue(queue: GroupName, new: NewQueue, config: QueueConfig, start: QueueStart)
         -> QueueResult<bool>;
     OncePerEpoch ConfigureQueue = configure_queue(
@@ -130,7 +130,7 @@ coordinator_calls! {
     ) -> QueueResult<Option<ShareAssignment>>;
     Repeatable ShareMembers = share_members(queue: GroupName) -> Vec<ShareMember>;
 
-    // From `QUEUE_OWNERS_LEVEL` on.
+    // From `RELEASE_5_LEVEL` on.
     OncePerEpoch ConfigureOwnedQueue = configure_owned_queue(
         queue: GroupName, owner: QueueOwner, known: QueueConfig, config: QueueConfig, dry_run: bool
     ) -> QueueResult<bool>;
@@ -220,7 +220,7 @@ impl GroupCoordinator {
         Ok(self.read_durable(Coordinator::groups).await?)
     }
 
-    /// From [`UPKEEP_LEVEL`](levada_replication::UPKEEP_LEVEL) on.
+    /// From [`RELEASE_3_LEVEL`](levada_replication::RELEASE_3_LEVEL) on.
     async fn summaries_after(&self, after: Option<GroupName>, count: usize) -> Result<Vec<GroupSummary>, GroupError> {
         Ok(self.read_durable(|machine| machine.groups_after(after.as_ref(), count)).await?)
     }

@@ -11,7 +11,7 @@ use levada_api::ForecastState;
 use levada_coordinator::{CatchUp, Coordinator, Outlook, Reading};
 use levada_model::{GroupName, NodeId, PartitionIndex, TopicName};
 use levada_partition::Isolation;
-use levada_replication::UPKEEP_LEVEL;
+use levada_replication::RELEASE_3_LEVEL;
 use levada_threads::boxed;
 use tokio::time::timeout;
 
@@ -149,7 +149,7 @@ impl Groups {
     }
 
     fn has_forecasts(&self) -> bool {
-        self.context.metadata.image().nodes.feature_level() >= UPKEEP_LEVEL
+        self.context.metadata.image().nodes.feature_level() >= RELEASE_3_LEVEL
     }
 
     /// Takes the outlooks of one reader. Without one, the lag counts up to the last end that this node knows.

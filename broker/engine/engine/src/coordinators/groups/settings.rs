@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use levada_coordinator::CONFIGURED_GROUPS_MAX;
 use levada_engine_errors::GroupError;
 use levada_model::{GroupName, limits};
-use levada_replication::GROUP_SETTINGS_LEVEL;
+use levada_replication::RELEASE_3_LEVEL;
 use thiserror::Error;
 
 use super::Groups;
@@ -72,6 +72,6 @@ impl Groups {
     }
 
     fn stores_settings(&self) -> bool {
-        self.context.metadata.image().nodes.feature_level() >= GROUP_SETTINGS_LEVEL
+        self.context.metadata.image().nodes.feature_level() >= RELEASE_3_LEVEL
     }
 }

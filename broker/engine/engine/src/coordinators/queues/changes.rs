@@ -12,7 +12,7 @@ use levada_model::{
     DenialCause, Denied, GroupName, Operation, Principal, QueueConfig, QueueEpoch, Resource, TopicName, dead_letter,
 };
 use levada_partition::Isolation;
-use levada_replication::QUEUE_OWNERS_LEVEL;
+use levada_replication::RELEASE_5_LEVEL;
 use levada_topic_catalog::refresh_marks;
 
 use super::{PutQueue, Queues, new_lock_id, queue_result, topics_of};
@@ -145,7 +145,7 @@ impl Queues {
             }
             Some(_) => {}
         }
-        if self.context.metadata.image().nodes.feature_level() < QUEUE_OWNERS_LEVEL {
+        if self.context.metadata.image().nodes.feature_level() < RELEASE_5_LEVEL {
             return Ok(None);
         }
         Ok(Some(QueueOwner { name: who.as_str().into(), groups: who.read_login(|login| login.groups.clone()) }))

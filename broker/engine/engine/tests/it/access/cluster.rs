@@ -6,7 +6,7 @@ use levada_engine::{AccessError, ConsumerHeartbeat, KafkaSubscription, LoginMode
 use levada_harness::modules::start_cluster;
 use levada_harness::{Cluster, simulate};
 use levada_model::NodeId;
-use levada_replication::{ACCESS_LEVEL, FEATURE_LEVEL};
+use levada_replication::{FEATURE_LEVEL, RELEASE_3_LEVEL};
 
 use super::processors::{log_lines, write_log_lines};
 use super::quotas::limit_storage;
@@ -51,7 +51,7 @@ fn a_token_and_its_ticket_work_at_once_at_every_node_and_end_at_once() {
 #[test]
 fn the_first_principal_waits_for_the_node_that_is_older_or_lets_everyone_in() {
     simulate(1, async {
-        let level = Arc::new(AtomicU32::new(ACCESS_LEVEL - 1));
+        let level = Arc::new(AtomicU32::new(RELEASE_3_LEVEL - 1));
         let is_off = Arc::new(AtomicBool::new(true));
         let own_level = level.clone();
         let own_is_off = is_off.clone();

@@ -18,7 +18,7 @@ use levada_harness::{
 };
 use levada_log::Storage;
 use levada_model::{NodeId, Offset, ProducerEpoch, ProducerId, Sequence};
-use levada_replication::{FEATURE_LEVEL, STATEFUL_LEVEL};
+use levada_replication::{FEATURE_LEVEL, RELEASE_4_LEVEL};
 use serde_json::{Value, json};
 
 use super::assigning::{group, joining};
@@ -67,7 +67,7 @@ fn a_module_works_at_every_node_right_after_its_upload() {
 #[test]
 fn a_stateful_module_is_accepted_only_when_all_nodes_know_its_world() {
     simulate(1, async {
-        let level = Arc::new(AtomicU32::new(STATEFUL_LEVEL - 1));
+        let level = Arc::new(AtomicU32::new(RELEASE_4_LEVEL - 1));
         let own_level = level.clone();
         let cluster = Cluster::start_with(3, move |node, options| {
             options.cluster.feature_level = if node == 1 { own_level.load(Ordering::Relaxed) } else { FEATURE_LEVEL };

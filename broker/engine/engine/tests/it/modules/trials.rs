@@ -15,7 +15,7 @@ use levada_harness::{
     simulate, until, values,
 };
 use levada_model::{Sequence, Timestamp};
-use levada_replication::{FEATURE_LEVEL, TRIAL_LEVEL};
+use levada_replication::{FEATURE_LEVEL, RELEASE_4_LEVEL};
 use serde_json::{Value, json};
 
 use crate::retries::batch;
@@ -229,7 +229,7 @@ fn trials_and_time_limits_wait_for_the_upgrade_of_all_nodes() {
             let host = HostHandle::default();
             host.0.joins_jobs.store(true, Ordering::SeqCst);
             options.modules = Some(Arc::new(host));
-            options.cluster.feature_level = if node == 1 { TRIAL_LEVEL - 1 } else { FEATURE_LEVEL };
+            options.cluster.feature_level = if node == 1 { RELEASE_4_LEVEL - 1 } else { FEATURE_LEVEL };
         });
         let cluster = cluster.await;
         let engine = cluster.node(2);

@@ -5,7 +5,7 @@ use levada_engine::{ColdReadError, FetchError, TransactionOutcome};
 use levada_fake_host::module;
 use levada_harness::simulate;
 use levada_model::ModuleName;
-use levada_replication::STORE_CHECK_LEVEL;
+use levada_replication::RELEASE_4_LEVEL;
 
 use super::*;
 
@@ -370,7 +370,7 @@ fn a_repair_does_not_replace_good_objects_of_a_compacted_topic_with_a_damaged_lo
 fn beside_older_nodes_a_node_keeps_its_findings_to_itself_and_repairs_from_its_own_disk() {
     simulate(1, async {
         let site = Site::start_with(3, |node, options| {
-            options.cluster.feature_level = if node == 3 { STORE_CHECK_LEVEL } else { STORE_CHECK_LEVEL - 1 };
+            options.cluster.feature_level = if node == 3 { RELEASE_4_LEVEL } else { RELEASE_4_LEVEL - 1 };
         });
         let site = site.await;
         let node = site.node(3);

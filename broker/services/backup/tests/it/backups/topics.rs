@@ -13,7 +13,7 @@ use levada_harness::processors::{called, spec};
 use levada_harness::simulate;
 use levada_model::{ModuleName, Operation, ResourceKind, Sequence, Timestamp};
 use levada_processors::{ProcessorSpec, SourceSpec};
-use levada_replication::RESTORE_TOPIC_LEVEL;
+use levada_replication::RELEASE_4_LEVEL;
 
 use super::*;
 
@@ -533,7 +533,7 @@ fn a_restore_waits_for_the_last_upgrade_and_then_takes_a_backup_from_before_it()
         let site =
             Site::start_with(3, move |_, options| options.cluster.feature_level = shared.load(Ordering::Relaxed)).await;
         back_up_three_objects(&site, "delete").await;
-        level.store(RESTORE_TOPIC_LEVEL, Ordering::Relaxed);
+        level.store(RELEASE_4_LEVEL, Ordering::Relaxed);
         for node in 1..=3 {
             assert_fails(try_restore(&site.node(1), wanted("t", "new")).await, &format!("node {node} runs a version"));
             site.stop(node).await;

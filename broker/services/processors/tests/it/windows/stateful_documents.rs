@@ -7,7 +7,7 @@ use levada_fake_host::{stateful_counter, stateful_module};
 use levada_harness::processors::parsed;
 use levada_harness::{Cluster, simulate};
 use levada_processors::Freshness;
-use levada_replication::STATEFUL_LEVEL;
+use levada_replication::RELEASE_4_LEVEL;
 
 use super::*;
 
@@ -207,7 +207,7 @@ async fn the_reader_of_an_output_waits_for_its_writer_and_learns_what_it_lacks()
 fn each_new_field_waits_for_the_upgrade_of_all_nodes() {
     simulate(7, async {
         let cluster = Cluster::start_with(3, |node, options| {
-            options.cluster.feature_level = STATEFUL_LEVEL - u32::from(node == 1);
+            options.cluster.feature_level = RELEASE_4_LEVEL - u32::from(node == 1);
         });
         let cluster = cluster.await;
         let engine = cluster.node(2);

@@ -6,7 +6,7 @@ use levada_harness::simulate;
 use levada_model::NodeId;
 use levada_processors::ProcessorError;
 use levada_queries::QueryCause;
-use levada_replication::{FEATURE_LEVEL, SCHEMAS_LEVEL};
+use levada_replication::{FEATURE_LEVEL, RELEASE_4_LEVEL};
 
 use super::*;
 use crate::statements::persistent::wrong_fields;
@@ -154,7 +154,7 @@ fn a_document_needs_a_schema_that_its_sink_decodes() {
 fn no_format_with_schemas_is_stored_while_a_node_is_older() {
     simulate(1, async {
         let cluster = Cluster::start_with(3, |node, options| {
-            options.cluster.feature_level = if node == 1 { SCHEMAS_LEVEL - 1 } else { FEATURE_LEVEL };
+            options.cluster.feature_level = if node == 1 { RELEASE_4_LEVEL - 1 } else { FEATURE_LEVEL };
         });
         let cluster = cluster.await;
         let node = cluster.node(2);

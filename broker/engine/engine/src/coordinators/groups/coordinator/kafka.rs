@@ -10,7 +10,7 @@ use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
 use levada_model::base64_bytes::Base64Bytes;
 use levada_model::{GroupName, InstanceId, MemberId, Operation, Principal, Resource, TopicName};
-use levada_replication::SKIP_ASSIGNMENT_LEVEL;
+use levada_replication::RELEASE_3_LEVEL;
 
 use super::{GroupCoordinator, KafkaResult, Offsets, delete_error, refresh_soon};
 use crate::coordinators::pattern::{PatternError, select_by_pattern};
@@ -180,7 +180,7 @@ impl GroupCoordinator {
     }
 
     fn knows_skip_assignment(&self) -> bool {
-        self.context().metadata.image().nodes.feature_level() >= SKIP_ASSIGNMENT_LEVEL
+        self.context().metadata.image().nodes.feature_level() >= RELEASE_3_LEVEL
     }
 
     /// The topics that match and that `who` may read, without the broker's own. Only a node that has allowed everything to the

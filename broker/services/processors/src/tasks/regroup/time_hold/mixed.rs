@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 
 use levada_model::limits::{MODULE_CALL_RECORDS_MAX, READ_BYTES_DEFAULT};
 use levada_model::{Offset, Timestamp};
-use levada_replication::PENDING_ROWS_LEVEL;
+use levada_replication::RELEASE_4_LEVEL;
 use tokio::time::Instant;
 
 use super::{STEP, TimeHold, WriterLimits};
@@ -127,7 +127,7 @@ impl WriterHold {
         self.asks_at = Instant::now() + STEP;
         if self.lag.is_none() {
             task.refresh_sources().await?;
-            let knows_pending = processors.engine.image().nodes.feature_level() >= PENDING_ROWS_LEVEL;
+            let knows_pending = processors.engine.image().nodes.feature_level() >= RELEASE_4_LEVEL;
             let pending = if knows_pending { writers.pending.limit(*time) } else { *time };
             *check = Check::Records(
                 WriterLimits { complete: *time, pending },
