@@ -380,7 +380,7 @@ pub const PROCESSOR_COMMITS_AT_ONCE_MAX: usize = 16;
 pub const PROCESSOR_UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
 /// The size of the segments of a processor's internal topics.
 pub const PROCESSOR_SEGMENT_BYTES: u64 = 16 << 20;
-/// A processor stops regrouping while one of its window tasks has more than this to read.
+/// A processor stops regrouping while one of its operator tasks has more than this to read.
 pub const PROCESSOR_REGROUPED_BYTES_MAX: u64 = 1 << 30;
 /// Most lines in the log of a processor; newer ones replace the oldest.
 pub const PROCESSOR_LOG_LINES_MAX: usize = 1_000;

@@ -164,18 +164,18 @@ pub enum Command {
         /// Another change of the processor. Both are applied, or neither.
         with: Option<Box<Command>>,
     },
-    /// Stops the window tasks of a processor on all nodes, until [`RegroupProcessor`](Self::RegroupProcessor).
+    /// Stops the operator tasks of a processor on all nodes, until [`RegroupProcessor`](Self::RegroupProcessor).
     BeginRegroup {
         /// The processor.
         name: ProcessorName,
         /// The change log of its present generation.
         change_log: TopicId,
     },
-    /// Makes the window tasks of a processor read regrouped records. They keep their state.
+    /// Makes the operator tasks of a processor read regrouped records. They keep their state.
     RegroupProcessor {
         /// The processor.
         name: ProcessorName,
-        /// Its present layout, with an id for the new topic, and the positions at which the window tasks have stopped.
+        /// Its present layout, with an id for the new topic, and the positions at which the operator tasks have stopped.
         layout: StateLayout,
     },
     /// Pauses a processor, or resumes it.

@@ -5,7 +5,6 @@
 //! Commands and their results have a serialized form ([`Command::to_bytes`], [`encode_result`]). Not here: I/O, clocks,
 //! random numbers, and how an image is stored.
 
-mod aggregation;
 mod apply;
 #[cfg(feature = "arbitrary")]
 pub mod arbitrary;
@@ -14,6 +13,7 @@ mod cycle;
 mod image;
 mod misfit;
 mod nodes;
+mod operator;
 mod processor;
 mod rebalance;
 mod rebalance_plan;
@@ -33,15 +33,15 @@ mod upkeep;
 mod uses;
 mod webhook;
 
-pub use aggregation::{
-    AggregateSpec, AggregationSpec, Clock, EmitSpec, KeyPointers, SinkKey, StatefulSpec, WindowShape, WindowSpec,
-};
 pub use command::{Applied, Command, Refusal};
 pub use cycle::{Cycle, find_cycle};
 pub use image::{Image, ModuleImage, ModuleVersionImage, ProcessorImage, TopicImage};
 pub use levada_replication::{PartitionImage, Stage};
 pub use misfit::Misfit;
 pub use nodes::{NodeRefusal, Registration};
+pub use operator::{
+    Clock, EmitSpec, KeyPointers, OperatorKind, OperatorSpec, SinkKey, StatefulSpec, WindowShape, WindowSpec,
+};
 pub use processor::{
     FieldSource, Guarantee, OnError, ProcessorSpec, ProcessorStep, SourceKey, SourceSpec, SourceTime, StartPosition,
     Then,

@@ -9,7 +9,7 @@ use levada_model::{ProcessorName, TopicName};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{AggregateSpec, AggregationSpec, EmitSpec, Image, ProcessorSpec, Restored};
+use crate::{EmitSpec, Image, OperatorKind, OperatorSpec, ProcessorSpec, Restored};
 
 /// One way in which a processor does not fit the restored topics. It stays until the processor is reset or deleted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -108,7 +108,7 @@ impl Image {
             misfits.insert(Misfit::ForgetsRecords);
         }
         if let Some(state) = states.last().filter(|state| state.restored.is_some())
-            && state.spec.aggregation.as_ref().is_some_and(|aggregation| appends_rows(&state.spec, aggregation))
+            && state.spec.operator.as_ref().is_some_and(|operator| appends_rows(&state.spec, operator))
             && let Some(last) = stages.last().and_then(|last| self.processors.get(last))
         {
             let kept = last.spec.sinks().filter(|sink| self.topics.get(sink).is_some_and(|it| self.has_tier(it.id)));
@@ -164,13 +164,13 @@ impl Image {
 }
 
 /// Whether readers take each of its rows as a new one.
-fn appends_rows(spec: &ProcessorSpec, aggregation: &AggregationSpec) -> bool {
-    match &aggregation.aggregate {
+fn appends_rows(spec: &ProcessorSpec, operator: &OperatorSpec) -> bool {
+    match &operator.kind {
         _ if spec.sql.after.as_ref().is_some_and(|after| !after.is_table) => true,
-        AggregateSpec::Join { text, .. } => {
+        OperatorKind::Join { text, .. } => {
             serde_json::from_str::<Value>(text).is_ok_and(|join| join["left"]["row"]["kind"] != "table")
         }
-        AggregateSpec::Over(_) | AggregateSpec::Stateful(_) => true,
-        _ => aggregation.emit == EmitSpec::Final,
+        OperatorKind::Over(_) | OperatorKind::Stateful(_) => true,
+        _ => operator.emit == EmitSpec::Final,
     }
 }

@@ -6,7 +6,7 @@ use std::iter;
 use levada_model::{JsonTest, ModuleName, ModuleRef, Offset, TimeUnit, Timestamp, TopicName, dead_letter};
 use serde::{Deserialize, Serialize};
 
-use crate::aggregation::{AggregateSpec, AggregationSpec, KeyPointers, StatefulSpec};
+use crate::operator::{KeyPointers, OperatorKind, OperatorSpec, StatefulSpec};
 use crate::sql::SqlSpec;
 
 /// What a processor does. `document` is the JSON text that a user stored, word for word.
@@ -23,8 +23,8 @@ pub struct ProcessorSpec {
     /// In the order in which records pass them. They come before an aggregate or a table, and after a join.
     pub steps: Vec<ProcessorStep>,
     /// None: the records of the last step go to the sink.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub aggregation: Option<AggregationSpec>,
+    #[serde(rename = "aggregation", default, skip_serializing_if = "Option::is_none")]
+    pub operator: Option<OperatorSpec>,
     /// The topic to which it writes.
     pub sink: TopicName,
     /// What happens to records that fail.
@@ -209,7 +209,7 @@ impl ProcessorSpec {
     #[must_use]
     pub fn group_by_of(&self, topic: &TopicName) -> Option<&KeyPointers> {
         match self.source(topic).and_then(|source| source.group_by.as_ref()) {
-            None => self.aggregation.as_ref()?.group_by.as_ref(),
+            None => self.operator.as_ref()?.group_by.as_ref(),
             Some(SourceKey::Key) => None,
             Some(SourceKey::Json(pointers)) => Some(pointers),
         }
@@ -228,8 +228,8 @@ impl ProcessorSpec {
     /// Its stateful module.
     #[must_use]
     pub fn stateful(&self) -> Option<&StatefulSpec> {
-        match &self.aggregation.as_ref()?.aggregate {
-            AggregateSpec::Stateful(stateful) => Some(stateful),
+        match &self.operator.as_ref()?.kind {
+            OperatorKind::Stateful(stateful) => Some(stateful),
             _ => None,
         }
     }
@@ -261,14 +261,14 @@ impl ProcessorSpec {
     /// The module of its aggregate, or its stateful module, with its config.
     #[must_use]
     pub fn aggregator(&self) -> Option<(&ModuleRef, &str)> {
-        self.aggregation.as_ref()?.aggregate.module()
+        self.operator.as_ref()?.kind.module()
     }
 
     /// The steps of the left and the right side of its join; empty without one.
     #[must_use]
     pub fn join_steps(&self) -> [&[ProcessorStep]; 2] {
-        match self.aggregation.as_ref().map(|aggregation| &aggregation.aggregate) {
-            Some(AggregateSpec::Join { steps: [left, right], .. }) => [left, right],
+        match self.operator.as_ref().map(|operator| &operator.kind) {
+            Some(OperatorKind::Join { steps: [left, right], .. }) => [left, right],
             _ => [&[], &[]],
         }
     }
@@ -276,13 +276,13 @@ impl ProcessorSpec {
     /// Whether it has an aggregate, a join, a table or a stateful module.
     #[must_use]
     pub fn has_state(&self) -> bool {
-        self.aggregation.is_some()
+        self.operator.is_some()
     }
 
     /// The topic for its late records.
     #[must_use]
     pub fn late_topic(&self) -> Option<&TopicName> {
-        self.aggregation.as_ref()?.late.as_ref()
+        self.operator.as_ref()?.late.as_ref()
     }
 
     /// The topic for the dead letters of a source.
@@ -315,10 +315,10 @@ impl ProcessorSpec {
             ProcessorStep::Rekey(key) => Some((format!("/steps/{index}/rekey"), key)),
             _ => None,
         });
-        let aggregation = self.aggregation.as_ref();
-        let group_by = aggregation.and_then(|it| Some(("/group_by".to_owned(), it.group_by.as_ref()?)));
+        let operator = self.operator.as_ref();
+        let group_by = operator.and_then(|it| Some(("/group_by".to_owned(), it.group_by.as_ref()?)));
         let key = rekeys.chain(group_by).find(|(_, key)| key.is_of_key() || key.as_slice().is_empty());
-        let window = aggregation.and_then(|it| it.window).filter(|window| window.offset_ms > 0);
+        let window = operator.and_then(|it| it.window).filter(|window| window.offset_ms > 0);
         let offset = window.map(|window| format!("/window/{}/offset_ms", window.shape.name()));
         self.time_unit.map(|_| "/timestamp/unit".to_owned()).or(key.map(|(at, _)| at)).or(offset)
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use levada_model::{ProcessorName, SharedMap, TopicName};
 use serde::{Deserialize, Serialize};
 
-use crate::{AggregateSpec, Applied, Image, ProcessorSpec, ProcessorStep};
+use crate::{Applied, Image, OperatorKind, ProcessorSpec, ProcessorStep};
 
 /// The parts of a document that SQL adds, besides steps and aggregates.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -112,11 +112,11 @@ impl ProcessorSpec {
             ProcessorStep::Call { .. } => Some(format!("/steps/{index}/call")),
             _ => None,
         });
-        let field = match self.aggregation.as_ref().map(|aggregation| &aggregation.aggregate) {
+        let field = match self.operator.as_ref().map(|operator| &operator.kind) {
             _ if self.sql.row.is_some() => "/row",
             _ if step.is_some() => return step,
-            Some(AggregateSpec::Sql { .. }) => "/aggregate/sql",
-            Some(operator @ (AggregateSpec::Join { .. } | AggregateSpec::Table(_))) => operator.field(),
+            Some(OperatorKind::Sql { .. }) => "/aggregate/sql",
+            Some(operator @ (OperatorKind::Join { .. } | OperatorKind::Table(_))) => operator.field(),
             _ if let Some(field) = self.relation_field() => return Some(field),
             _ if self.sql.sink_row.is_some() => "/sink/row",
             _ if self.sql.is_unused() => return None,
@@ -128,8 +128,8 @@ impl ProcessorSpec {
     /// The same for [`RELEASE_4_LEVEL`](levada_replication::RELEASE_4_LEVEL).
     #[must_use]
     pub fn relation_field(&self) -> Option<String> {
-        match self.aggregation.as_ref().map(|aggregation| &aggregation.aggregate) {
-            Some(operator @ (AggregateSpec::Rank(_) | AggregateSpec::Over(_))) => Some(operator.field().to_owned()),
+        match self.operator.as_ref().map(|operator| &operator.kind) {
+            Some(operator @ (OperatorKind::Rank(_) | OperatorKind::Over(_))) => Some(operator.field().to_owned()),
             _ if self.sql.after.is_some() => Some("/after".to_owned()),
             _ => self.sql.inputs.first().map(InputSpec::pointer),
         }
@@ -138,10 +138,10 @@ impl ProcessorSpec {
     /// Whether it reads in rounds, each of which waits for the processors that write its sources.
     #[must_use]
     pub fn waits_for_writers(&self) -> bool {
-        self.aggregation.as_ref().is_some_and(|aggregation| match aggregation.aggregate {
-            AggregateSpec::Join { .. } | AggregateSpec::Over(_) => true,
-            AggregateSpec::Sql { .. } => aggregation.window.is_some(),
-            AggregateSpec::Stateful(_) => self.sources.len() > 1,
+        self.operator.as_ref().is_some_and(|operator| match operator.kind {
+            OperatorKind::Join { .. } | OperatorKind::Over(_) => true,
+            OperatorKind::Sql { .. } => operator.window.is_some(),
+            OperatorKind::Stateful(_) => self.sources.len() > 1,
             _ => false,
         })
     }

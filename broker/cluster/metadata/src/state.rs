@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::apply::check_count;
 use crate::replicas::NewReplicas;
-use crate::{AggregationSpec, Applied, Command, Image, ProcessorSpec, Refusal, TopicImage, WindowShape};
+use crate::{Applied, Command, Image, OperatorSpec, ProcessorSpec, Refusal, TopicImage, WindowShape};
 
 /// The state of a processor with an aggregate, a join, a table or a stateful module.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -26,7 +26,7 @@ pub struct StateImage {
     pub layout: StateLayout,
     /// Whether the processor was paused since the generation began. Then every document may follow.
     pub is_empty: bool,
-    /// Whether the window tasks must stay stopped, because the change to regrouped records has begun.
+    /// Whether the operator tasks must stay stopped, because the change to regrouped records has begun.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_regrouping: bool,
     /// Whether the restore of a backup has begun this generation, and with which records.
@@ -50,11 +50,11 @@ pub enum Restored {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StateLayout {
-    /// The number of window tasks, and of the partitions of each of its topics.
+    /// The number of operator tasks, and of the partitions of each of its topics.
     pub task_count: u32,
     /// The identity of the change log, drawn by the proposer.
     pub change_log: TopicId,
-    /// The identity of the topic with the regrouped records; none while the window tasks read the source.
+    /// The identity of the topic with the regrouped records; none while the operator tasks read the source.
     pub groups: Option<TopicId>,
     /// The identity of its sink, if that is the topic from which the next stage of its query reads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -127,13 +127,13 @@ impl StateLayout {
         topic.is_internal() && topic.as_str().rsplit('.').next() == Some("rows")
     }
 
-    /// The topic that the window tasks read.
+    /// The topic that the operator tasks read.
     #[must_use]
     pub fn input(&self) -> TopicId {
         self.groups.unwrap_or_else(|| self.positions[0].topic)
     }
 
-    /// Says to which topic the offsets of the window tasks belong: 0 for the source, 1 for the regrouped records.
+    /// Says to which topic the offsets of the operator tasks belong: 0 for the source, 1 for the regrouped records.
     #[must_use]
     pub fn input_version(&self) -> u32 {
         u32::from(self.groups.is_some())
@@ -151,8 +151,8 @@ impl StateImage {
     /// so may the config of a stateful module.
     #[must_use]
     pub fn conflict(&self, next: &ProcessorSpec) -> Option<String> {
-        let (Some(old), Some(new)) = (&self.spec.aggregation, &next.aggregation) else {
-            return Some(self.spec.aggregation.as_ref().map_or("/aggregate", |old| old.aggregate.field()).to_owned());
+        let (Some(old), Some(new)) = (&self.spec.operator, &next.operator) else {
+            return Some(self.spec.operator.as_ref().map_or("/aggregate", |old| old.kind.field()).to_owned());
         };
         let [old_sources, new_sources] =
             [&*self.spec, next].map(|spec| spec.sources.iter().map(|source| &source.topic).collect::<BTreeSet<_>>());
@@ -162,7 +162,7 @@ impl StateImage {
             }
             (old, new) => old == new,
         };
-        let [old_kind, new_kind] = [&old.aggregate, &new.aggregate].map(|it| (it.name(), it.pointer()));
+        let [old_kind, new_kind] = [&old.kind, &new.kind].map(|it| (it.name(), it.pointer()));
         if old_sources != new_sources {
             return Some("/sources".to_owned());
         }
@@ -170,9 +170,9 @@ impl StateImage {
             return Some(field);
         }
         let [old_clock, new_clock] = [&*self.spec, next].map(|spec| spec.stateful().map(|it| it.clock));
-        let module_field = if next.stateful().is_some() { "/stateful/module" } else { new.aggregate.field() };
+        let module_field = if next.stateful().is_some() { "/stateful/module" } else { new.kind.field() };
         let fields = [
-            (new.aggregate.field(), old_kind == new_kind),
+            (new.kind.field(), old_kind == new_kind),
             (module_field, is_same_module),
             // Stored timers and stream time would be compared with the times of another clock.
             ("/stateful/clock", old_clock == new_clock),
@@ -271,7 +271,7 @@ impl Image {
         self.pause_processor(name, true)
     }
 
-    /// Stops the window tasks that read the source.
+    /// Stops the operator tasks that read the source.
     pub(crate) fn begin_regroup(&mut self, name: &ProcessorName, change_log: TopicId) -> Result<Applied, Refusal> {
         let state = self.states.get_mut(name);
         let state = state.filter(|state| state.layout.groups.is_none() && state.layout.change_log == change_log);
@@ -282,7 +282,7 @@ impl Image {
         Ok(Applied::Done)
     }
 
-    /// Puts the topic for regrouped records between the source and the window tasks.
+    /// Puts the topic for regrouped records between the source and the operator tasks.
     pub(crate) fn regroup_state(&mut self, name: &ProcessorName, layout: &StateLayout) -> Result<Applied, Refusal> {
         let state = self.states.get_mut(name).filter(|state| {
             let old = &state.layout;
@@ -390,9 +390,9 @@ fn source_conflict(old: &ProcessorSpec, next: &ProcessorSpec, index: usize) -> O
     Some(if is_own { format!("/sources/{index}/{field}") } else { format!("/{field}") })
 }
 
-fn window_conflict(old: &AggregationSpec, new: &AggregationSpec) -> Option<&'static str> {
+fn window_conflict(old: &OperatorSpec, new: &OperatorSpec) -> Option<&'static str> {
     use WindowShape::{Hopping, Session, Sliding, Tumbling};
-    let [before, after] = [old, new].map(|aggregation| aggregation.window.map(|window| window.shape));
+    let [before, after] = [old, new].map(|operator| operator.window.map(|window| window.shape));
     if before == after && old.window.zip(new.window).is_some_and(|(old, new)| old.offset_ms != new.offset_ms) {
         let is_hopping = matches!(before, Some(Hopping { .. }));
         return Some(if is_hopping { "/window/hopping/offset_ms" } else { "/window/tumbling/offset_ms" });

@@ -22,7 +22,7 @@ use crate::task_error::Halt;
 pub(crate) enum TaskId {
     Forward(PartitionKey),
     Regroup,
-    Window(PartitionIndex),
+    Operator(PartitionIndex),
 }
 
 /// Where a task runs. With another epoch, another node may have run it meanwhile.
@@ -51,7 +51,7 @@ pub(crate) struct Definition {
     /// The version of its aggregator's module.
     pub(crate) aggregator: Option<ModuleDigest>,
     pub(crate) locations: Arc<BTreeMap<TaskId, TaskLocation>>,
-    /// For each window task, the partition whose leader runs it.
+    /// For each operator task, the partition whose leader runs it.
     inputs: Arc<[Arc<PartitionImage>]>,
 }
 
@@ -61,7 +61,7 @@ impl TaskId {
         let (topic, partition) = match self {
             Self::Forward(source) => source,
             Self::Regroup => (TopicId(Uuid::max()), PartitionIndex(0)),
-            Self::Window(index) => (TopicId(Uuid::nil()), index),
+            Self::Operator(index) => (TopicId(Uuid::nil()), index),
         };
         TransactionalId::of_processor(name, topic, partition)
     }
@@ -165,7 +165,7 @@ impl Definition {
     pub(crate) fn reader_of(&self, (topic, index): PartitionKey) -> TaskId {
         match self.state.as_ref().map(|state| &state.layout) {
             None => TaskId::Forward((topic, index)),
-            Some(layout) if topic == layout.input() && index.0 < layout.task_count => TaskId::Window(index),
+            Some(layout) if topic == layout.input() && index.0 < layout.task_count => TaskId::Operator(index),
             Some(_) => TaskId::Regroup,
         }
     }
@@ -206,7 +206,7 @@ fn locate_forward_tasks(metadata: &Image, processor: &ProcessorImage) -> BTreeMa
 }
 
 /// The regroup task follows the first partition of the first source. A task whose partition is deleted follows its change log.
-/// Also returns the partition that each window task follows.
+/// Also returns the partition that each operator task follows.
 fn locate_window_tasks(
     metadata: &Image,
     name: &ProcessorName,
@@ -216,7 +216,7 @@ fn locate_window_tasks(
     let source = metadata.topics.get(&state.spec.sources[0].topic);
     let log = &metadata.topics[&StateLayout::change_log_name(name)];
     let input = metadata.topics.get(&StateLayout::groups_name(name)).or(source);
-    let windows = (0..layout.task_count).map(|index| (TaskId::Window(PartitionIndex(index)), input, index as usize));
+    let windows = (0..layout.task_count).map(|index| (TaskId::Operator(PartitionIndex(index)), input, index as usize));
     let rows = windows.chain(layout.groups.map(|_| (TaskId::Regroup, source, 0))).map(|(task, topic, index)| {
         let row = topic.and_then(|topic| topic.partitions.get(index)).filter(|row| row.stage != Stage::Dropped);
         (task, row.unwrap_or(&log.partitions[index]))

@@ -1,8 +1,8 @@
 //! Converts the document of a processor to the form in which the metadata store it, and returns all its errors at once. Not here:
 //! errors that depend on the cluster, such as topics that do not exist, and the SQL in it (`changes::check`).
 
-mod aggregation;
 mod fields;
+mod operator;
 pub(crate) mod permissions;
 mod sql;
 mod stateful;
@@ -13,8 +13,8 @@ use levada_extension::JsonPointer;
 use levada_metadata::{Guarantee, ProcessorSpec, ProcessorStep, SourceKey, SourceSpec, SourceTime, StartPosition};
 use levada_model::limits::{JSON_INTEGER_MAX, PROCESSOR_COMMIT_INTERVAL_MS_DEFAULT};
 
-use aggregation::aggregation;
 use fields::{Errors, key_pointers};
+use operator::operator;
 pub use sql::reads_stored;
 pub(crate) use sql::{from_text, has_sink_time, is_table, join_of, rows_of};
 
@@ -27,7 +27,7 @@ pub const START_RULE: &str = "expected earliest, latest, time:MS, time:DATE or t
 /// JSON pointers into the document, each with what is wrong there.
 pub fn to_spec(document: &ProcessorDocument, text: String) -> Result<ProcessorSpec, Vec<(String, String)>> {
     let mut errors = Errors::default();
-    let aggregation = aggregation(document, &mut errors);
+    let operator = operator(document, &mut errors);
     let (timestamp, time_unit) = match &document.timestamp {
         None | Some(ProcessorTime::Record(_)) => (None, None),
         Some(ProcessorTime::Json { json, unit }) => {
@@ -49,7 +49,7 @@ pub fn to_spec(document: &ProcessorDocument, text: String) -> Result<ProcessorSp
         timestamp,
         time_unit,
         steps,
-        aggregation,
+        operator,
         sink,
         on_error,
         guarantee,

@@ -23,10 +23,10 @@ use parking_lot::{Mutex, MutexGuard};
 use thiserror::Error;
 use tokio::time::Instant;
 
-use crate::aggregation::Aggregation;
-use crate::aggregation::aggregator::LoadedAggregator;
 use crate::document::wording::in_sql_words;
 use crate::error::ProcessorError;
+use crate::operator::OperatorPlan;
+use crate::operator::aggregator::LoadedAggregator;
 use crate::status::writers::PendingRows;
 use crate::steps::outcome::{BatchOutcome, Output, RowRole};
 use crate::steps::pipeline::Pipeline;
@@ -164,21 +164,21 @@ impl MemoryRun {
         // Patterns can take long to compile.
         let compile = move || {
             let pipelines = own_spec.sources.iter().map(|source| Pipeline::new(&own_spec, &source.topic));
-            (pipelines.collect::<Result<Vec<_>, _>>(), Aggregation::new(&own_spec, own_user))
+            (pipelines.collect::<Result<Vec<_>, _>>(), OperatorPlan::new(&own_spec, own_user))
         };
-        let (pipelines, aggregation) = slices.run(compile).await;
+        let (pipelines, operator_plan) = slices.run(compile).await;
         let mut steps = Vec::new();
         for (source, pipeline) in spec.sources.iter().zip(pipelines?) {
             steps.push((source.topic.clone(), Steps::new(engine, user, Arc::new(pipeline), is_dry_run).await?));
         }
         let tally = Arc::new(Mutex::new(Tally::new(is_dry_run)));
         let mut operator = None;
-        if let Some(aggregation) = aggregation? {
-            let after = Steps::new(engine, user, aggregation.after.clone(), is_dry_run).await?;
-            let aggregator = load_aggregator(engine, &aggregation, None, is_dry_run).await?;
+        if let Some(operator_plan) = operator_plan? {
+            let after = Steps::new(engine, user, operator_plan.after.clone(), is_dry_run).await?;
+            let aggregator = load_aggregator(engine, &operator_plan, None, is_dry_run).await?;
             let merges = aggregator.run(ModuleWork::Read, |it| supports_merge(it, DRY_RUN_MOMENT) == Ok(true)).await;
-            let module = aggregation.module().cloned();
-            let mut state = State::new(aggregation, aggregator.clone(), merges.map_err(ProcessorError::busy)?, mode);
+            let module = operator_plan.module().cloned();
+            let mut state = State::new(operator_plan, aggregator.clone(), merges.map_err(ProcessorError::busy)?, mode);
             state.mixed = has_mixed_source(&engine.image(), spec).then(Mixed::default);
             if let Some(aggregates) = state.group_aggregates() {
                 steps.iter_mut().for_each(|(_, steps)| steps.give_group_rows(aggregates));
@@ -205,7 +205,7 @@ impl MemoryRun {
     #[must_use]
     pub fn roles(&self, topic: &TopicName) -> Vec<InputRole> {
         let state = self.operator.as_ref().map(|operator| operator.state.lock());
-        let Some(join) = state.as_ref().and_then(|state| state.aggregation.stream_table()) else {
+        let Some(join) = state.as_ref().and_then(|state| state.operator_plan.stream_table()) else {
             return vec![InputRole::All];
         };
         let sides = [(InputRole::Left, &join.left), (InputRole::Copy, &join.right), (InputRole::Right, &join.right)];
@@ -453,7 +453,7 @@ impl MemoryRun {
 
     /// Whether stream time has an effect on its results.
     pub(crate) fn has_stream_time(&self) -> bool {
-        self.operator.as_ref().is_some_and(|operator| operator.state.lock().aggregation.has_stream_time())
+        self.operator.as_ref().is_some_and(|operator| operator.state.lock().operator_plan.has_stream_time())
     }
 
     /// What the aggregator or the stateful module of a dry run has used.
@@ -505,11 +505,11 @@ impl InputRole {
 /// of its module.
 pub(crate) async fn load_aggregator(
     engine: &EngineHandle,
-    aggregation: &Aggregation,
+    operator_plan: &OperatorPlan,
     digest: Option<ModuleDigest>,
     is_dry_run: bool,
 ) -> Result<LoadedAggregator, ProcessorError> {
-    let loaded = aggregation.load(engine, digest).await.map_err(ProcessorError::busy)?;
+    let loaded = operator_plan.load(engine, digest).await.map_err(ProcessorError::busy)?;
     let engine = engine.clone();
     match is_dry_run {
         true => run_blocking(move || loaded.for_dry_run(&engine)).await.map_err(ProcessorError::busy),

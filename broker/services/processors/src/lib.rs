@@ -17,7 +17,7 @@ mod task_error;
 mod types;
 
 // What a document does with records.
-mod aggregation;
+mod operator;
 mod steps;
 
 // A processor that runs: its state, its tasks, and their runner.
@@ -52,7 +52,7 @@ pub use dry_runs::{
 pub use error::ProcessorError;
 pub use in_memory::{InputRole, MemoryRun, RunError, RunMode, RunStep, SinkRecord};
 pub use levada_metadata::{
-    AggregateSpec, AggregationSpec, Clock, EmitSpec, FieldSource, Guarantee, KeyPointers, OnError, ProcessorSpec,
+    Clock, EmitSpec, FieldSource, Guarantee, KeyPointers, OnError, OperatorKind, OperatorSpec, ProcessorSpec,
     ProcessorStep, QuerySpec, SinkKey, SourceKey, SourceSpec, SourceTime, SqlSpec, StatefulSpec, Then, WindowShape,
     WindowSpec,
 };

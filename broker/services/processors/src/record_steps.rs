@@ -104,7 +104,7 @@ fn spec_of(topic: &TopicName, steps: Vec<ProcessorStep>) -> ProcessorSpec {
         timestamp: None,
         time_unit: None,
         steps,
-        aggregation: None,
+        operator: None,
         sink: topic.clone(),
         on_error: OnError { attempts: PROCESSOR_ATTEMPTS_DEFAULT, then: Then::Skip },
         guarantee: Guarantee::AtLeastOnce,

@@ -27,7 +27,7 @@ use crate::document::permissions::{describe_cycle, source_topics, why_denied};
 use crate::registry::control::Control;
 use crate::registry::processors::Processors;
 use crate::registry::runner_notices::{Notice, NotifyRunner};
-use crate::state::window_stores::Stores;
+use crate::state::stores::Stores;
 use crate::steps::findings::Findings;
 use crate::task_error::{Failure, Halt, TaskEnd};
 use crate::tasks::task::reached;
@@ -63,7 +63,7 @@ pub(crate) struct Runner {
     keepers: BTreeMap<PartitionIndex, Keeper>,
     /// Whether a task has panicked since the stores were created. Its windows may be half changed.
     has_panicked: bool,
-    /// Whether a window task has found a group of another task.
+    /// Whether an operator task has found a group of another task.
     must_regroup: bool,
     /// For changes of its topics.
     waiters: Vec<WaitingReader>,
@@ -178,7 +178,7 @@ impl Runner {
         self.stop_tasks().await;
         self.control.progress.lock().retain(|partition, _| !moved.contains(&current.reader_of(*partition)));
         for task in moved {
-            if let (TaskId::Window(index), Some(stores)) = (task, &self.stores) {
+            if let (TaskId::Operator(index), Some(stores)) = (task, &self.stores) {
                 stores.all[index.0 as usize].leave_task().await;
             }
         }

@@ -18,7 +18,7 @@ use crate::registry::processors::Processors;
 use crate::registry::runner_notices::NotifyRunner;
 use crate::stats::ProcessorStats;
 use crate::status::description::ReadTasks;
-use crate::status::window_reads::ReadWindows;
+use crate::status::state_reads::ReadWindows;
 use crate::steps::slices::Slices;
 use crate::steps::stored_records::{ReadSize, StoredRecords, read_stored};
 

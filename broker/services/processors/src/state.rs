@@ -1,6 +1,6 @@
 //! What a task keeps between its turns: its positions, its progress, and its windows in memory and in its state file.
 //!
-//! Not here: the change log, which is the durable copy of the windows (`tasks::window`).
+//! Not here: the change log, which is the durable copy of the windows (`tasks::operator`).
 
 pub(crate) mod checkpoints;
 pub(crate) mod commit_note;
@@ -9,4 +9,4 @@ pub(crate) mod memory;
 pub(crate) mod place;
 pub(crate) mod positions;
 pub(crate) mod progress;
-pub(crate) mod window_stores;
+pub(crate) mod stores;

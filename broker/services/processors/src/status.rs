@@ -4,5 +4,5 @@ pub(crate) mod description;
 pub(crate) mod double_counts;
 mod forecast;
 pub(crate) mod omissions;
-pub(crate) mod window_reads;
+pub(crate) mod state_reads;
 pub(crate) mod writers;

@@ -1,12 +1,12 @@
 //! The tasks of processors. `task` has the loop of all three kinds: `forward` has no state, `regroup` sorts records by group, and
-//! `window` has the state.
+//! `operator` has the state.
 //!
 //! Not here: which tasks run on this node (`runner`).
 
 mod first_positions;
 pub(crate) mod forward;
 pub(crate) mod mixed_sources;
+pub(crate) mod operator;
 pub(crate) mod regroup;
 pub(crate) mod task;
 mod wall_clock;
-pub(crate) mod window;

@@ -23,7 +23,7 @@ pub fn spec(steps: Vec<ProcessorStep>) -> ProcessorSpec {
         timestamp: None,
         time_unit: None,
         steps,
-        aggregation: None,
+        operator: None,
         sink: name("out"),
         on_error: OnError { attempts: 2, then: Then::DeadLetter(None) },
         guarantee: Guarantee::ExactlyOnce,

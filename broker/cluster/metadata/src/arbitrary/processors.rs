@@ -10,9 +10,9 @@ use levada_model::{
 
 use super::draw::Draw;
 use crate::{
-    AggregateSpec, AggregationSpec, Clock, EmitSpec, Guarantee, ModuleVersionImage, OnError, ProcessorSpec,
-    ProcessorStep, SinkKey, SourceKey, SourcePosition, SourceSpec, SourceTime, SqlSpec, StartPosition, StateLayout,
-    StatefulSpec, Then, WebhookBody, WebhookImage,
+    Clock, EmitSpec, Guarantee, ModuleVersionImage, OnError, OperatorKind, OperatorSpec, ProcessorSpec, ProcessorStep,
+    SinkKey, SourceKey, SourcePosition, SourceSpec, SourceTime, SqlSpec, StartPosition, StateLayout, StatefulSpec,
+    Then, WebhookBody, WebhookImage,
 };
 
 impl Draw<'_> {
@@ -45,12 +45,12 @@ impl Draw<'_> {
         let [source, sink] = topics.map(|name| TopicName::new(name).expect("within the rule"));
         let module = ModuleRef { name: self.module(), version: None };
         let mut source = SourceSpec::new(source, StartPosition::Earliest);
-        let mut aggregate = AggregateSpec::Count;
+        let mut kind = OperatorKind::Count;
         if self.one_in(4) {
             source.name = self.maybe(Draw::text);
             source.group_by = self.maybe(|_| SourceKey::Key);
             source.timestamp = self.maybe(|_| SourceTime::Record);
-            aggregate = AggregateSpec::Stateful(StatefulSpec {
+            kind = OperatorKind::Stateful(StatefulSpec {
                 module: module.clone(),
                 config: self.text(),
                 clock: Clock::Event,
@@ -64,10 +64,10 @@ impl Draw<'_> {
             timestamp: None,
             time_unit: None,
             steps: vec![ProcessorStep::Transform { module, config: "{}".to_owned() }],
-            aggregation: self.one_in(2).then_some(AggregationSpec {
+            operator: self.one_in(2).then_some(OperatorSpec {
                 group_by: None,
                 window: None,
-                aggregate,
+                kind,
                 emit: EmitSpec::Changes,
                 idle_ms: None,
                 late: None,

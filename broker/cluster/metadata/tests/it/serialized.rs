@@ -40,7 +40,7 @@ fn spec() -> ProcessorSpec {
         timestamp: Some("/at".to_owned()),
         time_unit: None,
         steps: vec![filter, transform],
-        aggregation: None,
+        operator: None,
         sink: topic("large"),
         on_error: OnError { attempts: 3, then: Then::DeadLetter(None) },
         guarantee: Guarantee::ExactlyOnce,

@@ -198,7 +198,7 @@ fn earliest(image: &Image, spec: &ProcessorSpec, offsets: &Offsets) -> Vec<Sourc
 fn reset_to_earliest(image: &Image, name: &ProcessorName, positions: Vec<SourcePosition>) -> Command {
     let Some(state) = image.states.get(name) else { return reset_positions(image, name, positions, None) };
     let old = &state.layout;
-    // Window tasks read their source directly only while it has one partition for each.
+    // Operator tasks read their source directly only while it has one partition for each.
     let is_direct = old.groups.is_none() && !state.is_regrouping && positions.len() == old.task_count as usize;
     let layout = StateLayout {
         task_count: old.task_count,

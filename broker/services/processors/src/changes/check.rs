@@ -11,7 +11,7 @@ use levada_extension::{
     Aggregator, JsonPointer, ModuleCallError, ModuleConfigError, ModuleDigest, ModuleWork, Stateful, Transform,
 };
 use levada_metadata::{
-    AggregateSpec, AggregationSpec, EmitSpec, FieldSource, KeyPointers, ProcessorSpec, ProcessorStep, SourceKey,
+    EmitSpec, FieldSource, KeyPointers, OperatorKind, OperatorSpec, ProcessorSpec, ProcessorStep, SourceKey,
     SourceTime, StatefulSpec, Then, WindowShape, WindowSpec,
 };
 use levada_model::{ModuleRef, Operation, Principal, Resource, TopicName, dead_letter, limits};
@@ -186,14 +186,14 @@ async fn check_modules(
         checked.extend(usable.map(|(_, digest)| (module.clone(), digest)));
         return Ok(checked);
     }
-    let Some(aggregation) = &spec.aggregation else { return Ok(checked) };
-    let is_sql = matches!(aggregation.aggregate, AggregateSpec::Sql { .. });
+    let Some(operator) = &spec.operator else { return Ok(checked) };
+    let is_sql = matches!(operator.kind, OperatorKind::Sql { .. });
     let at = if is_sql { "/aggregate/sql/module" } else { "/aggregate" };
-    if let Some((module, config)) = aggregation.aggregate.module()
+    if let Some((module, config)) = operator.kind.module()
         && let Some((aggregator, digest)) = check_module(engine, who, module, config, at, wrong).await?
     {
         checked.push((module.clone(), digest));
-        if aggregation.window.is_some_and(|window| matches!(window.shape, WindowShape::Session { .. })) {
+        if operator.window.is_some_and(|window| matches!(window.shape, WindowShape::Session { .. })) {
             check_merge(engine, who, &aggregator, at, wrong).await?;
         }
     }
@@ -321,9 +321,9 @@ fn check_values(spec: &ProcessorSpec) -> WrongFields {
             ProcessorStep::Transform { .. } | ProcessorStep::Select(_) | ProcessorStep::Call { .. } => {}
         }
     }
-    if let Some(aggregation) = &spec.aggregation {
-        check_aggregation(aggregation, &mut wrong);
-        sql::check_operator(spec, aggregation, &mut wrong);
+    if let Some(operator) = &spec.operator {
+        check_operator(operator, &mut wrong);
+        sql::check_operator(spec, operator, &mut wrong);
     }
     wrong
 }
@@ -349,28 +349,28 @@ fn check_map(at: &str, pick: Option<&[String]>, set: &[(String, FieldSource)], w
     }
 }
 
-fn check_aggregation(aggregation: &AggregationSpec, wrong: &mut WrongFields) {
-    if let Some(key) = &aggregation.group_by {
+fn check_operator(operator: &OperatorSpec, wrong: &mut WrongFields) {
+    if let Some(key) = &operator.group_by {
         check_key("/group_by/json", key, wrong);
     }
-    if let Some(pointer) = aggregation.aggregate.pointer() {
-        check_pointer(&format!("/aggregate/{}/json", aggregation.aggregate.name()), pointer, wrong);
+    if let Some(pointer) = operator.kind.pointer() {
+        check_pointer(&format!("/aggregate/{}/json", operator.kind.name()), pointer, wrong);
     }
-    if let Some(idle_ms) = aggregation.idle_ms {
+    if let Some(idle_ms) = operator.idle_ms {
         check_ms("/idle_ms", idle_ms, 1..=limits::JSON_INTEGER_MAX, wrong);
     }
-    if let Some(window) = aggregation.window {
+    if let Some(window) = operator.window {
         return check_window(window, wrong);
     }
-    match &aggregation.aggregate {
-        AggregateSpec::Join { .. } | AggregateSpec::Over(_) => return,
-        AggregateSpec::Stateful(stateful) => return check_stateful(stateful, wrong),
+    match &operator.kind {
+        OperatorKind::Join { .. } | OperatorKind::Over(_) => return,
+        OperatorKind::Stateful(stateful) => return check_stateful(stateful, wrong),
         _ => (),
     }
     let dependent = [
-        ("/emit", aggregation.emit == EmitSpec::Final),
-        ("/idle_ms", aggregation.idle_ms.is_some()),
-        ("/late", aggregation.late.is_some()),
+        ("/emit", operator.emit == EmitSpec::Final),
+        ("/idle_ms", operator.idle_ms.is_some()),
+        ("/late", operator.late.is_some()),
     ];
     for (at, _) in dependent.into_iter().filter(|(_, is_present)| *is_present) {
         wrong.push((at.to_owned(), "it needs a window: a running aggregate never closes".to_owned()));

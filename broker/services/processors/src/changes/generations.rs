@@ -1,12 +1,12 @@
 //! Where a processor begins: with its first document, and after a reset. With state, each beginning is a new generation of
-//! that state, which fixes the number of its window tasks.
+//! that state, which fixes the number of its operator tasks.
 
 use std::sync::Arc;
 
 use levada_api::{ProcessorRank, SqlAggregate};
 use levada_engine::{EngineHandle, FetchError, PartitionHandle, Topic, highest_reset_epoch};
 use levada_metadata::{
-    AggregateSpec, Command, Image, ProcessorSpec, ProcessorStep, ResetImage, SourcePosition, StartPosition, StateLayout,
+    Command, Image, OperatorKind, ProcessorSpec, ProcessorStep, ResetImage, SourcePosition, StartPosition, StateLayout,
 };
 use levada_model::{GroupName, PartitionIndex, Principal, ProcessorName, TopicId};
 use levada_threads::random_id;
@@ -113,7 +113,7 @@ impl Processors {
             _ if self.is_running(name).await? => {
                 let reason = "the windows begin at the processor's positions: pause it first, and reset it for others"
                     .to_owned();
-                let field = spec.aggregation.as_ref().map_or("", |it| it.aggregate.field()).to_owned();
+                let field = spec.operator.as_ref().map_or("", |it| it.kind.field()).to_owned();
                 return Err(ProcessorError::StateConflict { field, reason });
             }
             (None, Some(before)) => {
@@ -198,7 +198,7 @@ pub(super) fn state_conflict(field: String, processor_exists: bool) -> Processor
     ProcessorError::StateConflict { field, reason: reason.to_owned() }
 }
 
-/// As many window tasks as the largest source has partitions; for a stage, the largest source of its query.
+/// As many operator tasks as the largest source has partitions; for a stage, the largest source of its query.
 fn new_layout(engine: &EngineHandle, spec: &ProcessorSpec, starts: &[Start]) -> Result<StateLayout, ProcessorError> {
     let topics = source_topics(spec);
     let Some(largest) = topics.iter().filter_map(|topic| Some(engine.topic(topic)?.state().active_count)).max() else {
@@ -219,13 +219,13 @@ fn new_layout(engine: &EngineHandle, spec: &ProcessorSpec, starts: &[Start]) -> 
     })
 }
 
-/// Whether each window task can read one partition of the only source, without regrouping.
+/// Whether each operator task can read one partition of the only source, without regrouping.
 fn reads_directly(spec: &ProcessorSpec, task_count: u32) -> bool {
-    let Some(aggregation) = &spec.aggregation else { return false };
-    match &aggregation.aggregate {
-        AggregateSpec::Join { .. } => false,
-        AggregateSpec::Sql { text, .. } if from_text::<SqlAggregate>(text).is_some_and(|sql| sql.subtract) => false,
-        AggregateSpec::Rank(text) if from_text::<ProcessorRank>(text).is_some_and(|rank| rank.subtract) => false,
+    let Some(operator) = &spec.operator else { return false };
+    match &operator.kind {
+        OperatorKind::Join { .. } => false,
+        OperatorKind::Sql { text, .. } if from_text::<SqlAggregate>(text).is_some_and(|sql| sql.subtract) => false,
+        OperatorKind::Rank(text) if from_text::<ProcessorRank>(text).is_some_and(|rank| rank.subtract) => false,
         // SQL decodes keys, so records with different bytes as their key can belong to one group.
         _ if spec.sql_field().is_some() => task_count == 1,
         _ => {

@@ -113,8 +113,8 @@ impl Processors {
         let Some((query, _)) = change.stages.last() else { return Ok(commands) };
         // A new document must not discard a state, nor the rows that a stage has written for the next one.
         let mut discarded = change.deleted.iter().filter_map(|name| known.states.get(name));
-        if let Some(old) = discarded.find(|state| !state.is_empty).and_then(|state| state.spec.aggregation.as_ref()) {
-            return Err(state_conflict(old.aggregate.field().to_owned(), known.processors.contains_key(query)));
+        if let Some(old) = discarded.find(|state| !state.is_empty).and_then(|state| state.spec.operator.as_ref()) {
+            return Err(state_conflict(old.kind.field().to_owned(), known.processors.contains_key(query)));
         }
         let is_paused = known.processors.get(query).is_some_and(|old| old.paused);
         for (name, spec) in &change.stages {

@@ -1,5 +1,5 @@
 //! The test whether another version of an aggregator's module can take over the state of a processor. It comes before the version
-//! is activated, or named in a document. Not here: the migration itself (`tasks::window`).
+//! is activated, or named in a document. Not here: the migration itself (`tasks::operator`).
 
 use std::sync::Arc;
 
@@ -10,12 +10,12 @@ use levada_model::ProcessorName;
 use levada_streams::{Calls, Operator, ProcessError, supports_merge};
 
 use super::commands::complete;
-use crate::aggregation::Aggregation;
 use crate::error::ProcessorError;
+use crate::operator::OperatorPlan;
 use crate::registry::processors::Processors;
 use crate::registry::runner_notices::followed;
-use crate::state::window_stores::Store;
-use crate::status::window_reads::Purpose;
+use crate::state::stores::Store;
+use crate::status::state_reads::Purpose;
 
 impl Processors {
     /// Tests the version that a new document names.
@@ -50,18 +50,18 @@ impl Processors {
     pub(crate) async fn test_version(
         &self,
         stores: &[&Store],
-        aggregation: &Aggregation,
+        operator_plan: &OperatorPlan,
         version: &Arc<ModuleVersionImage>,
         new_config: Option<&str>,
     ) -> Result<(), ProcessorError> {
-        let Some((module, config)) = aggregation.spec.aggregate.module() else { return Ok(()) };
+        let Some((module, config)) = operator_plan.spec.kind.module() else { return Ok(()) };
         let version = self.engine.load_version(&module.name, version).await.map_err(ProcessorError::busy)?;
         for store in stores {
             let version = version.clone();
             let config = new_config.unwrap_or(config).to_owned();
-            let user = aggregation.user.clone();
-            let source = aggregation.aggregator.clone();
-            let tested = store.read(&self.engine, aggregation, move |state, old| {
+            let user = operator_plan.user.clone();
+            let source = operator_plan.aggregator.clone();
+            let tested = store.read(&self.engine, operator_plan, move |state, old| {
                 let _trace = user.trace(&version);
                 let new = source.with_version(&*version, &config)?;
                 find_obstacle(&state.operator, old, Calls { aggregator: &*new, ..old })
@@ -75,7 +75,7 @@ impl Processors {
                 }
             };
             return Err(ProcessorError::StateConflict {
-                field: format!("{}/module", aggregation.spec.aggregate.field()),
+                field: format!("{}/module", operator_plan.spec.kind.field()),
                 reason,
             });
         }

@@ -4,7 +4,7 @@ use levada_api::{
     ProcessorDocument, ProcessorInput, ProcessorJoin, ProcessorRow, ProcessorStep, ProcessorTime, RowKindWord, SinkRow,
     SqlAggregate,
 };
-use levada_metadata::{AfterSpec, AggregateSpec, InputSpec, ProcessorSpec, SqlSpec};
+use levada_metadata::{AfterSpec, InputSpec, OperatorKind, ProcessorSpec, SqlSpec};
 use levada_model::TopicName;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -97,14 +97,14 @@ fn after(document: &ProcessorDocument, errors: &mut Errors) -> Option<AfterSpec>
     Some(AfterSpec { is_table: after.kind == RowKindWord::Table, steps: errors.steps("/after/steps", &after.steps) })
 }
 
-pub(super) fn sql_aggregate(sql: &SqlAggregate, errors: &mut Errors) -> AggregateSpec {
+pub(super) fn sql_aggregate(sql: &SqlAggregate, errors: &mut Errors) -> OperatorKind {
     let module = sql.module.as_ref().and_then(|call| {
         Some((errors.module("/aggregate/sql/module/module", &call.module)?, config_text(call.config.as_deref())))
     });
-    AggregateSpec::Sql { text: to_text(sql), module }
+    OperatorKind::Sql { text: to_text(sql), module }
 }
 
-pub(super) fn join(document: &ProcessorDocument, join: &ProcessorJoin, errors: &mut Errors) -> AggregateSpec {
+pub(super) fn join(document: &ProcessorDocument, join: &ProcessorJoin, errors: &mut Errors) -> OperatorKind {
     let sides = Vec::from_iter(join.left.topics().chain(join.right.topics()));
     let sources = &document.sources;
     let has_sides = sides.iter().all(|side| sources.iter().any(|source| source.topic == **side));
@@ -113,7 +113,7 @@ pub(super) fn join(document: &ProcessorDocument, join: &ProcessorJoin, errors: &
     }
     let steps =
         [errors.steps("/join/left/steps", &join.left.steps), errors.steps("/join/right/steps", &join.right.steps)];
-    AggregateSpec::Join { text: to_text(join), steps }
+    OperatorKind::Join { text: to_text(join), steps }
 }
 
 /// What a state depends on, besides the fields that the metadata compare themselves.
@@ -175,7 +175,7 @@ fn fixed_parts(document: &ProcessorDocument) -> Vec<(String, String)> {
 }
 
 pub(crate) fn join_of(spec: &ProcessorSpec) -> Option<ProcessorJoin> {
-    let AggregateSpec::Join { text, .. } = &spec.aggregation.as_ref()?.aggregate else { return None };
+    let OperatorKind::Join { text, .. } = &spec.operator.as_ref()?.kind else { return None };
     from_text(text)
 }
 

@@ -2,7 +2,7 @@
 
 use levada_api::strict::pointer_token;
 use levada_api::{ClockWord, ProcessorDocument, ProcessorStateful};
-use levada_metadata::{AggregateSpec, Clock, StatefulSpec};
+use levada_metadata::{Clock, OperatorKind, StatefulSpec};
 use levada_model::TopicName;
 
 use super::fields::{Errors, config_text};
@@ -12,7 +12,7 @@ pub(super) fn stateful(
     document: &ProcessorDocument,
     read: &ProcessorStateful,
     errors: &mut Errors,
-) -> Option<AggregateSpec> {
+) -> Option<OperatorKind> {
     check_combination(document, read, errors);
     let module = errors.module("/stateful/module", &read.module);
     let mut outputs = Vec::new();
@@ -21,7 +21,7 @@ pub(super) fn stateful(
         check_name(&at, name, errors);
         outputs.extend(errors.topic(&format!("{at}/topic"), &output.topic).map(|topic| (name.clone(), topic)));
     }
-    Some(AggregateSpec::Stateful(StatefulSpec {
+    Some(OperatorKind::Stateful(StatefulSpec {
         module: module?,
         config: config_text(read.config.as_deref()),
         clock: match read.clock {

@@ -13,20 +13,20 @@ use levada_streams::{Calls, ProcessError, Recomputation, StateQuery};
 use super::history::History;
 use super::slots::DryRunSlots;
 use super::types::Explanation;
-use crate::aggregation::Aggregation;
-use crate::aggregation::aggregator::LoadedAggregator;
 use crate::error::ProcessorError;
 use crate::in_memory::{DRY_RUN_MOMENT, Steps, load_aggregator};
+use crate::operator::OperatorPlan;
+use crate::operator::aggregator::LoadedAggregator;
 use crate::registry::processors::Processors;
 use crate::state::commit_note::UsedModule;
 use crate::steps::outcome::Output;
 use crate::steps::pipeline::Pipeline;
 use crate::steps::slices::Slices;
-use crate::tasks::window::output::source_location;
+use crate::tasks::operator::output::source_location;
 
 /// An explanation in progress.
 struct Replay {
-    aggregation: Aggregation,
+    operator_plan: OperatorPlan,
     recomputation: Recomputation,
     explanation: Explanation,
 }
@@ -54,7 +54,8 @@ pub(crate) async fn explain_window(
     let limit = limits::EXPLAINED_RECORDS_MAX;
     let query = StateQuery { key: Some(key.clone()), from, to, limit, ..StateQuery::default() };
     let mut found = processors.find_windows(name, query).await?;
-    let (Some((note, needs_merge)), Some(aggregation)) = (found.commit, Aggregation::new(&image.spec, user.clone())?)
+    let (Some((note, needs_merge)), Some(operator_plan)) =
+        (found.commit, OperatorPlan::new(&image.spec, user.clone())?)
     else {
         return Err(ProcessorError::Stateless(name.clone()));
     };
@@ -88,14 +89,14 @@ pub(crate) async fn explain_window(
     (explanation.expired, explanation.truncated) = (first != Some(*offsets.start()), history.next < until);
 
     let pipeline = match history.topic.name().is_internal() {
-        true => Pipeline::regrouped(&aggregation.spec),
+        true => Pipeline::regrouped(&operator_plan.spec),
         false => Pipeline::new(&image.spec, history.topic.name()),
     };
     let steps = Steps::new(engine, &user, Arc::new(pipeline?), true).await?;
-    let aggregator = load_aggregator(engine, &aggregation, note.aggregator(), true).await?;
-    let recomputation = Recomputation::new(aggregation.options, needs_merge, &explanation.entry);
+    let aggregator = load_aggregator(engine, &operator_plan, note.aggregator(), true).await?;
+    let recomputation = Recomputation::new(operator_plan.window_options, needs_merge, &explanation.entry);
     let slices = Slices::new(&processors.query_turns, who);
-    Replay { aggregation, recomputation, explanation }.run(history, (steps, &slices), &aggregator).await
+    Replay { operator_plan, recomputation, explanation }.run(history, (steps, &slices), &aggregator).await
 }
 
 impl Replay {
@@ -125,7 +126,7 @@ impl Replay {
     }
 
     fn add(&mut self, calls: Calls<'_>, outputs: &[Output]) -> Result<(), ModuleCallError> {
-        for offset in self.recomputation.add(calls, &self.aggregation.keyed(outputs, i64::MAX))? {
+        for offset in self.recomputation.add(calls, &self.operator_plan.keyed(outputs, i64::MAX))? {
             let output = &outputs[outputs.partition_point(|output| output.offset < offset)];
             let (topic, partition, offset) = source_location(output, calls);
             self.explanation.records.push(ExplainedRecord {

@@ -10,8 +10,8 @@ use levada_model::{ModuleName, Offset, Timestamp, limits};
 
 use super::history::History;
 use super::types::{DryRunRow, ProcessorDryRun};
-use crate::aggregation::emitted::output_topic;
 use crate::in_memory::{Cause, Failure, SinkRecord, Subject, Tally};
+use crate::operator::emitted::output_topic;
 
 /// The memory of a row or a failure without its bytes.
 const ENTRY_BYTES: usize = size_of::<DryRunRow>() + size_of::<RowId>();

@@ -11,7 +11,7 @@ use levada_streams::TIME_MS_MAX;
 
 use super::groups::{KeyedRow, RowColumns};
 use super::tally::Place;
-use crate::aggregation::merge::{Queue, Queued, merge_by_time};
+use crate::operator::merge::{Queue, Queued, merge_by_time};
 use crate::steps::outcome::Output;
 use crate::steps::regrouped::time_unless_ahead;
 

@@ -17,22 +17,22 @@ use super::group_queues::GroupQueues;
 use super::groups::Groups;
 use super::tally::{Cause, Place, Subject, Tally};
 use super::{RunError, RunMode};
-use crate::aggregation::aggregator::LoadedAggregator;
-use crate::aggregation::emitted::complete_record;
-use crate::aggregation::merge::{Queue, merge_by_time};
-use crate::aggregation::{Aggregation, idle_wait};
 use crate::error::ProcessorError;
+use crate::operator::aggregator::LoadedAggregator;
+use crate::operator::emitted::complete_record;
+use crate::operator::merge::{Queue, merge_by_time};
+use crate::operator::{OperatorPlan, idle_wait};
 use crate::status::writers::PendingRows;
 use crate::steps::keys::ONE_GROUP;
 use crate::steps::outcome::{BatchOutcome, Output, Rejection};
 use crate::steps::regrouped::partition_of;
 use crate::steps::slices::{SLICE, SliceSize};
+use crate::tasks::operator::output::{describe_timer, describe_window};
 use crate::tasks::regroup::time_hold::{HOLD, STEP};
-use crate::tasks::window::output::{describe_timer, describe_window};
 
 /// All that the jobs of an operator work on.
 pub(super) struct State {
-    pub(super) aggregation: Aggregation,
+    pub(super) operator_plan: OperatorPlan,
     aggregator: LoadedAggregator,
     mode: RunMode,
     merges: bool,
@@ -96,11 +96,11 @@ pub(super) type Results = (CallBatch, Vec<Cause>);
 
 /// Inputs and rounds.
 impl State {
-    pub(super) fn new(aggregation: Aggregation, aggregator: LoadedAggregator, merges: bool, mode: RunMode) -> Self {
-        let is_plain = matches!(aggregation.operator, OperatorOptions::Query(it) if it.windows == Windows::None);
-        let has_groups = matches!(mode, RunMode::Bounded { .. }) && is_plain && aggregation.module().is_none();
+    pub(super) fn new(operator_plan: OperatorPlan, aggregator: LoadedAggregator, merges: bool, mode: RunMode) -> Self {
+        let is_plain = matches!(operator_plan.options, OperatorOptions::Query(it) if it.windows == Windows::None);
+        let has_groups = matches!(mode, RunMode::Bounded { .. }) && is_plain && operator_plan.module().is_none();
         Self {
-            aggregation,
+            operator_plan,
             aggregator,
             mode,
             merges,
@@ -119,7 +119,7 @@ impl State {
 
     /// Its aggregates, if it has groups in place of an operator.
     pub(super) fn group_aggregates(&self) -> Option<&AggregatePlan> {
-        self.groups.as_ref().and(self.aggregation.aggregator.aggregates())
+        self.groups.as_ref().and(self.operator_plan.aggregator.aggregates())
     }
 
     pub(super) fn add_queue(&mut self, ahead_ms: i64) {
@@ -137,7 +137,7 @@ impl State {
     }
 
     pub(super) fn follow_stage(&mut self, earlier: &Self) {
-        if self.aggregation.has_stream_time() && (earlier.mixed.is_some() || earlier.aggregation.waits_for_time()) {
+        if self.operator_plan.has_stream_time() && (earlier.mixed.is_some() || earlier.operator_plan.waits_for_time()) {
             let tasks = earlier.operators.values().filter_map(|it| it.stream_time().zip(it.pending_from()));
             self.mixed.get_or_insert_default().of_stage = PendingRows { tasks: tasks.collect() };
         }
@@ -204,7 +204,7 @@ impl State {
             return Some(if self.mixed.is_some() { (self.rounds.began + STEP).max(*due_at) } else { *due_at });
         }
         let operator = self.operators.values().next().filter(|operator| operator.next_idle_close().is_some())?;
-        Some(Instant::now() + idle_wait(operator, self.aggregation.idle_at(operator)?, now))
+        Some(Instant::now() + idle_wait(operator, self.operator_plan.idle_at(operator)?, now))
     }
 
     pub(super) fn state_bytes(&self) -> usize {
@@ -234,7 +234,7 @@ impl State {
         if finishes {
             return operator.finish();
         }
-        let is_idle = self.aggregation.idle_at(operator).is_some_and(|idle_at| idle_at <= now);
+        let is_idle = self.operator_plan.idle_at(operator).is_some_and(|idle_at| idle_at <= now);
         if self.mode == RunMode::Push && self.rounds.held.is_empty() && is_idle {
             operator.advance_idle(now);
         }
@@ -242,7 +242,7 @@ impl State {
 
     /// Whether a new operator keeps its rows until the round ends.
     fn is_bounded(&self) -> bool {
-        let can_continue = match self.aggregation.operator {
+        let can_continue = match self.operator_plan.options {
             OperatorOptions::Query(options) => options.windows == Windows::None,
             OperatorOptions::Join(JoinOptions { shape, .. }) => {
                 matches!(shape, JoinShape::Tables | JoinShape::ForeignKey { .. })
@@ -255,7 +255,7 @@ impl State {
 
     fn owes_one_row(&self) -> bool {
         matches!(self.mode, RunMode::Bounded { has_one_row: true, .. })
-            && self.aggregation.is_aggregate()
+            && self.operator_plan.is_aggregate()
             && self.rounds.has_history
             && self.merged.before + self.merged.used as u64 == 0
     }
@@ -346,7 +346,7 @@ impl State {
         let is_bounded = self.is_bounded();
         let (count, rows_max) = match tally.trace {
             // With several timers in a call, their order would depend on the CPU time of the module.
-            Some(_) if self.aggregation.is_stateful() => (1, 1),
+            Some(_) if self.operator_plan.is_stateful() => (1, 1),
             Some(_) => (1, limits::WINDOWS_PER_RECORD_MAX),
             None => (self.size.0, rows_max),
         };
@@ -355,26 +355,26 @@ impl State {
         let outputs = &merged.outputs[merged.used..][..count];
         let holds_history =
             !is_bounded && self.mixed.as_ref().is_some_and(|it| self.state_bytes() < it.state_bytes_max);
-        let is_held = (self.rounds.has_history || holds_history) && self.aggregation.has_stream_time();
-        let mut records = self.aggregation.keyed(outputs, i64::MAX);
+        let is_held = (self.rounds.has_history || holds_history) && self.operator_plan.has_stream_time();
+        let mut records = self.operator_plan.keyed(outputs, i64::MAX);
         for (record, (place, advances_to)) in records.iter_mut().zip(&merged.origins[merged.used..]) {
             (record.advances_to, record.is_held) = (*advances_to, is_held);
             // A module that is no function of SQL may read where its record is stored.
-            record.offset = if self.aggregation.is_sql() { record.offset } else { place.offset };
+            record.offset = if self.operator_plan.is_sql() { record.offset } else { place.offset };
         }
         if let RunMode::DryRun { present, .. } = self.mode {
-            self.aggregation.limit_to_present(&mut records, present);
+            self.operator_plan.limit_to_present(&mut records, present);
         }
         let task = with_backlog.unwrap_or_else(|| self.task_of(&outputs[0]));
         let operator = self.operators.entry(task).or_insert_with(|| match is_bounded {
-            true => Operator::bounded(self.aggregation.operator, self.merges),
-            false => Operator::new(self.aggregation.operator, self.merges),
+            true => Operator::bounded(self.operator_plan.options, self.merges),
+            false => Operator::new(self.operator_plan.options, self.merges),
         });
         operator.set_plan_rows_max(rows_max);
         // It has no change log that an older node could read.
         operator.allow_entries();
         // A module that sets its timers by its own clock must see the time of the history.
-        if self.aggregation.is_stateful() {
+        if self.operator_plan.is_stateful() {
             let times = records.iter().map(|record| record.advances_to).chain(operator.stream_time());
             calls.moment.time = times.fold(calls.moment.time, Timestamp::max);
             // Each event has its own call, so with one seed all would get the same random numbers.
@@ -386,7 +386,7 @@ impl State {
             Err(ProcessError::Unavailable(error)) => return Err(ProcessorError::busy(error).into()),
             Err(ProcessError::Record(error)) => {
                 let key = records.first().map(|it| it.group);
-                let rejection = rejection(&self.aggregation, &error, error.to_string());
+                let rejection = rejection(&self.operator_plan, &error, error.to_string());
                 tally.reject_of_key(merged.last, key, None, &rejection)?;
                 // A record can be skipped, but a backlog cannot.
                 if with_backlog.is_some() {
@@ -401,7 +401,7 @@ impl State {
             self.rounds.hold(time);
         }
         let locate = &|output: &Output| tally.locate(merged.place_of(output.offset));
-        let mut counts = self.aggregation.count_unused(outputs, &outcome, locate);
+        let mut counts = self.operator_plan.count_unused(outputs, &outcome, locate);
         self.aggregator.count_faults(&outputs[..outcome.used], &tally.locate(merged.last), locate, &mut counts);
         tally.counts.add(&counts);
         Ok(outcome)
@@ -413,7 +413,7 @@ impl State {
 
     fn task_of(&self, output: &Output) -> PartitionIndex {
         let has_one_task = matches!(
-            self.aggregation.operator,
+            self.operator_plan.options,
             OperatorOptions::Join(JoinOptions { shape: JoinShape::ForeignKey { .. }, .. })
         );
         match self.mode {
@@ -447,7 +447,8 @@ impl State {
         let mut judged = BatchOutcome::default();
         judged.add_faults(faults.take());
         judged.failed_expressions.sort_unstable();
-        let rejections = failed.iter().map(|(at, error)| (*at, rejection(&self.aggregation, error, error.to_string())));
+        let rejections =
+            failed.iter().map(|(at, error)| (*at, rejection(&self.operator_plan, error, error.to_string())));
         judged.rejected.extend(rejections);
         tally.add(&judged, &|offset| merged.place_of(offset))?;
         Ok(outcome)
@@ -479,7 +480,7 @@ impl State {
         (batch, causes): &mut Results,
     ) -> Result<(), RunError> {
         let last = self.merged.last;
-        let mut sections = self.aggregation.results(outcome, calls).sections;
+        let mut sections = self.operator_plan.results(outcome, calls).sections;
         let first_cause = causes.len() as u64;
         for row in &outcome.rows {
             let subject =
@@ -505,9 +506,9 @@ impl State {
             batch.sections.push(section);
         }
         for (row, error) in &outcome.failed {
-            let timer = self.aggregation.is_stateful().then_some(row.timestamp);
+            let timer = self.operator_plan.is_stateful().then_some(row.timestamp);
             let subject = if timer.is_some() { describe_timer(row) } else { describe_window(row) };
-            let rejection = rejection(&self.aggregation, error, format!("{subject} failed: {error}"));
+            let rejection = rejection(&self.operator_plan, error, format!("{subject} failed: {error}"));
             tally.reject_of_key(last, Some(&row.key), timer, &rejection)?;
         }
         Ok(())
@@ -563,9 +564,9 @@ impl Rounds {
     }
 }
 
-fn rejection(aggregation: &Aggregation, error: &ModuleCallError, reason: String) -> Rejection {
+fn rejection(operator_plan: &OperatorPlan, error: &ModuleCallError, reason: String) -> Rejection {
     Rejection {
-        module: aggregation.module().cloned(),
+        module: operator_plan.module().cloned(),
         is_too_large: SqlAggregator::is_too_large(error),
         ..Rejection::new(reason)
     }

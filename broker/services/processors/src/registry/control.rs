@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use super::log_lines::LineLog;
 use crate::definition::Definition;
 use crate::state::progress::Progress;
-use crate::state::window_stores::Stores;
+use crate::state::stores::Stores;
 use crate::task_error::Failure;
 use crate::types::ProcessorState;
 
@@ -28,11 +28,11 @@ pub(crate) struct Control {
     status: WatchedValue<Status>,
     pub(crate) closing: Notify,
     pub(crate) progress: Mutex<BTreeMap<PartitionKey, Arc<Progress>>>,
-    /// The state of its window tasks, after it was restored.
+    /// The state of its operator tasks, after it was restored.
     pub(crate) stores: WatchedValue<Option<Arc<Stores>>>,
     /// The failure of a task on another node, until the runner takes it.
     pub(crate) failed_elsewhere: Mutex<Option<(Definition, Failure)>>,
-    /// The window tasks of this node that have not checked the groups of their first batch yet.
+    /// The operator tasks of this node that have not checked the groups of their first batch yet.
     pub(crate) unchecked: WatchedValue<BTreeSet<PartitionIndex>>,
     pub(crate) log: LineLog,
 }
@@ -72,7 +72,7 @@ impl Control {
         self.status.read(|status| status.waiting.clone())
     }
 
-    /// Waits until the window tasks of this node have checked the groups of their first batches.
+    /// Waits until the operator tasks of this node have checked the groups of their first batches.
     pub(crate) async fn first_batches_checked(&self) {
         self.unchecked.wait_for(|tasks| tasks.is_empty().then_some(())).await;
     }

@@ -36,7 +36,7 @@ pub(crate) enum Notice {
     Follow { retries: bool },
     /// A task of this version of the document has failed, so all tasks stop. The call does not wait for that.
     Failed { version: u64, failure: Failure },
-    /// The call returns when the node's window tasks have checked the groups of their first batches.
+    /// The call returns when the node's operator tasks have checked the groups of their first batches.
     FirstBatches,
 }
 

@@ -12,9 +12,9 @@ use crate::definition::{Definition, Role};
 use crate::registry::processors::Processors;
 use crate::state::checkpoints::Load;
 use crate::state::memory::{GROWTH_PAUSE, StateMemory};
-use crate::state::window_stores::Store;
+use crate::state::stores::Store;
 use crate::task_error::Halt;
-use crate::tasks::window::standby::Standby;
+use crate::tasks::operator::standby::Standby;
 
 /// The background work for the windows of one task. Dropping it stops the work.
 pub(super) struct Keeper {

@@ -15,22 +15,22 @@ use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
 
 use super::Runner;
-use crate::aggregation::Aggregation;
 use crate::definition::{Definition, TaskId};
 use crate::document::from_text;
 use crate::document::permissions::module_user;
+use crate::operator::OperatorPlan;
 use crate::registry::batch_places::BatchPermits;
 use crate::registry::processors::Processors;
 use crate::state::memory::MemoryShare;
-use crate::state::window_stores::{NodeParts, Stores};
+use crate::state::stores::{NodeParts, Stores};
 use crate::steps::pipeline::{InvalidDocument, Pipeline};
 use crate::task_error::{Halt, TaskEnd};
 use crate::tasks::forward::ForwardTask;
+use crate::tasks::operator::OperatorTask;
 use crate::tasks::regroup::RegroupTask;
 use crate::tasks::task::commit_session::CommitSession;
 use crate::tasks::task::source::Source;
 use crate::tasks::task::{Plan, Task};
-use crate::tasks::window::WindowTask;
 
 impl Runner {
     /// Restores the state, and starts the missing tasks of a processor that runs.
@@ -38,19 +38,19 @@ impl Runner {
         self.waiters.clear();
         let image = &definition.image;
         let spec = &definition.image.spec;
-        let aggregation = Aggregation::new(spec, self.user(processors, image))?;
-        let stateful = definition.state.as_ref().zip(aggregation.map(Arc::new));
-        if let Some((state, aggregation)) = &stateful
+        let operator_plan = OperatorPlan::new(spec, self.user(processors, image))?;
+        let stateful = definition.state.as_ref().zip(operator_plan.map(Arc::new));
+        if let Some((state, operator_plan)) = &stateful
             && self.tasks.is_empty()
         {
-            self.restore(processors, definition, state, aggregation).await?;
+            self.restore(processors, definition, state, operator_plan).await?;
         }
         if image.paused || self.failure.is_some() || self.denial.is_some() {
             return self.fence_stopped(processors, definition).await;
         }
         let sources = spec.sources.iter().map(|source| self.watch_topic(processors, "source", &source.topic));
         let topics = sources.collect::<Result<Vec<_>, _>>()?;
-        let Some((state, aggregation)) = stateful else {
+        let Some((state, operator_plan)) = stateful else {
             return self.start_forward_tasks(processors, definition, &topics).await;
         };
         let mut sources = Vec::new();
@@ -69,11 +69,11 @@ impl Runner {
             return Ok(());
         }
         self.stop_tasks().await;
-        let stores = self.restore(processors, definition, state, &aggregation).await?;
+        let stores = self.restore(processors, definition, state, &operator_plan).await?;
         if must_regroup {
-            return self.regroup(processors, definition, &stores, &aggregation).await;
+            return self.regroup(processors, definition, &stores, &operator_plan).await;
         }
-        self.start_window_tasks(processors, definition, &stores, &aggregation, sources).await
+        self.start_operator_tasks(processors, definition, &stores, &operator_plan, sources).await
     }
 
     /// Whether this node must read a partition, and no task does.
@@ -120,12 +120,12 @@ impl Runner {
     }
 
     /// Starts this node's tasks of a processor with state.
-    async fn start_window_tasks(
+    async fn start_operator_tasks(
         &mut self,
         processors: &Processors,
         definition: &Definition,
         stores: &Stores,
-        aggregation: &Arc<Aggregation>,
+        operator_plan: &Arc<OperatorPlan>,
         mut sources: Vec<Source>,
     ) -> Result<(), Halt> {
         let plan = self.plan(processors, definition)?;
@@ -134,9 +134,9 @@ impl Runner {
             None => sources,
             Some(id) => {
                 let groups = internal_topic(processors, id).await?;
-                let regrouped = self.sources_of(&groups, Pipeline::regrouped(&aggregation.spec)?);
+                let regrouped = self.sources_of(&groups, Pipeline::regrouped(&operator_plan.spec)?);
                 if runs_here(processors, definition, TaskId::Regroup) {
-                    let work = RegroupTask::new(layout.clone(), groups, aggregation.clone(), &mut sources);
+                    let work = RegroupTask::new(layout.clone(), groups, operator_plan.clone(), &mut sources);
                     self.spawn(Task::new(plan.clone(), sources), |task| task.run(work));
                 }
                 regrouped
@@ -144,13 +144,13 @@ impl Runner {
         };
         let first_batches = (layout.groups.is_none() && inputs.len() > 1).then(|| Arc::new(OnceCell::new()));
         let mut own: Vec<_> = stores.all.iter().zip(inputs).collect();
-        own.retain(|(store, _)| runs_here(processors, definition, TaskId::Window(store.index)));
+        own.retain(|(store, _)| runs_here(processors, definition, TaskId::Operator(store.index)));
         let unchecked = own.iter().filter(|_| first_batches.is_some()).map(|(store, _)| store.index);
         self.control.unchecked.modify(|tasks| *tasks = unchecked.collect());
         for (store, mut input) in own {
             input.progress = store.progress.clone();
             let work =
-                WindowTask::new(store.clone(), aggregation.clone(), definition.aggregator, first_batches.clone());
+                OperatorTask::new(store.clone(), operator_plan.clone(), definition.aggregator, first_batches.clone());
             self.spawn(Task::new(plan.clone(), vec![input]), |task| task.run(work));
         }
         Ok(())
@@ -162,7 +162,7 @@ impl Runner {
         processors: &Arc<Processors>,
         definition: &Definition,
         state: &StateImage,
-        aggregation: &Arc<Aggregation>,
+        operator_plan: &Arc<OperatorPlan>,
     ) -> Result<Arc<Stores>, Halt> {
         if self.unfenced.contains(&TaskId::Regroup) {
             // Also for a paused processor, so that no reader waits for a transaction from before.
@@ -176,21 +176,21 @@ impl Runner {
         let stores = self.stores.get_or_insert_with(|| {
             let memory = Arc::new(MemoryShare::new(processors.memory.clone(), definition.image.owner.clone()));
             let node = NodeParts { memory, files: processors.files.clone(), woken: self.control.woken.clone() };
-            Arc::new(Stores::new(&self.name, state, log, aggregation.operator, node))
+            Arc::new(Stores::new(&self.name, state, log, operator_plan.options, node))
         });
         let stores = stores.clone();
         self.follow_roles(processors, definition).await;
         let mut restores = JoinSet::new();
         for store in &stores.all {
-            let task = TaskId::Window(store.index);
+            let task = TaskId::Operator(store.index);
             if runs_here(processors, definition, task) && !store.is_usable().await {
                 let store = store.clone();
                 let processors = processors.clone();
                 let definition = definition.clone();
-                let aggregation = aggregation.clone();
+                let operator_plan = operator_plan.clone();
                 restores.spawn(async move {
                     CommitSession::open(&processors, &definition, task).await?;
-                    store.restore(&processors, &aggregation).await
+                    store.restore(&processors, &operator_plan).await
                 });
             }
         }
@@ -199,14 +199,14 @@ impl Runner {
         Ok(stores)
     }
 
-    /// Changes to regrouped records. One command stops the window tasks of all nodes. Then the node of the first task fences them,
+    /// Changes to regrouped records. One command stops the operator tasks of all nodes. Then the node of the first task fences them,
     /// and a second command stores their positions, at which the regroup task begins.
     async fn regroup(
         &mut self,
         processors: &Arc<Processors>,
         definition: &Definition,
         stores: &Stores,
-        aggregation: &Aggregation,
+        operator_plan: &OperatorPlan,
     ) -> Result<(), Halt> {
         // If the outcome of a command is not known, no task may read the source again.
         self.must_regroup = true;
@@ -216,17 +216,17 @@ impl Runner {
             processors.propose(command).await.map_err(|error| Halt::Restart(error.to_string()))?;
             return Err(Halt::Regroup);
         }
-        if !runs_here(processors, definition, TaskId::Window(PartitionIndex(0))) {
+        if !runs_here(processors, definition, TaskId::Operator(PartitionIndex(0))) {
             return Ok(());
         }
         let mut positions = Vec::new();
         for store in &stores.all {
-            CommitSession::open(processors, definition, TaskId::Window(store.index)).await?;
+            CommitSession::open(processors, definition, TaskId::Operator(store.index)).await?;
             // A standby must not read beside the restore.
             self.stop_keeper(store.index).await;
-            let restored = store.restore(processors, aggregation).await;
+            let restored = store.restore(processors, operator_plan).await;
             positions.extend(store.lock().await.map(|state| state.note.input()));
-            if !runs_here(processors, definition, TaskId::Window(store.index)) {
+            if !runs_here(processors, definition, TaskId::Operator(store.index)) {
                 store.drop_windows().await;
                 processors.remove_unused_files().await;
             }

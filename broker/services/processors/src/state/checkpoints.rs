@@ -11,7 +11,7 @@ use levada_streams::{FileError, JoinOptions, JoinShape, OperatorOptions};
 use levada_threads::run_blocking;
 use tokio::time::Instant;
 
-use super::window_stores::{SavedState, Store, WindowState};
+use super::stores::{OperatorState, SavedState, Store};
 use crate::steps::findings::excerpt;
 use crate::steps::keys::ONE_GROUP;
 use crate::task_error::Halt;
@@ -58,7 +58,12 @@ impl Store {
     }
 
     /// As [`tidy`](Self::tidy), with the lock. Blocks.
-    pub(crate) fn tidy_locked(&self, engine: &EngineHandle, state: &mut WindowState, load: Load) -> Result<Rest, Halt> {
+    pub(crate) fn tidy_locked(
+        &self,
+        engine: &EngineHandle,
+        state: &mut OperatorState,
+        load: Load,
+    ) -> Result<Rest, Halt> {
         self.evict(state);
         let unsaved_bytes = state.operator.unsaved_bytes() as u64;
         let is_due = self.memory.needs_checkpoint(unsaved_bytes, state.unsaved_log_bytes, state.largest_group_bytes())
@@ -80,7 +85,7 @@ impl Store {
         Ok(Rest::Nothing)
     }
 
-    fn evict(&self, state: &mut WindowState) {
+    fn evict(&self, state: &mut OperatorState) {
         self.count_memory(state);
         if let bytes @ 1.. = self.memory.excess_bytes() {
             state.operator.evict(usize::try_from(bytes).unwrap_or(usize::MAX));
@@ -89,7 +94,7 @@ impl Store {
     }
 
     /// Whether a start from the file would read much of the change log, or could not use the file.
-    fn is_file_behind(&self, state: &WindowState) -> bool {
+    fn is_file_behind(&self, state: &OperatorState) -> bool {
         let (Some(saved), Some(place)) = (&state.saved, &state.place) else { return false };
         if state.is_migrating || saved.offset == Some(place.offset) {
             return false;
@@ -99,7 +104,7 @@ impl Store {
             || state.unsaved_log_bytes > self.memory.unsaved_log_bytes_max(state.largest_group_bytes())
     }
 
-    fn write_checkpoint(&self, state: &mut WindowState) -> Result<(), FileError> {
+    fn write_checkpoint(&self, state: &mut OperatorState) -> Result<(), FileError> {
         let saved = match &mut state.saved {
             Some(saved) => saved,
             None => {
@@ -132,7 +137,7 @@ impl Store {
     }
 }
 
-impl WindowState {
+impl OperatorState {
     /// The memory of the largest group in the last checkpoint.
     fn largest_group_bytes(&self) -> u64 {
         self.operator.largest_saved_group().map_or(0, |(_, bytes)| bytes as u64)

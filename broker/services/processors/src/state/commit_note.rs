@@ -1,4 +1,4 @@
-//! What a window task stores beside its windows: its position, its counts, and the modules that it has used.
+//! What an operator task stores beside its windows: its position, its counts, and the modules that it has used.
 
 use levada_extension::ModuleDigest;
 use levada_metadata::SourcePosition;

@@ -1,5 +1,5 @@
 //! The commit of a change log at which a copy of the state is: the windows in memory, or a state file. Not here: the check of a
-//! place against the log (`tasks::window`).
+//! place against the log (`tasks::operator`).
 
 use levada_engine::PartitionHandle;
 use levada_model::{LeaderEpoch, Offset, TopicId};

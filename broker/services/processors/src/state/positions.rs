@@ -1,7 +1,7 @@
 //! The positions of tasks as committed offsets of the processor's group.
 //!
-//! For a window task they are only for display: its position is in its change log. A regroup task marks its positions with the
-//! id of the topic that it writes, so that those of an earlier generation or of window tasks do not count.
+//! For an operator task they are only for display: its position is in its change log. A regroup task marks its positions with the
+//! id of the topic that it writes, so that those of an earlier generation or of operator tasks do not count.
 //!
 //! The table of a stream-table join has a second position, which is in the metadata of the first.
 //!

@@ -17,7 +17,7 @@ pub(crate) type Progress = Mutex<Report>;
 pub(crate) struct Report {
     /// None while only the processor's group knows it.
     pub(crate) position: Option<Position>,
-    /// A window task restores them from its change log, and other tasks from their committed positions.
+    /// An operator task restores them from its change log, and other tasks from their committed positions.
     pub(crate) counts: Counts,
     /// Whether stream time is held back, or closed windows still wait for their final rows.
     pub(crate) has_backlog: bool,

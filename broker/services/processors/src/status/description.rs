@@ -24,7 +24,7 @@ use crate::error::ProcessorError;
 use crate::registry::processors::Processors;
 use crate::state::positions::{Position, committed_counts};
 use crate::state::progress::Report;
-use crate::state::window_stores::RESTORING;
+use crate::state::stores::RESTORING;
 use crate::steps::counts::Counts;
 use crate::steps::findings::join_warnings;
 use crate::steps::pipeline::steps_at;
@@ -218,7 +218,7 @@ impl Processors {
         let mut topics: Vec<_> = spec.sources.iter().filter_map(|source| self.engine.topic(&source.topic)).collect();
         if let Some(layout) = definition.state.as_ref().map(|state| &state.layout) {
             for index in (0..layout.task_count).map(PartitionIndex) {
-                definition.node_of(TaskId::Window(index)).ok_or_else(|| ClusterError::no_leader(index))?;
+                definition.node_of(TaskId::Operator(index)).ok_or_else(|| ClusterError::no_leader(index))?;
                 let position = reports.get(&(layout.input(), index)).and_then(|report| report.position);
                 position.ok_or_else(|| ProcessorError::busy(RESTORING))?;
             }
@@ -233,7 +233,7 @@ impl Processors {
             }));
         }
         self.add_positions(definition, &mut all).await?;
-        // After the positions: what the regroup task has committed is then in the lag of the window tasks.
+        // After the positions: what the regroup task has committed is then in the lag of the operator tasks.
         let refreshed = refresh_marks(all.iter().map(|(_, partition, _)| partition));
         let refreshed = timeout(ANSWER_WAIT_MAX, refreshed).await;
         refreshed.map_err(|_| ProcessorError::busy("a partition that it reads has no leader that answers"))??;

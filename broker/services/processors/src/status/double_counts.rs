@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use levada_api::{ProcessorRow, RowKindWord, SqlAggregate};
-use levada_metadata::{AggregateSpec, AggregationSpec, EmitSpec, Image, ProcessorSpec, StateLayout};
+use levada_metadata::{EmitSpec, Image, OperatorKind, OperatorSpec, ProcessorSpec, StateLayout};
 use levada_model::TopicName;
 use levada_sql::syntax::functions_without_distinct;
 
@@ -17,12 +17,12 @@ const ADDING_FAMILIES: [&str; 6] = ["STDDEV", "VAR", "COVAR", "CORR", "PERCENTIL
 
 /// The warning for an aggregate that takes each update of an earlier aggregate for a new record.
 pub(crate) fn updates_warning(image: &Image, spec: &ProcessorSpec) -> Option<String> {
-    let own = &spec.aggregation.as_ref().filter(|it| adds_records(spec, &it.aggregate))?.aggregate;
+    let own = &spec.operator.as_ref().filter(|it| adds_records(spec, &it.kind))?.kind;
     let mut sources = spec.sources.iter().map(|source| &source.topic).filter(|topic| !topic.is_internal());
     sources.find_map(|topic| {
         let (writer, earlier) = earlier_aggregates(image, topic)
             .into_iter()
-            .find(|(_, earlier)| earlier.emit == EmitSpec::Changes && !keeps_last_update(own, &earlier.aggregate))?;
+            .find(|(_, earlier)| earlier.emit == EmitSpec::Changes && !keeps_last_update(own, &earlier.kind))?;
         let remedy = match (earlier.window, &writer.sql.query) {
             (Some(_), Some(_)) => "use EMIT FINAL in the query that computes them",
             (Some(_), None) => r#"set "emit":"final" in the processor that computes them"#,
@@ -44,15 +44,15 @@ pub(super) fn unclean_warning(image: &Image, Definition { name, .. }: &Definitio
 }
 
 /// Whether an aggregate takes each record as a new one. A module, and the other functions of SQL, may be made for updates.
-fn adds_records(spec: &ProcessorSpec, aggregate: &AggregateSpec) -> bool {
+fn adds_records(spec: &ProcessorSpec, aggregate: &OperatorKind) -> bool {
     match aggregate {
-        AggregateSpec::Module { .. }
-        | AggregateSpec::Stateful(_)
-        | AggregateSpec::Join { .. }
-        | AggregateSpec::Table(_)
-        | AggregateSpec::Rank(_)
-        | AggregateSpec::Over(_) => false,
-        AggregateSpec::Sql { text, .. } => {
+        OperatorKind::Module { .. }
+        | OperatorKind::Stateful(_)
+        | OperatorKind::Join { .. }
+        | OperatorKind::Table(_)
+        | OperatorKind::Rank(_)
+        | OperatorKind::Over(_) => false,
+        OperatorKind::Sql { text, .. } => {
             let row = spec.sql.row.as_deref().and_then(from_text::<ProcessorRow>);
             let calls = from_text::<SqlAggregate>(text).map(|sql| sql.calls).unwrap_or_default();
             row.is_none_or(|row| row.kind == RowKindWord::Stream)
@@ -68,32 +68,32 @@ fn is_adding(function: &str) -> bool {
 }
 
 /// Whether the updates of the earlier aggregate only move in the direction that the later one selects.
-fn keeps_last_update(later: &AggregateSpec, earlier: &AggregateSpec) -> bool {
-    use AggregateSpec::{Count, Max, Min};
+fn keeps_last_update(later: &OperatorKind, earlier: &OperatorKind) -> bool {
+    use OperatorKind::{Count, Max, Min};
     matches!((later, earlier), (Max(_), Max(_) | Count) | (Min(_), Min(_)))
 }
 
 /// The aggregates whose rows reach a topic, directly or through processors without state.
-fn earlier_aggregates<'a>(image: &'a Image, topic: &'a TopicName) -> Vec<(&'a ProcessorSpec, &'a AggregationSpec)> {
+fn earlier_aggregates<'a>(image: &'a Image, topic: &'a TopicName) -> Vec<(&'a ProcessorSpec, &'a OperatorSpec)> {
     let mut topics = vec![topic];
     let mut seen = BTreeSet::new();
     let mut found = Vec::new();
     while let Some(topic) = topics.pop() {
         for writer in image.writers_of(topic).filter(|writer| seen.insert(*writer)) {
             let spec = &*image.processors[writer].spec;
-            match &spec.aggregation {
+            match &spec.operator {
                 _ if spec.sql.after.as_ref().is_some_and(|after| !after.is_table) => (),
                 None => topics.extend(spec.sources.iter().map(|source| &source.topic)),
-                Some(AggregationSpec {
-                    aggregate:
-                        AggregateSpec::Join { .. }
-                        | AggregateSpec::Table(_)
-                        | AggregateSpec::Rank(_)
-                        | AggregateSpec::Over(_)
-                        | AggregateSpec::Stateful(_),
+                Some(OperatorSpec {
+                    kind:
+                        OperatorKind::Join { .. }
+                        | OperatorKind::Table(_)
+                        | OperatorKind::Rank(_)
+                        | OperatorKind::Over(_)
+                        | OperatorKind::Stateful(_),
                     ..
                 }) => (),
-                Some(aggregation) => found.push((spec, aggregation)),
+                Some(operator) => found.push((spec, operator)),
             }
         }
     }

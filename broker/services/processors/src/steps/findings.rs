@@ -1,5 +1,5 @@
 //! Why a processor does not use records, for its warning and its log: each cause with a count and one record. Not here: which
-//! causes there are (`scan/flaws`, `aggregation`), and how the readers of its result learn of them (`omissions`).
+//! causes there are (`scan/flaws`, `operator`), and how the readers of its result learn of them (`omissions`).
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

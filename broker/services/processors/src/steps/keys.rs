@@ -7,7 +7,7 @@ use std::fmt::Write;
 
 use bytes::Bytes;
 use levada_extension::{CallBatch, JsonPointerError, JsonPointers, MalformedRecord};
-use levada_metadata::{AggregateSpec, AggregationSpec};
+use levada_metadata::{OperatorKind, OperatorSpec};
 use levada_model::{Offset, Record, Timestamp};
 use levada_sql::OverPlan;
 use levada_streams::{TIME_MS_MAX, group_key};
@@ -108,8 +108,8 @@ impl Keying {
 
 impl TimeUse {
     /// That of an aggregate. A built-in one or a module always needs the time.
-    pub(crate) fn of_aggregate(spec: &AggregationSpec) -> Self {
-        let is_sql = matches!(spec.aggregate, AggregateSpec::Sql { .. } | AggregateSpec::Rank(_));
+    pub(crate) fn of_aggregate(spec: &OperatorSpec) -> Self {
+        let is_sql = matches!(spec.kind, OperatorKind::Sql { .. } | OperatorKind::Rank(_));
         if is_sql && spec.window.is_none() { Self::None } else { Self::Windows }
     }
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use levada_extension::{
     CallBatch, CallRecord, JsonFilter, JsonMap, JsonPointer, JsonPointerError, JsonPointers, MalformedRecord,
 };
-use levada_metadata::{AggregateSpec, AggregationSpec, KeyPointers, ProcessorSpec, ProcessorStep};
+use levada_metadata::{KeyPointers, OperatorKind, OperatorSpec, ProcessorSpec, ProcessorStep};
 use levada_model::{Counting, JsonTest, TimeReading, TimeUnit, Timestamp, TopicName, json, limits};
 use levada_streams::group_key;
 
@@ -74,7 +74,7 @@ impl Scan {
     /// The scan of a source's records, with the times that the document names for it.
     pub(super) fn of_source(spec: &ProcessorSpec, topic: &TopicName) -> Result<Self, JsonPointerError> {
         // In a window, the timestamp of a tombstone would be a time of another clock.
-        let keeps_tombstones = spec.aggregation.is_none()
+        let keeps_tombstones = spec.operator.is_none()
             && spec.steps.iter().any(|step| matches!(step, ProcessorStep::Rekey(key) if key.is_of_key()));
         let mut scan = Self { keeps_tombstones, needs_json: spec.stateful().is_some(), ..Self::first() };
         if let Some((pointer, unit)) = spec.time_of(topic) {
@@ -107,18 +107,18 @@ impl Scan {
     /// Ends it with the group key at these pointers, or else the record's key, and with what the aggregate needs.
     pub(super) fn end_with_group(
         mut self,
-        spec: &AggregationSpec,
+        spec: &OperatorSpec,
         group_by: Option<&KeyPointers>,
     ) -> Result<Self, JsonPointerError> {
-        self.number = spec.aggregate.pointer().map(|pointer| self.add(pointer)).transpose()?;
+        self.number = spec.kind.pointer().map(|pointer| self.add(pointer)).transpose()?;
         self.time_use = TimeUse::of_aggregate(spec);
-        self.needs_json = matches!(spec.aggregate, AggregateSpec::Stateful(_));
+        self.needs_json = matches!(spec.kind, OperatorKind::Stateful(_));
         self.end = End::Group(group_by.map(|key| self.add_key(key)).transpose()?);
         Ok(self)
     }
 
     /// The scan of regrouped records, which have their group key.
-    pub(super) fn of_regrouped(spec: &AggregationSpec) -> Result<Self, JsonPointerError> {
+    pub(super) fn of_regrouped(spec: &OperatorSpec) -> Result<Self, JsonPointerError> {
         Ok(Self { end: End::Regrouped, ..Self::first().end_with_group(spec, None)? })
     }
 

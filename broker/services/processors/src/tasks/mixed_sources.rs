@@ -31,7 +31,7 @@ impl MixingWatch {
 
 /// Whether a document has stream time, and reads a stream that is mixed.
 pub(crate) fn has_mixed_source(image: &Image, spec: &ProcessorSpec) -> bool {
-    let has_windows = spec.aggregation.as_ref().is_some_and(|aggregation| aggregation.window.is_some());
+    let has_windows = spec.operator.as_ref().is_some_and(|operator| operator.window.is_some());
     if !has_windows && spec.stateful().is_none() && !spec.waits_for_writers() {
         return false;
     }

@@ -31,9 +31,9 @@ use super::task::commit_session::CommitSession;
 use super::task::source::{Batch, Source};
 use super::task::{Task, Turn, Work};
 use super::wall_clock::{CHECK_INTERVAL, WallClock};
-use crate::aggregation::Aggregation;
-use crate::aggregation::merge::{Queue, RoundBounds, merge_by_time};
 use crate::definition::TaskId;
+use crate::operator::OperatorPlan;
+use crate::operator::merge::{Queue, RoundBounds, merge_by_time};
 use crate::registry::processors::Processors;
 use crate::state::positions::Position;
 use crate::steps::outcome::{Output, RowRole};
@@ -52,7 +52,7 @@ type Regrouped = BTreeMap<PartitionIndex, Vec<(Timestamp, Record)>>;
 pub(crate) struct RegroupTask {
     layout: StateLayout,
     groups: Arc<Topic>,
-    aggregation: Arc<Aggregation>,
+    operator_plan: Arc<OperatorPlan>,
     /// The number of the task's sources that are no copies.
     source_count: usize,
     /// For each copy, the index of its source.
@@ -90,10 +90,10 @@ impl RegroupTask {
     pub(crate) fn new(
         layout: StateLayout,
         groups: Arc<Topic>,
-        aggregation: Arc<Aggregation>,
+        operator_plan: Arc<OperatorPlan>,
         sources: &mut Vec<Source>,
     ) -> Self {
-        let table = aggregation.stream_table().map(|join| &*join.right.topic);
+        let table = operator_plan.stream_table().map(|join| &*join.right.topic);
         let copied: Vec<_> =
             (0..sources.len()).filter(|index| Some(sources[*index].topic.name().as_str()) == table).collect();
         let source_count = sources.len();
@@ -103,7 +103,7 @@ impl RegroupTask {
         Self {
             layout,
             groups,
-            aggregation,
+            operator_plan,
             source_count,
             copied,
             copy_ends: None,
@@ -126,14 +126,14 @@ impl RegroupTask {
 
     /// Begins to hold stream time back, if that is needed and possible.
     async fn begin_hold(&mut self, task: &Task, processors: &Processors) -> Result<(), Halt> {
-        if self.aggregation.has_stream_time() && processors.engine.image().nodes.feature_level() >= RELEASE_3_LEVEL {
+        if self.operator_plan.has_stream_time() && processors.engine.image().nodes.feature_level() >= RELEASE_3_LEVEL {
             task.refresh_sources().await?;
             let sources = self.sources(task);
             let ends: Vec<_> = sources.iter().map(|source| source.partition.last_stable_offset()).collect();
             let has_history = sources.iter().zip(&ends).any(|(source, end)| source.position.next < *end);
             let processed = sources.iter().filter_map(|source| source.position.stream_time).max();
             let task_count = self.layout.task_count as usize;
-            let mut hold = TimeHold::new(&ends, has_history, self.aggregation.options, task_count, processed);
+            let mut hold = TimeHold::new(&ends, has_history, self.operator_plan.window_options, task_count, processed);
             let since = Timestamp(processors.engine.now().0 - time_hold::HOLD.as_millis() as i64);
             let is_silent = |it: &Source| it.partition.leading().is_some_and(|replica| replica.is_silent_since(since));
             if has_history && sources.iter().all(is_silent) {
@@ -182,7 +182,7 @@ impl RegroupTask {
 
     /// Whether a release can wait for the next records, and share their commit: no row waits for it, and records keep coming.
     fn release_can_wait(&self) -> bool {
-        self.hold.as_ref().is_some_and(TimeHold::has_active_source) && !self.aggregation.waits_for_time()
+        self.hold.as_ref().is_some_and(TimeHold::has_active_source) && !self.operator_plan.waits_for_time()
     }
 
     /// A turn without new records.
@@ -197,7 +197,7 @@ impl RegroupTask {
                 self.release_time(task, processors).await?;
             }
             if let Some(lag) = self.writer_hold.as_ref().and_then(WriterHold::stopped_writer) {
-                return Err(Halt::Backoff(match self.aggregation.is_stateful() {
+                return Err(Halt::Backoff(match self.operator_plan.is_stateful() {
                     true => format!("{lag}, so the timers of this processor wait"),
                     false => format!("{lag}, so the windows of this processor stay open"),
                 }));
@@ -288,7 +288,7 @@ impl RegroupTask {
     /// Writes the earliest records of the batches, and moves the positions. Returns whether a record waits for the next round.
     async fn write_earliest(&mut self, task: &mut Task, processors: &Processors) -> Result<bool, Halt> {
         let mut queues: Vec<_> = self.batches.values().map(|batch| self.queue(task, batch)).collect();
-        let names_versions = self.aggregation.is_aggregate();
+        let names_versions = self.operator_plan.is_aggregate();
         let origins: Vec<_> = self.batches.values().map(|it| QueueOrigin::new(task, it, names_versions)).collect();
         let bytes = queues.iter().map(|queue| size_of_val(&queue.outputs[queue.next..])).sum();
         let mut named = std::mem::take(&mut self.named);
@@ -326,7 +326,7 @@ impl RegroupTask {
         failure.map(|()| is_blocked)
     }
 
-    /// With the wall clock, reports to all window tasks up to which time it has regrouped all records.
+    /// With the wall clock, reports to all operator tasks up to which time it has regrouped all records.
     async fn follow_wall_clock(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         let Some(clock) = &mut self.wall_clock else { return Ok(()) };
         if self.time_records_at > Instant::now() {
@@ -338,10 +338,10 @@ impl RegroupTask {
         append(&self.groups, task, processors, all.collect()).await
     }
 
-    /// With `idle_ms`, reports to the window tasks that got no record up to which time there was none. Returns the time until the
+    /// With `idle_ms`, reports to the operator tasks that got no record up to which time there was none. Returns the time until the
     /// next report.
     async fn write_time_records(&mut self, task: &mut Task, processors: &Processors) -> Result<Option<Duration>, Halt> {
-        if self.aggregation.spec.idle_ms.is_none() {
+        if self.operator_plan.spec.idle_ms.is_none() {
             return Ok(None);
         }
         if self.time_records_at <= Instant::now() {
@@ -365,7 +365,7 @@ impl RegroupTask {
 impl Work for RegroupTask {
     async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         (self.batches, self.hold, self.writer_hold, self.copy_ends) = (BTreeMap::new(), None, None, None);
-        self.rounds = self.aggregation.round_delay().map(|delay| {
+        self.rounds = self.operator_plan.round_delay().map(|delay| {
             // A topic that has both sides has one position.
             let has_stream = self.copied.len() < self.source_count;
             Rounds::new(
@@ -373,7 +373,7 @@ impl Work for RegroupTask {
                 (0..self.source_count).map(|index| !has_stream || !self.copied.contains(&index)).collect(),
             )
         });
-        self.wall_clock = self.aggregation.has_wall_clock().then(WallClock::new);
+        self.wall_clock = self.operator_plan.has_wall_clock().then(WallClock::new);
         task.sources.iter().for_each(|source| source.progress.lock().behind_ms = None);
         self.named = vec![Vec::new(); self.layout.task_count as usize];
         let plan = task.plan.clone();
@@ -416,14 +416,17 @@ impl Work for RegroupTask {
         }
         let bytes_max = limits::PROCESSOR_REGROUPED_BYTES_MAX;
         if let Some(full) = self.groups.state().partitions().find(|partition| partition.size_bytes() > bytes_max) {
-            return Err(Halt::Backoff(format!("window task {} has more than {bytes_max} bytes to read", full.index())));
+            return Err(Halt::Backoff(format!(
+                "operator task {} has more than {bytes_max} bytes to read",
+                full.index()
+            )));
         }
         // If unread records filled a storage quota, the tasks that read and delete them would wait too. These keep some segments.
         let room = processors.engine.room_for_state(&task.plan.definition.name)? / u64::from(self.layout.task_count);
         let bytes_max = room.max(4 * limits::PROCESSOR_SEGMENT_BYTES);
         if let Some(full) = self.groups.state().partitions().find(|partition| partition.size_bytes() > bytes_max) {
             return Err(Halt::Backoff(format!(
-                "window task {} has more to read than the storage quota leaves",
+                "operator task {} has more to read than the storage quota leaves",
                 full.index()
             )));
         }

@@ -1,5 +1,5 @@
 //! What all tasks of processors do: take turns and commit, until they are stopped or cannot continue. Not here: what a turn does
-//! (`forward`, `regroup`, `window`).
+//! (`forward`, `regroup`, `operator`).
 //!
 //! If no record is the cause (the host is busy, a module cannot be loaded, the disk is full), a task waits and reports the
 //! reason. While it waits, it keeps no engine alive.

@@ -27,7 +27,7 @@ pub(super) fn between(source: &str, sink: &str) -> Arc<ProcessorImage> {
         timestamp: None,
         time_unit: None,
         steps: Vec::new(),
-        aggregation: None,
+        operator: None,
         sink,
         on_error: OnError { attempts: 1, then: Then::Skip },
         guarantee: Guarantee::AtLeastOnce,

@@ -32,8 +32,8 @@ use levada_harness::{Bench, Node, Pace, START, Wait, create, fetch, modules, off
 use levada_log::{CrashPlan, SimStorage};
 use levada_model::{Offset, Record, Timestamp};
 use levada_processors::{
-    AggregateSpec, AggregationSpec, EmitSpec, KeyPointers, ProcessorReset, ResetOutcome, SinkKey, StateQuery,
-    WindowShape, WindowSpec,
+    EmitSpec, KeyPointers, OperatorKind, OperatorSpec, ProcessorReset, ResetOutcome, SinkKey, StateQuery, WindowShape,
+    WindowSpec,
 };
 use serde_json::json;
 
@@ -212,19 +212,19 @@ fn soak() -> u32 {
     std::env::var("LEVADA_SOAK").map_or(1, |factor| factor.parse().expect("a number"))
 }
 
-fn count() -> AggregationSpec {
+fn count() -> OperatorSpec {
     windowed(TUMBLING, 0, EmitSpec::Changes)
 }
 
-fn final_count() -> AggregationSpec {
+fn final_count() -> OperatorSpec {
     windowed(TUMBLING, 0, EmitSpec::Final)
 }
 
-fn windowed(shape: WindowShape, grace_ms: u64, emit: EmitSpec) -> AggregationSpec {
-    AggregationSpec {
+fn windowed(shape: WindowShape, grace_ms: u64, emit: EmitSpec) -> OperatorSpec {
+    OperatorSpec {
         group_by: None,
         window: Some(WindowSpec { shape, grace_ms, offset_ms: 0 }),
-        aggregate: AggregateSpec::Count,
+        kind: OperatorKind::Count,
         emit,
         idle_ms: None,
         late: None,
@@ -233,16 +233,16 @@ fn windowed(shape: WindowShape, grace_ms: u64, emit: EmitSpec) -> AggregationSpe
 }
 
 /// Groups by the key in the value, so that several partitions are regrouped.
-fn by_pointer(aggregation: AggregationSpec) -> AggregationSpec {
-    AggregationSpec { group_by: Some(KeyPointers::One("/k".to_owned())), ..aggregation }
+fn by_pointer(operator: OperatorSpec) -> OperatorSpec {
+    OperatorSpec { group_by: Some(KeyPointers::One("/k".to_owned())), ..operator }
 }
 
-fn by_module(module: &str, aggregation: AggregationSpec) -> AggregationSpec {
-    AggregationSpec { aggregate: AggregateSpec::Module { module: of(module), config: "{}".to_owned() }, ..aggregation }
+fn by_module(module: &str, operator: OperatorSpec) -> OperatorSpec {
+    OperatorSpec { kind: OperatorKind::Module { module: of(module), config: "{}".to_owned() }, ..operator }
 }
 
-fn aggregating(aggregation: AggregationSpec) -> ProcessorSpec {
-    ProcessorSpec { aggregation: Some(aggregation), ..spec(vec![]) }
+fn aggregating(operator: OperatorSpec) -> ProcessorSpec {
+    ProcessorSpec { operator: Some(operator), ..spec(vec![]) }
 }
 
 /// A record that has its key and its time also in its value.

@@ -159,7 +159,7 @@ impl Stages {
             }
             stages.push(Stage {
                 run: Run::Document(Box::new(run)),
-                merges: spec.aggregation.is_some(),
+                merges: spec.operator.is_some(),
                 sink: spec.sink,
                 origins,
                 gives_history,

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use levada_api::{OnError, ProcessorDocument, ProcessorJoin, ProcessorRow, SqlDone, ThenWord};
-use levada_metadata::{AggregateSpec, ProcessorSpec, QuerySpec};
+use levada_metadata::{OperatorKind, ProcessorSpec, QuerySpec};
 use levada_model::{Operation, ProcessorName, Resource, TopicName, dead_letter};
 use levada_processors::{ProcessorError, StatementChange, to_spec};
 use levada_sql::plan::{ControlAction, PersistentQuery, Stage, WrittenSchemas};
@@ -287,8 +287,8 @@ fn add_once(names: &mut Vec<TopicName>, name: TopicName) {
 
 /// A state that was built without `decodes_payload` can have keys in base64. With numbers, the new records would miss them.
 fn keep_form_of_payload(Stage { document, .. }: &mut Stage, old: &ProcessorSpec) {
-    match (old.aggregation.as_ref().map(|it| &it.aggregate), &mut document.join, &mut document.row) {
-        (Some(AggregateSpec::Join { text, .. }), Some(join), _) => {
+    match (old.operator.as_ref().map(|it| &it.kind), &mut document.join, &mut document.row) {
+        (Some(OperatorKind::Join { text, .. }), Some(join), _) => {
             if let Ok(old) = serde_json::from_str::<ProcessorJoin>(text) {
                 join.left.row.decodes_payload &= old.left.row.decodes_payload;
                 join.right.row.decodes_payload &= old.right.row.decodes_payload;

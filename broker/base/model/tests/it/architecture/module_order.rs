@@ -131,7 +131,7 @@ const ORDERS: &[Order] = &[
             "definition",
             "stored_queries",
             "steps",
-            "aggregation",
+            "operator",
             "state",
             "registry",
             "status",
@@ -169,7 +169,7 @@ const ORDERS: &[Order] = &[
     Order {
         folder: "broker/services/processors/src/state",
         parent: &["state"],
-        modules: &["positions", "progress", "commit_note", "place", "memory", "files", "window_stores", "checkpoints"],
+        modules: &["positions", "progress", "commit_note", "place", "memory", "files", "stores", "checkpoints"],
     },
     Order {
         folder: "broker/services/processors/src/registry",
@@ -179,12 +179,12 @@ const ORDERS: &[Order] = &[
     Order {
         folder: "broker/services/processors/src/status",
         parent: &["status"],
-        modules: &["double_counts", "description", "forecast", "writers", "omissions", "window_reads"],
+        modules: &["double_counts", "description", "forecast", "writers", "omissions", "state_reads"],
     },
     Order {
         folder: "broker/services/processors/src/tasks",
         parent: &["tasks"],
-        modules: &["mixed_sources", "first_positions", "task", "wall_clock", "forward", "regroup", "window"],
+        modules: &["mixed_sources", "first_positions", "task", "wall_clock", "forward", "regroup", "operator"],
     },
     Order {
         folder: "broker/services/processors/src/changes",

@@ -9,7 +9,7 @@ use levada_metadata::Command;
 use levada_model::limits::SCHEMA_IDS_SKIPPED;
 use levada_model::{ModuleName, ProcessorName, SchemaType, StoreId, Timestamp};
 use levada_processors::{
-    AggregateSpec, AggregationSpec, EmitSpec, Guarantee, OnError, ProcessorSpec, ProcessorState, SinkKey, SourceSpec,
+    EmitSpec, Guarantee, OnError, OperatorKind, OperatorSpec, ProcessorSpec, ProcessorState, SinkKey, SourceSpec,
     SqlSpec, Then, WindowShape, WindowSpec,
 };
 use parking_lot::Mutex;
@@ -33,13 +33,13 @@ async fn begin(engine: &Engine, topic: &str, text: &str) -> TransactionHandle {
 }
 
 /// From the topic `in` to a topic with the processor's name.
-fn processor(sink: &str, aggregation: Option<AggregationSpec>) -> ProcessorSpec {
+fn processor(sink: &str, operator: Option<OperatorSpec>) -> ProcessorSpec {
     ProcessorSpec {
         sources: vec![SourceSpec::new(name("in"), StartPosition::Earliest)],
         timestamp: None,
         time_unit: None,
         steps: Vec::new(),
-        aggregation,
+        operator,
         sink: name(sink),
         on_error: OnError { attempts: 1, then: Then::DeadLetter(None) },
         guarantee: Guarantee::ExactlyOnce,
@@ -257,10 +257,10 @@ fn truncated_records_do_not_come_back() {
 fn processors_are_paused_and_continue_from_their_offsets_with_their_open_windows() {
     on_site(1, async |site| {
         let node = site.node(1);
-        let count = AggregationSpec {
+        let count = OperatorSpec {
             group_by: None,
             window: Some(WindowSpec { shape: WindowShape::Tumbling { size_ms: 10 }, grace_ms: 0, offset_ms: 0 }),
-            aggregate: AggregateSpec::Count,
+            kind: OperatorKind::Count,
             emit: EmitSpec::Final,
             idle_ms: None,
             late: None,

@@ -4,7 +4,7 @@ use levada_backup::BackupOptions;
 use levada_engine::ProduceRecord;
 use levada_model::Timestamp;
 use levada_object_store::Call;
-use levada_processors::{AggregateSpec, AggregationSpec, EmitSpec, SinkKey, WindowShape, WindowSpec};
+use levada_processors::{EmitSpec, OperatorKind, OperatorSpec, SinkKey, WindowShape, WindowSpec};
 
 use super::*;
 
@@ -192,16 +192,16 @@ fn late_records_and_the_rows_of_an_iceberg_table_that_come_during_a_backup_are_n
         create(&node, "in", 1, &small).await;
         create(&node, "late", 1, &small).await;
         create(&node, "out", 1, &[kept, ("iceberg.enable", json!(true)), ("iceberg.commit.ms", json!(1_000))]).await;
-        let count = AggregationSpec {
+        let count = OperatorSpec {
             group_by: None,
             window: Some(WindowSpec { shape: WindowShape::Tumbling { size_ms: 10 }, grace_ms: 0, offset_ms: 0 }),
-            aggregate: AggregateSpec::Count,
+            kind: OperatorKind::Count,
             emit: EmitSpec::Final,
             idle_ms: None,
             late: Some(name("late")),
             sink_key: SinkKey::Window,
         };
-        put(&node, ProcessorSpec { aggregation: Some(count), ..copy("in", "out") }).await;
+        put(&node, ProcessorSpec { operator: Some(count), ..copy("in", "out") }).await;
         // Each step but the first closes a window, and has a late record.
         let write_step = async |step: i64| {
             let records = [10 * step, 0]

@@ -18,7 +18,7 @@ async fn copy(node: &Node, source: &str, sink: &str) -> ProcessorName {
         timestamp: None,
         time_unit: None,
         steps: Vec::new(),
-        aggregation: None,
+        operator: None,
         sink: name(sink),
         on_error: OnError { attempts: 1, then: Then::Skip },
         guarantee: Guarantee::ExactlyOnce,

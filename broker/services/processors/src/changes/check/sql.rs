@@ -3,7 +3,7 @@
 
 use levada_api::{JoinKindWord, ProcessorJoin, ProcessorOver, ProcessorRow, RowKindWord, SinkRow, SqlAggregate};
 use levada_engine::EngineHandle;
-use levada_metadata::{AggregateSpec, AggregationSpec, ProcessorSpec};
+use levada_metadata::{OperatorKind, OperatorSpec, ProcessorSpec};
 use levada_model::limits::JSON_INTEGER_MAX;
 use levada_model::{Operation, Principal, RecordPart, Resource, SchemaId, Subject};
 use levada_sql::limits::SQL_JOIN_DELAY_MS_MAX;
@@ -18,7 +18,7 @@ type Rule = (bool, &'static str, &'static str);
 pub(super) fn reject_payloads(spec: &ProcessorSpec, wrong: &mut WrongFields) {
     let row = spec.sql.row.as_deref().and_then(from_text::<ProcessorRow>);
     check_rules(&[(row.is_some_and(|row| row.decodes_payload), "/row/decodes_payload", OLDER_NODE)], wrong);
-    if let Some(AggregationSpec { aggregate: AggregateSpec::Join { text, .. }, .. }) = &spec.aggregation
+    if let Some(OperatorSpec { kind: OperatorKind::Join { text, .. }, .. }) = &spec.operator
         && let Some(ProcessorJoin { left, right, .. }) = from_text(text)
     {
         let left = (left.row.decodes_payload, "/join/left/row/decodes_payload", OLDER_NODE);
@@ -52,32 +52,32 @@ pub(super) async fn check_sink_schemas(
     }
 }
 
-pub(super) fn check_operator(spec: &ProcessorSpec, aggregation: &AggregationSpec, wrong: &mut WrongFields) {
-    match &aggregation.aggregate {
-        AggregateSpec::Join { text, .. } => {
+pub(super) fn check_operator(spec: &ProcessorSpec, operator: &OperatorSpec, wrong: &mut WrongFields) {
+    match &operator.kind {
+        OperatorKind::Join { text, .. } => {
             if let Some(join) = from_text(text) {
-                check_join(&join, aggregation, wrong);
+                check_join(&join, operator, wrong);
             }
         }
-        AggregateSpec::Table(_) => {
+        OperatorKind::Table(_) => {
             let row = spec.sql.row.as_deref().and_then(from_text::<ProcessorRow>);
             let is_table = row.is_some_and(|row| row.kind == RowKindWord::Table);
             check_rules(&[(!is_table, "/table", r#"it needs "row":{"kind":"table"}"#)], wrong);
         }
-        AggregateSpec::Over(text) => {
+        OperatorKind::Over(text) => {
             let grace_ms = from_text::<ProcessorOver>(text).map_or(0, |over| over.grace_ms);
             check_ms("/over/grace_ms", grace_ms, 0..=JSON_INTEGER_MAX, wrong);
         }
-        AggregateSpec::Sql { text, .. } => {
+        OperatorKind::Sql { text, .. } => {
             let subtracts = from_text::<SqlAggregate>(text).is_some_and(|sql| sql.subtract);
-            let is_broken = subtracts && aggregation.window.is_some();
+            let is_broken = subtracts && operator.window.is_some();
             check_rules(&[(is_broken, "/window", "an aggregate over a table has no windows")], wrong);
         }
         _ => {}
     }
 }
 
-fn check_join(join: &ProcessorJoin, aggregation: &AggregationSpec, wrong: &mut WrongFields) {
+fn check_join(join: &ProcessorJoin, operator: &OperatorSpec, wrong: &mut WrongFields) {
     let [is_left_table, is_right_table] = [&join.left, &join.right].map(|side| side.row.kind == RowKindWord::Table);
     if is_left_table && !is_right_table {
         return check_rules(&[(true, "/join/left/row/kind", "a stream that joins a table is the left side")], wrong);
@@ -96,8 +96,8 @@ fn check_join(join: &ProcessorJoin, aggregation: &AggregationSpec, wrong: &mut W
         (!is_right_table && join.after_ms.is_none(), "/join/after_ms", needs_bound),
         (is_right_table && join.before_ms.is_some(), "/join/before_ms", only_streams),
         (is_right_table && join.after_ms.is_some(), "/join/after_ms", only_streams),
-        (is_right_table && aggregation.idle_ms.is_some(), "/idle_ms", only_streams),
-        (is_right_table && aggregation.late.is_some(), "/late", only_streams),
+        (is_right_table && operator.idle_ms.is_some(), "/idle_ms", only_streams),
+        (is_right_table && operator.late.is_some(), "/late", only_streams),
         (
             join.keeps_left_time && !join.is_foreign_key(),
             "/join/keeps_left_time",

@@ -2,7 +2,7 @@
 //! that, whichever release has planned them.
 
 use levada_api::{JoinKindWord, ProcessorJoin, RowKindWord};
-use levada_metadata::{AggregateSpec, Image, ProcessorSpec};
+use levada_metadata::{Image, OperatorKind, ProcessorSpec};
 
 use crate::document::from_text;
 
@@ -30,8 +30,8 @@ pub(super) fn join_doubt(image: &Image, spec: &ProcessorSpec) -> Option<&'static
 /// Whether any rows that a stage reads from a topic are no records of a stream.
 fn has_computed_rows(image: &Image, reader: &ProcessorSpec, topic: &str) -> bool {
     let Some(stage) = earlier_stage(image, reader, topic) else { return false };
-    match (stage.aggregation.as_ref().map(|it| &it.aggregate), join_of(stage)) {
-        (Some(AggregateSpec::Sql { .. } | AggregateSpec::Rank(_)), _) => true,
+    match (stage.operator.as_ref().map(|it| &it.kind), join_of(stage)) {
+        (Some(OperatorKind::Sql { .. } | OperatorKind::Rank(_)), _) => true,
         (_, Some(join)) if join.right.row.kind == RowKindWord::Table => {
             join.left.topics().any(|topic| has_computed_rows(image, stage, topic))
         }
@@ -53,8 +53,8 @@ fn earlier_stage<'a>(image: &'a Image, reader: &ProcessorSpec, topic: &str) -> O
 }
 
 fn join_of(spec: &ProcessorSpec) -> Option<ProcessorJoin> {
-    match &spec.aggregation.as_ref()?.aggregate {
-        AggregateSpec::Join { text, .. } => from_text(text),
+    match &spec.operator.as_ref()?.kind {
+        OperatorKind::Join { text, .. } => from_text(text),
         _ => None,
     }
 }

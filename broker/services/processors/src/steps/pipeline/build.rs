@@ -6,7 +6,7 @@ use levada_api::{CallStep, ProcessorJoin, ProcessorRow, RowKindWord, SelectStep,
 use levada_engine::{Emits, Extension};
 use levada_extension::{JsonMap, JsonPointer, JsonPointerError, MappedValue};
 use levada_metadata::{
-    AggregateSpec, AggregationSpec, FieldSource, KeyPointers, ProcessorSpec, ProcessorStep, StateLayout,
+    FieldSource, KeyPointers, OperatorKind, OperatorSpec, ProcessorSpec, ProcessorStep, StateLayout,
 };
 use levada_model::TopicName;
 use levada_sql::{Columns, OverPlan, RowCall, RowChain, RowJoin, SqlError};
@@ -47,8 +47,8 @@ impl Pipeline {
     /// When a pointer or an expression is invalid.
     pub(crate) fn new(spec: &ProcessorSpec, topic: &TopicName) -> Result<Self, InvalidDocument> {
         let mut branches = Vec::new();
-        match spec.aggregation.as_ref().map(|it| &it.aggregate) {
-            Some(AggregateSpec::Join { text, steps }) => {
+        match spec.operator.as_ref().map(|it| &it.kind) {
+            Some(OperatorKind::Join { text, steps }) => {
                 let join: ProcessorJoin = read_part(text)?;
                 for (side, is_right, at) in [(&join.right, true, "/join/right"), (&join.left, false, "/join/left")] {
                     let mut builders = Builder::of_inputs(spec, at, topic, &side.row)?;
@@ -86,7 +86,7 @@ impl Pipeline {
     ///
     /// # Errors
     /// When a pointer is invalid.
-    pub(crate) fn regrouped(spec: &AggregationSpec) -> Result<Self, InvalidDocument> {
+    pub(crate) fn regrouped(spec: &OperatorSpec) -> Result<Self, InvalidDocument> {
         let stages = vec![Stage::Scan(Scan::of_regrouped(spec)?)];
         Ok(Self::of_branches(vec![Branch { stages, step_count: 0 }]))
     }
@@ -160,7 +160,7 @@ impl Builder {
     /// The same for a document without inputs.
     fn of_source(spec: &ProcessorSpec, topic: &TopicName) -> Result<Self, InvalidDocument> {
         let scan = Scan::of_source(spec, topic)?;
-        let is_table = matches!(spec.aggregation.as_ref().map(|it| &it.aggregate), Some(AggregateSpec::Table(_)));
+        let is_table = matches!(spec.operator.as_ref().map(|it| &it.kind), Some(OperatorKind::Table(_)));
         let begins_with_sql = matches!(spec.steps.first(), Some(ProcessorStep::Select(_) | ProcessorStep::Call { .. }));
         let builder = match &spec.sql.row {
             Some(row) => Self::of_row(scan, &read_part(row)?)?,
@@ -222,23 +222,23 @@ impl Builder {
     }
 
     fn end_for_state(self, spec: &ProcessorSpec, topic: &TopicName) -> Result<Branch, InvalidDocument> {
-        let Some(aggregation) = &spec.aggregation else { return self.end_with_sink(spec) };
-        match (&aggregation.aggregate, over_plan(&aggregation.aggregate)?) {
-            (_, Some(plan)) => self.end_with_partition(aggregation, plan),
-            (AggregateSpec::Table(_), _) => self.end_with_key(spec),
-            _ => self.end_with_group(aggregation, spec.group_by_of(topic)),
+        let Some(operator) = &spec.operator else { return self.end_with_sink(spec) };
+        match (&operator.kind, over_plan(&operator.kind)?) {
+            (_, Some(plan)) => self.end_with_partition(operator, plan),
+            (OperatorKind::Table(_), _) => self.end_with_key(spec),
+            _ => self.end_with_group(operator, spec.group_by_of(topic)),
         }
     }
 
-    fn end_with_partition(mut self, aggregation: &AggregationSpec, plan: OverPlan) -> Result<Branch, InvalidDocument> {
+    fn end_with_partition(mut self, operator: &OperatorSpec, plan: OverPlan) -> Result<Branch, InvalidDocument> {
         if plan.subtracts() {
             return self
                 .end_with_changes(Changes::OfPartitions(Box::new(plan)))
                 .map_err(|error| error.at("/rank/subtract"));
         }
         let program = self.take_chain().into_partitions(plan.partition_names());
-        let program = program.map_err(|error| InvalidDocument::from(error).at(aggregation.aggregate.field()))?;
-        self.stages.push(Stage::Keyed(Box::new(program), Keying::Group(TimeUse::of_aggregate(aggregation))));
+        let program = program.map_err(|error| InvalidDocument::from(error).at(operator.kind.field()))?;
+        self.stages.push(Stage::Keyed(Box::new(program), Keying::Group(TimeUse::of_aggregate(operator))));
         Ok(self.end())
     }
 
@@ -268,11 +268,11 @@ impl Builder {
 
     fn end_with_group(
         mut self,
-        aggregation: &AggregationSpec,
+        operator: &OperatorSpec,
         group_by: Option<&KeyPointers>,
     ) -> Result<Branch, InvalidDocument> {
-        let sql = match &aggregation.aggregate {
-            AggregateSpec::Sql { text, .. } => Some(read_part::<levada_api::SqlAggregate>(text)?),
+        let sql = match &operator.kind {
+            OperatorKind::Sql { text, .. } => Some(read_part::<levada_api::SqlAggregate>(text)?),
             _ => None,
         };
         if sql.as_ref().is_some_and(|sql| sql.subtract) {
@@ -286,10 +286,10 @@ impl Builder {
                     .take_chain()
                     .into_groups(&columns)
                     .map_err(|error| InvalidDocument::from(error).at("/group_by"))?;
-                let time = TimeUse::of_aggregate(aggregation);
+                let time = TimeUse::of_aggregate(operator);
                 self.stages.push(Stage::Keyed(Box::new(program), Keying::Group(time)));
             }
-            None => self.scan = mem::take(self.scan()).end_with_group(aggregation, group_by)?,
+            None => self.scan = mem::take(self.scan()).end_with_group(operator, group_by)?,
         }
         Ok(self.end())
     }
@@ -329,7 +329,7 @@ impl Builder {
 /// Whether the rows of the steps go only to a sink with a schema, at most through the state of a table.
 fn encodes_rows(spec: &ProcessorSpec) -> Result<bool, InvalidDocument> {
     let sink: Option<SinkRow> = spec.sql.sink_row.as_deref().map(read_part).transpose()?;
-    let passes_rows = spec.aggregation.as_ref().is_none_or(|it| matches!(it.aggregate, AggregateSpec::Table(_)));
+    let passes_rows = spec.operator.as_ref().is_none_or(|it| matches!(it.kind, OperatorKind::Table(_)));
     Ok(passes_rows && spec.sql.after.is_none() && sink.is_some_and(|sink| sink.value_schema.is_some()))
 }
 
@@ -368,10 +368,10 @@ pub(crate) fn read_part<T: DeserializeOwned>(text: &str) -> Result<T, InvalidDoc
 }
 
 /// The checked `rank` or `over` of a document; none for another kind of state.
-pub(crate) fn over_plan(spec: &AggregateSpec) -> Result<Option<OverPlan>, InvalidDocument> {
+pub(crate) fn over_plan(spec: &OperatorKind) -> Result<Option<OverPlan>, InvalidDocument> {
     let plan = match spec {
-        AggregateSpec::Rank(text) => OverPlan::of_rank(&read_part(text)?),
-        AggregateSpec::Over(text) => OverPlan::of_over(&read_part(text)?),
+        OperatorKind::Rank(text) => OverPlan::of_rank(&read_part(text)?),
+        OperatorKind::Over(text) => OverPlan::of_over(&read_part(text)?),
         _ => return Ok(None),
     };
     plan.map(Some).map_err(|error| InvalidDocument::from(error).at(spec.field()))
@@ -399,13 +399,13 @@ fn side_branch(
 /// The steps whose counts the status shows at a topic that the processor reads.
 pub(crate) fn steps_at<'a>(spec: &'a ProcessorSpec, topic: &TopicName) -> &'a [ProcessorStep] {
     let is_source = !topic.is_internal() || StateLayout::is_rows(topic);
-    match spec.aggregation.as_ref().map(|it| &it.aggregate) {
+    match spec.operator.as_ref().map(|it| &it.kind) {
         _ if let Some(input) = spec.sql.inputs.iter().rfind(|input| input.topic == *topic) => &input.steps,
-        Some(AggregateSpec::Join { text, steps }) if is_source => {
+        Some(OperatorKind::Join { text, steps }) if is_source => {
             let is_left = read_part::<ProcessorJoin>(text).is_ok_and(|join| join.left.topic == topic.as_str());
             &steps[usize::from(!is_left)]
         }
-        Some(AggregateSpec::Join { .. }) => &spec.steps,
+        Some(OperatorKind::Join { .. }) => &spec.steps,
         _ if is_source => &spec.steps,
         _ => &[],
     }

@@ -11,7 +11,7 @@ use levada_model::{Backoff, Offset};
 use levada_streams::DelayedEnds;
 use tokio::time::Instant;
 
-use crate::aggregation::merge::RoundBounds;
+use crate::operator::merge::RoundBounds;
 use crate::registry::processors::Processors;
 use crate::status::writers::{CHECK_BACKOFF, WriterWait};
 use crate::task_error::Halt;

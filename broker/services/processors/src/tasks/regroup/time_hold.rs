@@ -8,7 +8,7 @@
 //! - no partition is behind it that has unread records, or that got one within [`HOLD`], and
 //! - no earlier record can still come from the processors that write a source (`mixed`).
 //!
-//! A record needs no hold if it closes no window: its window task has already reached a time after which the same windows are open.
+//! A record needs no hold if it closes no window: its operator task has already reached a time after which the same windows are open.
 //! That saves the two commits of a release. It is known only for tumbling and hopping windows.
 //!
 //! The records that exist when the task starts are *history*. The task waits for [`HOLD`] once, unless it knows that they are
@@ -47,12 +47,12 @@ pub(super) struct TimeHold {
     waiting: VecDeque<(Duration, Timestamp)>,
     /// The latest time that has waited long enough.
     releasable: Timestamp,
-    /// For each window task, the latest time of its held records.
+    /// For each operator task, the latest time of its held records.
     held: Vec<Option<Timestamp>>,
     /// The same without the records of earlier tasks, whose times are only guessed.
     taken: Vec<Option<Timestamp>>,
     windows: WindowOptions,
-    /// For each window task: records before this time close none of its windows.
+    /// For each operator task: records before this time close none of its windows.
     next_close: Vec<Option<Timestamp>>,
     /// The age and the limit of the last release.
     released: (Duration, Timestamp),
@@ -88,7 +88,7 @@ pub(super) struct WriterLimits {
 /// A release that the task must write.
 pub(crate) struct Release {
     pub(crate) time: ReleasedTime,
-    /// The window tasks for which it changes anything.
+    /// The operator tasks for which it changes anything.
     pub(crate) tasks: Vec<PartitionIndex>,
     /// The source that sets the limit and by how much it is behind, if that is much.
     pub(crate) behind: Option<(usize, i64)>,
@@ -140,7 +140,7 @@ impl TimeHold {
         self.age = HOLD;
     }
 
-    /// Whether any window task waits for a release.
+    /// Whether any operator task waits for a release.
     pub(super) fn holds_any(&self) -> bool {
         self.held.iter().any(Option::is_some)
     }
@@ -165,7 +165,7 @@ impl TimeHold {
         self.is_live = true;
     }
 
-    /// Notes a record for a window task. Returns whether it is held.
+    /// Notes a record for an operator task. Returns whether it is held.
     pub(crate) fn take(&mut self, source: usize, offset: Offset, time: Timestamp, task: PartitionIndex) -> bool {
         let source = &mut self.sources[source];
         source.latest = source.latest.max(Some(time));
@@ -225,7 +225,7 @@ impl TimeHold {
         };
         let complete = of_writers.map_or(limit, |it| limit.min(it.complete));
         let limit = of_writers.map_or(limit, |it| complete.min(it.pending));
-        // Pending rows may never come, and the window tasks must not wait for ever.
+        // Pending rows may never come, and the operator tasks must not wait for ever.
         let is_last = limit < complete && self.held.iter().all(|held| *held <= Some(complete));
         let tasks = (0..).map(PartitionIndex).zip(&self.held);
         let tasks =
@@ -238,11 +238,11 @@ impl TimeHold {
         Some(Release { time: ReleasedTime { limit, is_last }, tasks: tasks.map(|(task, _)| task).collect(), behind })
     }
 
-    /// Notes that a release is written for these window tasks.
+    /// Notes that a release is written for these operator tasks.
     pub(super) fn note_release(&mut self, ReleasedTime { limit, is_last }: ReleasedTime, tasks: &[PartitionIndex]) {
         self.released = (self.age, limit.min(self.releasable));
         for task in tasks.iter().map(|task| task.0 as usize) {
-            // A window task advances no further than its own records.
+            // An operator task advances no further than its own records.
             let next_close = self.taken[task].and_then(|time| self.windows.next_close_after(time.min(limit)));
             self.next_close[task] = self.next_close[task].max(next_close);
         }

@@ -221,7 +221,7 @@ impl Batch {
         inputs.filter_map(|input| input.time.filter(|time| time.0 <= input.stored_at.0.saturating_add(ahead_ms))).max()
     }
 
-    /// For the next outputs of a window task: the release records before them as one, and the offset of the release
+    /// For the next outputs of an operator task: the release records before them as one, and the offset of the release
     /// record that ends them.
     pub(crate) fn releases_around(&self, position: Offset) -> (Option<ReleasedTime>, Option<Offset>) {
         let releases = &self.judged.releases;

@@ -16,7 +16,7 @@ use crate::registry::processors::Processors;
 use crate::steps::outcome::Output;
 use crate::task_error::Halt;
 
-/// Stores the rows of the window task with this index. `change_log` joins the transaction in the same call.
+/// Stores the rows of the operator task with this index. `change_log` joins the transaction in the same call.
 pub(crate) async fn append_rows(
     task: &mut Task,
     processors: &Processors,

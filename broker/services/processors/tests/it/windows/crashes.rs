@@ -61,8 +61,8 @@ async fn random_kills_power_cuts_and_aborts_leave_the_same_sink_record_for_recor
             let mut broker = Broker::new(1).await;
             broker.create("silent", 1).await;
             let sources = sources.iter().map(|topic| from(topic, StartPosition::Earliest)).collect();
-            let aggregation = AggregationSpec { late: Some(name("late")), ..windowed(shape, 5, emit) };
-            put(&broker, ProcessorSpec { sources, ..aggregating(aggregation) }).await;
+            let operator = OperatorSpec { late: Some(name("late")), ..windowed(shape, 5, emit) };
+            put(&broker, ProcessorSpec { sources, ..aggregating(operator) }).await;
             for round in 0..12 * soak() {
                 produce(&broker, "in", random_records(round, spread_ms)).await;
                 if is_disturbed {

@@ -8,9 +8,9 @@ use super::cluster::{catch_up, process, start};
 use super::*;
 
 /// A cluster whose processor counts by the key in the value, and has no history to read.
-async fn running(nodes: u32, partitions: u32, aggregation: AggregationSpec) -> Cluster {
+async fn running(nodes: u32, partitions: u32, operator: OperatorSpec) -> Cluster {
     let cluster = start(nodes, partitions).await;
-    put(&cluster.node(1), aggregating(by_pointer(aggregation))).await;
+    put(&cluster.node(1), aggregating(by_pointer(operator))).await;
     pass(Duration::from_secs(2)).await;
     cluster
 }
@@ -80,9 +80,9 @@ fn after_a_restart_the_records_of_a_window_task_that_is_behind_the_others_are_he
 
 #[test]
 fn a_silent_partition_delays_final_rows_briefly_and_rows_of_changes_not_at_all() {
-    for (aggregation, at_once, later) in [(final_count(), 0, 1), (count(), 2, 2)] {
+    for (operator, at_once, later) in [(final_count(), 0, 1), (count(), 2, 2)] {
         simulate(3, async move {
-            let cluster = running(1, 2, aggregation).await;
+            let cluster = running(1, 2, operator).await;
             let engine = cluster.node(1);
             send(&engine, 0, "a@1 a@11").await;
             pass(Duration::from_millis(100)).await;

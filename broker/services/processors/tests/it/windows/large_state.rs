@@ -96,8 +96,8 @@ async fn one_key_above_a_low_limit_continues_without_a_checkpoint_for_each_commi
     let broker = Broker::new(1).await;
     let broker = broker.start_on(broker.disk.restart(), LIMIT_BYTES);
     produce(&broker, "in", (0..12_000).map(|window| event("hot", window * 10)).collect()).await;
-    let aggregation = windowed(TUMBLING, 1_000_000, EmitSpec::Final);
-    put(&broker, ProcessorSpec { commit_interval_ms: 1, ..aggregating(aggregation) }).await;
+    let operator = windowed(TUMBLING, 1_000_000, EmitSpec::Final);
+    put(&broker, ProcessorSpec { commit_interval_ms: 1, ..aggregating(operator) }).await;
     broker.catch_up().await;
     let mut contents = Vec::new();
     for _ in 0..10 {
@@ -316,12 +316,12 @@ fn restart_on_faulty_disk(broker: &Broker, fault: Option<Fault>) -> (Broker, Arc
 async fn with_large_state(partitions: u32, aggregator: Option<&str>) -> Broker {
     let broker = Broker::new(partitions).await;
     let broker = broker.start_on(broker.disk.restart(), LIMIT_BYTES);
-    let mut aggregation = windowed(TUMBLING, 500, EmitSpec::Final);
+    let mut operator = windowed(TUMBLING, 500, EmitSpec::Final);
     if let Some(name) = aggregator {
         modules::put(&broker, name, module(&["aggregator"], json!({"state_version": 1}))).await;
-        aggregation = by_module(name, aggregation);
+        operator = by_module(name, operator);
     }
-    put(&broker, aggregating(aggregation)).await;
+    put(&broker, aggregating(operator)).await;
     add_to_all_windows(&broker).await;
     check_state(&broker, 1).await;
     broker

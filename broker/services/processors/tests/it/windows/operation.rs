@@ -192,8 +192,8 @@ fn deleting_a_processor_that_works_logs_no_warning() {
         let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
         let _default = tracing::subscriber::set_default(subscriber.finish());
         let broker = Broker::new(3).await;
-        for aggregation in [count(), by_pointer(count())] {
-            put(&broker, ProcessorSpec { commit_interval_ms: 60_000, ..aggregating(aggregation) }).await;
+        for operator in [count(), by_pointer(count())] {
+            put(&broker, ProcessorSpec { commit_interval_ms: 60_000, ..aggregating(operator) }).await;
             produce(&broker, "in", records("a@1 b@1 c@1")).await;
             broker.processors.delete_processor(&me(), &called(P), false).await.expect("deleted");
         }

@@ -44,7 +44,7 @@ async fn a_record_with_the_most_headers_is_regrouped_and_can_be_late() {
     full.iter_mut()
         .for_each(|it| it.record.headers.resize(1_000, levada_model::Header { name: "h".into(), value: None }));
     let last = full.split_off(2);
-    put(&broker, aggregating(AggregationSpec { late: Some(name("late")), ..final_count() })).await;
+    put(&broker, aggregating(OperatorSpec { late: Some(name("late")), ..final_count() })).await;
     for part in [full, last] {
         let other = 1 - levada_extension::partition_of_key(b"a", 2);
         produce(&broker, "in", in_partition(other, part)).await;
@@ -114,7 +114,7 @@ async fn a_source_that_is_created_again_is_read_from_its_start_into_the_same_win
 #[tokio::test]
 async fn a_regrouped_record_that_is_late_has_its_own_key_and_its_place_in_the_source() {
     let broker = Broker::new(2).await;
-    put(&broker, aggregating(AggregationSpec { late: Some(name("late")), ..by_pointer(count()) })).await;
+    put(&broker, aggregating(OperatorSpec { late: Some(name("late")), ..by_pointer(count()) })).await;
     let mut late = event("a", 1);
     late.record.key = Some("own".into());
     for record in [event("a", 20), late.clone()] {

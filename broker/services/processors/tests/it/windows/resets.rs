@@ -36,7 +36,7 @@ async fn check_positions(engine: &Node, spec: &ProcessorSpec, written: usize) {
     pause(engine, false).await;
     process(engine, one_each(2)).await;
     assert_eq!(out(engine, "out", 0).await.len(), written + 3);
-    if spec.aggregation.is_some() {
+    if spec.operator.is_some() {
         assert_eq!(values(engine).await, ["2"; 3]);
     }
 }

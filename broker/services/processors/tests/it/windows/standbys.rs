@@ -16,16 +16,16 @@ const STANDBY_LOG_BYTES: u64 = 10_000;
 const SMALL_MEMORY_BYTES: u64 = 13_000;
 
 /// Returns the cluster, the node of the task, and another node.
-async fn with_standbys(memory_bytes: u64, aggregation: AggregationSpec) -> (Cluster, u32, Node) {
+async fn with_standbys(memory_bytes: u64, operator: OperatorSpec) -> (Cluster, u32, Node) {
     Node::set_state_limits(memory_bytes, STANDBY_LOG_BYTES);
     let cluster = start(3, 1).await;
     let worker = cluster.leader("in", 0).await;
     let engine = cluster.node(cluster.other_than(&[worker]));
     modules::put(&engine, "m", module(&["aggregator"], json!({"state_version": 1}))).await;
-    if matches!(aggregation.aggregate, AggregateSpec::Stateful(_)) {
+    if matches!(operator.kind, OperatorKind::Stateful(_)) {
         put_modules(&engine).await;
     }
-    put(&engine, aggregating(aggregation)).await;
+    put(&engine, aggregating(operator)).await;
     add(&engine, 1).await;
     pass(Duration::from_secs(3)).await;
     assert_eq!(task(&engine).await.standbys, [], "the log is short");
@@ -40,7 +40,7 @@ async fn add(engine: &Node, commits: usize) {
     }
 }
 
-/// The window task comes last.
+/// The operator task comes last.
 async fn task(engine: &Node) -> ProcessorTask {
     eventually("the task runs", async || !info(engine).await.tasks.is_empty()).await;
     info(engine).await.tasks.pop().expect("a task")

@@ -97,8 +97,8 @@ fn scripted() -> StatefulSpec {
     }
 }
 
-pub(super) fn with_state(stateful: StatefulSpec) -> AggregationSpec {
-    AggregationSpec { window: None, aggregate: AggregateSpec::Stateful(stateful), sink_key: SinkKey::Group, ..count() }
+pub(super) fn with_state(stateful: StatefulSpec) -> OperatorSpec {
+    OperatorSpec { window: None, kind: OperatorKind::Stateful(stateful), sink_key: SinkKey::Group, ..count() }
 }
 
 fn running(stateful: StatefulSpec) -> ProcessorSpec {

@@ -5,8 +5,8 @@ use levada_model::TransactionalId;
 
 use super::*;
 
-fn idle(idle_ms: u64) -> AggregationSpec {
-    AggregationSpec { idle_ms: Some(idle_ms), ..final_count() }
+fn idle(idle_ms: u64) -> OperatorSpec {
+    OperatorSpec { idle_ms: Some(idle_ms), ..final_count() }
 }
 
 async fn until_stream_time(broker: &Broker, time: i64) {
@@ -34,7 +34,7 @@ async fn each_record_updates_its_window_and_the_row_has_the_bounds_in_key_and_va
 
 #[tokio::test]
 async fn a_late_record_is_counted_logged_and_stored_in_the_late_topic() {
-    let late = AggregationSpec { late: Some(name("late")), ..windowed(TUMBLING, 5, EmitSpec::Final) };
+    let late = OperatorSpec { late: Some(name("late")), ..windowed(TUMBLING, 5, EmitSpec::Final) };
     let mut broker = Broker::running(aggregating(late)).await;
     broker.process("a@1 a@12 a@9 a@15 a@9").await;
     assert_eq!(broker.rows().await, ["a[0,10)=2"]);
@@ -86,7 +86,7 @@ async fn a_time_that_is_a_day_ahead_counts_in_its_window_and_makes_no_record_lat
 async fn records_without_a_valid_time_key_or_number_are_counted_and_move_no_time() {
     for partitions in [1, 2] {
         let broker = Broker::new(partitions).await;
-        let sum = AggregationSpec { aggregate: AggregateSpec::Sum("/n".to_owned()), ..by_pointer(final_count()) };
+        let sum = OperatorSpec { kind: OperatorKind::Sum("/n".to_owned()), ..by_pointer(final_count()) };
         put(&broker, ProcessorSpec { timestamp: Some("/t".to_owned()), ..aggregating(sum) }).await;
         let skipped = [
             r#"{"k":"a","t":"soon"}"#,

@@ -32,10 +32,10 @@ async fn lose_records(cluster: &Cluster, engine: &Node) {
 
 #[test]
 fn all_new_records_are_counted_and_the_log_names_the_lost_ones() {
-    for (aggregation, pauses) in [count(), by_pointer(count())].iter().flat_map(|it| [(it, false), (it, true)]) {
+    for (operator, pauses) in [count(), by_pointer(count())].iter().flat_map(|it| [(it, false), (it, true)]) {
         simulate(1, async {
             let (cluster, engine) = start_unreplicated().await;
-            put(&engine, aggregating(aggregation.clone())).await;
+            put(&engine, aggregating(operator.clone())).await;
             process(&engine, events(3)).await;
             pause(&engine, pauses).await;
             lose_records(&cluster, &engine).await;

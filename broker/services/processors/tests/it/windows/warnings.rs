@@ -21,7 +21,7 @@ fn keyless(value: Option<&str>) -> ProduceRecord {
 }
 
 fn grouped_by(pointer: &str) -> ProcessorSpec {
-    aggregating(AggregationSpec { group_by: Some(KeyPointers::One(pointer.to_owned())), ..count() })
+    aggregating(OperatorSpec { group_by: Some(KeyPointers::One(pointer.to_owned())), ..count() })
 }
 
 fn picking(pointer: &str) -> ProcessorStep {
@@ -34,7 +34,7 @@ fn timed(time_unit: Option<TimeUnit>) -> ProcessorSpec {
 
 #[tokio::test]
 async fn each_cause_is_in_the_status_and_the_log_with_its_pointer_and_an_offset() {
-    let sum = AggregationSpec { aggregate: AggregateSpec::Sum("/amuont".to_owned()), ..by_pointer(count()) };
+    let sum = OperatorSpec { kind: OperatorKind::Sum("/amuont".to_owned()), ..by_pointer(count()) };
     let rekey = ProcessorStep::Rekey(KeyPointers::One("/after/id".to_owned()));
     let order = Some(r#"{"k":"a","amount":5,"user":{"id":"7"}}"#);
     let cases = [
@@ -110,16 +110,16 @@ async fn a_warning_ends_with_a_new_document_or_a_day_after_a_small_share() {
 
 #[tokio::test]
 async fn an_aggregate_over_the_updates_of_another_names_final() {
-    let sum = AggregateSpec::Sum("/value".to_owned());
+    let sum = OperatorKind::Sum("/value".to_owned());
     let cases = [
         (count(), sum.clone(), Some(r#"set "emit":"final""#)),
-        (AggregationSpec { window: None, ..count() }, sum.clone(), Some("read them as a table")),
+        (OperatorSpec { window: None, ..count() }, sum.clone(), Some("read them as a table")),
         (final_count(), sum, None),
-        (count(), AggregateSpec::Max("/value".to_owned()), None),
+        (count(), OperatorKind::Max("/value".to_owned()), None),
     ];
-    for (earlier, aggregate, remedy) in cases {
+    for (earlier, kind, remedy) in cases {
         let broker = Broker::running(aggregating(earlier)).await;
-        let mut later = ProcessorSpec { sink: name("late"), ..aggregating(AggregationSpec { aggregate, ..count() }) };
+        let mut later = ProcessorSpec { sink: name("late"), ..aggregating(OperatorSpec { kind, ..count() }) };
         later.sources[0].topic = name("out");
         let warning = put_as(&broker, "later", later).await.0.warning;
         assert_eq!(warning.is_some(), remedy.is_some(), "{warning:?}");

@@ -23,7 +23,7 @@ use levada_model::{
     Compatibility, InstanceId, LeaderEpoch, NodeId, Offset, Operation, RegistryMode, SchemaId, Sequence,
 };
 use levada_processors::{
-    AggregationSpec, CompareWith, DryRun, DryRunInput, ProcessorReset, ProcessorSpec, StateQuery, Then, WindowShape,
+    CompareWith, DryRun, DryRunInput, OperatorSpec, ProcessorReset, ProcessorSpec, StateQuery, Then, WindowShape,
     WindowSpec,
 };
 use serde_json::json;
@@ -430,8 +430,8 @@ fn dry_run() -> DryRun {
 /// With a topic for late records, and the usual one for dead letters.
 fn with_all_outputs() -> ProcessorSpec {
     let window = Some(WindowSpec { shape: WindowShape::Tumbling { size_ms: 10 }, grace_ms: 0, offset_ms: 0 });
-    let aggregation = counting().aggregation.map(|count| AggregationSpec { window, late: Some(name("late")), ..count });
-    failing(Then::DeadLetter(None), ProcessorSpec { aggregation, ..counting() })
+    let operator = counting().operator.map(|count| OperatorSpec { window, late: Some(name("late")), ..count });
+    failing(Then::DeadLetter(None), ProcessorSpec { operator, ..counting() })
 }
 
 fn set_validator() -> AlterTopic {

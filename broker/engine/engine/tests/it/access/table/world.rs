@@ -13,7 +13,7 @@ use levada_harness::processors::{called, failing, spec, transform};
 use levada_harness::queues::{Job, Worker};
 use levada_harness::{Bench, Node, name, p, pass};
 use levada_model::{CredentialId, InstanceId, MemberId, Principal};
-use levada_processors::{AggregateSpec, AggregationSpec, EmitSpec, ProcessorSpec, SinkKey, Then};
+use levada_processors::{EmitSpec, OperatorKind, OperatorSpec, ProcessorSpec, SinkKey, Then};
 use serde_json::json;
 
 use crate::access::registry::named_subject;
@@ -122,11 +122,11 @@ impl World {
 
 /// Counts the records of `in` after the module `m`.
 pub(super) fn counting() -> ProcessorSpec {
-    let aggregate = AggregateSpec::Count;
+    let kind = OperatorKind::Count;
     let emit = EmitSpec::Changes;
     let sink_key = SinkKey::Window;
-    let count = AggregationSpec { group_by: None, window: None, aggregate, emit, idle_ms: None, late: None, sink_key };
-    failing(Then::Skip, ProcessorSpec { aggregation: Some(count), ..spec(vec![transform("m")]) })
+    let count = OperatorSpec { group_by: None, window: None, kind, emit, idle_ms: None, late: None, sink_key };
+    failing(Then::Skip, ProcessorSpec { operator: Some(count), ..spec(vec![transform("m")]) })
 }
 
 async fn add_resources(node: &Node) {

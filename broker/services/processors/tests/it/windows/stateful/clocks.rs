@@ -8,7 +8,7 @@ use super::*;
 
 const MINUTE_MS: i64 = 60_000;
 
-/// How the records of `in` reach the window tasks.
+/// How the records of `in` reach the operator tasks.
 #[derive(Clone, Copy, Debug)]
 enum Route {
     Direct,
@@ -192,7 +192,7 @@ fn the_clock_of_events_moves_without_records_only_with_idle_ms() {
     for (partitions, idle_ms) in [(1, None), (1, Some(50)), (3, Some(50))] {
         simulate(1, async move {
             let broker = start(partitions).await;
-            put(&broker, aggregating(AggregationSpec { idle_ms, ..by_pointer(with_state(counting(Some(100)))) })).await;
+            put(&broker, aggregating(OperatorSpec { idle_ms, ..by_pointer(with_state(counting(Some(100)))) })).await;
             feed(&broker, records("a@1")).await;
             advance(&broker, 99).await;
             assert_eq!(alerts(&broker).await, 0);

@@ -10,7 +10,7 @@ use levada_model::{PartitionIndex, Timestamp};
 use levada_streams::Emission;
 
 use super::output::store_all;
-use crate::aggregation::emitted::{complete_record, output_topic};
+use crate::operator::emitted::{complete_record, output_topic};
 use crate::registry::processors::Processors;
 use crate::steps::findings::excerpt;
 use crate::steps::outcome::Output;

@@ -1,14 +1,14 @@
-//! How the stream time of a window task advances without records: after `idle_ms`, or with the wall clock. Behind a regroup task,
+//! How the stream time of an operator task advances without records: after `idle_ms`, or with the wall clock. Behind a regroup task,
 //! both follow its time records.
 
 use std::time::Duration;
 
 use levada_model::Timestamp;
 
-use super::WindowTask;
-use crate::aggregation::idle_wait;
+use super::OperatorTask;
+use crate::operator::idle_wait;
 use crate::registry::processors::Processors;
-use crate::state::window_stores::WindowState;
+use crate::state::stores::OperatorState;
 use crate::steps::regrouped::is_time_record;
 use crate::task_error::Halt;
 use crate::tasks::task::source::{Batch, Source};
@@ -20,7 +20,7 @@ const TIMER_WAIT_MS_MIN: i64 = 10;
 /// The longest one. The clock can be set at any time.
 const TIMER_WAIT_MS_MAX: i64 = 1_000;
 
-impl WindowTask {
+impl OperatorTask {
     /// Comes before each turn. With the wall clock, stream time jumps to the present if the task has read all stored records.
     pub(super) async fn follow_wall_clock(&mut self, task: &Task, processors: &Processors) -> Result<(), Halt> {
         let Some(clock) = &mut self.wall_clock else { return Ok(()) };
@@ -34,7 +34,7 @@ impl WindowTask {
     pub(super) async fn follow_time_records(&self, batch: &Batch) {
         let has_time_records = batch.input.batch.record_count() > batch.outputs.len() + batch.judged.releases.len();
         if self.wall_clock.is_none()
-            && self.aggregation.has_wall_clock()
+            && self.operator_plan.has_wall_clock()
             && has_time_records
             && let Some(last) = batch.input.records().filter(is_time_record).last()
         {
@@ -55,8 +55,8 @@ impl WindowTask {
     }
 
     /// With `idle_ms`, stream time follows the clock after a silence.
-    fn follow_idle_time(&self, state: &mut WindowState, source: &Source, now: Timestamp) -> Turn {
-        let Some(idle_at) = self.aggregation.idle_at(&state.operator) else { return Turn::Nothing(None) };
+    fn follow_idle_time(&self, state: &mut OperatorState, source: &Source, now: Timestamp) -> Turn {
+        let Some(idle_at) = self.operator_plan.idle_at(&state.operator) else { return Turn::Nothing(None) };
         let is_regrouped = self.store.shared.layout.groups.is_some();
         let silent_until = if is_regrouped { self.quiet_at } else { source.is_at_end().then_some(now) };
         if let Some(until) = silent_until.filter(|until| *until >= idle_at) {
@@ -71,7 +71,7 @@ impl WindowTask {
 }
 
 /// Reports a stream time that has changed nothing. It follows from the last commit and the clock, so it needs no commit of its own.
-fn report_stream_time(state: &WindowState, source: &Source) {
+fn report_stream_time(state: &OperatorState, source: &Source) {
     if !state.operator.has_changes() && !source.has_moved() {
         source.progress.lock().position = Some(state.position());
     }

@@ -10,12 +10,12 @@ use levada_model::{LeaderEpoch, Offset, limits};
 use levada_streams::{CommitReader, Emit, Operator, ProcessError, RestoreError, Windows, supports_merge};
 use tokio::sync::Semaphore;
 
-use crate::aggregation::Aggregation;
+use crate::operator::OperatorPlan;
 use crate::registry::processors::Processors;
 use crate::state::checkpoints::Load;
 use crate::state::commit_note::{Note, UsedModule};
 use crate::state::place::Place;
-use crate::state::window_stores::{Store, WindowState};
+use crate::state::stores::{OperatorState, Store};
 use crate::steps::counts::Counts;
 use crate::task_error::Halt;
 
@@ -34,7 +34,7 @@ impl Store {
     pub(crate) async fn restore(
         self: &Arc<Self>,
         processors: &Processors,
-        aggregation: &Aggregation,
+        operator_plan: &OperatorPlan,
     ) -> Result<(), Halt> {
         if self.is_usable().await {
             return Ok(());
@@ -51,11 +51,11 @@ impl Store {
         }
         let is_empty = self.lock_any().await.is_some_and(|state| state.place.is_none());
         let first = match is_empty {
-            true => Some(Operator::new(aggregation.operator, can_merge(engine, aggregation).await?)),
+            true => Some(Operator::new(operator_plan.options, can_merge(engine, operator_plan).await?)),
             false => None,
         };
-        let options = aggregation.operator;
-        let waits_for_time = aggregation.waits_for_time();
+        let options = operator_plan.options;
+        let waits_for_time = operator_plan.waits_for_time();
         let finished = self.change(move |this, windows| {
             let state = windows.as_mut().expect("the reader has begun");
             if let Err(error) = state.operator.finish_restore(reader.commits) {
@@ -88,7 +88,7 @@ impl Store {
                 let emptied = self.change(move |this, windows| {
                     this.clear(windows);
                     this.discard_file(reason);
-                    *windows = Some(WindowState::empty(this.shared.options, this.first_note()));
+                    *windows = Some(OperatorState::empty(this.shared.options, this.first_note()));
                 });
                 emptied.await;
             }
@@ -139,7 +139,7 @@ impl Store {
     }
 
     /// Leaves only committed windows: those in memory, or else those of the file. Returns their place. Blocks.
-    fn return_to_place(&self, windows: &mut Option<WindowState>) -> Result<Option<Place>, Halt> {
+    fn return_to_place(&self, windows: &mut Option<OperatorState>) -> Result<Option<Place>, Halt> {
         if windows.as_ref().is_some_and(|state| !state.can_continue()) {
             self.clear(windows);
         }
@@ -202,7 +202,7 @@ impl Store {
         engine: &EngineHandle,
         fetched: &Fetched,
         reader: &mut LogReader,
-        state: &mut WindowState,
+        state: &mut OperatorState,
     ) -> Result<(), Halt> {
         // The numbers of the blocks do not show that the last commits are missing.
         if let Some(gap) = fetched.gaps.first() {
@@ -234,7 +234,7 @@ impl Store {
     }
 
     /// Gives windows that have all commits to the task and to queries.
-    fn make_current(&self, state: &mut WindowState) {
+    fn make_current(&self, state: &mut OperatorState) {
         let input_version = self.shared.layout.input_version();
         state.note = state.place.as_ref().map_or_else(|| self.first_note(), |place| place.note.clone());
         if state.note.input_version < input_version {
@@ -254,7 +254,7 @@ impl Store {
     }
 
     /// Drops windows that a commit does not fit. Only a restore from the start of the log shows that the log is the cause. Blocks.
-    fn give_up(&self, windows: &mut Option<WindowState>, is_continued: bool, halt: Halt) -> Halt {
+    fn give_up(&self, windows: &mut Option<OperatorState>, is_continued: bool, halt: Halt) -> Halt {
         self.clear(windows);
         match halt {
             Halt::Failed(failure) if is_continued => {
@@ -278,13 +278,12 @@ impl Store {
 }
 
 /// Whether the aggregator can merge. It is asked only if the answer matters: for final rows of windows that overlap.
-async fn can_merge(engine: &EngineHandle, aggregation: &Aggregation) -> Result<bool, Halt> {
-    let overlap =
-        matches!(aggregation.options.windows, Windows::Hopping { size_ms, advance_ms } if advance_ms < size_ms);
-    if !overlap || aggregation.options.emit != Emit::Final {
+async fn can_merge(engine: &EngineHandle, operator_plan: &OperatorPlan) -> Result<bool, Halt> {
+    let overlap = matches!(operator_plan.window_options.windows, Windows::Hopping { size_ms, advance_ms } if advance_ms < size_ms);
+    if !overlap || operator_plan.window_options.emit != Emit::Final {
         return Ok(true);
     }
-    let aggregator = aggregation.load(engine, None).await.map_err(Halt::Backoff)?;
+    let aggregator = operator_plan.load(engine, None).await.map_err(Halt::Backoff)?;
     let moment = engine.moment(None);
     let merges = aggregator.run(ModuleWork::Process, move |aggregator| supports_merge(aggregator, moment));
     match merges.await.map_err(Halt::Backoff)?.map_err(ProcessError::from) {

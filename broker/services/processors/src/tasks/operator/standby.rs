@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::registry::processors::Processors;
 use crate::state::checkpoints::{GARBAGE_INTERVAL, Load};
 use crate::state::memory::{GROWTH_PAUSE, StateMemory};
-use crate::state::window_stores::Store;
+use crate::state::stores::Store;
 use crate::task_error::Halt;
 use crate::tasks::task::reached;
 

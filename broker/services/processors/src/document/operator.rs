@@ -1,7 +1,7 @@
 //! Converts the fields of a document that need state: groups, windows and aggregates, a join, a table, or a stateful module.
 
 use levada_api::{EmitWord, GroupBy, ProcessorAggregate, ProcessorDocument, ProcessorWindow, SinkKeyWord};
-use levada_metadata::{AggregateSpec, AggregationSpec, EmitSpec, SinkKey, WindowShape, WindowSpec};
+use levada_metadata::{EmitSpec, OperatorKind, OperatorSpec, SinkKey, WindowShape, WindowSpec};
 
 use super::fields::{Errors, config_text, key_pointers};
 use super::sql::{join, sql_aggregate, to_text};
@@ -9,22 +9,22 @@ use super::stateful::{check_source_names, stateful};
 
 const NEEDS_AGGREGATE: &str = r#"it needs an aggregate, such as "aggregate":{"count":{}}"#;
 
-/// The aggregation of a document; none if it has none, or if an error was added.
-pub(super) fn aggregation(document: &ProcessorDocument, errors: &mut Errors) -> Option<AggregationSpec> {
+/// The operator of a document; none if it has none, or if an error was added.
+pub(super) fn operator(document: &ProcessorDocument, errors: &mut Errors) -> Option<OperatorSpec> {
     check_combination(document, errors);
     if document.aggregate.is_some() && document.window.is_none() && document.sink.key == Some(SinkKeyWord::Window) {
         errors.push("/sink/key", "it needs a window");
     }
-    let aggregate = match (&document.stateful, &document.aggregate, &document.join, &document.table) {
+    let kind = match (&document.stateful, &document.aggregate, &document.join, &document.table) {
         (Some(read), ..) => stateful(document, read, errors),
         (_, Some(read), ..) => aggregate(read.clone(), errors),
         (.., Some(read), _) => Some(join(document, read, errors)),
-        (.., Some(read)) => Some(AggregateSpec::Table(to_text(read))),
-        _ if let Some(read) = &document.rank => Some(AggregateSpec::Rank(to_text(read))),
-        _ if let Some(read) = &document.over => Some(AggregateSpec::Over(to_text(read))),
+        (.., Some(read)) => Some(OperatorKind::Table(to_text(read))),
+        _ if let Some(read) = &document.rank => Some(OperatorKind::Rank(to_text(read))),
+        _ if let Some(read) = &document.over => Some(OperatorKind::Over(to_text(read))),
         (None, None, None, None) => return None,
     };
-    Some(AggregationSpec {
+    Some(OperatorSpec {
         group_by: match &document.group_by {
             None | Some(GroupBy::Key(_)) => None,
             Some(GroupBy::Json(key)) => Some(key_pointers(key.clone())),
@@ -40,7 +40,7 @@ pub(super) fn aggregation(document: &ProcessorDocument, errors: &mut Errors) -> 
             None | Some(SinkKeyWord::Window) => SinkKey::Window,
             Some(SinkKeyWord::Group) => SinkKey::Group,
         },
-        aggregate: aggregate?,
+        kind: kind?,
     })
 }
 
@@ -106,7 +106,7 @@ fn offset(read: &ProcessorWindow) -> u64 {
     }
 }
 
-fn aggregate(read: ProcessorAggregate, errors: &mut Errors) -> Option<AggregateSpec> {
+fn aggregate(read: ProcessorAggregate, errors: &mut Errors) -> Option<OperatorKind> {
     if read.config.is_some() && read.module.is_none() {
         errors.push("/aggregate/config", "only a module has a config");
     }
@@ -115,13 +115,13 @@ fn aggregate(read: ProcessorAggregate, errors: &mut Errors) -> Option<AggregateS
         None => None,
     };
     let aggregate = only([
-        read.count.map(|_| AggregateSpec::Count),
-        read.sum.map(|field| AggregateSpec::Sum(field.json)),
-        read.min.map(|field| AggregateSpec::Min(field.json)),
-        read.max.map(|field| AggregateSpec::Max(field.json)),
-        read.avg.map(|field| AggregateSpec::Avg(field.json)),
+        read.count.map(|_| OperatorKind::Count),
+        read.sum.map(|field| OperatorKind::Sum(field.json)),
+        read.min.map(|field| OperatorKind::Min(field.json)),
+        read.max.map(|field| OperatorKind::Max(field.json)),
+        read.avg.map(|field| OperatorKind::Avg(field.json)),
         read.sql.map(|sql| sql_aggregate(&sql, errors)),
-        module.map(|module| AggregateSpec::Module { module, config: config_text(read.config.as_deref()) }),
+        module.map(|module| OperatorKind::Module { module, config: config_text(read.config.as_deref()) }),
     ]);
     errors.value_of("/aggregate", aggregate.ok_or("expected exactly one of count, sum, min, max, avg, sql and module"))
 }

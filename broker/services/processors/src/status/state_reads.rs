@@ -14,14 +14,14 @@ use levada_streams::{Search, StateEntry, StateQuery};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::aggregation::Aggregation;
 use crate::definition::{Definition, TaskId};
 use crate::document::permissions::module_user;
 use crate::error::ProcessorError;
+use crate::operator::OperatorPlan;
 use crate::registry::log_lines::TracedPage;
 use crate::registry::processors::Processors;
 use crate::state::commit_note::Note;
-use crate::state::window_stores::{RESTORING, Store, Stores};
+use crate::state::stores::{RESTORING, Store, Stores};
 use crate::steps::regrouped::partition_of;
 
 /// How long a query waits for a restore.
@@ -126,25 +126,26 @@ impl Processors {
         let definition = self.definition(&call.name)?;
         let node = Some(self.engine.node());
         let is_here = definition.change_log() == call.change_log
-            && call.tasks.iter().all(|task| definition.node_of(TaskId::Window(*task)) == node);
-        let aggregation = Aggregation::new(&definition.image.spec, module_user(&self.engine, &definition.image))?;
-        let mut aggregation = aggregation.filter(|_| is_here).ok_or_else(|| ProcessorError::busy(RESTORING))?;
-        if !aggregation.is_aggregate() {
+            && call.tasks.iter().all(|task| definition.node_of(TaskId::Operator(*task)) == node);
+        let operator_plan = OperatorPlan::new(&definition.image.spec, module_user(&self.engine, &definition.image))?;
+        let mut operator_plan = operator_plan.filter(|_| is_here).ok_or_else(|| ProcessorError::busy(RESTORING))?;
+        if !operator_plan.is_aggregate() {
             return Err(ProcessorError::Stateless(call.name));
         }
         let stores = self.stores(&definition).await?;
         let stores: Vec<_> = call.tasks.iter().map(|task| &*stores.all[task.0 as usize]).collect();
         match &call.purpose {
             Purpose::Query(query) => {
-                aggregation.aggregator.keep_only_for_queries();
-                self.search(&stores, &aggregation, query).await
+                operator_plan.aggregator.keep_only_for_queries();
+                self.search(&stores, &operator_plan, query).await
             }
             Purpose::Takeover(version) => {
-                self.test_version(&stores, &aggregation, version, None).await.map(|()| FoundWindows::default())
+                self.test_version(&stores, &operator_plan, version, None).await.map(|()| FoundWindows::default())
             }
-            Purpose::TakeoverWithConfig(version, config) => {
-                self.test_version(&stores, &aggregation, version, Some(config)).await.map(|()| FoundWindows::default())
-            }
+            Purpose::TakeoverWithConfig(version, config) => self
+                .test_version(&stores, &operator_plan, version, Some(config))
+                .await
+                .map(|()| FoundWindows::default()),
         }
     }
 
@@ -175,7 +176,7 @@ impl Processors {
         };
         let mut by_node = BTreeMap::<_, Vec<_>>::new();
         for task in tasks {
-            let node = definition.node_of(TaskId::Window(task)).ok_or_else(|| ClusterError::no_leader(task))?;
+            let node = definition.node_of(TaskId::Operator(task)).ok_or_else(|| ClusterError::no_leader(task))?;
             by_node.entry(node).or_default().push(task);
         }
         let name = &definition.name;
@@ -204,7 +205,7 @@ impl Processors {
     async fn search(
         &self,
         stores: &[&Store],
-        aggregation: &Aggregation,
+        operator_plan: &OperatorPlan,
         query: &StateQuery,
     ) -> Result<FoundWindows, ProcessorError> {
         let mut found = FoundWindows::default();
@@ -212,7 +213,7 @@ impl Processors {
             let mut search = Search::new(query.clone());
             let mut is_complete = false;
             while !is_complete {
-                let step = store.read(&self.engine, aggregation, move |state, calls| {
+                let step = store.read(&self.engine, operator_plan, move |state, calls| {
                     let commit = Some((state.note.clone(), state.operator.needs_merge()));
                     search.step(&state.operator, calls).map(|is_complete| (search, is_complete, commit))
                 });

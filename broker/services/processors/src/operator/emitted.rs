@@ -1,4 +1,4 @@
-//! The records that a stateful module emits, for a task and for a dry run. Not here: how they are stored (`tasks::window`).
+//! The records that a stateful module emits, for a task and for a dry run. Not here: how they are stored (`tasks::operator`).
 
 use levada_engine::keep_stored;
 use levada_metadata::ProcessorSpec;

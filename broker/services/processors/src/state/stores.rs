@@ -1,5 +1,5 @@
-//! The state of a processor's window tasks. It outlives the tasks: a pause, a failure or a new document stops only the
-//! reading, and queries continue. Not here: its durable copy (`tasks::window`), and when it moves to its file (`checkpoints`).
+//! The state of a processor's operator tasks. It outlives the tasks: a pause, a failure or a new document stops only the
+//! reading, and queries continue. Not here: its durable copy (`tasks::operator`), and when it moves to its file (`checkpoints`).
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -23,10 +23,10 @@ use super::memory::{MemoryShare, MemoryUse};
 use super::place::Place;
 use super::positions::Position;
 use super::progress::{Progress, Report};
-use crate::aggregation::Aggregation;
-use crate::aggregation::aggregator::LoadedAggregator;
 use crate::definition::Role;
 use crate::error::ProcessorError;
+use crate::operator::OperatorPlan;
+use crate::operator::aggregator::LoadedAggregator;
 use crate::task_error::Halt;
 
 /// How long a query waits for a task that is in a turn, a commit or a checkpoint.
@@ -38,7 +38,7 @@ const FILE_RECOVERY_TIME: Duration = Duration::from_secs(60);
 /// Why a query has no answer now.
 pub(crate) const RESTORING: &str = "the state of the processor is being restored";
 
-/// The state of all window tasks of a processor, for one layout.
+/// The state of all operator tasks of a processor, for one layout.
 pub(crate) struct Stores {
     pub(crate) shared: Arc<SharedState>,
     /// By task. Only the tasks and standbys of this node have windows.
@@ -49,7 +49,7 @@ pub(crate) struct Stores {
 pub(crate) struct SharedState {
     pub(crate) generation: u64,
     pub(crate) layout: StateLayout,
-    /// The topic that the window tasks read.
+    /// The topic that the operator tasks read.
     pub(crate) input: TopicName,
     pub(crate) input_id: TopicId,
     pub(crate) change_log: Arc<Topic>,
@@ -66,13 +66,13 @@ pub(crate) struct NodeParts {
     pub(crate) woken: Arc<Notify>,
 }
 
-/// The state of one window task.
+/// The state of one operator task.
 pub(crate) struct Store {
     /// Its partition of the input and of the change log.
     pub(crate) index: PartitionIndex,
     pub(crate) progress: Arc<Progress>,
     /// None before the restore. Its file is opened, written and removed only with this lock.
-    state: Arc<Mutex<Option<WindowState>>>,
+    state: Arc<Mutex<Option<OperatorState>>>,
     /// While it is a standby: the offset of the change log that it reads next.
     pub(crate) standby_at: parking_lot::Mutex<Option<Offset>>,
     has_waited_for_disk: AtomicBool,
@@ -83,7 +83,7 @@ pub(crate) struct Store {
 }
 
 /// The windows of a task.
-pub(crate) struct WindowState {
+pub(crate) struct OperatorState {
     pub(crate) operator: Operator,
     /// Whether it has all commits of the change log. Only then do the task and queries use it.
     pub(crate) is_current: bool,
@@ -124,7 +124,7 @@ struct FileFailure {
 }
 
 /// The windows of a task, locked.
-pub(crate) type StateGuard = OwnedMappedMutexGuard<Option<WindowState>, WindowState>;
+pub(crate) type StateGuard = OwnedMappedMutexGuard<Option<OperatorState>, OperatorState>;
 
 impl Stores {
     /// Stores that are not restored yet.
@@ -169,8 +169,8 @@ impl Store {
     pub(crate) async fn read<R: Send + 'static>(
         &self,
         engine: &EngineHandle,
-        aggregation: &Aggregation,
-        job: impl FnOnce(&WindowState, Calls<'_>) -> R + Send + 'static,
+        operator_plan: &OperatorPlan,
+        job: impl FnOnce(&OperatorState, Calls<'_>) -> R + Send + 'static,
     ) -> Result<R, ProcessorError> {
         let state = timeout(LOCK_WAIT_MAX, self.lock()).await;
         let state = state.map_err(|_| ProcessorError::busy("a task of the processor is busy"))?;
@@ -178,7 +178,7 @@ impl Store {
         if state.is_migrating {
             return Err(ProcessorError::busy("the state of the processor is being migrated"));
         }
-        let aggregator = aggregation.load(engine, state.note.aggregator()).await.map_err(ProcessorError::busy)?;
+        let aggregator = operator_plan.load(engine, state.note.aggregator()).await.map_err(ProcessorError::busy)?;
         let shared = self.shared.clone();
         let result = self.run(state, &aggregator, engine.moment(None), move |state, calls| {
             let result = job(state, calls);
@@ -206,7 +206,7 @@ impl Store {
         mut state: StateGuard,
         aggregator: &LoadedAggregator,
         moment: Moment,
-        job: impl FnOnce(&mut WindowState, Calls<'_>) -> R + Send + 'static,
+        job: impl FnOnce(&mut OperatorState, Calls<'_>) -> R + Send + 'static,
     ) -> Result<R, String> {
         let topic = self.shared.input.clone();
         let partition = self.index;
@@ -219,7 +219,7 @@ impl Store {
     /// Runs a job that blocks, and that may create or drop the windows. It keeps the lock also if its caller is stopped.
     pub(crate) async fn change<R: Send + 'static>(
         self: &Arc<Self>,
-        job: impl FnOnce(&Self, &mut Option<WindowState>) -> R + Send + 'static,
+        job: impl FnOnce(&Self, &mut Option<OperatorState>) -> R + Send + 'static,
     ) -> R {
         let this = self.clone();
         let mut windows = self.state.clone().lock_owned().await;
@@ -244,20 +244,20 @@ impl Store {
 /// The beginning and the end of the windows.
 impl Store {
     /// The windows at the checkpoint of the file; empty ones without a sound file. Blocks.
-    pub(crate) fn load(&self, first_note: &Note) -> Result<WindowState, Halt> {
+    pub(crate) fn load(&self, first_note: &Note) -> Result<OperatorState, Halt> {
         if let Some(last) = &*self.last_failure.lock()
             && last.at.elapsed() < FILE_BACKOFF.wait_after(last.count)
         {
             return Err(self.wait_for_disk(&last.error));
         }
-        let mut state = WindowState::empty(self.shared.options, first_note.clone());
+        let mut state = OperatorState::empty(self.shared.options, first_note.clone());
         self.count_memory(&state);
         let Err(error) = self.start_from_file(&mut state) else { return Ok(state) };
         drop(state);
         self.note_failure(&error);
         match error {
             FileError::Full => Err(self.wait_for_disk(&error)),
-            FileError::Failed(_) => Ok(WindowState::empty(self.shared.options, first_note.clone())),
+            FileError::Failed(_) => Ok(OperatorState::empty(self.shared.options, first_note.clone())),
         }
     }
 
@@ -286,7 +286,7 @@ impl Store {
     }
 
     /// As [`drop_windows`](Self::drop_windows), with the lock. Blocks.
-    pub(crate) fn clear(&self, windows: &mut Option<WindowState>) {
+    pub(crate) fn clear(&self, windows: &mut Option<OperatorState>) {
         let failure = windows.take().and_then(|state| state.operator.file_failure().cloned());
         self.memory.count(None);
         if let Some(error) = failure {
@@ -318,7 +318,7 @@ impl Store {
         self.has_waited_for_disk.swap(false, Ordering::Relaxed)
     }
 
-    fn start_from_file(&self, state: &mut WindowState) -> Result<(), FileError> {
+    fn start_from_file(&self, state: &mut OperatorState) -> Result<(), FileError> {
         let Some(file) = self.shared.node.files.open(self.log_key(), self.memory.file_cache_bytes())? else {
             return Ok(());
         };
@@ -344,7 +344,7 @@ impl Store {
 /// Reports.
 impl Store {
     /// Counts the memory of the windows against the limit, and returns it.
-    pub(crate) fn count_memory(&self, state: &WindowState) -> u64 {
+    pub(crate) fn count_memory(&self, state: &OperatorState) -> u64 {
         let of_file = state.saved.as_ref().map_or(0, |saved| saved.file.memory_bytes());
         let bytes = (state.operator.memory_bytes() + of_file) as u64;
         let role = if self.standby_at.lock().is_some() { Role::Standby } else { Role::Task };
@@ -353,7 +353,7 @@ impl Store {
     }
 
     /// Reports windows that have no uncommitted changes.
-    pub(crate) fn report(&self, state: &WindowState, report: &mut Report) {
+    pub(crate) fn report(&self, state: &OperatorState, report: &mut Report) {
         report.position = Some(state.position());
         report.has_backlog = state.operator.has_backlog() || state.operator.holds_time();
         report.owes_rows = state.operator.has_backlog() || (state.waits_for_time && report.has_backlog);
@@ -362,7 +362,7 @@ impl Store {
         self.report_size(state, report);
     }
 
-    pub(super) fn report_size(&self, state: &WindowState, report: &mut Report) {
+    pub(super) fn report_size(&self, state: &OperatorState, report: &mut Report) {
         report.evicted_bytes = state.operator.evicted_bytes() as u64;
         report.file_bytes = state.saved.as_ref().map_or(0, |saved| saved.file.disk_bytes());
         report.state_bytes = self.count_memory(state);
@@ -378,7 +378,7 @@ impl Store {
     }
 }
 
-impl WindowState {
+impl OperatorState {
     /// Whether its aggregator can merge is not known yet: the first commit that it gets says how windows are stored.
     pub(crate) fn empty(options: OperatorOptions, note: Note) -> Self {
         Self {

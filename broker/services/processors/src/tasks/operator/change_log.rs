@@ -1,4 +1,4 @@
-//! Writes the change log of a window task, which is the only durable copy of its state. Not here: how it is read (`restore`), what a
+//! Writes the change log of an operator task, which is the only durable copy of its state. Not here: how it is read (`restore`), what a
 //! block contains, and when a sweep begins (`levada_streams`).
 //!
 //! The change log always uses the transaction. Otherwise the blocks of a killed task would count with the next commit.
@@ -12,7 +12,7 @@ use levada_threads::run_blocking;
 use crate::registry::processors::Processors;
 use crate::state::commit_note::{Note, UsedModule};
 use crate::state::place::Place;
-use crate::state::window_stores::{StateGuard, Store, WindowState};
+use crate::state::stores::{OperatorState, StateGuard, Store};
 use crate::steps::counts::Counts;
 use crate::task_error::Halt;
 use crate::tasks::task::Task;
@@ -29,7 +29,7 @@ struct WrittenChanges {
 
 impl WrittenChanges {
     /// Makes them the committed values of the operator. Blocks.
-    fn apply(self, state: &mut WindowState) {
+    fn apply(self, state: &mut OperatorState) {
         state.sweep_start = self.changes.begins_sweep.then_some(self.log_end).or(state.sweep_start);
         state.swept = state.sweep_start.take_if(|_| self.changes.ends_sweep).or(state.swept);
         state.unsaved_log_bytes += self.changes.blocks.iter().map(|block| block.len() as u64).sum::<u64>();

@@ -9,13 +9,14 @@ use crate::ProcessorStep;
 /// uses only `group_by` and `idle_ms`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct AggregationSpec {
+pub struct OperatorSpec {
     /// Where the group key is; none: it is the key of the record.
     pub group_by: Option<KeyPointers>,
     /// None: a running aggregate.
     pub window: Option<WindowSpec>,
     /// What it computes for each group and window.
-    pub aggregate: AggregateSpec,
+    #[serde(rename = "aggregate")]
+    pub kind: OperatorKind,
     /// When it writes rows. `Final` needs a window.
     pub emit: EmitSpec,
     /// After this time without records, stream time follows the clock. Needs a window, a join or a stateful module.
@@ -83,7 +84,7 @@ pub enum WindowShape {
 /// What a processor computes. The text of a built-in aggregate is a JSON pointer to a number in the value.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum AggregateSpec {
+pub enum OperatorKind {
     /// The number of records.
     Count,
     /// The sum.
@@ -207,7 +208,7 @@ impl WindowShape {
     }
 }
 
-impl AggregateSpec {
+impl OperatorKind {
     /// The name of its field in a document.
     #[must_use]
     pub fn name(&self) -> &'static str {

@@ -1,4 +1,4 @@
-//! What a window task writes to the topics of users: rows, late records, and dead letters of windows and timers.
+//! What an operator task writes to the topics of users: rows, late records, and dead letters of windows and timers.
 //! Not here: the results of SQL (`result_output`), and the records of a stateful module (`emitted_output`).
 
 use std::collections::{BTreeSet, HashSet};
@@ -12,7 +12,7 @@ use levada_model::{Header, PartitionIndex, Record, Timestamp, dead_letter, limit
 use levada_streams::{Calls, GroupKey, LateRecord, Outcome, Row, sink_records};
 
 use super::result_output::ResultOutput;
-use crate::aggregation::Aggregation;
+use crate::operator::OperatorPlan;
 use crate::registry::processors::Processors;
 use crate::steps::counts::Counts;
 use crate::steps::findings::excerpt;
@@ -38,7 +38,7 @@ const FAILED_WINDOWS_MAX: usize = 10_000;
 const PORTION_ROWS_MAX: usize = 2_500;
 
 /// The outcome of one call of the operator, as records.
-pub(super) struct WindowOutput {
+pub(super) struct OperatorOutput {
     pub(crate) outcome: Outcome,
     /// None for the results of SQL.
     sink: Option<SinkRows>,
@@ -106,11 +106,11 @@ impl FailedWindows {
     }
 }
 
-impl WindowOutput {
+impl OperatorOutput {
     /// Creates the late records. `outputs` is what the operator got.
     pub(crate) fn new(
         plan: &Plan,
-        aggregation: &Aggregation,
+        operator_plan: &OperatorPlan,
         calls: Calls<'_>,
         outputs: &[Output],
         outcome: Outcome,
@@ -131,10 +131,10 @@ impl WindowOutput {
             })
         });
         Self {
-            sink: (!aggregation.is_sql())
-                .then(|| SinkRows::new(&outcome.rows, &plan.sink.state(), aggregation.spec.sink_key, now)),
+            sink: (!operator_plan.is_sql())
+                .then(|| SinkRows::new(&outcome.rows, &plan.sink.state(), operator_plan.spec.sink_key, now)),
             late: late.collect(),
-            unused: aggregation.count_unused(outputs, &outcome, &|output| source_location(output, calls)),
+            unused: operator_plan.count_unused(outputs, &outcome, &|output| source_location(output, calls)),
             outcome,
         }
     }

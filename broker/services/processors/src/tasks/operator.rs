@@ -31,21 +31,21 @@ use super::task::source::{Batch, Source};
 use super::task::stage_rows::delete_before;
 use super::task::{Task, Turn, Work};
 use super::wall_clock::WallClock;
-use crate::aggregation::Aggregation;
-use crate::aggregation::aggregator::LoadedAggregator;
 use crate::definition::TaskId;
+use crate::operator::OperatorPlan;
+use crate::operator::aggregator::LoadedAggregator;
 use crate::registry::processors::Processors;
 use crate::registry::runner_notices::{Notice, NotifyRunner};
 use crate::state::checkpoints::{Load, Rest};
 use crate::state::commit_note::UsedModule;
-use crate::state::window_stores::{StateGuard, Store, WindowState};
+use crate::state::stores::{OperatorState, StateGuard, Store};
 use crate::steps::outcome::{BatchOutcome, Output, Rejection};
 use crate::steps::regrouped::partition_of;
 use crate::steps::slices::{BATCH_TIME, SliceSize, work_clock};
 use crate::task_error::Halt;
 use crate::types::ProcessorWaiting;
 use emitted_output::store_emitted;
-use output::{FailedWindows, WindowOutput, describe_timer, describe_window, source_location};
+use output::{FailedWindows, OperatorOutput, describe_timer, describe_window, source_location};
 use result_output::ResultOutput;
 
 /// The longest time until an idle task notices that its state file has failed in a query, or has garbage.
@@ -57,10 +57,10 @@ const MIGRATION_TIME_MAX: Duration = Duration::from_millis(limits::PROCESSOR_TRA
 /// Most bytes that the steps after the operator make in one turn, unless they are of one row.
 const RESULTS_BYTES_MAX: usize = 32 << 20;
 
-/// The work of a window task.
-pub(crate) struct WindowTask {
+/// The work of an operator task.
+pub(crate) struct OperatorTask {
     store: Arc<Store>,
-    aggregation: Arc<Aggregation>,
+    operator_plan: Arc<OperatorPlan>,
     /// The version of the aggregator's module. For another one, the runner starts another task.
     digest: Option<ModuleDigest>,
     /// Until the first turn, if several tasks read the source itself: set when those of all nodes have checked it.
@@ -94,17 +94,18 @@ enum FoldOutcome {
     Retry(ProcessorWaiting),
 }
 
-impl Work for WindowTask {
+impl Work for OperatorTask {
     async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
-        task.session = CommitSession::open(processors, &task.plan.definition, TaskId::Window(self.store.index)).await?;
-        self.store.restore(processors, &self.aggregation).await?;
+        task.session =
+            CommitSession::open(processors, &task.plan.definition, TaskId::Operator(self.store.index)).await?;
+        self.store.restore(processors, &self.operator_plan).await?;
         let reads_source = self.store.shared.layout.groups.is_none();
-        self.wall_clock = (reads_source && self.aggregation.has_wall_clock()).then(WallClock::new);
+        self.wall_clock = (reads_source && self.operator_plan.has_wall_clock()).then(WallClock::new);
         let committed = self.state().await.position();
         task.begin_at(0, committed).await?;
         let mut state = self.state().await;
-        state.operator.reconfigure(self.aggregation.operator);
-        state.waits_for_time = self.aggregation.waits_for_time();
+        state.operator.reconfigure(self.operator_plan.options);
+        state.waits_for_time = self.operator_plan.waits_for_time();
         state.note.set_position(task.sources[0].position);
         // Below feature level 9 they are only in the change log, and a new input has a new position.
         task.sources[0].owes_findings = !state.note.counts.findings.is_empty();
@@ -145,7 +146,7 @@ impl Work for WindowTask {
         let turn = if has_backlog || task.sources[0].has_news() {
             self.process(task, processors, has_backlog).await?
         } else {
-            if self.aggregation.spec.idle_ms.is_some() {
+            if self.operator_plan.spec.idle_ms.is_some() {
                 task.refresh_sources().await?;
             }
             self.store.tidy(&processors.engine, Load::Idle).await?;
@@ -188,10 +189,10 @@ impl Work for WindowTask {
     }
 }
 
-impl WindowTask {
+impl OperatorTask {
     pub(crate) fn new(
         store: Arc<Store>,
-        aggregation: Arc<Aggregation>,
+        operator_plan: Arc<OperatorPlan>,
         digest: Option<ModuleDigest>,
         first_batches: Option<Arc<OnceCell<()>>>,
     ) -> Self {
@@ -199,7 +200,7 @@ impl WindowTask {
         let failed_windows = FailedWindows::default();
         Self {
             store,
-            aggregation,
+            operator_plan,
             digest,
             first_batches,
             modules,
@@ -216,7 +217,7 @@ impl WindowTask {
 
     /// If another version of the module made the accumulators, converts all of them in one transaction.
     async fn take_over(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
-        let (Some(module), Some(digest)) = (self.aggregation.module(), self.digest) else { return Ok(()) };
+        let (Some(module), Some(digest)) = (self.operator_plan.module(), self.digest) else { return Ok(()) };
         let is_first = self.modules.is_empty();
         let used = UsedModule { step: None, module: module.name.clone(), digest, from: task.sources[0].position.next };
         if !used.add_to(&mut self.modules) || is_first {
@@ -290,7 +291,7 @@ impl WindowTask {
     async fn process(&mut self, task: &mut Task, processors: &Processors, has_backlog: bool) -> Result<Turn, Halt> {
         let Some(_permits) = task.permits(processors).await else { return Ok(Turn::Done) };
         let shared = self.store.shared.clone();
-        let _memory = shared.node.memory.reserve_turn(self.aggregation.options.windows).await;
+        let _memory = shared.node.memory.reserve_turn(self.operator_plan.window_options.windows).await;
         if has_backlog {
             let moment = processors.engine.moment(Some(&task.sources[0].position.next.0.to_be_bytes()));
             let folded = self.fold(task, processors, moment, Arc::default(), 0..0).await?;
@@ -316,7 +317,8 @@ impl WindowTask {
         let end = next_release.unwrap_or(batch.input.next);
         let first = batch.index_of(task.sources[0].position.next);
         let mut last = batch.index_of(end);
-        if self.aggregation.is_sql() && (self.aggregation.is_aggregate() || self.aggregation.operator.is_ordered()) {
+        if self.operator_plan.is_sql() && (self.operator_plan.is_aggregate() || self.operator_plan.options.is_ordered())
+        {
             last = last.min(batch.index_of(batch.offset_of(first + self.sql_size.0 - 1).advance(1)));
         }
         let moment = Moment { time: processors.engine.now(), ..batch.input.batch.moment };
@@ -378,7 +380,7 @@ impl WindowTask {
         outputs: Arc<Vec<Output>>,
         range: Range<usize>,
     ) -> Result<FoldOutcome, Halt> {
-        let aggregation = self.aggregation.clone();
+        let operator_plan = self.operator_plan.clone();
         let plan = task.plan.clone();
         let ahead_ms = task.sources[0].ahead_ms();
         let aggregator = self.load(processors).await?;
@@ -388,24 +390,24 @@ impl WindowTask {
         let position = task.sources[0].position.next;
         let rows_max = self.rows_max.min(self.store.shared.node.memory.turn_windows_max());
         // A stateful module must not get the same random numbers for the next records of a batch, or for the next timers.
-        let moment = if aggregation.is_stateful() { new_moment(processors) } else { moment };
+        let moment = if operator_plan.is_stateful() { new_moment(processors) } else { moment };
         let output = self.store.run(self.state().await, &aggregator, moment, move |state, calls| {
             let outputs = &outputs[range];
             let began = work_clock();
             state.operator.set_plan_rows_max(rows_max);
-            let mut records = aggregation.keyed(outputs, ahead_ms);
-            aggregation.limit_to_present(&mut records, calls.moment.time);
+            let mut records = operator_plan.keyed(outputs, ahead_ms);
+            operator_plan.limit_to_present(&mut records, calls.moment.time);
             let outcome = state.operator.process(calls, &records)?;
-            let results = aggregation.is_sql().then(|| aggregation.results(&outcome, calls));
-            let mut output = WindowOutput::new(&plan, &aggregation, calls, outputs, outcome);
+            let results = operator_plan.is_sql().then(|| operator_plan.results(&outcome, calls));
+            let mut output = OperatorOutput::new(&plan, &operator_plan, calls, outputs, outcome);
             let used = &outputs[..output.outcome.used];
             let last = (calls.topic.clone(), calls.partition, position);
             counted.count_faults(used, &last, &|output| source_location(output, calls), &mut output.unused);
             Ok((output, results, work_clock() - began))
         });
-        let module = self.aggregation.module().cloned();
+        let module = self.operator_plan.module().cloned();
         // The work of SQL can be interrupted, and a job that waits for a module can be dropped.
-        let output = if self.aggregation.is_sql() || module.is_some() {
+        let output = if self.operator_plan.is_sql() || module.is_some() {
             task.plan.unless_too_slow(output).await?
         } else {
             output.await
@@ -424,7 +426,7 @@ impl WindowTask {
             let retries = self.attempts < on_error.attempts;
             if retries || on_error.then == Then::Pause {
                 self.state().await.operator.undo();
-                let what = if self.aggregation.is_stateful() { describe_timer(row) } else { describe_window(row) };
+                let what = if self.operator_plan.is_stateful() { describe_timer(row) } else { describe_window(row) };
                 let reason = format!("{what} failed: {error}");
                 let waiting = ProcessorWaiting { reason, offset: None, attempts: Some(self.attempts) };
                 return if retries { Ok(FoldOutcome::Retry(waiting)) } else { Err(Halt::failed(waiting.reason)) };
@@ -455,7 +457,7 @@ impl WindowTask {
         processors: &Processors,
         batch: &CallBatch,
     ) -> Result<Option<BatchOutcome>, Halt> {
-        let after = &self.aggregation.after;
+        let after = &self.operator_plan.after;
         let attempts = task.plan.spec.on_error.attempts;
         let bytes_max = if self.rows_max > 1 { RESULTS_BYTES_MAX } else { usize::MAX };
         let judged = match after.versions(&processors.engine, &task.plan.user).await {
@@ -497,14 +499,14 @@ impl WindowTask {
         &self,
         processors: &Processors,
         moment: Moment,
-        job: impl FnOnce(&mut WindowState, Calls<'_>) -> R + Send + 'static,
+        job: impl FnOnce(&mut OperatorState, Calls<'_>) -> R + Send + 'static,
     ) -> Result<R, Halt> {
         let aggregator = self.load(processors).await?;
         self.store.run(self.state().await, &aggregator, moment, job).await.map_err(Halt::Backoff)
     }
 
     async fn load(&self, processors: &Processors) -> Result<LoadedAggregator, Halt> {
-        self.aggregation.load(&processors.engine, self.digest).await.map_err(Halt::Backoff)
+        self.operator_plan.load(&processors.engine, self.digest).await.map_err(Halt::Backoff)
     }
 }
 

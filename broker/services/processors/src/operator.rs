@@ -12,9 +12,7 @@ use std::time::Duration;
 use levada_api::{JoinKindWord, ProcessorJoin, ProcessorOver, ProcessorTable, RowKindWord, SqlAggregate};
 use levada_engine::{EngineHandle, ModuleUser};
 use levada_extension::{CallBatch, ModuleDigest, is_json_number};
-use levada_metadata::{
-    AggregateSpec, AggregationSpec, Clock, EmitSpec, ProcessorSpec, SinkKey, StatefulSpec, WindowShape,
-};
+use levada_metadata::{Clock, EmitSpec, OperatorKind, OperatorSpec, ProcessorSpec, SinkKey, StatefulSpec, WindowShape};
 use levada_model::{ModuleRef, Timestamp, span_text};
 use levada_sql::{AggregatePlan, Columns, RowJoin};
 use levada_streams::{
@@ -36,11 +34,11 @@ const JOIN_MS_DEFAULT: u64 = 60_000;
 const IDLE_CHECK_MS_MAX: i64 = 1_000;
 
 /// The aggregate, the join, the table or the stateful module of a document.
-pub(crate) struct Aggregation {
-    pub(crate) spec: AggregationSpec,
+pub(crate) struct OperatorPlan {
+    pub(crate) spec: OperatorSpec,
     /// Without windows for a join, a table or a stateful module.
-    pub(crate) options: WindowOptions,
-    pub(crate) operator: OperatorOptions,
+    pub(crate) window_options: WindowOptions,
+    pub(crate) options: OperatorOptions,
     /// For the [results](Self::results): the steps after a join, and the sink's row.
     pub(crate) after: Arc<Pipeline>,
     /// For whom its module runs.
@@ -52,7 +50,7 @@ pub(crate) struct Aggregation {
 }
 
 /// What differs between the kinds of operators.
-struct OperatorPlan {
+struct OperatorParts {
     options: OperatorOptions,
     form: ResultForm,
     after: Pipeline,
@@ -68,20 +66,20 @@ impl Pipeline {
     pub(crate) fn check(document: &ProcessorSpec) -> Result<(), (String, String)> {
         let steps = document.sources.iter().try_for_each(|source| Self::new(document, &source.topic).map(drop));
         let all =
-            steps.and_then(|()| document.aggregation.as_ref().map(|it| OperatorPlan::new(document, it)).transpose());
+            steps.and_then(|()| document.operator.as_ref().map(|it| OperatorParts::new(document, it)).transpose());
         all.map(drop).map_err(|error| (error.pointer, error.detail))
     }
 }
 
-impl OperatorPlan {
-    fn new(document: &ProcessorSpec, spec: &AggregationSpec) -> Result<Self, InvalidDocument> {
+impl OperatorParts {
+    fn new(document: &ProcessorSpec, spec: &OperatorSpec) -> Result<Self, InvalidDocument> {
         let has_plain_key = spec.sink_key == SinkKey::Group;
         let mut aggregate = None;
         let mut join = None;
-        let (options, columns, form) = match &spec.aggregate {
+        let (options, columns, form) = match &spec.kind {
             kind if let Some(plan) = over_plan(kind)? => {
                 let options = match kind {
-                    AggregateSpec::Over(text) => OperatorOptions::Over {
+                    OperatorKind::Over(text) => OperatorOptions::Over {
                         grace_ms: length_ms(read_part::<ProcessorOver>(text)?.grace_ms),
                         waits_for_peers: plan.needs_peers(),
                     },
@@ -91,7 +89,7 @@ impl OperatorPlan {
                 aggregate = Some(SqlPlan::Over(Arc::new(plan)));
                 (options, columns, ResultForm::Row { has_plain_key: true })
             }
-            AggregateSpec::Sql { text, .. } => {
+            OperatorKind::Sql { text, .. } => {
                 let sql: SqlAggregate = read_part(text)?;
                 let plan = AggregatePlan::of_document(&sql, spec.window.is_some());
                 let plan = plan.map_err(|error| InvalidDocument::from(error).at("/aggregate/sql"))?;
@@ -103,15 +101,15 @@ impl OperatorPlan {
                 };
                 (options, Columns::of_aggregate(plan.columns()), ResultForm::Row { has_plain_key })
             }
-            AggregateSpec::Join { text, .. } => {
+            OperatorKind::Join { text, .. } => {
                 let join = join.insert(read_part::<ProcessorJoin>(text)?);
                 (OperatorOptions::Join(join_options(join)), RowJoin::new(join)?.columns(), ResultForm::Join)
             }
-            AggregateSpec::Table(text) => {
+            OperatorKind::Table(text) => {
                 let gives_old_rows = read_part::<ProcessorTable>(text)?.old_rows;
                 (OperatorOptions::Table { gives_old_rows }, Pipeline::columns_after_steps(document)?, ResultForm::Table)
             }
-            AggregateSpec::Stateful(StatefulSpec { grace_ms, ttl_ms, .. }) => {
+            OperatorKind::Stateful(StatefulSpec { grace_ms, ttl_ms, .. }) => {
                 let options =
                     OperatorOptions::Stateful { grace_ms: length_ms(*grace_ms), ttl_ms: ttl_ms.map(length_ms) };
                 (options, Columns::open(), ResultForm::Window { has_plain_key })
@@ -125,20 +123,20 @@ impl OperatorPlan {
     }
 }
 
-impl Aggregation {
+impl OperatorPlan {
     /// None for a document without state.
     ///
     /// # Errors
     /// When a pointer or an expression is invalid.
     pub(crate) fn new(document: &ProcessorSpec, user: ModuleUser) -> Result<Option<Self>, InvalidDocument> {
-        let Some(spec) = &document.aggregation else { return Ok(None) };
-        let OperatorPlan { options: operator, form, after, aggregate, join } = OperatorPlan::new(document, spec)?;
+        let Some(spec) = &document.operator else { return Ok(None) };
+        let OperatorParts { options, form, after, aggregate, join } = OperatorParts::new(document, spec)?;
         let aggregator = AggregatorSource::new(document, spec, aggregate);
         let after = Arc::new(after);
         Ok(Some(Self {
             spec: spec.clone(),
-            options: window_options(spec),
-            operator,
+            window_options: window_options(spec),
+            options,
             after,
             user,
             aggregator,
@@ -150,7 +148,7 @@ impl Aggregation {
 
     /// The module of its aggregator, if it has one.
     pub(crate) fn module(&self) -> Option<&ModuleRef> {
-        self.spec.aggregate.module().map(|(module, _)| module)
+        self.spec.kind.module().map(|(module, _)| module)
     }
 
     /// The aggregator. Of a module it is the version with this digest, or else the one that the document names. A join or a table
@@ -168,23 +166,22 @@ impl Aggregation {
 
     /// Whether it is no join, no table, no rank and no `OVER`.
     pub(crate) fn is_aggregate(&self) -> bool {
-        !matches!(self.operator, OperatorOptions::Join(_) | OperatorOptions::Table { .. })
-            && !self.operator.is_ordered()
+        !matches!(self.options, OperatorOptions::Join(_) | OperatorOptions::Table { .. }) && !self.options.is_ordered()
     }
 
     /// Whether its results are those of SQL, and not those of a built-in aggregate or a module.
     pub(crate) fn is_sql(&self) -> bool {
-        !matches!(self.operator, OperatorOptions::Windows(_) | OperatorOptions::Stateful { .. })
+        !matches!(self.options, OperatorOptions::Windows(_) | OperatorOptions::Stateful { .. })
     }
 
     /// Whether it is a stateful module. Its results are [emitted](emitted) records, and no rows.
     pub(crate) fn is_stateful(&self) -> bool {
-        matches!(self.operator, OperatorOptions::Stateful { .. })
+        matches!(self.options, OperatorOptions::Stateful { .. })
     }
 
     /// Whether its stream time is that of the wall clock, when all stored records are read.
     pub(crate) fn has_wall_clock(&self) -> bool {
-        matches!(self.spec.aggregate, AggregateSpec::Stateful(StatefulSpec { clock: Clock::Wall, .. }))
+        matches!(self.spec.kind, OperatorKind::Stateful(StatefulSpec { clock: Clock::Wall, .. }))
     }
 
     /// With the wall clock, lets no record advance stream time beyond the present.
@@ -197,16 +194,16 @@ impl Aggregation {
     /// Whether stream time has an effect on its results.
     pub(crate) fn has_stream_time(&self) -> bool {
         self.spec.window.is_some()
-            || matches!(self.operator, OperatorOptions::Stateful { .. } | OperatorOptions::Over { .. })
+            || matches!(self.options, OperatorOptions::Stateful { .. } | OperatorOptions::Over { .. })
             || self.join.as_ref().is_some_and(|join| join.left.row.kind == RowKindWord::Stream)
     }
 
     /// Whether it has rows that only the advance of stream time gives.
     pub(crate) fn waits_for_time(&self) -> bool {
-        match self.operator {
+        match self.options {
             OperatorOptions::Join(JoinOptions { shape: JoinShape::Streams { .. }, kind }) => kind != JoinKind::Inner,
             OperatorOptions::Stateful { .. } | OperatorOptions::Over { .. } => true,
-            _ => self.options.emit == Emit::Final,
+            _ => self.window_options.emit == Emit::Final,
         }
     }
 
@@ -255,7 +252,7 @@ impl Aggregation {
         counts.dropped_late = outcome.late.iter().map(|late| late.windows.len() as u64).sum();
         let cause = match self.join {
             Some(_) => "late for the join, so partners may be missing: raise grace_ms, or sort the input by time",
-            None if self.operator.is_ordered() => {
+            None if self.options.is_ordered() => {
                 "late for OVER, so it has no row: raise grace_ms, or sort the input by time"
             }
             None => "late for a window: raise grace_ms, or sort the input by time",
@@ -268,7 +265,7 @@ impl Aggregation {
         });
         let with_skipped = if outcome.skipped > 0 { outputs } else { &[] };
         for (output, record) in with_skipped.iter().zip(self.keyed(with_skipped, i64::MAX)) {
-            let Some((cause, detail)) = self.operator.skip_cause(&record).map(describe_skip) else { continue };
+            let Some((cause, detail)) = self.options.skip_cause(&record).map(describe_skip) else { continue };
             counts.findings.count(cause, WarningRule::Recent, 1, || (locate(output), detail.to_owned()));
         }
         self.count_not_numbers(outputs, locate, &mut counts);
@@ -282,13 +279,13 @@ impl Aggregation {
     }
 
     fn count_not_numbers(&self, outputs: &[Output], locate: Locate<'_>, counts: &mut Counts) {
-        let Some(pointer) = self.spec.aggregate.pointer() else { return };
+        let Some(pointer) = self.spec.kind.pointer() else { return };
         let mut without = outputs
             .iter()
             .filter(|output| !number(output).and_then(|text| str::from_utf8(text).ok()).is_some_and(is_json_number));
         let Some(first) = without.next() else { return };
         counts.not_numbers = 1 + without.count() as u64;
-        let cause = format!("ignored, because {} finds no number at {pointer}", self.spec.aggregate.name());
+        let cause = format!("ignored, because {} finds no number at {pointer}", self.spec.kind.name());
         counts.findings.count(&cause, WarningRule::Recent, counts.not_numbers, || {
             let pointer = pointer.parse().expect("the document was checked");
             (locate(first), describe_field(&pointer, first.record.value.as_deref()))
@@ -362,7 +359,7 @@ fn describe_skip(cause: SkipCause) -> (&'static str, &'static str) {
     }
 }
 
-fn window_options(spec: &AggregationSpec) -> WindowOptions {
+fn window_options(spec: &OperatorSpec) -> WindowOptions {
     WindowOptions {
         windows: spec.window.map_or(Windows::None, |window| windows(window.shape)),
         grace_ms: spec.window.map_or(0, |window| window.grace_ms.cast_signed()),

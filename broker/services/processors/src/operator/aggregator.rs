@@ -8,7 +8,7 @@ use levada_extension::{
     Aggregator, ModuleConfigError, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, NativeAggregator,
     Stateful, StatefulAggregator, TopicAliases,
 };
-use levada_metadata::{AggregateSpec, AggregationSpec, EmitSpec, ProcessorSpec, WindowShape};
+use levada_metadata::{EmitSpec, OperatorKind, OperatorSpec, ProcessorSpec, WindowShape};
 use levada_model::{ModuleRef, Principal};
 use levada_replication::RELEASE_4_LEVEL;
 use levada_sql::{AggregatePlan, Fault, OverPlan, OverRows, SqlAggregator};
@@ -57,20 +57,20 @@ pub(crate) struct LoadedAggregator {
 }
 
 impl AggregatorSource {
-    pub(crate) fn new(document: &ProcessorSpec, aggregation: &AggregationSpec, plan: Option<SqlPlan>) -> Self {
-        let spec = &aggregation.aggregate;
+    pub(crate) fn new(document: &ProcessorSpec, operator: &OperatorSpec, plan: Option<SqlPlan>) -> Self {
+        let spec = &operator.kind;
         // The scan of the steps finds the number, and a built-in aggregator gets only that.
         let number = "".parse().expect("the empty pointer is valid");
         let native = match spec {
-            AggregateSpec::Sum(_) => NativeAggregator::Sum(number),
-            AggregateSpec::Min(_) => NativeAggregator::Min(number),
-            AggregateSpec::Max(_) => NativeAggregator::Max(number),
-            AggregateSpec::Avg(_) => NativeAggregator::Avg(number),
+            OperatorKind::Sum(_) => NativeAggregator::Sum(number),
+            OperatorKind::Min(_) => NativeAggregator::Min(number),
+            OperatorKind::Max(_) => NativeAggregator::Max(number),
+            OperatorKind::Avg(_) => NativeAggregator::Avg(number),
             _ => NativeAggregator::Count,
         };
         let module = spec.module().map(|(module, config)| Arc::new(OperatorModule::new(document, module, config)));
-        let is_sliding = aggregation.window.is_some_and(|window| matches!(window.shape, WindowShape::Sliding { .. }));
-        let exact = (is_sliding && aggregation.emit == EmitSpec::Final).then(|| native.clone().build_exact());
+        let is_sliding = operator.window.is_some_and(|window| matches!(window.shape, WindowShape::Sliding { .. }));
+        let exact = (is_sliding && operator.emit == EmitSpec::Final).then(|| native.clone().build_exact());
         Self { native: native.build(), exact, module, plan }
     }
 
