@@ -4,8 +4,7 @@ use std::fmt::Debug;
 use std::ops::RangeBounds;
 use std::sync::Arc;
 
-use levada_model::Principal;
-use levada_threads::{CpuWork, run_for};
+use levada_threads::run_blocking;
 use openraft::storage::{LogFlushed, RaftLogStorage, RaftStateMachine};
 use openraft::{
     AnyError, EmptyNode, EntryPayload, LogState, RaftLogReader, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
@@ -18,6 +17,8 @@ use crate::types::{Entry, LogId, Machine, Types, Vote};
 
 /// A request gets no further entries when its commands have this size.
 const REQUEST_BYTES: usize = 1 << 20;
+/// Most bytes of commands that are applied on the calling thread.
+const IN_PLACE_BYTES_MAX: usize = 64 << 10;
 
 type StorageError = openraft::StorageError<u32>;
 
@@ -112,14 +113,15 @@ impl RaftStateMachine<Types> for StateStorage {
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
-        let mut machine = self.member.machine();
+        let machine = self.member.machine();
         let entries = Vec::from_iter(entries);
         // On a thread of requests, a large command would delay them, and leave its rows scattered over the memory that they use.
-        let (applied, machine) =
-            run_for(&Principal::broker(), CpuWork::Unpack, entries.iter().map(command_bytes).sum(), move || {
-                (entries.iter().map(|entry| machine.apply(entry)).collect::<Result<Vec<()>, String>>(), machine)
-            })
-            .await;
+        // It takes no turns, because every later change of the metadata waits for it.
+        let (applied, machine) = if entries.iter().map(command_bytes).sum::<usize>() <= IN_PLACE_BYTES_MAX {
+            apply_all(machine, &entries)
+        } else {
+            run_blocking(move || apply_all(machine, &entries)).await
+        };
         self.member.set_machine(machine);
         applied.inspect_err(|reason| self.member.fail(reason.clone())).map_err(storage_error)
     }
@@ -151,6 +153,10 @@ impl RaftSnapshotBuilder<Types> for Machine {
     async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StorageError> {
         Ok(self.clone().into_snapshot())
     }
+}
+
+fn apply_all(mut machine: Machine, entries: &[Entry]) -> (Result<Vec<()>, String>, Machine) {
+    (entries.iter().map(|entry| machine.apply(entry)).collect(), machine)
 }
 
 fn command_bytes(entry: &Entry) -> usize {
