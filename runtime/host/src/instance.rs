@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use levada_extension::{ModuleBusy, ModuleCallError, ModuleLoadError, Moment, StopCause};
 use levada_model::limits::{MODULE_ANSWER_BYTES_MAX, MODULE_REASON_BYTES_MAX, MODULE_STOPPED_INSTRUCTIONS};
-use levada_model::{Offset, Timestamp};
+use levada_model::{Offset, Timestamp, offer_turn};
 use wasmtime::component::InstancePre;
 use wasmtime::{FrameInfo, Store, Trap, UpdateDeadline, WasmBacktrace};
 
@@ -122,9 +122,13 @@ impl Instance {
         let mut store = Store::new(pre.engine(), State::new(template, START));
         store.limiter(|state| &mut state.memory);
         store.set_hostcall_fuel(PASSED_BYTES_MAX);
-        store.epoch_deadline_callback(|mut store| match store.data_mut().check_deadline() {
-            false => Ok(UpdateDeadline::Continue(1)),
-            true => Err(wasmtime::Error::msg(TOO_LONG)),
+        store.epoch_deadline_callback(|mut store| {
+            if store.data_mut().check_deadline() {
+                return Err(wasmtime::Error::msg(TOO_LONG));
+            }
+            // After the check, the timer counts only CPU time, so the pause uses none of the call's limit.
+            offer_turn();
+            Ok(UpdateDeadline::Continue(1))
         });
         let run = Run::begin(&mut store, *meter, ticker, limits);
         let instance = pre.instantiate(&mut store).map_err(|error| convert_error(&mut store, &error));

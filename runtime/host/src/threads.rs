@@ -5,8 +5,8 @@
 //! - A queue gets further threads only while half of the pool is free.
 //! - A queue whose last job missed a deadline gets one thread, and all such queues together get a quarter of the pool.
 //!
-//! A pool has more threads than the machine has cores, and the operating system divides the CPU among them. Not here: the
-//! deadlines, which stop a call (`deadline`).
+//! A pool has more threads than the machine has cores. Not here: the turns, in which the jobs that have a thread share the cores
+//! (`levada_threads::Turns`), and the deadlines, which stop a call (`deadline`).
 
 use std::cell::Cell;
 use std::collections::{HashMap, HashSet, VecDeque};

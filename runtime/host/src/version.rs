@@ -14,12 +14,12 @@ use std::time::Duration;
 use levada_extension::{
     Aggregator, Assignor, CallBatch, LogLevel, LogPage, ModuleBusy, ModuleCallError, ModuleCaller, ModuleConfigError,
     ModuleDescription, ModuleJob, ModuleLoadError, ModuleStats, ModuleTimeLimits, ModuleVersion, ModuleWork,
-    ModuleWorld, Partitioner, Stateful, StopCause, Transform, check_wanted,
+    ModuleWorld, Partitioner, Stateful, StopCause, Transform,
 };
-use levada_model::Principal;
 use levada_model::limits::{
     MODULE_CALL_BYTES_MAX, MODULE_REASON_BYTES_MAX, MODULE_SLICE_MS, MODULE_SLICE_RECORDS_FIRST,
 };
+use levada_model::{Principal, give_way_now};
 use wasmtime::Store;
 
 use crate::contract::{Exports, ResultSize, TRANSFORM, TRANSFORM_JSON, exports, truncated};
@@ -235,7 +235,7 @@ impl Extension {
         function: impl Fn(&mut Store<State>, &Exports) -> wasmtime::Result<(A,)> + Send + 'static,
         decode: impl FnOnce(A) -> Result<R, ModuleCallError>,
     ) -> Result<R, ModuleCallError> {
-        check_wanted()?;
+        give_way_now();
         // Without the clone if possible: all threads that call this version share its reference counts.
         let (result, lines) = if is_host_thread() {
             self.call_here(call, function)
@@ -264,7 +264,7 @@ impl Extension {
         result
     }
 
-    /// The queue for a call that is made outside of a job.
+    /// The queue for a call that is made outside of a job. Only tools and tests do that; a node calls modules in jobs.
     fn queue_key(&self) -> QueueKey {
         let use_id = BuildHasherDefault::<DefaultHasher>::default().hash_one(&self.key.config);
         QueueKey { version: self.key.version, caller: ModuleCaller { who: Principal::broker(), use_id } }

@@ -11,7 +11,6 @@
 //! - All other methods return at once.
 
 mod description;
-mod interest;
 mod refusal;
 mod report;
 
@@ -25,7 +24,6 @@ use levada_model::Principal;
 use levada_model::limits::{MODULE_RECORD_MS, MODULE_RECORD_MS_MAX, MODULE_START_MS, MODULE_START_MS_MAX};
 
 pub use description::ModuleDescription;
-pub use interest::{check_wanted, while_wanted};
 pub use levada_model::{ModuleDigest, ModuleDigestError, ModuleWorld};
 pub use refusal::{ModuleBusy, ModuleConfigError, ModuleLoadError};
 pub use report::{HostUsage, LogLevel, LogLine, LogPage, ModuleStats};
@@ -80,7 +78,8 @@ impl ModuleTimeLimits {
 /// Runs modules.
 ///
 /// Rules for implementations: a module never uses more than the host's limits allow. It affects other modules and the caller
-/// only through typed errors. Modules run only on the host's own threads.
+/// only through typed errors. Modules run only on the host's own threads. A host [gives way](levada_model::give_way_now) before each
+/// call, and [offers its turn](levada_model::offer_turn) every few milliseconds during the call.
 pub trait ModuleHost: Send + Sync {
     /// Checks, compiles and describes a module: a component, or a core module with the section that `wit-bindgen` writes. Only
     /// one module is compiled at a time, and the call blocks until this is done. The host stores the compiled module for

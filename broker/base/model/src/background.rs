@@ -87,6 +87,11 @@ pub fn before_long_step() {
     give_way_now();
 }
 
+/// Marks a point where the work may pause but must not end, such as the middle of a module's call.
+pub fn offer_turn() {
+    CHECKS.with_borrow_mut(|checks| checks.iter_mut().for_each(|check| _ = check()));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -112,6 +117,7 @@ mod tests {
     fn an_interruption_ends_only_the_work_of_its_check() {
         assert_eq!(run_while(|| true, || run_while(|| false, give_way_now)), Some(None));
         assert_eq!(run_while(|| false, || in_background(give_way_now)), None);
+        assert_eq!(run_while(|| false, offer_turn), Some(()));
     }
 
     #[test]

@@ -23,6 +23,7 @@ mod module;
 mod names;
 mod permission;
 mod principal;
+mod rare_warning;
 mod rate;
 mod receipt;
 mod record;
@@ -36,7 +37,7 @@ mod time;
 mod transaction;
 mod vital;
 
-pub use background::{before_long_step, give_way, give_way_now, in_background, run_briefly, run_while};
+pub use background::{before_long_step, give_way, give_way_now, in_background, offer_turn, run_briefly, run_while};
 pub use backoff::Backoff;
 pub use budget::{ByteBudget, HeldBytes};
 pub use case_folding::{check_case_folding, folded_chars};
@@ -61,6 +62,7 @@ pub use names::{
 };
 pub use permission::{DenialCause, Denied, Operation, Resource, ResourceKind};
 pub use principal::{CredentialId, CredentialIdError, Login, Principal, RequestSource};
+pub use rare_warning::RareWarning;
 pub use rate::{Rate, RateMeter};
 pub use receipt::{QueueReceipt, ReceiptError};
 pub use record::{Header, Record};

@@ -6,6 +6,7 @@
 
 mod blocking;
 mod cpu_work;
+mod own_place;
 mod own_wakes;
 mod simulation;
 mod turns;
@@ -15,8 +16,9 @@ mod work_time;
 pub use blocking::{run_blocking, run_in_parallel, run_to_completion, spawn_task};
 pub use cpu_work::{CpuWork, run_for, run_schema_work};
 pub use levada_boxed::boxed;
+pub use own_place::{OwnPlace, TakenPlace};
 pub use own_wakes::absorb_own_wakes;
 pub use simulation::{Simulation, is_simulated, random_id};
 pub use turns::{TURN_TIME, Turns, core_count, work_clock};
 pub use watched::WatchedValue;
-pub use work_time::{WorkKind, WorkTime, count_work, work_times};
+pub use work_time::{WorkKind, WorkTime, work_times};

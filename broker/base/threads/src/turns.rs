@@ -4,6 +4,8 @@
 //! queue of another principal never delays it. Then the work waits for a turn, which is a core. It offers its turn to others at its
 //! [steps](levada_model::give_way), and it ends there if its caller is gone.
 //!
+//! The places of modules are the threads of their host, so their jobs [only take turns](Turns::run_here).
+//!
 //! Not here: which work is heavy (`cpu_work`), and the sums of the turns (`work_time`).
 
 use std::cell::Cell;
@@ -19,6 +21,7 @@ use tokio::sync::Semaphore;
 
 use crate::blocking::{AnyResult, downcast, run_blocking};
 use crate::boxed;
+use crate::own_place::OwnPlace;
 use crate::simulation::is_simulated;
 use crate::work_time::{WorkKind, count_work};
 
@@ -53,7 +56,7 @@ struct Cores {
 /// A principal that has work.
 struct Account {
     who: Principal,
-    own_place: Arc<Semaphore>,
+    own_place: OwnPlace,
     /// The round of its last turn, or of its arrival.
     round: AtomicU64,
 }
@@ -102,21 +105,22 @@ impl Turns {
         downcast(self.run_any(who, Box::new(|| Box::new(work()))).await)
     }
 
+    /// Runs work for a principal on this thread, which is its place. Its first turn begins at once, so short work never waits. Blocks.
+    pub fn run_here<T>(&self, who: &Principal, work: impl FnOnce() -> T) -> T {
+        let caller = Arc::new(());
+        let mut queued = self.job_of(self.0.account_of(who), &caller);
+        queued.turn_began = Some(Instant::now());
+        run_while(move || queued.may_continue(), work).expect("its caller waits")
+    }
+
     #[boxed]
     async fn run_any(&self, who: &Principal, work: Box<dyn FnOnce() -> AnyResult + Send>) -> AnyResult {
         let account = self.0.account_of(who);
-        let own_place = async {
-            let of_principal = account.own_place.clone().acquire_owned().await;
-            (Some(of_principal), self.0.own_places.clone().acquire_owned().await)
-        };
-        let place = tokio::select! {
-            biased;
-            place = own_place => place,
-            place = self.0.shared_places.clone().acquire_owned() => (None, place),
-        };
+        let kept = self.0.own_places.clone().acquire_owned();
+        let shared = self.0.shared_places.clone().acquire_owned();
+        let place = account.own_place.take_or(kept, shared).await;
         let caller = Arc::new(());
-        let job = Arc::new(Job { account: account.clone(), has_turn: Condvar::new() });
-        let mut queued = QueuedJob { cores: self.0.clone(), job, caller: Arc::downgrade(&caller), turn_began: None };
+        let mut queued = self.job_of(account, &caller);
         // Producers and consumers come before queries.
         let is_background = self.0.kind == WorkKind::Query;
         let done = run_blocking(move || {
@@ -128,6 +132,11 @@ impl Turns {
             run_while(move || queued.may_continue(), || if is_background { in_background(work) } else { work() })
         });
         done.await.expect("only the work of a dropped future ends early")
+    }
+
+    fn job_of(&self, account: Arc<Account>, caller: &Arc<()>) -> QueuedJob {
+        let job = Arc::new(Job { account, has_turn: Condvar::new() });
+        QueuedJob { cores: self.0.clone(), job, caller: Arc::downgrade(caller), turn_began: None }
     }
 }
 
@@ -141,7 +150,7 @@ impl Cores {
             accounts.retain(|_, account| account.strong_count() > 0);
         }
         let round = AtomicU64::new(self.round.load(Ordering::Relaxed));
-        let account = Arc::new(Account { who: who.clone(), own_place: Arc::new(Semaphore::new(1)), round });
+        let account = Arc::new(Account { who: who.clone(), own_place: OwnPlace::default(), round });
         accounts.insert(who.clone(), Arc::downgrade(&account));
         account
     }
@@ -151,7 +160,7 @@ impl Cores {
         let now = Instant::now();
         loop {
             let allowed = queue.waiting.iter().enumerate().filter_map(|(index, job)| {
-                let (own, others) = queue.turns_before(&job.account, now);
+                let (own, others) = self.turns_before(queue, &job.account, now);
                 (own + others < self.count).then(|| (own, job.account.round.load(Ordering::Relaxed), index))
             });
             let Some((.., index)) = allowed.min() else { return };
@@ -161,23 +170,28 @@ impl Cores {
             queue.running.push((job, now));
         }
     }
-}
 
-impl Queue {
     /// The running turns for which a principal waits: its own, and those of others.
-    fn turns_before(&self, account: &Arc<Account>, now: Instant) -> (usize, usize) {
+    fn turns_before(&self, queue: &Queue, account: &Arc<Account>, now: Instant) -> (usize, usize) {
         let mut own = 0;
         let mut others = 0;
-        for (job, began) in &self.running {
+        for (job, began) in &queue.running {
+            let is_overdue = now - *began >= OVERDUE_TIME;
+            // A module offers its turn often. So its overdue job is blocked, perhaps by a paused job of the same principal.
+            if is_overdue && self.kind == WorkKind::Module {
+                continue;
+            }
             if Arc::ptr_eq(&job.account, account) {
                 own += 1;
-            } else if now - *began < OVERDUE_TIME {
+            } else if !is_overdue {
                 others += 1;
             }
         }
         (own, others)
     }
+}
 
+impl Queue {
     fn is_running(&self, job: &Arc<Job>) -> bool {
         self.running.iter().any(|(other, _)| Arc::ptr_eq(other, job))
     }
@@ -243,6 +257,7 @@ pub fn core_count() -> usize {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::AtomicBool;
     use std::sync::mpsc;
 
     use levada_model::give_way;
@@ -306,5 +321,27 @@ mod tests {
         callers.join_next().await.expect("the first caller").expect("it has its result");
         let counted = work_times().into_iter().find(|time| time.principal == "stuck").expect("it has worked");
         assert!(counted.kind == WorkKind::Large && counted.time >= OVERDUE_TIME, "{counted:?}");
+    }
+
+    #[test]
+    fn work_on_its_own_thread_begins_at_once_then_takes_turns_and_is_counted() {
+        let turns = Turns::new(WorkKind::Module, 1);
+        let who = Principal::named("here");
+        let has_waited = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            for _ in 0..2 {
+                scope.spawn(|| {
+                    turns.run_here(&who, || {
+                        assert_eq!(WAITED.get(), Duration::ZERO);
+                        while !has_waited.load(Ordering::Relaxed) {
+                            give_way();
+                            has_waited.fetch_or(!turns.0.queue.lock().waiting.is_empty(), Ordering::Relaxed);
+                        }
+                    });
+                });
+            }
+        });
+        let counted = work_times().into_iter().find(|time| time.principal == "here").expect("it has worked");
+        assert!(counted.kind == WorkKind::Module && counted.time >= 2 * TURN_TIME, "{counted:?}");
     }
 }

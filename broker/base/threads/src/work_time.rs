@@ -56,8 +56,8 @@ impl WorkKind {
     }
 }
 
-/// Adds a turn to the sums. [`Turns`](crate::Turns) does this for its work.
-pub fn count_work(who: &Principal, kind: WorkKind, time: Duration) {
+/// Adds a turn to the sums.
+pub(crate) fn count_work(who: &Principal, kind: WorkKind, time: Duration) {
     let mut times = TIMES.lock();
     let own = match times.get_mut(who.as_str()) {
         Some(own) => own,

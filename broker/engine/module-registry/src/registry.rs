@@ -25,7 +25,7 @@ use levada_threads::{WatchedValue, boxed, random_id, run_blocking};
 use parking_lot::{Mutex, RwLock};
 
 use crate::files::ModuleFiles;
-use crate::user::LogTraces;
+use crate::user::{LogTraces, ModuleTurns};
 
 /// Where a node of a cluster gets the modules that its files do not have.
 pub trait ModuleSource: Send + Sync {
@@ -41,6 +41,7 @@ pub struct Modules {
     pub(crate) metadata: Arc<dyn Metadata>,
     pub(crate) access: Arc<Access>,
     pub(crate) traces: LogTraces,
+    pub(crate) turns: ModuleTurns,
     source: OnceLock<Weak<dyn ModuleSource>>,
     versions: Mutex<HashMap<ModuleDigest, Arc<VersionSlot>>>,
     /// The topics whose modules were loaded, or could not be.
@@ -95,6 +96,7 @@ impl Modules {
             metadata,
             access,
             traces: LogTraces::default(),
+            turns: ModuleTurns::default(),
             source: OnceLock::new(),
             versions: Mutex::default(),
             followed_topics: Mutex::default(),

@@ -9,10 +9,10 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use levada_access::{Quota, QuotaExceeded};
-use levada_extension::{ModuleBusy, ModuleCaller, ModuleVersion, ModuleWork, while_wanted};
+use levada_extension::{ModuleBusy, ModuleCaller, ModuleVersion, ModuleWork};
 use levada_metadata::ModuleUse;
-use levada_model::{Login, Principal, TopicName, limits};
-use levada_threads::{WorkKind, boxed, count_work};
+use levada_model::{Login, Principal, TopicName, limits, run_while};
+use levada_threads::{Turns, WorkKind, boxed, core_count, work_clock};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
@@ -31,6 +31,9 @@ pub struct ModuleUser {
     /// Uses with different ids take turns on the host's threads.
     use_id: u64,
 }
+
+/// The turns of each [`ModuleWork`], so that no job waits for one of another purpose.
+pub(crate) struct ModuleTurns([Turns; 3]);
 
 /// Until this is dropped, the new lines in the log of a version belong to the topics of a [`ModuleUser`].
 pub struct LogTrace {
@@ -76,6 +79,12 @@ impl Modules {
     }
 }
 
+impl Default for ModuleTurns {
+    fn default() -> Self {
+        Self(std::array::from_fn(|_| Turns::new(WorkKind::Module, core_count())))
+    }
+}
+
 impl ModuleUser {
     /// The same for a processor or a validator. Only their failed calls can end a trial.
     #[must_use]
@@ -110,12 +119,12 @@ impl ModuleUser {
         }
     }
 
-    /// Runs a job that calls these versions, on a thread of the host for the first one, and waits for its result. Its time counts
-    /// against the principal's quota. If the future is dropped before the job begins, it does not run. After that, and
-    /// after the end of the principal's login, the job begins no further call.
+    /// Runs a job that calls these versions, on a thread of the host for the first one, and waits for its result. The job takes
+    /// [turns](Turns), and its time counts against the principal's quota. If the future is dropped or the principal's login ends, the
+    /// job ends at its next [step](levada_model::give_way), and so before its next call.
     ///
     /// # Errors
-    /// When the host has no room for the job.
+    /// When the host's queue is full, or the login has ended.
     pub async fn run<R: Send + 'static>(
         &self,
         versions: &[Arc<dyn ModuleVersion>],
@@ -134,18 +143,20 @@ impl ModuleUser {
             }
             let traces: Vec<_> = all.iter().filter_map(|version| user.trace(version)).collect();
             let cpu = all[0].thread_cpu();
-            let began = Instant::now();
-            let result = while_wanted(is_wanted, job);
+            let began = work_clock();
+            let turns = &user.modules.turns.0[work as usize];
+            let result = turns.run_here(&user.who, || run_while(is_wanted, job));
             // The version of a dry run reports no CPU time.
             let is_dry_run = user.topics.is_none();
-            let time = if is_dry_run { began.elapsed() } else { all[0].thread_cpu().saturating_sub(cpu) };
-            count_work(&user.who, WorkKind::Module, time);
+            let time = if is_dry_run { work_clock() - began } else { all[0].thread_cpu().saturating_sub(cpu) };
             user.modules.access.meter(&user.who).charge_module_time(time);
             drop(traces);
             drop(sender.send(result));
         });
         versions[0].run(work, caller, job)?;
-        receiver.await.map_err(|_| ModuleBusy { reason: "the host stopped before the call".to_owned() })
+        let result =
+            receiver.await.map_err(|_| ModuleBusy { reason: "the host stopped before the call".to_owned() })?;
+        result.ok_or_else(|| ModuleBusy { reason: "the login has ended".to_owned() })
     }
 
     /// Says whether `waiting` still exists, and the login is still valid. The owner of a processor has no login that could end.

@@ -27,8 +27,6 @@ pub const STORE_WAIT: Duration = Duration::from_secs(10);
 const RESULT_KEEP: Duration = Duration::from_secs(1);
 /// Most loads of one partition. A further reader waits for the store in its read.
 const LOADS_MAX: usize = 256;
-/// The shortest time between two warnings of a node about failed reads.
-const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The objects of a partition, as one image has them.
 pub(crate) struct Objects {
@@ -132,9 +130,7 @@ impl PartitionHandle {
 
     /// Logs the error, because streams wait without a message, and Kafka's responses have no place for one.
     fn warn(&self, error: ColdReadError) -> ColdReadError {
-        let mut warned_at = self.routes.store_warned_at.lock();
-        if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-            *warned_at = Some(Instant::now());
+        if self.routes.store_warning.is_due() {
             tracing::warn!(topic_id = %self.topic_id().0, %error, "a read from the store failed");
         }
         error

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use levada_engine_errors::ClusterError;
 use levada_membership::Metadata;
-use levada_model::{NodeId, limits};
+use levada_model::{NodeId, RareWarning, limits};
 use levada_object_store::StoreRoot;
 use levada_partition::LogDirectory;
 use levada_peers::PeerClient;
@@ -28,6 +28,8 @@ const QUEUE_CALLS_MAX: usize = 8;
 const CALL_REQUESTS_MAX: usize = 1_024;
 /// How long a node that stops waits for the appends that it has accepted for other nodes.
 const DRAIN_WAIT: Duration = Duration::from_secs(2);
+/// The shortest time between two warnings of a node about failed reads from the store.
+const STORE_WARNING_PERIOD: Duration = Duration::from_secs(10);
 
 /// What the partitions of a node share to reach other nodes and the store.
 pub struct Routes {
@@ -35,8 +37,7 @@ pub struct Routes {
     pub(crate) metadata: Arc<dyn Metadata>,
     pub(crate) peers: Arc<PeerClient>,
     pub(crate) store: Option<StoreRoot>,
-    /// When a failed read from the store was last logged.
-    pub(crate) store_warned_at: Mutex<Option<Instant>>,
+    pub(crate) store_warning: RareWarning,
     /// The bytes in the outboxes of all partitions.
     pub(crate) queued_bytes: WatchedValue<usize>,
     queues: Mutex<BTreeMap<(NodeId, QueueKind), CallQueue>>,
@@ -72,7 +73,7 @@ impl Routes {
             metadata,
             peers,
             store,
-            store_warned_at: Mutex::default(),
+            store_warning: RareWarning::new(1, STORE_WARNING_PERIOD),
             queued_bytes: WatchedValue::default(),
             queues: Mutex::default(),
             runtime: Handle::current(),

@@ -8,7 +8,6 @@ mod body;
 mod gate;
 mod head_rules;
 mod permits;
-mod rare_warning;
 mod schema_quota;
 mod service;
 mod streams;
@@ -34,8 +33,8 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use levada_access::Fingerprint;
 use levada_engine::PeerRejection;
-use levada_model::Vital;
 use levada_model::limits::CURSOR_CHARS_MAX;
+use levada_model::{RareWarning, Vital};
 use levada_threads::absorb_own_wakes;
 use levada_tls::{NodeTls, Protocol, Stream};
 use tokio::net::{TcpListener, TcpStream};
@@ -48,7 +47,6 @@ use crate::state::PlainSocket;
 use activity::{Activity, Busy, OpenConnections, Times, WatchedStream, now_ms};
 use body::{LingeringBody, ResponseBody};
 use permits::WaitingConnections;
-use rare_warning::RareWarning;
 
 /// hyper keeps this many headers on the stack; more cost an allocation for each request.
 const HEADERS_ON_STACK: usize = 100;

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_engine::{CountedConnection, Engine, Place, Places};
-use levada_model::{ByteBudget, HeldBytes, Principal, limits};
+use levada_model::{ByteBudget, HeldBytes, Principal, RareWarning, limits};
 use levada_tls::{Protocol, Stream};
 use parking_lot::Mutex;
 use tokio::io::{self, AsyncWriteExt, WriteHalf};
@@ -62,8 +62,7 @@ pub(crate) struct Shared {
     /// The memory of responses that clients have not read yet. The engine limits that of their records.
     outgoing: ByteBudget,
     share_sessions: ShareSessions,
-    /// When the current second of warnings began, and how many it has.
-    warnings: Mutex<(Instant, u32)>,
+    close_warning: RareWarning,
 }
 
 struct Connection<'a> {
@@ -175,7 +174,7 @@ impl Shared {
             other_requests: ByteBudget::new(limits::INCOMING_BYTES_MAX, limits::INCOMING_BYTES_FREE),
             outgoing: ByteBudget::new(limits::ANSWERS_BYTES_MAX, limits::ANSWER_BYTES_FREE),
             share_sessions: ShareSessions::default(),
-            warnings: Mutex::new((Instant::now(), 0)),
+            close_warning: RareWarning::new(WARNINGS_A_SECOND_MAX, Duration::from_secs(1)),
         }
     }
 
@@ -205,20 +204,11 @@ impl Shared {
             return tracing::debug!(%peer, %error, "a Kafka connection broke");
         }
         self.metrics.rejected.inc();
-        if self.may_warn() {
+        if self.close_warning.is_due() {
             tracing::warn!(%peer, %reason, "a Kafka connection was closed");
         } else {
             tracing::debug!(%peer, %reason, "a Kafka connection was closed");
         }
-    }
-
-    fn may_warn(&self) -> bool {
-        let (begun, count) = &mut *self.warnings.lock();
-        if begun.elapsed() >= Duration::from_secs(1) {
-            (*begun, *count) = (Instant::now(), 0);
-        }
-        *count += 1;
-        *count <= WARNINGS_A_SECOND_MAX
     }
 }
 

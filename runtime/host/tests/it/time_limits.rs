@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use levada_extension::{ModuleCallError, ModuleTimeLimits, ModuleVersion, Verdicts, while_wanted};
+use levada_extension::{ModuleTimeLimits, ModuleVersion, Verdicts};
+use levada_model::run_while;
 
 use crate::hostile::Guest;
 use crate::support::{Bench, batch};
@@ -123,8 +124,7 @@ fn a_job_whose_caller_is_gone_begins_no_call() {
     let bench = Bench::new();
     let module = module(&bench, Guest::new(), WIDE);
     let transform = module.transform("{}").expect("a transform");
-    let refused = while_wanted(|| false, || transform.transform(&batch(&["a"])));
-    assert!(matches!(refused, Err(ModuleCallError::Busy(_))), "{refused:?}");
+    assert_eq!(run_while(|| false, || transform.transform(&batch(&["a"]))), None);
     assert_eq!(module.stats().calls, 0);
     assert_eq!(transform.transform(&batch(&["a"])), Ok(Verdicts::Keep(vec![0])));
 }

@@ -11,10 +11,9 @@ use http_body_util::BodyExt;
 use levada_api::media::EVENT_STREAM;
 use levada_api::{Effect, ErrorCode, Problem};
 use levada_engine::{NoPlace, Place, Places};
-use levada_model::Principal;
+use levada_model::{Principal, RareWarning};
 
 use super::gate::Client;
-use super::rare_warning::RareWarning;
 use crate::metrics::GaugeGuard;
 use crate::response::{IsEndless, ProblemResponse};
 use crate::state::AppState;

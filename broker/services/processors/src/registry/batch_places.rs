@@ -8,6 +8,7 @@ use std::sync::Arc;
 use levada_engine::{Place, Places};
 use levada_model::Principal;
 use levada_model::limits::{PROCESSOR_BATCHES_AT_ONCE_MAX, PROCESSOR_BATCHES_EACH_MAX, PROCESSOR_FIRST_BATCHES_MAX};
+use levada_threads::{OwnPlace, TakenPlace};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The places of all processors.
@@ -21,14 +22,13 @@ pub(crate) struct BatchPlaces {
 pub(crate) struct BatchPermits {
     who: Principal,
     all: Arc<Semaphore>,
-    first: Arc<Semaphore>,
+    first: OwnPlace,
 }
 
 /// Allows the work on one batch, until it is dropped.
 pub(crate) struct BatchPermit {
     _own: OwnedSemaphorePermit,
-    _first: Option<OwnedSemaphorePermit>,
-    _place: Place,
+    _place: TakenPlace<Place>,
 }
 
 impl Default for BatchPlaces {
@@ -43,31 +43,24 @@ impl Default for BatchPlaces {
 
 impl BatchPermits {
     pub(crate) fn new(who: Principal) -> Self {
-        Self { who, all: Arc::new(Semaphore::new(PROCESSOR_BATCHES_EACH_MAX)), first: Arc::new(Semaphore::new(1)) }
+        Self { who, all: Arc::new(Semaphore::new(PROCESSOR_BATCHES_EACH_MAX)), first: OwnPlace::default() }
     }
 
     /// Waits for a permit of this processor, and then for a place.
     pub(crate) async fn take(&self, places: &BatchPlaces, has_modules: bool) -> BatchPermit {
-        let own = acquire(&self.all).await;
-        if !has_modules {
-            return BatchPermit { _own: own, _first: None, _place: places.without_modules.take(&self.who).await };
-        }
-        let (first, place) = tokio::select! {
-            biased;
-            first = async { (Some(acquire(&self.first).await), places.first.take(&self.who).await) } => first,
-            place = places.further.take(&self.who) => (None, place),
+        let own = self.all.clone().acquire_owned().await.expect("it is never closed");
+        let place = if has_modules {
+            self.first.take_or(places.first.take(&self.who), places.further.take(&self.who)).await
+        } else {
+            TakenPlace::shared(places.without_modules.take(&self.who).await)
         };
-        BatchPermit { _own: own, _first: first, _place: place }
+        BatchPermit { _own: own, _place: place }
     }
 
     /// A permit for a further batch, without a wait.
     pub(crate) fn try_take(&self, places: &BatchPlaces, has_modules: bool) -> Option<BatchPermit> {
         let own = self.all.clone().try_acquire_owned().ok()?;
         let places = if has_modules { &places.further } else { &places.without_modules };
-        Some(BatchPermit { _own: own, _first: None, _place: places.try_take(&self.who).ok()? })
+        Some(BatchPermit { _own: own, _place: TakenPlace::shared(places.try_take(&self.who).ok()?) })
     }
-}
-
-async fn acquire(semaphore: &Arc<Semaphore>) -> OwnedSemaphorePermit {
-    semaphore.clone().acquire_owned().await.expect("it is never closed")
 }
