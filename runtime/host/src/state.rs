@@ -4,6 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_extension::{LogLevel, Moment};
+use levada_model::SplitMix;
 use levada_model::limits::{MODULE_GROWTH_MIB_MS, MODULE_LOG_CALL_LINES_MAX, MODULE_LOG_LINE_BYTES_MAX};
 use wasmtime::ResourceLimiter;
 
@@ -30,8 +31,8 @@ pub(crate) struct State {
     bytes_before: usize,
     /// The log lines of the call so far.
     lines: LogLines,
-    /// The number of the last random number.
-    random_count: u64,
+    /// The random numbers of the call.
+    random: SplitMix,
     /// Text without a newline yet, for each of [`OutputStream`].
     outputs: [Vec<u8>; 2],
 }
@@ -89,7 +90,7 @@ impl State {
             is_repeated: false,
             bytes_before: 0,
             lines: LogLines::default(),
-            random_count: 0,
+            random: SplitMix::new(0),
             outputs: [Vec::new(), Vec::new()],
         }
     }
@@ -97,7 +98,7 @@ impl State {
     pub(crate) fn begin_call(&mut self, limits: CallLimits) {
         self.moment = limits.moment;
         self.timer = CallTimer::start(limits.cpu);
-        self.random_count = limits.first_offset.0 << 32;
+        self.random = SplitMix::new(limits.moment.seed).skip(limits.first_offset.0 << 32);
         self.is_repeated = limits.is_repeated;
         self.bytes_before = self.memory.bytes;
         self.memory.denied = None;
@@ -160,13 +161,9 @@ impl State {
         }
     }
 
-    /// The next random number of the call (SplitMix64; Steele, Lea and Flood, 2014).
+    /// The next random number of the call.
     pub(crate) fn next_random(&mut self) -> u64 {
-        self.random_count = self.random_count.wrapping_add(1);
-        let mut z = self.moment.seed.wrapping_add(self.random_count.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        self.random.draw()
     }
 }
 

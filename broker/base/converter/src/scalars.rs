@@ -9,6 +9,7 @@ use jiff::SignedDuration;
 use jiff::civil::Date;
 use levada_model::json;
 use levada_model::limits::DECODED_BYTES_MAX;
+use levada_model::varint::{self, VarintError};
 
 use crate::error::{Mismatch, shorten};
 
@@ -41,27 +42,15 @@ pub(crate) fn take_array<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], M
 
 #[inline]
 pub(crate) fn read_varint(bytes: &mut &[u8]) -> Result<u64, Mismatch> {
-    let mut number = 0;
-    for shift in (0..u64::BITS).step_by(7) {
-        let [byte] = take_array(bytes)?;
-        if shift == 63 && byte > 1 {
-            break;
-        }
-        number |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Ok(number);
-        }
-    }
-    Err(Mismatch::corrupt("a number has more than 64 bits"))
+    varint::take(bytes).map_err(|error| match error {
+        VarintError::Incomplete => cut_short(),
+        VarintError::TooWide => Mismatch::corrupt("a number has more than 64 bits"),
+    })
 }
 
 #[inline]
-pub(crate) fn write_varint(mut number: u64, out: &mut Vec<u8>) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
+pub(crate) fn write_varint(number: u64, out: &mut Vec<u8>) {
+    varint::put(out, number);
 }
 
 /// Replaces the byte at this position by a count or a length of what follows it. Most need one byte, so the rest rarely moves.
@@ -79,12 +68,12 @@ pub(crate) fn fill_varint(number: u64, at: usize, out: &mut Vec<u8>) {
 
 #[inline]
 pub(crate) fn read_zigzag(bytes: &mut &[u8]) -> Result<i64, Mismatch> {
-    read_varint(bytes).map(|number| (number >> 1) as i64 ^ -((number & 1) as i64))
+    read_varint(bytes).map(varint::signed)
 }
 
 #[inline]
 pub(crate) fn write_zigzag(number: i64, out: &mut Vec<u8>) {
-    write_varint((number << 1 ^ number >> 63) as u64, out);
+    varint::put_signed(out, number);
 }
 
 /// Ends an array or an object in which a comma follows each item.

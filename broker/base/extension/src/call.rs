@@ -13,7 +13,6 @@ pub(crate) use records::put_raw;
 pub use records::{CallHeader, CallRecord, CallRecords, MalformedRecord, SectionWriter};
 
 mod records;
-mod varint;
 
 /// The time and the random seed of a call. They are the same if the call is repeated, as a whole or in parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -31,10 +31,12 @@ mod reserve;
 mod scalar;
 mod schema;
 mod shared_map;
+mod split_mix;
 mod table_schema;
 mod text;
 mod time;
 mod transaction;
+pub mod varint;
 mod vital;
 
 pub use background::{before_long_step, give_way, give_way_now, in_background, offer_turn, run_briefly, run_while};
@@ -73,6 +75,7 @@ pub use schema::{
     SchemaReference, SchemaType, WireFormat,
 };
 pub use shared_map::{SharedEntries, SharedMap};
+pub use split_mix::SplitMix;
 pub use table_schema::{ColumnType, SchemaError, TableColumn, TableSchema};
 pub use text::{BYTE_ORDER_MARK, Unmarked, is_blank};
 pub use time::{

@@ -10,11 +10,12 @@
 use std::cell::Cell;
 use std::marker::PhantomData;
 
+use levada_model::SplitMix;
 use uuid::Uuid;
 
 thread_local! {
     /// The state of the random numbers; none while the thread simulates nothing.
-    static RANDOM: Cell<Option<u64>> = const { Cell::new(None) };
+    static RANDOM: Cell<Option<SplitMix>> = const { Cell::new(None) };
 }
 
 /// Simulates on the current thread until this is dropped. Engines must be opened and called within one current-thread
@@ -33,7 +34,7 @@ impl Simulation {
     #[must_use]
     pub fn begin(seed: u64) -> Self {
         assert!(!is_simulated(), "a thread has one simulation at a time");
-        RANDOM.set(Some(seed));
+        RANDOM.set(Some(SplitMix::new(seed)));
         Self { _thread: PhantomData }
     }
 }
@@ -53,20 +54,11 @@ pub fn is_simulated() -> bool {
 /// A random id (version 4).
 #[must_use]
 pub fn random_id() -> Uuid {
-    let Some(mut state) = RANDOM.get() else { return Uuid::new_v4() };
-    let first = split_mix(&mut state);
-    let second = split_mix(&mut state);
-    RANDOM.set(Some(state));
+    let Some(mut random) = RANDOM.get() else { return Uuid::new_v4() };
+    let first = random.draw();
+    let second = random.draw();
+    RANDOM.set(Some(random));
     uuid::Builder::from_random_bytes((u128::from(first) << 64 | u128::from(second)).to_be_bytes()).into_uuid()
-}
-
-/// The next number of a `SplitMix64` generator (Steele, Lea, Flood 2014).
-fn split_mix(state: &mut u64) -> u64 {
-    *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let mut mixed = *state;
-    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ (mixed >> 31)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::io::{Read, Write};
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
+use levada_model::varint;
 
 const MAGIC: &[u8] = b"Obj\x01";
 /// It ends the header and each block. Readers search it only to split a file with several blocks.
@@ -41,12 +42,7 @@ impl Layout {
 
 impl Encoder {
     pub(crate) fn long(&mut self, value: i64) -> &mut Self {
-        let mut zigzag = ((value << 1) ^ (value >> 63)).cast_unsigned();
-        while zigzag >= 0x80 {
-            self.0.push(zigzag as u8 | 0x80);
-            zigzag >>= 7;
-        }
-        self.0.push(zigzag as u8);
+        varint::put_signed(&mut self.0, value);
         self
     }
 
@@ -89,15 +85,7 @@ impl<'a> Decoder<'a> {
     }
 
     pub(crate) fn long(&mut self) -> Option<i64> {
-        let mut zigzag = 0;
-        for shift in (0..64).step_by(7) {
-            let byte = self.0.split_off_first()?;
-            zigzag |= u64::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Some((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed());
-            }
-        }
-        None
+        varint::take(&mut self.0).ok().map(varint::signed)
     }
 
     pub(crate) fn count(&mut self) -> Option<u64> {

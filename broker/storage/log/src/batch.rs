@@ -7,12 +7,12 @@
 
 mod builder;
 mod compression;
+mod cursor;
 mod header;
 mod marker;
 mod records;
 mod remnant;
 mod section;
-mod varint;
 mod window;
 
 pub use builder::{BatchBuilder, NewBatch};

@@ -19,7 +19,7 @@ const CONFIG: &str = r#"{"at_least":500}"#;
 const CALL_RECORDS: u64 = 1_000;
 
 fn count() -> u64 {
-    if std::env::var_os("LEVADA_SOAK").is_some() { 1_000_000 } else { 50_000 }
+    if levada_soak::is_soak() { 1_000_000 } else { 50_000 }
 }
 
 /// The number in a record. Some records have none.

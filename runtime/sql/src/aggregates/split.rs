@@ -3,6 +3,8 @@
 //! The *lower* list has the values up to the rank, and the *upper* list has the others. Both begin at the cut. So their heads have all
 //! that the result needs, and a record moves about one value from one head to the other.
 
+use levada_model::SplitMix;
+
 use super::encoding::StateError;
 use super::key::write_key;
 use super::list::{Keep, ListRule, Order, Total};
@@ -202,7 +204,5 @@ pub(super) fn hash(value: &Value<'_>) -> i64 {
     for byte in key {
         hash = (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
     }
-    hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    ((hash ^ (hash >> 31)) >> (u64::BITS - HASH_BITS)).cast_signed()
+    (SplitMix::mix(hash) >> (u64::BITS - HASH_BITS)).cast_signed()
 }

@@ -381,7 +381,7 @@ fn naive_row(rows: &[Option<i64>]) -> Json {
 
 /// Generators with the seeds from 0.
 fn generators() -> impl Iterator<Item = (u8, TestRng)> {
-    let last = if std::env::var_os("LEVADA_SOAK").is_some() { u8::MAX } else { 15 };
+    let last = if levada_soak::is_soak() { u8::MAX } else { 15 };
     (0..=last).map(|seed| (seed, TestRng::from_seed(RngAlgorithm::ChaCha, &[seed; 32])))
 }
 

@@ -1,5 +1,6 @@
 //! The parser and the printer, without a catalog.
 
+use levada_soak::soak;
 use levada_sql::limits::{SQL_COLUMNS_MAX, SQL_DEPTH_MAX, SQL_JOINS_MAX, SQL_PATTERNS_MAX, SQL_TEXT_BYTES_MAX};
 use levada_sql::syntax::{
     Expr, ExprKind, Name, Operator, is_complete, parse_columns, parse_expression, parse_statements, parse_type,
@@ -420,8 +421,12 @@ fn without_spans(expr: &Expr) -> String {
 }
 
 fn config(cases: u32) -> Config {
-    let soak = std::env::var("LEVADA_SOAK").map_or(1, |factor| factor.parse().expect("a number"));
-    Config { cases: cases * soak, rng_seed: RngSeed::Fixed(28), failure_persistence: None, ..Config::default() }
+    Config {
+        cases: cases * soak() as u32,
+        rng_seed: RngSeed::Fixed(28),
+        failure_persistence: None,
+        ..Config::default()
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! count needs 23 bytes here, and 57 in the change log. Not here: those bytes (`encoding`).
 
 use levada_extension::EntrySet;
-use levada_model::Offset;
+use levada_model::{Offset, varint};
 
 use super::encoding::flag;
 use super::{Bounds, Origin, Part};
@@ -25,71 +25,50 @@ pub(super) fn put_part(bytes: &mut Vec<u8>, part: &Part) {
             | flag(HAS_ROW_COUNT, part.row_count > 0)
             | flag(HAS_ENTRIES, part.entries.is_some()),
     );
-    put_number(bytes, bounds.start.cast_unsigned());
+    varint::put(bytes, bounds.start.cast_unsigned());
     if !bounds.is_endless() {
-        put_number(bytes, bounds.end.wrapping_sub(bounds.start).cast_unsigned());
+        varint::put(bytes, bounds.end.wrapping_sub(bounds.start).cast_unsigned());
     }
     if let Some(accumulator) = &part.accumulator {
-        put_number(bytes, origin.newest.cast_unsigned());
+        varint::put(bytes, origin.newest.cast_unsigned());
         // The row of a join has the largest first offset and input version, which become 0 here.
-        put_number(bytes, origin.first.0.wrapping_add(1));
-        put_number(bytes, origin.last.0.wrapping_sub(origin.first.0));
-        put_number(bytes, origin.input_version.wrapping_add(1).into());
-        put_number(bytes, accumulator.len() as u64);
+        varint::put(bytes, origin.first.0.wrapping_add(1));
+        varint::put(bytes, origin.last.0.wrapping_sub(origin.first.0));
+        varint::put(bytes, origin.input_version.wrapping_add(1).into());
+        varint::put(bytes, accumulator.len() as u64);
         bytes.extend_from_slice(accumulator);
     }
     if part.row_count > 0 {
-        put_number(bytes, part.row_count.into());
+        varint::put(bytes, part.row_count.into());
     }
     if let Some(set) = part.entries {
-        put_number(bytes, set.0.get());
+        varint::put(bytes, set.0.get());
     }
 }
 
 /// None if the bytes are malformed.
 pub(super) fn take_part(rest: &mut &[u8]) -> Option<Part> {
     let flags = *rest.split_off_first()?;
-    let mut bounds = Bounds::endless(take_number(rest)?.cast_signed());
+    let mut bounds = Bounds::endless(varint::take(rest).ok()?.cast_signed());
     if flags & HAS_END != 0 {
-        bounds.end = bounds.start.wrapping_add(take_number(rest)?.cast_signed());
+        bounds.end = bounds.start.wrapping_add(varint::take(rest).ok()?.cast_signed());
     }
     let mut part =
         Part { is_window: flags & IS_WINDOW != 0, is_in_sink: flags & IS_IN_SINK != 0, ..Part::empty(bounds) };
     if flags & HAS_ACCUMULATOR != 0 {
-        let newest = take_number(rest)?.cast_signed();
-        let first = take_number(rest)?.wrapping_sub(1);
-        let last = first.wrapping_add(take_number(rest)?);
-        let input_version = u32::try_from(take_number(rest)?).ok()?.wrapping_sub(1);
+        let newest = varint::take(rest).ok()?.cast_signed();
+        let first = varint::take(rest).ok()?.wrapping_sub(1);
+        let last = first.wrapping_add(varint::take(rest).ok()?);
+        let input_version = u32::try_from(varint::take(rest).ok()?).ok()?.wrapping_sub(1);
         part.origin = Origin { newest, first: Offset(first), last: Offset(last), input_version };
-        let length = usize::try_from(take_number(rest)?).ok()?;
+        let length = usize::try_from(varint::take(rest).ok()?).ok()?;
         part.accumulator = Some(rest.split_off(..length)?.into());
     }
     if flags & HAS_ROW_COUNT != 0 {
-        part.row_count = take_number(rest)?.try_into().ok()?;
+        part.row_count = varint::take(rest).ok()?.try_into().ok()?;
     }
     if flags & HAS_ENTRIES != 0 {
-        part.entries = Some(EntrySet(take_number(rest)?.try_into().ok()?));
+        part.entries = Some(EntrySet(varint::take(rest).ok()?.try_into().ok()?));
     }
     Some(part)
-}
-
-/// Writes seven bits a byte, the lowest first.
-fn put_number(bytes: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        bytes.push(number.to_le_bytes()[0] | 0x80);
-        number >>= 7;
-    }
-    bytes.push(number.to_le_bytes()[0]);
-}
-
-fn take_number(rest: &mut &[u8]) -> Option<u64> {
-    let mut number = 0;
-    for shift in (0..u64::BITS).step_by(7) {
-        let byte = *rest.split_off_first()?;
-        number |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some(number);
-        }
-    }
-    None
 }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use levada_model::limits::{GROUP_KEY_BYTES_MAX, WINDOW_PLAN_BYTES_MAX};
 use levada_model::{Offset, Timestamp};
+use levada_soak::is_soak;
 use levada_streams::JoinKind::{Full, Inner, Left, Right};
 use levada_streams::{
     JoinKind, JoinOptions, JoinShape, KeyedRecord, Operator, OperatorOptions, RestoreError, TIME_MS_MAX,
@@ -261,10 +262,6 @@ fn join(shape: JoinShape, kind: JoinKind) -> OperatorOptions {
 
 fn streams(before_ms: i64, after_ms: i64, grace_ms: i64) -> JoinShape {
     JoinShape::Streams { before_ms, after_ms, grace_ms }
-}
-
-fn is_soak() -> bool {
-    std::env::var_os("LEVADA_SOAK").is_some()
 }
 
 /// In one batch, and with a restart after each record.

@@ -4,6 +4,8 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use levada_converter_fuzz::{SEPARATOR, check, check_payload};
+use levada_model::SplitMix;
+use levada_soak::{is_soak, seeds};
 
 /// Values at the edges of the types.
 const WORDS: &[&str] = &[
@@ -28,15 +30,11 @@ const WORDS: &[&str] = &[
     "NaN",
 ];
 
-/// SplitMix64.
-struct Random(u64);
+struct Random(SplitMix);
 
 impl Random {
     fn below(&mut self, limit: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ mixed >> 31) as usize % limit
+        self.0.draw() as usize % limit
     }
 
     /// Most changes put a word in the place of another one, so that the syntax often stays valid.
@@ -76,10 +74,6 @@ impl Random {
 
 fn is_in_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || !byte.is_ascii() || b"_-.$".contains(&byte)
-}
-
-fn variable(name: &str) -> Option<usize> {
-    std::env::var(name).ok().map(|text| text.parse().expect("a number"))
 }
 
 fn corpus() -> Vec<String> {
@@ -153,12 +147,12 @@ fn check_costly<'a>(kind: &str, inputs: &[(&'a str, String, Vec<Vec<u8>>)]) -> V
 
 /// How often the costly inputs repeat their parts.
 fn many() -> usize {
-    if variable("LEVADA_SOAK").is_some() { 8000 } else { 200 }
+    if is_soak() { 8000 } else { 200 }
 }
 
 /// How often they use a type twice in the next one.
 fn doublings() -> usize {
-    if variable("LEVADA_SOAK").is_some() { 30 } else { 6 }
+    if is_soak() { 30 } else { 6 }
 }
 
 #[test]
@@ -171,13 +165,12 @@ fn each_input_of_the_corpus_has_a_schema_a_value_and_another_version() {
 
 #[test]
 fn mangled_schemas_values_and_payloads_break_no_duty() {
-    let first = variable("LEVADA_FIRST_SEED").unwrap_or(0);
     let mut failed = Vec::new();
     let mut counts = [0; 4];
     for text in corpus() {
         let original = check(text.as_bytes()).expect("valid");
-        for seed in first..first + 8 * variable("LEVADA_SOAK").unwrap_or(1) {
-            let mut random = Random(seed as u64);
+        for seed in seeds(8) {
+            let mut random = Random(SplitMix::new(seed));
             let mangled = random.mangle_text(&text);
             let checked = attempt(|| format!("seed {seed}: {mangled}"), &mut failed, || check(mangled.as_bytes()));
             counts[usize::from(checked.is_some())] += 1;
@@ -241,7 +234,7 @@ fn costly_avro_ends_with_a_result() {
     ];
     assert_eq!(check_costly("AVRO", &small), ["nesting"]);
     // These run until they reach a limit.
-    if variable("LEVADA_SOAK").is_some() {
+    if is_soak() {
         let large = [
             ("count of nulls", "{'type':'array','items':'null'}".to_owned(), vec![huge_count]),
             ("doubling without bytes", avro_chain(60, "", twice), vec![vec![0]]),
@@ -324,7 +317,7 @@ fn costly_json_schema_ends_with_a_result() {
     ];
     assert_eq!(check_costly("JSON", &inputs), ["nesting"]);
     // These run until they reach a limit.
-    if variable("LEVADA_SOAK").is_some() {
+    if is_soak() {
         let large = [
             ("combinations", format!("{{'type':'number','allOf':[{{'not':{leaf}}}{choices}]}}"), vec![]),
             ("doubling choices", json_chain(60, "{'anyOf':[NEXT,NEXT]}", leaf), vec![]),

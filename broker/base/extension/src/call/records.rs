@@ -1,9 +1,9 @@
 //! Reads the records of a call, and encodes records that are not stored.
 
-use levada_model::{Header, Offset, PartitionIndex, Record, Timestamp, TimestampType, TopicName};
+use levada_model::{Header, Offset, PartitionIndex, Record, Timestamp, TimestampType, TopicName, varint};
 use thiserror::Error;
 
-use super::{CallSection, varint};
+use super::CallSection;
 
 /// A record of a call, which borrows from its section.
 #[derive(Clone, Copy, Debug)]
@@ -71,7 +71,7 @@ impl<'a> CallRecord<'a> {
     pub fn last_header(&self, name: &str) -> Option<&'a [u8]> {
         let mut at = 0;
         let mut found = None;
-        for _ in 0..varint::take(self.header_bytes, &mut at)? {
+        for _ in 0..take_number(self.header_bytes, &mut at)? {
             let is_wanted = part(self.header_bytes, &mut at)?? == name.as_bytes();
             let value = part(self.header_bytes, &mut at)?;
             if is_wanted {
@@ -89,7 +89,7 @@ impl<'a> CallRecord<'a> {
             && let Some(mut headers) = self.read_headers()
         {
             headers.retain(|(name, _)| !removed.contains(name));
-            varint::put(&mut rewritten, as_i64(headers.len()));
+            varint::put_signed(&mut rewritten, as_i64(headers.len()));
             for (name, value) in headers {
                 put_part(&mut rewritten, Some(name.as_bytes()));
                 put_part(&mut rewritten, value);
@@ -117,7 +117,7 @@ impl<'a> CallRecord<'a> {
     fn read_headers(&self) -> Option<Vec<CallHeader<'a>>> {
         let bytes = self.header_bytes;
         let mut at = 0;
-        let count = varint::take(bytes, &mut at)?;
+        let count = take_number(bytes, &mut at)?;
         let mut headers = Vec::new();
         for _ in 0..count {
             let name = std::str::from_utf8(part(bytes, &mut at)??).ok()?;
@@ -140,12 +140,12 @@ impl<'a> CallRecords<'a> {
     #[inline]
     fn record(&mut self, section: &'a CallSection) -> Option<CallRecord<'a>> {
         let bytes = &section.records[..];
-        let length = usize::try_from(varint::take(bytes, &mut self.at)?).ok()?;
+        let length = usize::try_from(take_number(bytes, &mut self.at)?).ok()?;
         let end = self.at.checked_add(length).filter(|end| *end <= bytes.len())?;
         let body = &bytes[..end];
         let mut at = self.at + 1;
-        let timestamp_delta = varint::take(body, &mut at)?;
-        let offset_delta = varint::take(body, &mut at)?;
+        let timestamp_delta = take_number(body, &mut at)?;
+        let offset_delta = take_number(body, &mut at)?;
         let key = part(body, &mut at)?;
         let value = part(body, &mut at)?;
         self.at = end;
@@ -219,7 +219,7 @@ impl SectionWriter {
     ) -> u32 {
         let (base_offset, base_timestamp) = *self.base.get_or_insert((offset, timestamp));
         self.headers.clear();
-        varint::put(&mut self.headers, as_i64(headers.len()));
+        varint::put_signed(&mut self.headers, as_i64(headers.len()));
         for header in headers {
             put_part(&mut self.headers, Some(header.name.as_bytes()));
             put_part(&mut self.headers, header.value.as_deref());
@@ -258,15 +258,15 @@ pub(crate) fn put_raw(
     headers: &[u8],
 ) {
     let size = 1
-        + varint::size(timestamp_delta)
-        + varint::size(offset_delta)
+        + varint::signed_size(timestamp_delta)
+        + varint::signed_size(offset_delta)
         + part_size(key)
         + part_size(value)
         + headers.len();
-    varint::put(bytes, as_i64(size));
+    varint::put_signed(bytes, as_i64(size));
     bytes.push(0);
-    varint::put(bytes, timestamp_delta);
-    varint::put(bytes, offset_delta);
+    varint::put_signed(bytes, timestamp_delta);
+    varint::put_signed(bytes, offset_delta);
     put_part(bytes, key);
     put_part(bytes, value);
     bytes.extend_from_slice(headers);
@@ -275,7 +275,7 @@ pub(crate) fn put_raw(
 /// The bytes at `at`, after their length; `Some(None)` is null. None if they are incomplete.
 #[inline(always)]
 fn part<'a>(bytes: &'a [u8], at: &mut usize) -> Option<Option<&'a [u8]>> {
-    let length = varint::take(bytes, at)?;
+    let length = take_number(bytes, at)?;
     if length == -1 {
         return Some(None);
     }
@@ -286,12 +286,17 @@ fn part<'a>(bytes: &'a [u8], at: &mut usize) -> Option<Option<&'a [u8]>> {
 }
 
 fn put_part(bytes: &mut Vec<u8>, part: Option<&[u8]>) {
-    varint::put(bytes, part.map_or(-1, |part| as_i64(part.len())));
+    varint::put_signed(bytes, part.map_or(-1, |part| as_i64(part.len())));
     bytes.extend_from_slice(part.unwrap_or_default());
 }
 
 fn part_size(part: Option<&[u8]>) -> usize {
-    part.map_or(1, |part| varint::size(as_i64(part.len())) + part.len())
+    part.map_or(1, |part| varint::signed_size(as_i64(part.len())) + part.len())
+}
+
+#[inline(always)]
+fn take_number(bytes: &[u8], at: &mut usize) -> Option<i64> {
+    varint::read(bytes, at).ok().map(varint::signed)
 }
 
 fn as_i64(number: usize) -> i64 {

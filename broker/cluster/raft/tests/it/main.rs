@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use levada_model::NodeId;
 use levada_raft::QuorumError;
+use levada_soak::soak;
 use support::{KEPT_ENTRIES, NODES, World, below, pass, simulate};
 
 type Outcome = Result<Option<Arc<str>>, QuorumError>;
@@ -132,8 +133,7 @@ fn a_learner_with_the_newest_log_gives_the_vote_that_an_unfinished_change_needs(
 
 #[test]
 fn over_random_faults_each_answered_command_is_applied_once_at_its_place() {
-    let soak: u64 = std::env::var("LEVADA_SOAK").map_or(1, |factor| factor.parse().expect("a number"));
-    for seed in 0..10 * soak {
+    for seed in 0..10 * soak() {
         let (outcomes, commands) = simulate(seed, random_history);
         assert_eq!(commands.iter().collect::<BTreeSet<_>>().len(), commands.len(), "seed {seed}: {commands:?}");
         for (number, outcome) in outcomes.iter().enumerate() {

@@ -8,14 +8,15 @@ use levada_replication::{
     ClusterTiming, Controller, Nodes, PartitionImage, PartitionLoad, Placement, ReplicaChange, TopicRows, TopicRules,
     balance,
 };
+use levada_soak::soak;
 use uuid::Uuid;
 
-use crate::support::{Random, ids, nodes, soak};
+use crate::support::{Random, ids, nodes};
 
 const GIB: u64 = 1 << 30;
 
 fn for_seeds(test: fn(&mut Random, u64)) {
-    (0..100 * soak() as u64).for_each(|seed| test(&mut Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)), seed));
+    (0..100 * soak()).for_each(|seed| test(&mut Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)), seed));
 }
 
 /// Up to 6 topics, anywhere on the first nodes.

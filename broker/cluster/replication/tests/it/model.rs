@@ -9,10 +9,11 @@ mod world;
 use std::hash::{Hash, Hasher};
 
 use levada_replication::{PlantedFault, TopicRules};
+use levada_soak::soak;
 use stateright::{Checker, Chooser, Model, Property};
 
 use self::world::{Step, Violation, World};
-use crate::support::{Random, soak};
+use crate::support::Random;
 
 const GUARANTEES: &str = "the guarantees hold";
 /// The steps of a random run. The last one heals all faults.
@@ -237,7 +238,8 @@ fn no_short_run_breaks_a_guarantee() {
 
 #[test]
 fn no_long_run_breaks_a_guarantee() {
-    let checker = LongRuns(None).checker().target_state_count(100_000 * soak()).spawn_simulation(1, Swarm).join();
+    let checker =
+        LongRuns(None).checker().target_state_count(100_000 * soak() as usize).spawn_simulation(1, Swarm).join();
     if let Some(path) = checker.discovery(GUARANTEES) {
         panic!("{path}\n{:?}", path.last_state());
     }

@@ -14,11 +14,6 @@ impl Random {
     }
 }
 
-/// How many times as much a model searches.
-pub(crate) fn soak() -> usize {
-    std::env::var("LEVADA_SOAK").map_or(1, |times| times.parse().expect("LEVADA_SOAK is a number"))
-}
-
 /// Live nodes with ids from 1, in their first incarnation.
 pub(crate) fn nodes(count: u32) -> Nodes {
     let nodes = (1..=count).map(|id| {

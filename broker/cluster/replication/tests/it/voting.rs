@@ -9,10 +9,11 @@ mod world;
 use std::mem::discriminant;
 
 use levada_replication::PlantedFault;
+use levada_soak::soak;
 use stateright::{Checker, Chooser, Model, Property};
 
 use self::world::{Step, Violation, World};
-use crate::support::{Random, soak};
+use crate::support::Random;
 
 const GUARANTEES: &str = "the guarantees hold";
 /// The numbers of nodes, of first voters, and of the entries up to which all runs are searched.
@@ -135,7 +136,9 @@ fn no_short_run_loses_a_committed_entry_or_lacks_a_leader() {
 #[test]
 fn no_long_run_loses_a_committed_entry_or_lacks_a_leader() {
     let runs = Runs::new(&LONG_RUNS, LONG_RUN_ENTRIES, None);
-    assert_no_violation(&runs.checker().target_state_count(80_000 * soak()).spawn_simulation(1, ByKind).join());
+    assert_no_violation(
+        &runs.checker().target_state_count(80_000 * soak() as usize).spawn_simulation(1, ByKind).join(),
+    );
 }
 
 #[test]

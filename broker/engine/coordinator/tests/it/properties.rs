@@ -11,6 +11,7 @@ use levada_coordinator::{
 };
 use levada_extension::{AssignorError, TopicPartition};
 use levada_model::{InstanceId, LeaderEpoch, MemberId, Offset, TopicName};
+use levada_soak::soak;
 use proptest::prelude::{ProptestConfig, proptest};
 
 use self::events::{AssignorBehavior, Change, Epoch, Event, events};
@@ -414,13 +415,8 @@ impl Both {
     }
 }
 
-/// By how much `LEVADA_SOAK` multiplies the cases.
-pub(crate) fn soak() -> u32 {
-    std::env::var("LEVADA_SOAK").map_or(1, |factor| factor.parse().expect("LEVADA_SOAK is a number"))
-}
-
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 50 * soak(), max_shrink_iters: 4_000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 50 * soak() as u32, max_shrink_iters: 4_000, ..ProptestConfig::default() })]
 
     #[test]
     fn the_coordinator_matches_the_simple_model(events in proptest::collection::vec(events(), 1..90)) {

@@ -11,12 +11,13 @@ use std::sync::{Arc, Mutex};
 
 use levada_api::Placement;
 use levada_client::{AcksWord, Client, ClientError, FetchQuery, NewRecord, NewValue};
+use levada_soak::soak;
 use tempfile::TempDir;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use crate::group_support::describe;
-use crate::program::{Server, levada, soak};
+use crate::program::{Server, levada};
 
 const KILLS: u64 = 15;
 const WRITERS: u64 = 4;

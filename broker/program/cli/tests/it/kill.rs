@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use levada_api::Placement;
 use levada_client::{AcksWord, Client, FetchQuery, NewRecord};
+use levada_soak::soak;
 use tempfile::TempDir;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use crate::program::{Server, soak};
+use crate::program::Server;
 
 const KILLS: u64 = 20;
 const WRITERS: usize = 4;

@@ -9,11 +9,12 @@ use std::time::Instant;
 
 use levada_api::{ErrorCode, JoinGroup, Placement};
 use levada_client::{AcksWord, Client, ClientError, GroupConsumer, GroupFetched, GroupQuery, NewRecord};
+use levada_soak::soak;
 use tempfile::TempDir;
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
 
-use crate::program::{PATIENCE, ReservedPort, Server, pause_between_checks, soak};
+use crate::program::{PATIENCE, ReservedPort, Server, pause_between_checks};
 
 const KILLS: u64 = 5;
 const MEMBERS: usize = 3;

@@ -9,11 +9,12 @@ use levada_client::{AcksWord, Client, NewRecord};
 use levada_harness::patiently;
 use levada_history::{Dice, Event, Partition, Read, Refusal, Setting, View, Workload};
 use levada_model::{GroupName, Offset, PartitionIndex, TopicName};
+use levada_soak::soak;
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 
 pub(crate) use self::http_broker::HttpBroker;
-use crate::program::{PATIENCE, ReservedPort, Server, seed, soak};
+use crate::program::{PATIENCE, ReservedPort, Server, seed};
 
 const PRODUCERS: u32 = 6;
 const KILLS: u64 = 5;

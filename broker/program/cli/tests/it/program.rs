@@ -26,11 +26,6 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 /// Words of the warning that a reader of a result gets if a coordinator needs more than two seconds, as with a slow disk.
 pub(crate) const COUNTS_UNKNOWN: &str = "the node that has its counts does not answer";
 
-/// How many times as long the loops of some tests are: the variable `LEVADA_SOAK`, or 1.
-pub(crate) fn soak() -> u64 {
-    std::env::var("LEVADA_SOAK").ok().map_or(1, |times| times.parse().expect("LEVADA_SOAK is a number"))
-}
-
 /// The seed of the random choices in kill tests: the variable `LEVADA_SEED`, or 1.
 pub(crate) fn seed() -> u64 {
     std::env::var("LEVADA_SEED").ok().map_or(1, |seed| seed.parse().expect("LEVADA_SEED is a number"))

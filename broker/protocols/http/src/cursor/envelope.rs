@@ -13,7 +13,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use levada_model::limits::{JSON_INTEGER_MAX, PARTITIONS_MAX};
-use levada_model::{Offset, PartitionIndex, TopicId};
+use levada_model::{Offset, PartitionIndex, TopicId, varint};
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
@@ -38,12 +38,8 @@ impl Writer {
         Self { bytes, partitions: 0 }
     }
 
-    pub(super) fn number(&mut self, mut n: u64) {
-        while n >= 0x80 {
-            self.bytes.push((n & 0x7f) as u8 | 0x80);
-            n >>= 7;
-        }
-        self.bytes.push(n as u8);
+    pub(super) fn number(&mut self, number: u64) {
+        varint::put(&mut self.bytes, number);
     }
 
     pub(super) fn id(&mut self, id: TopicId) {
@@ -131,16 +127,7 @@ impl Reader {
     }
 
     pub(super) fn number(&mut self) -> Option<u64> {
-        let mut n = 0_u64;
-        for shift in (0..63).step_by(7) {
-            let byte = *self.body.get(self.at)?;
-            self.at += 1;
-            n |= u64::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Some(n);
-            }
-        }
-        None
+        varint::read(&self.body, &mut self.at).ok().filter(|number| i64::try_from(*number).is_ok())
     }
 
     pub(super) fn id(&mut self) -> Option<TopicId> {

@@ -1,6 +1,7 @@
 //! Writes values as a list of pieces for a vectored write, so that large batches are not copied.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use levada_model::varint;
 
 use super::{Field, Length, Wire};
 
@@ -103,11 +104,7 @@ impl Encoder {
         }
     }
 
-    fn varint(&mut self, mut number: usize) {
-        while number >= 0x80 {
-            self.last.put_u8(number as u8 | 0x80);
-            number >>= 7;
-        }
-        self.last.put_u8(number as u8);
+    fn varint(&mut self, number: usize) {
+        varint::put(&mut self.last, number as u64);
     }
 }

@@ -99,14 +99,7 @@ pub(crate) fn paths(site: &Site, part: &str) -> Vec<String> {
 
 /// The seeds of a random test: `LEVADA_SOAK` of them, from `LEVADA_FIRST_SEED` on.
 pub(crate) fn seeds() -> std::ops::Range<u64> {
-    let [first, count] = [("LEVADA_FIRST_SEED", 0), ("LEVADA_SOAK", 1)]
-        .map(|(variable, default)| std::env::var(variable).map_or(default, |text| text.parse().expect("a number")));
-    first..first + count
-}
-
-/// Whether random tests run longer.
-pub(crate) fn is_soak() -> bool {
-    std::env::var_os("LEVADA_SOAK").is_some()
+    levada_soak::seeds(1)
 }
 
 impl OpenNode for Node {

@@ -209,7 +209,7 @@ fn long_wait() -> Wait {
 
 /// By how much `LEVADA_SOAK` makes the random and the large tests longer.
 fn soak() -> u32 {
-    std::env::var("LEVADA_SOAK").map_or(1, |factor| factor.parse().expect("a number"))
+    levada_soak::soak() as u32
 }
 
 fn count() -> OperatorSpec {

@@ -8,9 +8,10 @@ use levada_harness::{create, eventually, me, name, p, pass, produce, request, si
 use levada_history::Dice;
 use levada_model::{Offset, TransactionalId};
 use levada_queries::QueryCause;
+use levada_soak::soak;
 use serde_json::json;
 
-use crate::support::{Cluster, Node, on_one_node, record_at, soak, sql_request, warnings_of};
+use crate::support::{Cluster, Node, on_one_node, record_at, sql_request, warnings_of};
 
 const KEYS: usize = 12;
 

@@ -9,10 +9,11 @@ use levada_harness::{eventually, me, name, p, pass, produce, simulate};
 use levada_history::Dice;
 use levada_model::Offset;
 use levada_queries::QueryCause;
+use levada_soak::soak;
 use serde_json::{Value, json};
 
 use crate::key_index::{in_partition, look_up};
-use crate::support::{Cluster, Node, Subscription, record_at, soak, sql_request};
+use crate::support::{Cluster, Node, Subscription, record_at, sql_request};
 
 /// An index has 1,792 keys in memory, and a scan copies 512 places.
 const MEMORY_BYTES: u64 = 128 << 10;

@@ -21,9 +21,10 @@ use levada_engine::StartPosition;
 use levada_harness::{eventually, fetch, me, name, pass};
 use levada_model::{Offset, ProcessorName};
 use levada_processors::ProcessorInfo;
+use levada_soak::soak;
 use serde_json::Value;
 
-use crate::support::{Cluster, Node, soak};
+use crate::support::{Cluster, Node};
 
 /// A committed record of a topic.
 #[derive(Clone, Debug, PartialEq)]

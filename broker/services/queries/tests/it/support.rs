@@ -64,11 +64,6 @@ fn run_on_one_node<'a>(test: Box<dyn FnOnce(Node) -> LocalBoxFuture<'a, ()> + 'a
     });
 }
 
-/// How many times as many random cases a test has: the variable `LEVADA_SOAK`, else once.
-pub(crate) fn soak() -> u64 {
-    std::env::var("LEVADA_SOAK").ok().and_then(|times| times.parse().ok()).unwrap_or(1)
-}
-
 /// The `detail` of each warning.
 pub(crate) fn warnings_of(lines: &[Value]) -> Vec<&str> {
     lines.iter().filter_map(|line| line["detail"].as_str()).collect()

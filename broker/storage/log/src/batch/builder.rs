@@ -1,10 +1,10 @@
 //! Builds a batch from records (for JSON and raw producers, and the broker's own topics).
 
 use bytes::{BufMut, BytesMut};
-use levada_model::{Compression, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Record, Sequence, Timestamp};
+use levada_model::{Compression, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Record, Sequence, Timestamp, varint};
 
 use super::compression::Codec;
-use super::{BatchBuf, BatchHeader, CompressionError, HEADER_BYTES, header, varint};
+use super::{BatchBuf, BatchHeader, CompressionError, HEADER_BYTES, header};
 
 /// What a new batch carries besides its records.
 #[derive(Clone, Copy, Debug, Default)]
@@ -76,22 +76,22 @@ impl BatchBuilder {
         let headers_size: usize =
             record.headers.iter().map(|h| part_size(Some(h.name.as_bytes())) + part_size(h.value.as_deref())).sum();
         let size = 1
-            + varint::size(timestamp_delta)
-            + varint::size(offset_delta)
+            + varint::signed_size(timestamp_delta)
+            + varint::signed_size(offset_delta)
             + part_size(record.key.as_deref())
             + part_size(record.value.as_deref())
-            + varint::size(headers.into())
+            + varint::signed_size(headers.into())
             + headers_size;
 
         let bytes = &mut self.bytes;
-        bytes.reserve(size + varint::size(i64::from(i32::MAX)));
-        varint::put_i32(bytes, as_i32(size));
+        bytes.reserve(size + varint::signed_size(i64::from(i32::MAX)));
+        varint::put_signed(bytes, as_i32(size).into());
         bytes.put_i8(0);
-        varint::put_i64(bytes, timestamp_delta);
-        varint::put_i64(bytes, offset_delta);
+        varint::put_signed(bytes, timestamp_delta);
+        varint::put_signed(bytes, offset_delta);
         put_part(bytes, record.key.as_deref());
         put_part(bytes, record.value.as_deref());
-        varint::put_i32(bytes, headers);
+        varint::put_signed(bytes, headers.into());
         for header in &record.headers {
             put_part(bytes, Some(header.name.as_bytes()));
             put_part(bytes, header.value.as_deref());
@@ -137,16 +137,16 @@ impl BatchBuilder {
 
 fn put_part(bytes: &mut BytesMut, part: Option<&[u8]>) {
     match part {
-        None => varint::put_i32(bytes, -1),
+        None => varint::put_signed(bytes, -1),
         Some(part) => {
-            varint::put_i32(bytes, as_i32(part.len()));
+            varint::put_signed(bytes, as_i32(part.len()).into());
             bytes.put_slice(part);
         }
     }
 }
 
 fn part_size(part: Option<&[u8]>) -> usize {
-    part.map_or(varint::size(-1), |part| varint::size(as_i32(part.len()).into()) + part.len())
+    part.map_or(varint::signed_size(-1), |part| varint::signed_size(as_i32(part.len()).into()) + part.len())
 }
 
 fn as_i32(number: usize) -> i32 {

@@ -8,7 +8,7 @@ use levada_model::{Header, Offset, Record, Timestamp, TimestampType, limits};
 use thiserror::Error;
 
 use super::compression::{Codec, Unpacker};
-use super::varint::Cursor;
+use super::cursor::Cursor;
 use super::{Batch, BatchBuf, BatchHeader, CompressionError, HEADER_BYTES};
 
 /// Least and most bytes that are unpacked at once, unless a record is larger.

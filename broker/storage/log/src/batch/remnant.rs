@@ -7,11 +7,11 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use bytes::{BufMut, BytesMut};
-use levada_model::{LeaderEpoch, Offset, ProducerEpoch, Sequence, Timestamp, limits};
+use levada_model::{LeaderEpoch, Offset, ProducerEpoch, Sequence, Timestamp, limits, varint};
 
 use super::compression::Codec;
 use super::records::{Parts, Walk};
-use super::{Batch, BatchBuf, BatchHeader, CompressionError, HEADER_BYTES, RecordsError, header, varint};
+use super::{Batch, BatchBuf, BatchHeader, CompressionError, HEADER_BYTES, RecordsError, header};
 
 /// The records of a stored batch, unpacked, without a copy where they are not packed.
 pub(crate) struct UnpackedBatch<'a> {
@@ -166,10 +166,10 @@ fn put_counted_from(bytes: &mut BytesMut, base: Timestamp, parts: &Parts, all: &
     let rest = &all[parts.behind_timestamp..parts.whole.end];
     // Wraps as the reader's sum does.
     let timestamp_delta = parts.timestamp.0.wrapping_sub(base.0);
-    let size = 1 + varint::size(timestamp_delta) + rest.len();
-    varint::put_i32(bytes, i32::try_from(size).expect("a record is below BATCH_BYTES_MAX"));
+    let size = 1 + varint::signed_size(timestamp_delta) + rest.len();
+    varint::put_signed(bytes, i32::try_from(size).expect("a record is below BATCH_BYTES_MAX").into());
     // The attributes of a record: always 0.
     bytes.put_u8(0);
-    varint::put_i64(bytes, timestamp_delta);
+    varint::put_signed(bytes, timestamp_delta);
     bytes.put_slice(rest);
 }

@@ -1,11 +1,12 @@
 //! Random bounded queries have the same answers as SQLite. A failure names its seed and its text.
 
 use levada_history::Dice;
+use levada_soak::soak;
 use rusqlite::Connection;
 use rusqlite::types::ValueRef;
 use serde_json::{Map, Value, json};
 
-use crate::support::{Node, on_one_node, soak};
+use crate::support::{Node, on_one_node};
 
 const QUERIES_PER_SEED: usize = 100;
 /// All have the columns `k`, `x` and `s`. `a` and `b` are streams, and `raw` is the topic of `a` without its declaration. The key of

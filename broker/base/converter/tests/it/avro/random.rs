@@ -2,6 +2,7 @@
 
 use levada_converter::{Input, Message, Strictness};
 use levada_model::{CompatibilityPolicy, json};
+use levada_soak::soak;
 use proptest::prelude::Rng as _;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 
@@ -33,8 +34,7 @@ struct Random {
 
 impl Random {
     fn all() -> impl Iterator<Item = Self> {
-        let soak = std::env::var("LEVADA_SOAK").map_or(1, |factor| factor.parse().expect("a number"));
-        (0..300_u64 * soak)
+        (0..300_u64 * soak())
             .map(|seed| Self { rng: TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4)), names: 0 })
     }
 

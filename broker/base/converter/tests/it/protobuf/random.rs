@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use levada_converter::Schema;
 use levada_model::json;
+use levada_soak::soak;
 use proptest::prelude::Rng as _;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 use prost_reflect::prost::Message as _;
@@ -23,8 +24,7 @@ const TYPES: [&str; 18] = [
 struct Random(TestRng);
 
 fn seeds(count: u64) -> impl Iterator<Item = (u64, Random)> {
-    let soak = std::env::var("LEVADA_SOAK").map_or(1, |times| times.parse().expect("a number"));
-    (0..count * soak)
+    (0..count * soak())
         .map(|seed| (seed, Random(TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4)))))
 }
 

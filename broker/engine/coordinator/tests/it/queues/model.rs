@@ -375,7 +375,7 @@ impl Drop for Seed {
 
 #[test]
 fn a_queue_matches_the_naive_model() {
-    for seed in (0..150 * u64::from(crate::properties::soak())).map(Seed) {
+    for seed in levada_soak::seeds(150).map(Seed) {
         let mut model = Model::new(seed.0);
         (0..200).for_each(|_| model.event());
         model.drain();

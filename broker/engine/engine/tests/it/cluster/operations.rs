@@ -12,8 +12,7 @@ const PARTITIONS: u32 = 3;
 
 /// Runs a test with one seed, or with as many as `LEVADA_SOAK` says.
 pub(super) fn simulate_seeds(test: impl AsyncFn()) {
-    let seeds = std::env::var("LEVADA_SOAK").map_or(1, |seeds| seeds.parse().expect("LEVADA_SOAK is a number"));
-    (1..=seeds).for_each(|seed| simulate(seed, test()));
+    (1..=levada_soak::soak()).for_each(|seed| simulate(seed, test()));
 }
 
 /// Creates topic `t` with one record in each partition. On a new cluster, node N + 1 leads partition N.

@@ -55,14 +55,9 @@ fn a_cluster_keeps_all_guarantees_under_faults_and_heals_and_a_seed_replays() {
 }
 
 fn check_seeds(run: Run) {
-    let first = number_from("LEVADA_FIRST_SEED", 0);
-    let count = number_from("LEVADA_SOAK", SEEDS);
-    let failed: Vec<_> = (first..first + count).filter(|seed| !passes(*seed, run)).collect();
-    assert!(failed.is_empty(), "of {count} seeds these failed: {failed:?}");
-}
-
-fn number_from(variable: &str, default: u64) -> u64 {
-    std::env::var(variable).map_or(default, |number| number.parse().expect("a number"))
+    let seeds = levada_soak::seeds(SEEDS);
+    let failed: Vec<_> = seeds.clone().filter(|seed| !passes(*seed, run)).collect();
+    assert!(failed.is_empty(), "of the seeds {seeds:?}, these failed: {failed:?}");
 }
 
 #[expect(clippy::print_stderr, reason = "the progress of a soak, and the seed of a panic")]

@@ -1,6 +1,8 @@
 //! The input for a large state. A visit is 100 bytes of JSON, and is made from a number. Each number has its own random key of 16
 //! digits, and its own random UUID in the field `user`.
 
+use levada_model::SplitMix;
+
 use super::orders::{FIRST_TIME_MS, to_batches};
 
 /// A request body with stored batches.
@@ -20,10 +22,7 @@ pub(crate) fn key(number: u64) -> String {
     format!("{:016x}", scramble(number))
 }
 
-/// SplitMix64. Two numbers never have the same result.
+/// Two numbers never have the same result.
 pub(crate) fn scramble(number: u64) -> u64 {
-    let mut bits = number.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    bits ^ (bits >> 31)
+    SplitMix::new(0).skip(number).draw()
 }

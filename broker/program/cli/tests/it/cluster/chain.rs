@@ -10,11 +10,12 @@ use levada_api::Backup;
 use levada_client::{AcksWord, NewRecord};
 use levada_harness::patiently;
 use levada_history::Dice;
+use levada_soak::soak;
 use serde_json::{Value, json};
 
 use super::nodes::Nodes;
 use crate::module_proofs::broker::Broker;
-use crate::program::{PATIENCE, Server, levada, seed, soak};
+use crate::program::{PATIENCE, Server, levada, seed};
 
 const MEMORY: &str = "--streams-memory-bytes=262144";
 const CUSTOMERS: usize = 600;

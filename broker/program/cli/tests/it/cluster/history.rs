@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use levada_harness::patiently;
 use levada_history::{Dice, Event, Setting, Workload};
+use levada_soak::soak;
 use rustix::process::Signal;
 
 use super::links::Links;
 use super::nodes::Nodes;
 use crate::kill_transactions::{HttpBroker, judge, prepare, start};
-use crate::program::{seed, soak};
+use crate::program::seed;
 
 /// Least number of commits between two faults.
 const PACE: u64 = 3;

@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use levada_client::{AcksWord, FetchQuery, NewRecord};
 use levada_fixtures::{CASES, Guest, embed, stamp};
 use levada_harness::Wait;
+use levada_soak::soak;
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::broker::{Broker, document, header, says, texts};
-use crate::program::{Server, slowly, soak, write_file};
+use crate::program::{Server, slowly, write_file};
 
 /// Size of the header of a record batch (v2).
 const BATCH_HEAD_BYTES: usize = 61;

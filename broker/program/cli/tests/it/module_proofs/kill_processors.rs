@@ -7,6 +7,7 @@ use levada_client::{AcksWord, Client, NewRecord, Record};
 use levada_fixtures::CASES;
 use levada_harness::patiently;
 use levada_history::Dice;
+use levada_soak::soak;
 use rustix::process::Signal;
 use serde_json::json;
 use tempfile::TempDir;
@@ -14,7 +15,7 @@ use tokio::task::JoinSet;
 
 use super::broker::{Broker, counted, document};
 use super::report;
-use crate::program::{Server, seed, soak};
+use crate::program::{Server, seed};
 
 const KILLS: u64 = 8;
 const PARTITIONS: u32 = 2;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use levada_client::Client;
 use levada_fixtures::stamp;
 use levada_history::Dice;
+use levada_soak::soak;
 use rustix::process::Signal;
 use serde_json::json;
 use tempfile::TempDir;
@@ -16,7 +17,7 @@ use tokio::net::TcpStream;
 
 use super::broker::Broker;
 use super::report;
-use crate::program::{PATIENCE, Server, pause_between_checks, seed, soak};
+use crate::program::{PATIENCE, Server, pause_between_checks, seed};
 
 /// One for each kind of moment.
 const KILLS: u64 = 6;

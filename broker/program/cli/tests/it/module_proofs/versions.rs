@@ -7,13 +7,14 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use levada_client::{AcksWord, Client, NewRecord};
 use levada_fixtures::{CASES, stamp};
 use levada_harness::patiently;
+use levada_soak::soak;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::broker::{Broker, document, refused};
 use super::report;
-use crate::program::{Server, http_client, pause_between_checks, soak};
+use crate::program::{Server, http_client, pause_between_checks};
 
 const VERSIONS: u64 = 3;
 const PARTITIONS: u32 = 2;

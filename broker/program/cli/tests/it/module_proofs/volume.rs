@@ -6,10 +6,10 @@ use std::collections::HashMap;
 use levada_client::NewRecord;
 use levada_examples::example;
 use levada_fixtures::stamp;
+use levada_soak::soak;
 use serde_json::{Value, json};
 
 use super::broker::{Broker, document, texts};
-use crate::program::soak;
 
 /// The number of records: a million with `LEVADA_SOAK`.
 fn count() -> u64 {

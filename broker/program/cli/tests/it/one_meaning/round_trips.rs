@@ -5,10 +5,11 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use levada_client::{NewRecord, NewValue};
 use levada_history::Dice;
+use levada_soak::soak;
 use serde_json::{Value, json};
 
 use super::register;
-use crate::program::{Server, seed, slowly, soak};
+use crate::program::{Server, seed, slowly};
 
 const FIELDS: u64 = 24;
 const RECORDS: usize = 40;

@@ -4,12 +4,13 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use levada_history::Dice;
+use levada_soak::soak;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{HOUR_MS, dropped_late, feed_records};
 use crate::module_proofs::broker::Broker;
-use crate::program::{FEED, PATIENCE, Server, seed, soak};
+use crate::program::{FEED, PATIENCE, Server, seed};
 
 const KILLS: u64 = 10;
 /// Sinks have as many partitions as the regrouped processor has tasks, so that one task writes each partition.

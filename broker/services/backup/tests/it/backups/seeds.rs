@@ -4,6 +4,7 @@
 use levada_engine::{CreateTopic, ProduceRecord};
 use levada_harness::simulate;
 use levada_history::Dice;
+use levada_soak::is_soak;
 use tokio::time::timeout;
 
 use super::*;

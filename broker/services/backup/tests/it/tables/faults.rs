@@ -6,6 +6,7 @@ use levada_history::Dice;
 use levada_metadata::Command;
 use levada_model::Offset;
 use levada_object_store::{Call, Faults, SimStore};
+use levada_soak::is_soak;
 use levada_tables::{CatalogError, TableService};
 
 use super::*;

@@ -14,13 +14,14 @@ use levada_history::Dice;
 use levada_model::{NodeId, Offset, TransactionalId};
 use levada_object_store::Faults;
 use levada_replication::PlantedFault;
+use levada_soak::is_soak;
 use serde_json::json;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use super::invariants::Invariants;
 use super::{SEGMENT_BYTES, create_on, elect_unclean, hold_back, replica, row, tier, value};
-use crate::support::{Cluster, SECOND, Site, is_soak, paths, seeds, set_backup_options, try_alter};
+use crate::support::{Cluster, SECOND, Site, paths, seeds, set_backup_options, try_alter};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const WRITE_INTERVAL: Duration = Duration::from_millis(400);

@@ -9,6 +9,7 @@ use levada_harness::{Calls, Effect, eventually, pass};
 use levada_log::Damage;
 use levada_model::{Offset, limits};
 use levada_object_store::{Call, Faults};
+use levada_soak::is_soak;
 use serde_json::json;
 use tokio::time::timeout;
 

@@ -1,10 +1,11 @@
 //! A value keeps its meaning when its expression moves into an inner query, an aggregate or a stored result.
 
 use levada_history::Dice;
+use levada_soak::soak;
 use serde_json::{Value, json};
 
 use super::{check, check_errors, topic};
-use crate::support::{Node, on_one_node, soak};
+use crate::support::{Node, on_one_node};
 
 const ROWS: &str = "CREATE STREAM v (id INT, d DATE, e DATE, at TIMESTAMP, done TIMESTAMP, z STRING);
     INSERT INTO v VALUES

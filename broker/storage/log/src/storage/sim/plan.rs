@@ -1,5 +1,7 @@
 //! What a power cut does: the list of things that are not yet durable, and a fate for each.
 
+use levada_model::SplitMix;
+
 /// Something that was done and is not yet durable; each survives a power cut or not, independently of all others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pending {
@@ -91,24 +93,15 @@ impl CrashPlan {
             Plan::All(fate) => vec![*fate; count],
             Plan::Fates(fates) => (0..count).map(|index| fates.get(index).copied().unwrap_or(Fate::Lost)).collect(),
             Plan::Seeded { seed, tear_unit_bytes } => {
-                let mut state = *seed;
+                let mut random = SplitMix::new(*seed);
                 let units = (block_bytes / tear_unit_bytes).max(1) as u64;
-                let fates = (0..count).map(|_| match split_mix(&mut state) % 5 {
+                let fates = (0..count).map(|_| match random.draw() % 5 {
                     0 | 1 => Fate::Lost,
                     2 | 3 => Fate::Kept,
-                    _ => Fate::Torn { bytes: (split_mix(&mut state) % units) as usize * tear_unit_bytes },
+                    _ => Fate::Torn { bytes: (random.draw() % units) as usize * tear_unit_bytes },
                 });
                 fates.collect()
             }
         }
     }
-}
-
-/// The next number of a `SplitMix64` generator (Steele, Lea, Flood 2014): small, and the same on every machine.
-fn split_mix(state: &mut u64) -> u64 {
-    *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let mut mixed = *state;
-    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ (mixed >> 31)
 }

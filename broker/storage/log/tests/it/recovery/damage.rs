@@ -5,8 +5,8 @@ use std::ops::Range;
 
 use levada_log::{Append, Batch, CrashPlan, HEADER_BYTES, PlantedFaults, SequenceCheck, SimStorage};
 use levada_model::{LeaderEpoch, Offset, Timestamp};
+use levada_soak::soak;
 
-use super::power_cut::soak;
 use super::trace::{Model, Operation, Runner, Source, build};
 use super::verdict::{Loss, after_damage, read_all};
 use super::{DIR, disk, open, options};

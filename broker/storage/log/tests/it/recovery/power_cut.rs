@@ -2,10 +2,10 @@
 //! recovery itself.
 
 use std::collections::BTreeSet;
-use std::env;
 
 use levada_log::{CrashPlan, Fate, Pending, PlantedFaults, SimStorage};
 use levada_model::Offset;
+use levada_soak::soak;
 
 use super::trace::{Model, Operation, Runner, Source, draw, full, random};
 use super::verdict::after_power_cut;
@@ -30,11 +30,6 @@ pub(super) struct CrashCounts {
     cuts: u64,
     crashes: u64,
     pending_most: usize,
-}
-
-/// How many times as much is drawn: the variable `LEVADA_SOAK`, else once.
-pub(super) fn soak() -> u64 {
-    env::var("LEVADA_SOAK").ok().and_then(|times| times.parse().ok()).unwrap_or(1)
 }
 
 /// Runs the trace until the power goes after so many changes.

@@ -1,6 +1,7 @@
 //! The models of a processor's id, whose transactions add reserved partitions without a record. `LEVADA_SOAK` makes them larger.
 
 use levada_coordinator::TransactionOutcome::Commit;
+use levada_soak::is_soak;
 use stateright::Property;
 
 use super::super::kit::TIMEOUT_MS;
@@ -73,17 +74,12 @@ pub(super) fn properties(small: &Small) -> Vec<Property<Small>> {
     properties
 }
 
-/// 1 with `LEVADA_SOAK`, else 0.
-fn soak() -> usize {
-    usize::from(std::env::var_os("LEVADA_SOAK").is_some())
-}
-
 #[test]
 fn with_two_tasks_a_failure_and_a_time_out_every_order_of_events_is_atomic_and_ends() {
     let small = Small {
         task_commits: Some(1),
         starts: 3,
-        deaths: 1 + soak(),
+        deaths: 1 + usize::from(is_soak()),
         time_outs: 1,
         lates: 0,
         epochs: 2,
@@ -94,8 +90,15 @@ fn with_two_tasks_a_failure_and_a_time_out_every_order_of_events_is_atomic_and_e
 
 #[test]
 fn with_two_tasks_and_two_failures_every_order_of_events_is_atomic_and_ends() {
-    let small =
-        Small { task_commits: Some(1), starts: 2, deaths: 2, time_outs: 0, lates: soak(), epochs: 2, on_the_way: 1 };
+    let small = Small {
+        task_commits: Some(1),
+        starts: 2,
+        deaths: 2,
+        time_outs: 0,
+        lates: usize::from(is_soak()),
+        epochs: 2,
+        on_the_way: 1,
+    };
     explore(small, STATES_MIN);
 }
 
@@ -103,6 +106,14 @@ fn with_two_tasks_and_two_failures_every_order_of_events_is_atomic_and_ends() {
 fn with_a_commit_that_drops_a_reservation_every_order_of_events_is_atomic_and_ends() {
     let task_commits = Some(DROP_EPOCH);
     let epochs = DROP_EPOCH + 2;
-    let small = Small { task_commits, starts: 1, deaths: 1, time_outs: soak(), lates: 0, epochs, on_the_way: 2 };
+    let small = Small {
+        task_commits,
+        starts: 1,
+        deaths: 1,
+        time_outs: usize::from(is_soak()),
+        lates: 0,
+        epochs,
+        on_the_way: 2,
+    };
     explore(small, STATES_MIN);
 }
