@@ -110,7 +110,8 @@ pub use samples::{
 pub use schema_dry_run::{DryRunSchema, SchemaBreak, SchemaBreakKind, SchemaDryRun};
 pub use settings::{TopicSetting, TopicSettingList};
 pub use sql::{
-    SqlChunk, SqlColumn, SqlColumns, SqlDone, SqlKind, SqlLine, SqlLineFields, SqlLineType, SqlRequest, SqlResult,
+    RunningQuery, RunningQueryList, SqlChunk, SqlColumn, SqlColumns, SqlDone, SqlKind, SqlLine, SqlLineFields,
+    SqlLineType, SqlRequest, SqlResult,
 };
 pub use store::{
     Backup, BackupList, BadObject, BehindPartition, FailedUpload, IcebergTable, ObjectKind, RestoreTopic,

@@ -5,7 +5,9 @@
 mod chunk;
 mod line;
 mod request;
+mod running;
 
 pub use chunk::SqlChunk;
 pub use line::{SqlColumn, SqlColumns, SqlDone, SqlKind, SqlLine, SqlLineFields, SqlLineType, SqlResult};
 pub use request::SqlRequest;
+pub use running::{RunningQuery, RunningQueryList};

@@ -4,6 +4,7 @@
 //!
 //! Not here: the log threads (`levada_partition`), and the threads of modules (the host).
 
+mod bill;
 mod blocking;
 mod cpu_work;
 mod own_place;
@@ -13,6 +14,7 @@ mod turns;
 mod watched;
 mod work_time;
 
+pub use bill::WorkBill;
 pub use blocking::{run_blocking, run_in_parallel, run_to_completion, spawn_task};
 pub use cpu_work::{CpuWork, run_for, run_schema_work};
 pub use levada_boxed::boxed;

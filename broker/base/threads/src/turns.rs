@@ -19,6 +19,7 @@ use levada_model::{Principal, in_background, run_while};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 
+use crate::bill::WorkBill;
 use crate::blocking::{AnyResult, downcast, run_blocking};
 use crate::boxed;
 use crate::own_place::OwnPlace;
@@ -80,6 +81,7 @@ struct QueuedJob {
     job: Arc<Job>,
     caller: Weak<()>,
     turn_began: Option<Instant>,
+    bill: Option<Arc<WorkBill>>,
 }
 
 impl Turns {
@@ -115,12 +117,14 @@ impl Turns {
 
     #[boxed]
     async fn run_any(&self, who: &Principal, work: Box<dyn FnOnce() -> AnyResult + Send>) -> AnyResult {
-        let account = self.0.account_of(who);
+        let bill = WorkBill::current();
+        let account = self.0.account_of(&bill.as_ref().map_or_else(|| who.clone(), |bill| bill.payer_for(who)));
         let kept = self.0.own_places.clone().acquire_owned();
         let shared = self.0.shared_places.clone().acquire_owned();
         let place = account.own_place.take_or(kept, shared).await;
         let caller = Arc::new(());
         let mut queued = self.job_of(account, &caller);
+        queued.bill = bill;
         // Producers and consumers come before queries.
         let is_background = self.0.kind == WorkKind::Query;
         let done = run_blocking(move || {
@@ -136,7 +140,7 @@ impl Turns {
 
     fn job_of(&self, account: Arc<Account>, caller: &Arc<()>) -> QueuedJob {
         let job = Arc::new(Job { account, has_turn: Condvar::new() });
-        QueuedJob { cores: self.0.clone(), job, caller: Arc::downgrade(caller), turn_began: None }
+        QueuedJob { cores: self.0.clone(), job, caller: Arc::downgrade(caller), turn_began: None, bill: None }
     }
 }
 
@@ -230,6 +234,9 @@ impl QueuedJob {
     fn count_turn(&mut self) {
         if let Some(began) = self.turn_began.take() {
             count_work(&self.job.account.who, self.cores.kind, began.elapsed());
+            if let Some(bill) = &self.bill {
+                bill.add(began.elapsed());
+            }
         }
     }
 }

@@ -4,6 +4,8 @@ use levada_model::json::{self, in_one_line};
 
 use super::{SqlLine, SqlLineType};
 
+const DELETE_START: &[u8] = br#"{"type":"delete","key":"#;
+
 /// Some lines of a response to SQL.
 #[derive(Clone, Debug, Default)]
 pub struct SqlChunk {
@@ -38,10 +40,35 @@ impl SqlChunk {
 
     /// Adds the deletion of a table's row.
     pub fn push_delete(&mut self, key: &str) {
-        self.text.extend_from_slice(br#"{"type":"delete","key":"#);
+        self.text.extend_from_slice(DELETE_START);
         json::write_string(key, &mut self.text);
         self.text.push(b'}');
         self.end_line(SqlLineType::Delete);
+    }
+
+    /// Adds a line of another chunk, as [`get`](Self::get) has returned it.
+    pub fn push_copy(&mut self, line_type: SqlLineType, line: &[u8]) {
+        self.text.extend_from_slice(line);
+        self.end_line(line_type);
+    }
+
+    /// Adds the deletion of the row with this [key](Self::key_of).
+    pub fn push_delete_of(&mut self, key_json: &[u8]) {
+        self.text.extend_from_slice(DELETE_START);
+        self.text.extend_from_slice(key_json);
+        self.text.push(b'}');
+        self.end_line(SqlLineType::Delete);
+    }
+
+    /// The key of a table's row or deletion, as a JSON string with its quotes. The line must be from a chunk.
+    #[must_use]
+    pub fn key_of(line: &[u8]) -> Option<&[u8]> {
+        let rest = line.strip_prefix(br#"{"type":"row","key":"#).or_else(|| line.strip_prefix(DELETE_START))?;
+        let mut end = 1;
+        while *rest.get(end)? != b'"' {
+            end += if rest[end] == b'\\' { 2 } else { 1 };
+        }
+        Some(&rest[..=end])
     }
 
     /// Number of lines.
@@ -119,6 +146,21 @@ mod tests {
         assert!(lines.iter().eq(types.into_iter().zip(texts.map(str::as_bytes))));
         assert_eq!(lines.as_bytes(), format!("{}\n", texts.join("\n")).as_bytes());
         assert!(serde_json::from_str::<SqlLine>(r#"{"type":"row"}"#).is_err());
+    }
+
+    #[test]
+    fn the_key_of_a_row_gives_the_line_of_its_deletion() {
+        for key in ["", "a", r#"a","row":"#, "\\", "é\n"] {
+            let mut lines = SqlChunk::default();
+            lines.push_row(Some(key), br#"{"key":"b"}"#);
+            lines.push_delete(key);
+            for (_, line) in lines.iter() {
+                let mut deletion = SqlChunk::default();
+                deletion.push_delete_of(SqlChunk::key_of(line).expect("it has a key"));
+                assert_eq!(deletion.get(0), lines.get(1));
+            }
+        }
+        assert_eq!(SqlChunk::key_of(br#"{"type":"row","row":{"key":"b"}}"#), None);
     }
 
     #[test]
