@@ -5,7 +5,6 @@
 mod controller;
 mod disk_reports;
 mod heartbeats;
-mod local_node;
 pub(crate) mod rebalance;
 mod types;
 mod upkeep;

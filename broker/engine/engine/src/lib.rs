@@ -4,23 +4,24 @@
 //! `levada_api`. Not here: HTTP, WebAssembly (modules are called through the traits of `levada_extension`), and processors
 //! (a [`Service`] above the engine).
 //!
-//! Four crates below it have the running topics (`levada_topic_catalog`), the loaded modules (`levada_module_registry`), logins and
-//! quotas (`levada_access_control`), and the errors (`levada_engine_errors`). The engine exports what its users need of them.
+//! The other crates of its layer are below it, and the engine exports what its users need of them:
+//!
+//! - `levada_running_coordinators`: groups, queues and transactions.
+//! - `levada_reads`: the reads of records.
+//! - `levada_node_context`: what all parts share. It holds the running topics (`levada_topic_catalog`), the loaded modules
+//!   (`levada_module_registry`), the compiled schemas (`levada_schema_registry`), and logins and quotas (`levada_access_control`).
+//! - `levada_engine_errors`: the errors.
 //!
 //! Each group of modules uses only the groups above it. A good place to start is `calls`: every call of [`Engine`]
 //! begins there.
 
-// What all parts share, and this node's part in the control of the cluster.
+// The data directory at a start, and this node's part in the control of the cluster.
 mod cluster;
-mod node;
+mod start;
 
-// Topics, their schemas, and reading their records.
-mod read;
+// Topics, their schemas, and storing records.
 mod registry;
 mod topics;
-
-// Groups, queues, transactions, and storing records.
-mod coordinators;
 mod write;
 
 // What runs without a call.
@@ -44,18 +45,6 @@ pub use calls::{FoundSchema, Issued, NewToken, OwnAccess, SettingsChange, TokenI
 pub use cluster::{
     ClusterDescription, Election, ElectionOutcome, NodeDescription, PartitionReplicas, RebalanceDescription,
 };
-pub use coordinators::groups::{
-    AssignorName, CommitWhat, CommittedOffset, Forecast, GroupActivity, GroupCursor, GroupDescription, GroupFetch,
-    GroupFetched, GroupMember, GroupOffset, GroupOptions, GroupPart, GroupPosition, GroupSettingError, GroupStats,
-    GroupTopic, JoinGroup, KafkaGroupError, Lag, Loss, Membership, OffsetCommit, OffsetReset, OwnWorker, RejectRecords,
-    TransactionOffset, TransactionOffsets, new_member_id,
-};
-pub use coordinators::pattern::{PatternError, select_by_pattern};
-pub use coordinators::queues::{
-    Acknowledge, Acquired, DEFAULT_REJECT_REASON, PutQueue, Receive, Received, ReceivedPart, ShareFetch, ShareFetched,
-    ShareGroup, ShareOffset, SharePartition, new_lock_id,
-};
-pub use coordinators::transactions::OpenTransactions;
 pub use engine::{Activity, Engine, EngineOptions, Health, Stats, TopicStats};
 pub use levada_access_control::{
     AccessCheck, AccessOptions, CountedConnection, LoginMode, Meter, NoPlace, Place, Places, Presented, RecentLogin,
@@ -82,24 +71,31 @@ pub use levada_metadata::{
     ModuleUse, Move, NodeRefusal, RebalancePlan, RebalanceProgress, RebalanceState, RegistryRefusal, RegistrySettings,
     SchemaImage, StartPosition,
 };
+pub use levada_node_context::{DiskReport, EngineStore, Watermarks};
 pub use levada_partition::{Durations, FenceError, Isolation, PartitionError, PartitionUnavailable, SyncStats};
 pub use levada_peers::{
     PeerCall, PeerError, PeerFuture, PeerMessage, PeerRejection, PeerTls, Peers, REDEEM_CALL, TLS_CALL_PREFIX,
 };
+pub use levada_reads::{
+    FetchRequest, Fetched, FetchedRecords, Filtered, FoundOffset, KafkaFetch, KafkaFetchPartition, KafkaFetched,
+    OffsetQuery, PartitionAddress, Positions, ReadForm, RecordFilter, TimeOffset, TopicPart, TopicReader, TopicStart,
+    TopicsReader, TopicsStart, UnpackedStart, VolumeRequest,
+};
 pub use levada_replicas::ReplicationStats;
 pub use levada_replication::{ClusterTiming, FEATURE_LEVEL, RELEASE_3_LEVEL};
+pub use levada_running_coordinators::{
+    Acknowledge, Acquired, AssignorName, CommitWhat, CommittedOffset, DEFAULT_REJECT_REASON, Forecast, GroupActivity,
+    GroupCursor, GroupDescription, GroupFetch, GroupFetched, GroupMember, GroupOffset, GroupOptions, GroupPart,
+    GroupPosition, GroupSettingError, GroupStats, GroupTopic, JoinGroup, KafkaGroupError, Lag, Loss, Membership,
+    OffsetCommit, OffsetReset, OpenTransactions, OwnWorker, PatternError, PutQueue, Receive, Received, ReceivedPart,
+    RejectRecords, ShareFetch, ShareFetched, ShareGroup, ShareOffset, SharePartition, TransactionOffset,
+    TransactionOffsets, new_lock_id, new_member_id, select_by_pattern,
+};
 pub use levada_schema_registry::{
     Decoder, Encoding, NewSchema, Origins, PartEncoding, SchemaCause, SchemaFault, TableColumns, column_takes,
     keep_stored, value_versions, wanted_by,
 };
 pub use module_changes::{ModuleInfo, ModuleVersionInfo, PutModule, TrialInfo};
-pub use node::context::EngineStore;
-pub use node::disks::{DiskReport, Watermarks};
-pub use read::{
-    FetchRequest, Fetched, FetchedRecords, Filtered, FoundOffset, KafkaFetch, KafkaFetchPartition, KafkaFetched,
-    OffsetQuery, PartitionAddress, Positions, ReadForm, RecordFilter, TimeOffset, TopicPart, TopicReader, TopicStart,
-    TopicsReader, TopicsStart, UnpackedStart, VolumeRequest,
-};
 pub use registry::FoundVersion;
 pub use topics::{AlterTopic, CreateTopic, PartitionDescription, TopicDescription, TopicPage, Truncated};
 pub use write::dead_letters::Redrive;
@@ -110,14 +106,13 @@ pub use write::produce::{
 };
 
 // For a service above the engine: the two ends of its seam, and the types and functions that go with them.
-pub use coordinators::groups::{highest_reset_epoch, split_reset_epoch, with_reset_epoch};
 pub use levada_module_registry::{
     Emits, Extension, FromModule, LogTrace, ModuleUser, TimeSlice, Trial, config_error, host_error, in_parts, judge,
 };
+pub use levada_node_context::{ANSWER_WAIT_MAX, ExpectedCommit};
+pub use levada_reads::Sections;
+pub use levada_running_coordinators::{highest_reset_epoch, split_reset_epoch, with_reset_epoch};
 pub use levada_topic_catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState, leader_deadline, refresh_marks};
-pub use node::broadcast::ANSWER_WAIT_MAX;
-pub use node::expected_commits::ExpectedCommit;
-pub use read::Sections;
 pub use restore::{NewDirectory, NewDirectoryError, NewLog, RestoredLogs};
 pub use services::handle::{CommandError, EngineHandle, PreparedSchemas};
 pub use services::service::{BackupStep, HeldProcessors, Service};

@@ -20,15 +20,14 @@ use levada_metadata::{Command, Image, ModuleImage, ModuleUse, ModuleVersionImage
 use levada_model::limits::{MODULE_TIME_LIMIT_MS, MODULES_MAX};
 use levada_model::{ModuleName, ModuleRef, Principal, Resource, ShareUse, ShareUsed, Timestamp, check_share};
 use levada_module_registry::{ModuleSource, config_error, host_error};
+use levada_node_context::{ANSWER_WAIT_MAX, CatchUp, Context};
 use levada_partition::FenceError;
 use levada_replication::{RELEASE_4_LEVEL, RELEASE_5_LEVEL};
+use levada_running_coordinators::{AssignorVote, Groups};
 use levada_threads::run_blocking;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::coordinators::groups::{AssignorVote, Groups};
-use crate::node::broadcast::{ANSWER_WAIT_MAX, CatchUp};
-use crate::node::context::Context;
 use crate::services::service::Service;
 use crate::topics::TopicChanges;
 use followers::{Follower, check_follower, followers, processor_with_state, used_by};

@@ -13,12 +13,11 @@ use levada_model::{
     DenialCause, Denied, Operation, Principal, Resource, SchemaGuid, SchemaId, SchemaReference, SchemaType, ShareUse,
     Subject, check_share, leaves_reserve, limits, share_of,
 };
+use levada_node_context::{CatchUp, Context};
 use levada_replication::{RELEASE_4_LEVEL, RELEASE_5_LEVEL};
 use levada_schema_registry::{Candidate, NewSchema, Purpose, SchemaRequest};
 use levada_threads::{CpuWork, run_for};
 
-use crate::node::broadcast::CatchUp;
-use crate::node::context::Context;
 use crate::topics::{TopicChanges, try_catch_up};
 
 /// How long a change waits until the other nodes have it.
@@ -135,11 +134,21 @@ fn is_revised(image: &Image, kind: SchemaType) -> bool {
     kind != SchemaType::Avro && image.nodes.first_below(RELEASE_5_LEVEL).is_none()
 }
 
-impl Context {
+/// The subjects of the registry at this node: their permissions, and the checks of their schemas.
+#[derive(Clone, Copy)]
+pub(crate) struct Subjects<'a> {
+    context: &'a Context,
+}
+
+impl<'a> Subjects<'a> {
+    pub(crate) fn of(context: &'a Context) -> Self {
+        Self { context }
+    }
+
     /// The version of a subject that has a schema whose references have numbers. An import may have given one schema several ids, so
     /// the same spelling counts first.
     pub(crate) async fn find_version(
-        &self,
+        self,
         who: &Principal,
         registry: &Arc<RegistryImage>,
         subject: &Subject,
@@ -152,7 +161,7 @@ impl Context {
         // With `normalize`, the same text of Protobuf may have other message indexes.
         let is_certain = number.is_some() && !(request.normalize && request.schema.kind == SchemaType::Protobuf);
         if !is_certain && !versions.is_empty() {
-            let schemas = self.schemas.clone();
+            let schemas = self.context.schemas.clone();
             let registry = registry.clone();
             let subject = subject.clone();
             let request = request.clone();
@@ -169,14 +178,14 @@ impl Context {
     /// Reads the registry. If that fails, this node may lag: it catches up if there is a quorum, and reads again. A rejection goes
     /// to the audit topic.
     pub(crate) async fn read_registry<T, F: Future<Output = Result<T, RegistryError>>>(
-        &self,
+        self,
         read: impl Fn(Arc<RegistryImage>) -> F,
     ) -> Result<T, RegistryError> {
-        let registry = self.metadata.image().registry.clone();
+        let registry = self.context.metadata.image().registry.clone();
         let mut result = read(registry.clone()).await;
         if result.is_err() {
-            try_catch_up(self).await;
-            let newest = self.metadata.image().registry.clone();
+            try_catch_up(self.context).await;
+            let newest = self.context.metadata.image().registry.clone();
             if !Arc::ptr_eq(&newest, &registry) {
                 result = read(newest).await;
             }
@@ -185,38 +194,38 @@ impl Context {
     }
 
     /// Gives a rejection to the audit topic.
-    pub(crate) fn note_rejection(&self, error: RegistryError) -> RegistryError {
+    pub(crate) fn note_rejection(self, error: RegistryError) -> RegistryError {
         match error {
-            RegistryError::Denied(denied) => self.access.reject(denied).into(),
+            RegistryError::Denied(denied) => self.context.access.reject(denied).into(),
             error => error,
         }
     }
 
     /// Checks an attempt to do an operation with a subject, which has the permissions of its topic.
     pub(crate) fn authorize_subject(
-        &self,
+        self,
         who: &Principal,
         operation: Operation,
         subject: &Subject,
     ) -> Result<(), Denied> {
-        self.authorize(who, operation, Resource::Topic(&subject.topic()))
+        self.context.authorize(who, operation, Resource::Topic(&subject.topic()))
     }
 
     /// Whether a response may name a subject.
-    pub(crate) fn sees_subject(&self, who: &Principal, subject: &Subject) -> bool {
-        self.allows(who, Operation::Describe, Resource::Topic(&subject.topic()))
+    pub(crate) fn sees_subject(self, who: &Principal, subject: &Subject) -> bool {
+        self.context.allows(who, Operation::Describe, Resource::Topic(&subject.topic()))
     }
 
     /// Checks that `who` may read a version. It may also if it may read a schema that refers to the version, because it cannot use that
     /// schema otherwise. `is_wanted` says whether a reference names the version.
     pub(crate) fn check_describe(
-        &self,
+        self,
         who: &Principal,
         registry: &RegistryImage,
         subject: &Subject,
         is_wanted: &dyn Fn(&SchemaReference) -> bool,
     ) -> Result<(), Denied> {
-        match self.access.check(who, Operation::Describe, Resource::Topic(&subject.topic())) {
+        match self.context.access.check(who, Operation::Describe, Resource::Topic(&subject.topic())) {
             Err(denied) if denied.cause == DenialCause::NoGrant && self.sees_reference(who, registry, is_wanted) => {
                 Ok(())
             }
@@ -226,7 +235,7 @@ impl Context {
 
     /// Whether a schema that `who` may describe has such a reference, also through other schemas.
     fn sees_reference(
-        &self,
+        self,
         who: &Principal,
         registry: &RegistryImage,
         is_wanted: &dyn Fn(&SchemaReference) -> bool,
@@ -257,18 +266,20 @@ impl Context {
 
     /// Checks that a principal leaves the reserve if it adds so many bytes. A subject has no owner, so all subjects that the principal
     /// may change count as its own.
-    fn check_registry_share(&self, who: &Principal, registry: &RegistryImage, new: usize) -> Result<(), RegistryError> {
+    fn check_registry_share(self, who: &Principal, registry: &RegistryImage, new: usize) -> Result<(), RegistryError> {
         check_reserve(who, registry, new, &|subject| {
             let topic = subject.topic();
-            [Operation::Write, Operation::Alter].into_iter().any(|it| self.allows(who, it, Resource::Topic(&topic)))
+            [Operation::Write, Operation::Alter]
+                .into_iter()
+                .any(|it| self.context.allows(who, it, Resource::Topic(&topic)))
         })
     }
 
     /// The error for a refused change. It does not ask the principal for what only others may do.
-    fn explain_refusal(&self, who: &Principal, registry: &RegistryImage, refusal: RegistryRefusal) -> RegistryError {
+    fn explain_refusal(self, who: &Principal, registry: &RegistryImage, refusal: RegistryRefusal) -> RegistryError {
         if let RegistryRefusal::Referenced { subject, version, by } = &refusal
             && let mut users = registry.subjects.iter().filter(|(_, row)| row.has(*by))
-            && users.any(|(user, _)| !self.allows(who, Operation::Delete, Resource::Topic(&user.topic())))
+            && users.any(|(user, _)| !self.context.allows(who, Operation::Delete, Resource::Topic(&user.topic())))
         {
             return RegistryError::ReferencedByOthers { subject: subject.clone(), version: *version, by: *by };
         }
@@ -277,7 +288,7 @@ impl Context {
 
     /// As [`with_numbers`], if `who` may read what the references name. Otherwise a reference would open any version.
     pub(crate) fn resolve(
-        &self,
+        self,
         who: &Principal,
         registry: &RegistryImage,
         new: &NewSchema,
@@ -293,14 +304,14 @@ impl Context {
 
     /// Compiles a new schema, and compares it with version `only`, or else with those that the subject's level names.
     pub(crate) async fn compare(
-        &self,
+        self,
         who: &Principal,
         registry: &Arc<RegistryImage>,
         subject: &Subject,
         request: SchemaRequest,
         only: Option<(u32, SchemaId)>,
     ) -> Result<(Candidate, Vec<String>), RegistryError> {
-        let schemas = self.schemas.clone();
+        let schemas = self.context.schemas.clone();
         let registry = registry.clone();
         let subject = subject.clone();
         let compared = compile(who, move || {
@@ -313,14 +324,14 @@ impl Context {
 
     /// The same for a client, as a registration would do it now.
     pub(crate) async fn check_schema(
-        &self,
+        self,
         who: &Principal,
         subject: &Subject,
         new: &NewSchema,
     ) -> Result<(Arc<Schema>, Vec<String>), RegistryError> {
         self.authorize_subject(who, Operation::Describe, subject)?;
-        try_catch_up(self).await;
-        let registry = self.metadata.image().registry.clone();
+        try_catch_up(self.context).await;
+        let registry = self.context.metadata.image().registry.clone();
         let new = self.resolve(who, &registry, new).map_err(|error| self.note_rejection(error))?;
         let (candidate, conflicts) = self.compare(who, &registry, subject, new.into(), None).await?;
         Ok((candidate.schema, conflicts))
@@ -328,7 +339,7 @@ impl Context {
 
     /// The version of a subject that has this schema, or else the change that registers it. `who` may write to the subject.
     pub(crate) async fn plan_registration(
-        &self,
+        self,
         who: &Principal,
         image: &Image,
         subject: &Subject,
@@ -373,18 +384,18 @@ impl TopicChanges {
         seen: &Image,
         change: RegistryChange,
     ) -> Result<Option<Applied>, RegistryError> {
+        let subjects = Subjects::of(self.context());
         check_level(seen)?;
         let newer_setting = change.needs_level_15().then_some("the configs normalize and validateNewSchemas");
         check_feature(seen, newer_setting)?;
         // A large schema that is refused, or changes nothing, stays out of the log.
         let changed = seen.registry.with_change(&change);
-        let (next, applied) =
-            changed.map_err(|refusal| self.context().explain_refusal(who, &seen.registry, refusal))?;
+        let (next, applied) = changed.map_err(|refusal| subjects.explain_refusal(who, &seen.registry, refusal))?;
         if next == *seen.registry {
             return Ok(Some(applied));
         }
         let new_bytes = next.size_bytes().saturating_sub(seen.registry.size_bytes());
-        self.context().check_registry_share(who, &seen.registry, new_bytes)?;
+        subjects.check_registry_share(who, &seen.registry, new_bytes)?;
         let changes = self.begin_change().await.map_err(|error| match error {
             TopicError::Fenced(error) => RegistryError::Fenced(error),
             _ => RegistryError::Closing,
@@ -393,7 +404,7 @@ impl TopicChanges {
         let proposed = self.propose_if(command, |now| {
             check_level(now).and(check_feature(now, newer_setting)).is_ok()
                 && has_same_input(&change, &seen.registry, &now.registry)
-                && self.context().check_registry_share(who, &now.registry, new_bytes).is_ok()
+                && subjects.check_registry_share(who, &now.registry, new_bytes).is_ok()
         });
         let Some(proposed) = proposed.await? else { return Ok(None) };
         drop(changes);

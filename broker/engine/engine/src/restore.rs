@@ -23,12 +23,11 @@ use levada_model::{
 use levada_module_registry::ModuleFiles;
 use levada_partition::{DirectoryOptions, LogDirectory};
 use levada_replication::ClusterTiming;
+use levada_running_coordinators::{Entry, GroupKind, Kind, index_of};
 use thiserror::Error;
 
 pub use self::topic::RestoredLogs;
-use crate::coordinators::groups::GroupKind;
-use crate::coordinators::shards::{Entry, Kind, index_of};
-use crate::node::start;
+use crate::start;
 
 /// Most records of groups in one batch. Each may have the metadata of a consumer.
 const BATCH_RECORDS_MAX: usize = 100;

@@ -10,6 +10,7 @@ use levada_membership::{Change, MetadataError};
 use levada_metadata::{Command, Image, ModuleSetting, Refusal};
 use levada_model::{ConfigError, ConfigKey, NodeId, Principal, TopicConfig, TopicId, TopicName, limits};
 use levada_module_registry::CheckedSettings;
+use levada_node_context::{CatchUp, Context};
 use levada_partition::{FenceError, WriteFailure};
 use levada_threads::{random_id, run_blocking, run_to_completion};
 use levada_topic_catalog::{Topic, TopicState};
@@ -20,6 +21,7 @@ mod cleanup;
 mod describe;
 mod directories;
 mod full_disk;
+mod internal;
 mod reconcile;
 mod retention;
 mod switch;
@@ -32,9 +34,6 @@ pub(crate) use full_disk::Reserve;
 pub(crate) use reconcile::Reconciler;
 pub(crate) use retention::apply_retention;
 pub use types::{AlterTopic, CreateTopic, PartitionDescription, TopicDescription, TopicPage, Truncated};
-
-use crate::node::broadcast::CatchUp;
-use crate::node::context::Context;
 
 /// Most partitions for which one change waits at the same time.
 const PARTITIONS_AT_ONCE: usize = 128;

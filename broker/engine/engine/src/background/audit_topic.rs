@@ -13,13 +13,13 @@ use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_metadata::Command;
 use levada_model::limits::{AUDIT_RETENTION_MS, AUDIT_SUM_PERIOD_MS};
 use levada_model::{Offset, PartitionIndex, Principal, Record, TopicName};
+use levada_node_context::Context;
 use levada_partition::{Isolation, NewAppend};
+use levada_reads::PartitionReader;
 use levada_replication::RELEASE_3_LEVEL;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::node::context::Context;
-use crate::read::PartitionReader;
 use crate::topics::{CreateTopic, TopicChanges};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;

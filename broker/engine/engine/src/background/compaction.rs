@@ -14,6 +14,7 @@ use std::time::Duration;
 use levada_engine_errors::TopicError;
 use levada_log::{CompactionPass, CompactionState, UncompactedReason};
 use levada_model::{PartitionIndex, TopicName, Vital};
+use levada_node_context::Context;
 use levada_partition::{CompactError, FenceError, Partition, remedy};
 use levada_threads::{run_blocking, spawn_task};
 use levada_topic_catalog::Topic;
@@ -22,7 +23,6 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
-use crate::node::context::Context;
 use requests::Requests;
 
 pub(crate) use replicas::{CompactReplicas, CompactionStates};

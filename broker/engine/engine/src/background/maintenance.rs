@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_log::Journal;
+use levada_node_context::Context;
 use levada_partition::LogDirectory;
 use levada_threads::run_blocking;
 use tokio::time::{self, Instant, MissedTickBehavior, sleep_until};
 
 use crate::background::tier::LocalRetention;
-use crate::node::context::Context;
 use crate::topics::{TopicChanges, apply_retention, remove_old_aside};
 
 /// How often the broker checks a full disk for space.

@@ -12,13 +12,13 @@ use levada_engine_errors::AccessError;
 use levada_metadata::{Command, Image};
 use levada_model::limits::ACCESS_CHANGES_MAX;
 use levada_model::{DenialCause, Denied, Operation, Principal, Resource, Timestamp};
+use levada_node_context::{ANSWER_WAIT_MAX, CatchUp};
 use levada_peers::PeerCall;
 use levada_replication::RELEASE_3_LEVEL;
 use levada_threads::boxed;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::Engine;
-use crate::node::broadcast::{ANSWER_WAIT_MAX, CatchUp};
 
 /// How long a change waits for the other nodes to apply it. A node that takes longer applies it later.
 const SPREAD_WAIT_MAX: Duration = Duration::from_secs(1);

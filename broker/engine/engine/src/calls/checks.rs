@@ -6,8 +6,8 @@ use levada_model::{
     DenialCause, Denied, GroupName, InstanceId, MemberId, Operation, Principal, ProducerId, Resource, TopicId,
     TopicName, TransactionalId,
 };
+use levada_running_coordinators::{TransactionOffsets, refuse_internal};
 
-use crate::coordinators::groups::{TransactionOffsets, refuse_internal};
 use crate::engine::Engine;
 
 /// Topics.

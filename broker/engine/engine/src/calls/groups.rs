@@ -11,14 +11,14 @@ use levada_model::{
     GroupName, MemberId, NodeId, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName,
     dead_letter,
 };
-use levada_threads::boxed;
-
-use crate::coordinators::groups::{
+use levada_node_context::Context;
+use levada_running_coordinators::{
     AssignorName, CommitWhat, CommittedOffset, GroupCursor, GroupDescription, GroupFetch, GroupFetched, GroupMember,
     JoinGroup, Lag, LastFetches, Membership, OffsetCommit, RejectRecords, refuse_internal, split,
 };
+use levada_threads::boxed;
+
 use crate::engine::Engine;
-use crate::node::context::Context;
 
 impl Engine {
     /// Joins a group as a new member. Never waits for other members.

@@ -13,9 +13,9 @@ use levada_extension::TopicPartition;
 use levada_model::{
     Denied, GroupName, InstanceId, MemberId, Operation, PartitionIndex, Principal, Resource, TopicName,
 };
+use levada_running_coordinators::{GroupSettingError, KafkaGroupError, refuse_internal};
 use levada_threads::boxed;
 
-use crate::coordinators::groups::{GroupSettingError, KafkaGroupError, refuse_internal};
 use crate::engine::Engine;
 
 impl Engine {

@@ -6,9 +6,9 @@ use levada_coordinator::{ShareAssignment, ShareHeartbeat};
 use levada_engine_errors::{GroupError, QueueError};
 use levada_extension::TopicPartition;
 use levada_model::{GroupName, Offset, Operation, Principal, QueueConfig, Resource, TopicId};
+use levada_running_coordinators::{ShareFetch, ShareFetched, ShareGroup, ShareOffset};
 use levada_threads::boxed;
 
-use crate::coordinators::queues::{ShareFetch, ShareFetched, ShareGroup, ShareOffset};
 use crate::engine::Engine;
 
 impl Engine {

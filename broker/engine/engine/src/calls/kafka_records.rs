@@ -3,10 +3,12 @@
 use levada_engine_errors::{FetchError, KafkaProduceError, KafkaReadError, ProduceError};
 use levada_model::{HeldBytes, LeaderEpoch, Offset, Operation, Principal, Resource, TopicName};
 use levada_partition::Isolation;
+use levada_reads::{
+    FoundOffset, KafkaFetch, KafkaFetched, LeaderPartition, OffsetQuery, PartitionAddress, kafka_fetch,
+};
 use levada_threads::boxed;
 
 use crate::engine::Engine;
-use crate::read::{FoundOffset, KafkaFetch, KafkaFetched, LeaderPartition, OffsetQuery, PartitionAddress, kafka_fetch};
 use crate::write::produce::{AcceptedBatch, KafkaBatch};
 
 impl Engine {

@@ -7,9 +7,9 @@ use levada_engine_errors::{FetchError, TransactionError};
 use levada_extension::TopicPartition;
 use levada_log::ProducerState;
 use levada_model::{GroupName, Operation, PartitionIndex, Principal, Resource, TopicName, TransactionalId};
+use levada_running_coordinators::KafkaGroupError;
 use levada_threads::boxed;
 
-use crate::coordinators::groups::KafkaGroupError;
 use crate::engine::Engine;
 
 impl Engine {

@@ -6,11 +6,11 @@ use levada_extension::HostUsage;
 use levada_metadata::{ModuleUse, Rollback};
 use levada_model::{ModuleName, ModuleRef, Operation, Principal, Resource, limits};
 use levada_partition::FenceError;
+use levada_reads::RecordFilter;
 use levada_threads::{boxed, run_to_completion};
 
 use crate::engine::Engine;
 use crate::module_changes::{ModuleInfo, PutModule};
-use crate::read::RecordFilter;
 
 impl Engine {
     /// Adds a version of a module: checked, compiled, stored, and active if it is the first or `activate` is set. The

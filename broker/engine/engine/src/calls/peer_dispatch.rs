@@ -1,8 +1,13 @@
 //! Which part of the engine answers which call of another node. Not here: what the calls do.
 
 use levada_access_control::LoginMode;
+use levada_node_context::CatchUp;
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
+use levada_reads::ReadOutline;
 use levada_replicas::FetchCall;
+use levada_running_coordinators::{
+    GroupKind, GroupSelection, LeaderEpochs, ReadGroupActivity, ReadOutlooks, ShardCall, TransactionKind,
+};
 use levada_threads::boxed;
 use levada_topic_catalog::{PartitionCalls, WatchMarks};
 
@@ -10,12 +15,7 @@ use super::access::IsLoginOff;
 use crate::background::compaction::{CompactReplicas, CompactionStates};
 use crate::background::tier::{ReadFailedUploads, RepairTier, UploadTail, UploadTo};
 use crate::cluster::{Heartbeat, Ping, ReplicaSizes, ReportDisk};
-use crate::coordinators::groups::{GroupKind, GroupSelection, ReadGroupActivity, ReadOutlooks};
-use crate::coordinators::shards::{LeaderEpochs, ShardCall};
-use crate::coordinators::transactions::TransactionKind;
 use crate::engine::Engine;
-use crate::node::broadcast::CatchUp;
-use crate::read::ReadOutline;
 use crate::services::service::BackupStep;
 
 impl Engine {

@@ -4,9 +4,9 @@ use levada_api::Queue;
 use levada_coordinator::Start;
 use levada_engine_errors::{QueueError, RefusedReceipt};
 use levada_model::{GroupName, LockId, Principal};
+use levada_running_coordinators::{Acknowledge, PutQueue, Receive, Received};
 use levada_threads::boxed;
 
-use crate::coordinators::queues::{Acknowledge, PutQueue, Receive, Received};
 use crate::engine::Engine;
 
 impl Engine {

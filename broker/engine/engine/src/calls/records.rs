@@ -9,15 +9,15 @@ use levada_membership::MetadataError;
 use levada_model::{
     Denied, Operation, PartitionIndex, Principal, ProducerEpoch, ProducerId, Resource, Timestamp, TopicName,
 };
+use levada_node_context::FIRST_EPOCH;
 use levada_partition::{FenceError, Isolation};
-use levada_threads::boxed;
-
-use crate::engine::Engine;
-use crate::node::producer_ids::FIRST_EPOCH;
-use crate::read::{
+use levada_reads::{
     FetchRequest, Fetched, TimeOffset, TopicReader, TopicStart, TopicsReader, TopicsStart, VolumeRequest, fetch,
     offsets_for_time, volume,
 };
+use levada_threads::boxed;
+
+use crate::engine::Engine;
 use crate::write::produce::{Accepted, BatchesRequest, Idempotence, ProduceRequest, Produced};
 
 impl Engine {

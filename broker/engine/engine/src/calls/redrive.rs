@@ -18,11 +18,11 @@ use levada_model::{
     Denied, GroupName, Offset, Operation, PartitionIndex, Principal, Resource, Timestamp, TopicName, limits,
 };
 use levada_partition::Isolation;
+use levada_reads::{FetchRequest, ReadForm};
+use levada_running_coordinators::OffsetCommit;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
-use crate::coordinators::groups::OffsetCommit;
 use crate::engine::Engine;
-use crate::read::{FetchRequest, ReadForm};
 use crate::topics::TopicDescription;
 use crate::write::dead_letters::{Origins, Redrive, original_record};
 use crate::write::produce::{Idempotence, Placed, ProduceRecord, ProduceRequest};

@@ -10,7 +10,7 @@ use levada_schema_registry::{NewSchema, Purpose, SchemaRequest};
 use levada_threads::boxed;
 
 use crate::engine::Engine;
-use crate::registry::{FoundVersion, Registration, plan_import, users_of, version_of, versions_of};
+use crate::registry::{FoundVersion, Registration, Subjects, plan_import, users_of, version_of, versions_of};
 use crate::topics::try_catch_up;
 
 /// A schema, with the versions that have it.
@@ -63,10 +63,9 @@ impl Engine {
         with_deleted: bool,
     ) -> Result<Vec<FoundVersion>, RegistryError> {
         self.check_login(who)?;
-        let context = &self.parts.context;
         let registry = self.registry();
         let subjects = registry.subjects.keys();
-        let subjects = subjects.filter(|it| it.as_str().starts_with(prefix) && context.sees_subject(who, it));
+        let subjects = subjects.filter(|it| it.as_str().starts_with(prefix) && self.subjects().sees_subject(who, it));
         Ok(subjects.flat_map(|subject| versions_of(&registry, subject, with_deleted)).collect())
     }
 
@@ -78,8 +77,8 @@ impl Engine {
         subject: &Subject,
         with_deleted: bool,
     ) -> Result<Vec<FoundVersion>, RegistryError> {
-        self.parts.context.authorize_subject(who, Operation::Describe, subject)?;
-        let read = self.parts.context.read_registry(|registry| async move {
+        self.subjects().authorize_subject(who, Operation::Describe, subject)?;
+        let read = self.subjects().read_registry(|registry| async move {
             version_of(&registry, subject, None, with_deleted)?;
             Ok(versions_of(&registry, subject, with_deleted).collect())
         });
@@ -95,9 +94,8 @@ impl Engine {
         version: Option<u32>,
         with_deleted: bool,
     ) -> Result<FoundVersion, RegistryError> {
-        let read = self.parts.context.read_registry(|registry| async move {
-            self.parts
-                .context
+        let read = self.subjects().read_registry(|registry| async move {
+            self.subjects()
                 .check_describe(who, &registry, subject, &|it| it.subject == *subject && Some(it.version) == version)?;
             version_of(&registry, subject, version, false)
                 .or_else(|_| version_of(&registry, subject, version, with_deleted))
@@ -113,8 +111,8 @@ impl Engine {
         subject: &Subject,
         id: SchemaId,
     ) -> Result<FoundVersion, RegistryError> {
-        self.parts.context.authorize_subject(who, Operation::Describe, subject)?;
-        let read = self.parts.context.read_registry(|registry| async move {
+        self.subjects().authorize_subject(who, Operation::Describe, subject)?;
+        let read = self.subjects().read_registry(|registry| async move {
             let found = versions_of(&registry, subject, true).rfind(|found| found.id == id);
             found.ok_or_else(|| RegistryError::NoSchema(format!("subject {subject} has no schema with the id {id}")))
         });
@@ -130,14 +128,15 @@ impl Engine {
         request: impl Into<SchemaRequest> + Send + 'static,
         with_deleted: bool,
     ) -> Result<FoundVersion, RegistryError> {
-        let context = &self.parts.context;
         let request: &SchemaRequest = &request.into();
-        context.authorize_subject(who, Operation::Describe, subject)?;
-        let read = context.read_registry(|registry| async move {
+        self.subjects().authorize_subject(who, Operation::Describe, subject)?;
+        let read = self.subjects().read_registry(|registry| async move {
             version_of(&registry, subject, None, with_deleted)?;
-            let request = context.resolve(who, &registry, &request.schema)?.request(request.normalize);
-            let found =
-                context.find_version(who, &registry, subject, &request, Purpose::LookUp { with_deleted }).await?;
+            let request = self.subjects().resolve(who, &registry, &request.schema)?.request(request.normalize);
+            let found = self
+                .subjects()
+                .find_version(who, &registry, subject, &request, Purpose::LookUp { with_deleted })
+                .await?;
             found.ok_or_else(|| RegistryError::NoSchema(format!("subject {subject} lacks this schema; register it")))
         });
         read.await
@@ -147,14 +146,14 @@ impl Engine {
     #[boxed]
     pub async fn schema(&self, who: &Principal, key: SchemaKey) -> Result<FoundSchema, RegistryError> {
         self.check_login(who)?;
-        self.parts.context.read_registry(|registry| async move { self.schema_in(who, &registry, key) }).await
+        self.subjects().read_registry(|registry| async move { self.schema_in(who, &registry, key) }).await
     }
 
     /// The same schema, compiled.
     #[boxed]
     pub async fn compiled_schema(&self, who: &Principal, id: SchemaId) -> Result<Arc<Schema>, RegistryError> {
         self.check_login(who)?;
-        let read = self.parts.context.read_registry(|registry| async move {
+        let read = self.subjects().read_registry(|registry| async move {
             self.schema_in(who, &registry, SchemaKey::Id(id))?;
             self.parts
                 .context
@@ -175,8 +174,8 @@ impl Engine {
         version: Option<u32>,
         with_deleted: bool,
     ) -> Result<Vec<SchemaId>, RegistryError> {
-        self.parts.context.authorize_subject(who, Operation::Describe, subject)?;
-        let read = self.parts.context.read_registry(|registry| async move {
+        self.subjects().authorize_subject(who, Operation::Describe, subject)?;
+        let read = self.subjects().read_registry(|registry| async move {
             let version = version_of(&registry, subject, version, with_deleted || version.is_some())?.version;
             let shown = registry.used_ids(with_deleted);
             Ok(users_of(&registry, subject, version).filter(|id| shown.contains(id)).collect())
@@ -195,18 +194,21 @@ impl Engine {
     ) -> Result<Vec<String>, RegistryError> {
         let context = &self.parts.context;
         let new = &new;
-        let Versions::One(number) = versions else { return Ok(context.check_schema(who, subject, new).await?.1) };
-        context.authorize_subject(who, Operation::Describe, subject)?;
+        let Versions::One(number) = versions else {
+            return Ok(self.subjects().check_schema(who, subject, new).await?.1);
+        };
+        self.subjects().authorize_subject(who, Operation::Describe, subject)?;
         try_catch_up(context).await;
         let registry = self.registry();
-        let new = context.resolve(who, &registry, new).map_err(|error| context.note_rejection(error))?;
+        let new =
+            self.subjects().resolve(who, &registry, new).map_err(|error| self.subjects().note_rejection(error))?;
         let only = match version_of(&registry, subject, number, false) {
             Ok(found) => Some((found.version, found.id)),
             // Any schema can be the first one.
             Err(_) if number.is_none() => None,
             Err(error) => return Err(error),
         };
-        Ok(context.compare(who, &registry, subject, new.into(), only).await?.1)
+        Ok(self.subjects().compare(who, &registry, subject, new.into(), only).await?.1)
     }
 
     /// The settings that a subject or the registry has itself, and the same completed with those of the registry.
@@ -217,12 +219,16 @@ impl Engine {
         subject: Option<&Subject>,
     ) -> Result<[RegistrySettings; 2], RegistryError> {
         match subject {
-            Some(subject) => self.parts.context.authorize_subject(who, Operation::Describe, subject)?,
+            Some(subject) => self.subjects().authorize_subject(who, Operation::Describe, subject)?,
             None => self.check_login(who)?,
         }
         try_catch_up(&self.parts.context).await;
         let registry = self.registry();
         Ok([registry.own_settings(subject), registry.settings_of(subject)])
+    }
+
+    fn subjects(&self) -> Subjects<'_> {
+        Subjects::of(&self.parts.context)
     }
 
     fn registry(&self) -> Arc<RegistryImage> {
@@ -241,9 +247,9 @@ impl Engine {
             let subjects = registry.subjects.iter().filter(|(_, row)| row.has(id));
             let all = subjects.flat_map(|(subject, _)| versions_of(registry, subject, true));
             let (versions, hidden): (Vec<_>, Vec<_>) =
-                all.filter(|it| it.id == id).partition(|it| context.sees_subject(who, &it.subject));
+                all.filter(|it| it.id == id).partition(|it| self.subjects().sees_subject(who, &it.subject));
             let Some(first) = versions.first().or(hidden.first()) else { continue };
-            let checked = context.check_describe(who, registry, &first.subject, &|reference| {
+            let checked = self.subjects().check_describe(who, registry, &first.subject, &|reference| {
                 registry.version(&reference.subject, reference.version).is_some_and(|it| it.id == id)
             });
             match checked {
@@ -271,17 +277,19 @@ impl Engine {
         let request: SchemaRequest = request.into();
         let context = &self.parts.context;
         let registry = self.registry();
-        context.authorize_subject(who, Operation::Write, subject)?;
-        if let Ok(new) = context.resolve(who, &registry, &request.schema)
-            && let Ok(Some(found)) =
-                context.find_version(who, &registry, subject, &new.request(request.normalize), Purpose::Register).await
+        self.subjects().authorize_subject(who, Operation::Write, subject)?;
+        if let Ok(new) = self.subjects().resolve(who, &registry, &request.schema)
+            && let Ok(Some(found)) = self
+                .subjects()
+                .find_version(who, &registry, subject, &new.request(request.normalize), Purpose::Register)
+                .await
         {
             return Ok(found);
         }
         context.catch_up().await?;
         loop {
             let image = context.metadata.image();
-            let change = match context.plan_registration(who, &image, subject, &request).await? {
+            let change = match self.subjects().plan_registration(who, &image, subject, &request).await? {
                 Registration::Known(found) => return Ok(found),
                 Registration::New(change) => change,
             };
@@ -323,7 +331,7 @@ impl Engine {
         versions: Versions,
         is_permanent: bool,
     ) -> Result<Vec<u32>, RegistryError> {
-        self.parts.context.authorize_subject(who, Operation::Delete, subject)?;
+        self.subjects().authorize_subject(who, Operation::Delete, subject)?;
         self.parts.context.catch_up().await?;
         loop {
             let image = self.parts.context.metadata.image();
@@ -350,7 +358,7 @@ impl Engine {
     ) -> Result<RegistrySettings, RegistryError> {
         let begins_import = matches!(change, SettingsChange::Mode { mode: RegistryMode::Import, .. });
         match subject {
-            Some(subject) if !begins_import => self.parts.context.authorize_subject(who, Operation::Alter, subject)?,
+            Some(subject) if !begins_import => self.subjects().authorize_subject(who, Operation::Alter, subject)?,
             _ => self.authorize(who, Operation::Alter, Resource::Cluster)?,
         }
         self.parts.context.catch_up().await?;

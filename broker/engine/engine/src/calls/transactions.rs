@@ -4,10 +4,9 @@ use levada_access_control::TallyKind;
 use levada_coordinator::{Producer, TransactionHandle, TransactionOutcome};
 use levada_engine_errors::TransactionError;
 use levada_model::{NodeId, Operation, Principal, ProducerEpoch, ProducerId, Resource, TransactionalId};
+use levada_running_coordinators::{OpenTransactions, TransactionOffsets};
 use levada_threads::boxed;
 
-use crate::coordinators::groups::TransactionOffsets;
-use crate::coordinators::transactions::OpenTransactions;
 use crate::engine::Engine;
 use crate::write::execute::{ExecuteRequest, Executed};
 

@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use levada_metadata::{Command, Image, Topics};
 use levada_model::Tick;
+use levada_node_context::Context;
 use levada_replication::{BrokenLinks, Controller, ReplicaChange, RowChange, TopicRows};
 use levada_threads::{WatchedValue, is_simulated};
 use tokio::time::{Instant, sleep};
-
-use crate::node::context::Context;
 
 /// The least time between two visits of all partitions, so that many changes of the image share one.
 pub(super) const ROUND_PAUSE: Duration = Duration::from_millis(20);

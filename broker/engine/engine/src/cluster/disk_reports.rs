@@ -5,14 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_model::NodeId;
+use levada_node_context::{Context, DiskReport};
 use levada_peers::PeerCall;
 use levada_replication::RELEASE_3_LEVEL;
 use levada_threads::run_blocking;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
-
-use crate::node::context::Context;
-use crate::node::disks::DiskReport;
 
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// A report is repeated after this time. One that stops producers is sent after each measurement, for the nodes that start.

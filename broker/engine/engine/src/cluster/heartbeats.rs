@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use levada_metadata::Command;
 use levada_model::{Incarnation, NodeId};
+use levada_node_context::Context;
 use levada_peers::{PeerCall, PeerError};
 use levada_replication::{BrokenLinks, Sessions};
 use levada_threads::WatchedValue;
@@ -17,7 +18,6 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::controller::{controls_others, tick_since};
-use crate::node::context::Context;
 
 /// How often the controller checks the sessions between two heartbeats.
 const CHECKS_PER_HEARTBEAT: u32 = 5;

@@ -9,14 +9,12 @@ use levada_api::DiskState;
 use levada_engine_errors::{AdminError, ClusterError};
 use levada_metadata::{Command, Image, Move, Rebalance, RebalanceChange, RebalancePlan, RebalanceProgress};
 use levada_model::{NodeId, limits};
+use levada_node_context::{ANSWER_WAIT_MAX, Context};
 use levada_partition::PartitionKey;
 use levada_peers::PeerCall;
 use levada_replication::RELEASE_3_LEVEL;
 use levada_threads::run_blocking;
 use serde::{Deserialize, Serialize};
-
-use crate::node::broadcast::ANSWER_WAIT_MAX;
-use crate::node::context::Context;
 
 /// The last rebalance, and all partitions that move.
 #[derive(Clone, Debug)]
@@ -86,12 +84,10 @@ impl Sizes {
     }
 }
 
-impl Context {
-    /// The nodes that get no copies from a rebalance.
-    pub(super) fn full_nodes(&self) -> Vec<NodeId> {
-        let nodes = self.metadata.image().nodes.clone();
-        nodes.working().filter(|node| self.disks.report_of(*node).is_some_and(|it| it.state != DiskState::Ok)).collect()
-    }
+/// The nodes that get no copies from a rebalance.
+pub(super) fn full_nodes(context: &Context) -> Vec<NodeId> {
+    let nodes = context.metadata.image().nodes.clone();
+    nodes.working().filter(|node| context.disks.report_of(*node).is_some_and(|it| it.state != DiskState::Ok)).collect()
 }
 
 /// Plans a rebalance of this image.
@@ -107,7 +103,7 @@ pub(crate) async fn plan(context: &Context, image: &Arc<Image>) -> Result<Rebala
         return Err(error.into());
     }
     let image = image.clone();
-    let full = context.full_nodes();
+    let full = full_nodes(context);
     Ok(run_blocking(move || image.plan_rebalance(&|topic, partition| sizes.largest((topic, partition)), &full)).await)
 }
 
@@ -137,7 +133,7 @@ pub(crate) async fn describe(context: &Context) -> RebalanceDescription {
     running.truncate(limits::REBALANCE_MOVES_LISTED_MAX);
     let next = image.running_rebalance().and_then(|rebalance| rebalance.moves.get(rebalance.begun));
     let waits_for = next.and_then(|next| {
-        let full = context.full_nodes().into_iter().find(|node| next.added().any(|added| added == *node));
+        let full = full_nodes(context).into_iter().find(|node| next.added().any(|added| added == *node));
         image.rebalance_obstacle().or(full.map(|node| format!("the disk of node {node} is low; free space on it")))
     });
     RebalanceDescription { rebalance: image.rebalance.clone(), progress, waits_for, running }

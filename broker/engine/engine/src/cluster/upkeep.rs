@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use levada_metadata::{Command, Image};
 use levada_model::{NodeId, limits};
+use levada_node_context::Context;
 use levada_replication::RELEASE_3_LEVEL;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::controller::ROUND_PAUSE;
-use super::rebalance::{begin_command, plan};
-use crate::node::context::Context;
+use super::rebalance::{begin_command, full_nodes, plan};
 
 /// The nodes that accept work, and since when. One of them has had no part in a rebalance.
 type Joined = Option<(Vec<NodeId>, Instant)>;
@@ -41,7 +41,7 @@ pub(crate) async fn run_upkeep(context: Arc<Context>) {
 /// Returns whether a later round can find work in the same image.
 async fn run_round(context: &Context, image: &Arc<Image>, joined: &mut Joined) -> bool {
     let mut commands = image.internal_topic_changes(context.metadata.voters().len());
-    commands.extend(image.next_rebalance_change(&context.full_nodes()).map(Command::Rebalance));
+    commands.extend(image.next_rebalance_change(&full_nodes(context)).map(Command::Rebalance));
     commands.extend(begin_after_join(context, image, joined).await);
     let is_waiting = !commands.is_empty() || joined.is_some() || image.running_rebalance().is_some();
     for command in commands {

@@ -8,11 +8,11 @@ use levada_model::{
     Denied, GroupName, ModuleDigest, Operation, Principal, Resource, SharedMap, Timestamp, TopicId, TopicName,
 };
 use levada_partition::Latencies;
+use levada_running_coordinators::{GroupActivity, GroupSelection};
 use levada_threads::boxed;
 use levada_topic_catalog::{Catalog, Topic, Topics, Visits};
 
 use super::{Engine, TopicStats};
-use crate::coordinators::groups::{GroupActivity, GroupSelection};
 
 /// The counters of the engine at one moment.
 #[derive(Clone, Debug)]

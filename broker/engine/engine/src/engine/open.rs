@@ -14,8 +14,12 @@ use levada_membership::{
     follow_image, follow_image_async, resignation_of_lost,
 };
 use levada_module_registry::Modules;
+use levada_node_context::{Context, Counters, Disks, ProducerIds, StorageQuotas};
 use levada_partition::{LogDirectory, WriteFailure};
 use levada_replicas::Replicas;
+use levada_running_coordinators::{
+    GroupKind, Groups, Queues, TransactionKind, Transactions, start_ticker, update_topic_config,
+};
 use levada_schema_registry::Schemas;
 use levada_threads::{WatchedValue, run_blocking};
 use levada_topic_catalog::Catalog;
@@ -28,20 +32,11 @@ use crate::background::compaction::Compaction;
 use crate::background::maintenance;
 use crate::background::tier::{LocalRetention, Uploader};
 use crate::cluster::{Heartbeats, measure_disk, report_disk, run_controller, run_upkeep};
-use crate::coordinators::groups::{GroupKind, Groups};
-use crate::coordinators::queues::Queues;
-use crate::coordinators::shards::{start_ticker, update_topic_config};
-use crate::coordinators::transactions::{TransactionKind, Transactions};
 use crate::module_changes::ModuleChanges;
 use crate::module_changes::module_topic::ModuleTopic;
-use crate::node::context::Context;
-use crate::node::counters::Counters;
-use crate::node::disks::Disks;
-use crate::node::producer_ids::ProducerIds;
-use crate::node::start::{self, Start};
-use crate::node::storage_quotas::StorageQuotas;
 use crate::services::handle::EngineHandle;
 use crate::services::service::{Service, Services};
+use crate::start::{self, Start};
 use crate::topics::{Reconciler, Reserve, TopicChanges};
 use crate::write::dead_letters::DeadLetters;
 use crate::write::execute::Executor;
@@ -260,9 +255,14 @@ impl Parts {
         let reconciler =
             Reconciler::new(directory.clone(), metadata.clone(), context.catalog.clone(), replicas.clone());
         let topics = Arc::new(TopicChanges::new(context.clone(), reconciler, reserve));
-        let groups = Arc::new(Groups::new(&options.groups, topics.clone()));
+        let groups = Arc::new(Groups::new(&options.groups, context.clone(), topics.clone()));
         let queues = Arc::new(Queues::new(context.clone(), groups.clone()));
-        let transactions = Arc::new(Transactions::new(topics.clone(), groups.clone(), options.transaction_timeout_max));
+        let transactions = Arc::new(Transactions::new(
+            context.clone(),
+            topics.clone(),
+            groups.clone(),
+            options.transaction_timeout_max,
+        ));
         let writer = Arc::new(RecordWriter::new(
             topics.clone(),
             transactions.clone(),

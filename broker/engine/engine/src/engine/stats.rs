@@ -2,10 +2,10 @@
 
 use levada_model::{TopicId, TopicName};
 use levada_partition::SyncStats;
+use levada_running_coordinators::GroupStats;
 use levada_topic_catalog::Topic;
 
 use super::Engine;
-use crate::coordinators::groups::GroupStats;
 use crate::topics::describe_tier;
 
 /// Numbers since the start, and current sizes. Counters only grow.

@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use levada_extension::{ModuleConfigError, ModuleVersion, ModuleWorld};
 use levada_metadata::{Image, ModuleUse, module_uses, topic_modules};
 use levada_model::{ModuleName, ModuleRef, ProcessorName, TopicConfig};
-
-use crate::coordinators::groups::AssignorVote;
+use levada_running_coordinators::AssignorVote;
 
 /// A use that follows the active version, and its config.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

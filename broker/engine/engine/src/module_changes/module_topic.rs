@@ -12,14 +12,14 @@ use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_metadata::{Command, Image, ModuleImage, ModuleVersionImage};
 use levada_model::{ModuleDigest, ModuleName, Offset, PartitionIndex, Principal, Record, limits};
 use levada_module_registry::ModuleSource;
+use levada_node_context::Context;
 use levada_partition::{Isolation, NewAppend, PartitionError};
+use levada_reads::{Fetched, PartitionReader};
 use levada_threads::{random_id, run_blocking};
 use levada_topic_catalog::{PartitionHandle, Topic, leader_deadline};
 use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 
-use crate::node::context::Context;
-use crate::read::{Fetched, PartitionReader};
 use crate::topics::{CreateTopic, TopicChanges};
 
 /// The size of a chunk, except the last one of a module.

@@ -8,14 +8,14 @@ use levada_engine_errors::{ClusterError, ModuleError, ProduceError, TopicError};
 use levada_log::StorageError;
 use levada_metadata::{Command, RestoredTopicSpec, TopicImage};
 use levada_model::{Offset, PartitionIndex, Principal, TopicConfig, TopicId, TopicName};
+use levada_node_context::Context;
 use levada_partition::FenceError;
 use levada_threads::{boxed, run_blocking, run_to_completion};
 use serde_json::Value;
 
 use super::{NewDirectoryError, NewLog};
-use crate::node::context::Context;
-use crate::node::start;
 use crate::services::handle::{CommandError, EngineHandle};
+use crate::start;
 use crate::topics::{remove_directory, restoring_dir};
 
 /// The logs of a topic that does not exist yet, on the disk of this node. They are removed unless the topic is created.

@@ -6,11 +6,10 @@ use levada_coordinator::{Producer, TransactionHandle, TransactionOutcome};
 use levada_log::{SimStorage, Storage};
 use levada_metadata::StartPosition;
 use levada_model::{GroupName, ManualClock, Offset, PartitionIndex, Principal, Record, Timestamp, TransactionalId};
+use levada_running_coordinators::{GroupKind, Kind, OffsetCommit, TransactionOffset, TransactionOffsets};
 use levada_threads::run_blocking;
 
 use super::{create_topic, open_on, topic};
-use crate::coordinators::groups::{GroupKind, OffsetCommit, TransactionOffset, TransactionOffsets};
-use crate::coordinators::shards::Kind;
 use crate::engine::Engine;
 use crate::write::produce::{ProduceRecord, ProduceRequest};
 

@@ -4,9 +4,9 @@ use levada_coordinator::{Participants, TransactionHandle, TransactionOutcome, Wr
 use levada_extension::TopicPartition;
 use levada_model::{GroupName, Offset, PartitionIndex, Principal, ProducerEpoch, ProducerId};
 use levada_partition::PartitionError;
+use levada_running_coordinators::{LeaderMarkers, MarkerSender, is_written};
 
 use super::{create_topic, topic};
-use crate::coordinators::transactions::{LeaderMarkers, MarkerSender, is_written};
 use crate::engine::Engine;
 
 const MARKER_EPOCH: ProducerEpoch = ProducerEpoch(4);

@@ -8,9 +8,9 @@ use std::time::Duration;
 use levada_metadata::StartPosition;
 use levada_model::{PartitionIndex, Principal};
 use levada_partition::Isolation;
+use levada_reads::TopicStart;
 
 use super::{create_topic, open, topic};
-use crate::read::TopicStart;
 use crate::write::produce::{ProduceRecord, ProduceRequest};
 
 #[tokio::test]

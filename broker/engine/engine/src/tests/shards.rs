@@ -9,13 +9,12 @@ use levada_log::{SimStorage, Storage};
 use levada_membership::{ClusterOptions, Metadata, ReplicatedMetadata};
 use levada_metadata::Command;
 use levada_model::{GroupName, ManualClock, MemberId, Principal, Timestamp, TopicId, limits};
+use levada_running_coordinators::{AssignorName, GroupKind, JoinGroup, Kind, topic_config, update_topic_config};
 use levada_topic_catalog::Catalog;
 use serde_json::json;
 use uuid::Uuid;
 
 use super::{create_topic, open, topic};
-use crate::coordinators::groups::{AssignorName, GroupKind, JoinGroup};
-use crate::coordinators::shards::{Kind, topic_config, update_topic_config};
 use crate::engine::Engine;
 use crate::topics::AlterTopic;
 

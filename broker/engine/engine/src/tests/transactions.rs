@@ -13,11 +13,10 @@ use levada_extension::TopicPartition;
 use levada_harness::Wait;
 use levada_log::SimStorage;
 use levada_model::{ManualClock, PartitionIndex, Principal, ProducerId, Timestamp, TopicId, TransactionalId, limits};
+use levada_running_coordinators::{Kind, MarkerSender, Sent, ShardSet, TransactionKind, TransactionsCoordinator};
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use crate::coordinators::shards::{Kind, ShardSet};
-use crate::coordinators::transactions::{MarkerSender, Sent, TransactionKind, TransactionsCoordinator};
 use crate::engine::Engine;
 
 /// Records what is sent, and reports these partitions as failed.
@@ -60,7 +59,8 @@ async fn begun(
     sender: &Arc<TestSender>,
 ) -> (Arc<ShardSet<TransactionKind>>, TransactionsCoordinator, TransactionHandle) {
     // The engine's own coordinators have loaded nothing, so only these use the log.
-    let transactions = Arc::new(ShardSet::new(TransactionKind::new(sender.clone()), engine.parts.topics.clone()));
+    let kind = TransactionKind::new(sender.clone());
+    let transactions = Arc::new(ShardSet::new(kind, engine.parts.context.clone(), engine.parts.topics.clone()));
     let coordinator = transactions.ensure_route(id.as_str()).await.expect("created").here().expect("the only node");
     let started = coordinator.step(|machine, now, _| machine.init(now, id, 10_000, Some(ProducerId(5))));
     let Ok(Progress::Done(producer)) = started.await.expect("durable") else { panic!("it starts") };

@@ -6,11 +6,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use levada_api::{PartitionState, Tier};
 use levada_metadata::Image;
+use levada_node_context::Context;
 use levada_topic_catalog::{PartitionHandle, Topic};
 use tokio::time::timeout;
 
 use super::{PartitionDescription, TopicDescription};
-use crate::node::context::Context;
 
 /// How long a description waits for the controller.
 const CONTROLLER_WAIT: Duration = Duration::from_secs(2);

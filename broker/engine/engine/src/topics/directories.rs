@@ -10,7 +10,7 @@ use levada_model::{NodeId, PartitionIndex, TopicId};
 use levada_partition::LogDirectory;
 use uuid::Uuid;
 
-use crate::node::start::{create_dir, sync_dir};
+use crate::start::{create_dir, sync_dir};
 
 /// How long an operator can still get a copy back that was moved aside.
 const ASIDE_MS: i64 = 24 * 60 * 60 * 1_000;

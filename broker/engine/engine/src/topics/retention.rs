@@ -10,13 +10,13 @@ use futures_util::future::join_all;
 use levada_log::RetentionLimits;
 use levada_metadata::{Command, Image, TierChange, TierEntry, TierRow};
 use levada_model::{LeaderEpoch, Offset, Timestamp};
+use levada_node_context::Context;
 use levada_object_store::Entry;
 use levada_partition::Partition;
 use levada_threads::{boxed, run_blocking};
 use tokio::time::{Instant, timeout_at};
 
 use super::TopicChanges;
-use crate::node::context::Context;
 
 /// How long one maintenance waits for manifests. Those that arrive later are in the cache for the next one.
 const MANIFESTS_WAIT: Duration = Duration::from_secs(5);

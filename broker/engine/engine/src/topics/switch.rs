@@ -16,6 +16,7 @@ use levada_engine_errors::{QueryError, TopicError};
 use levada_log::ReadError;
 use levada_metadata::TopicImage;
 use levada_model::{Offset, PartitionIndex, TopicConfig, TopicId, TopicName};
+use levada_node_context::Context;
 use levada_threads::random_id;
 use levada_topic_catalog::{KEY_HOLD, PartitionHandle, Topic, refresh_marks};
 use tokio::sync::OwnedMutexGuard;
@@ -23,7 +24,6 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{AlterTopic, PARTITIONS_AT_ONCE, TopicChanges, changed};
-use crate::node::context::Context;
 
 /// Offsets that are checked before the next check whether the engine is closing.
 const STRETCH_OFFSETS: u64 = 100_000;

@@ -25,13 +25,12 @@ use levada_log::{BatchBuilder, NewBatch, SequenceCheck};
 use levada_model::{
     GroupName, MemberId, PartitionIndex, Principal, Record, Sequence, Timestamp, TopicName, dead_letter,
 };
+use levada_node_context::Context;
 use levada_partition::{FenceError, NewAppend, PartitionError};
+use levada_running_coordinators::{Groups, RejectRecords, Transactions};
 use levada_threads::{CpuWork, run_for};
 use levada_topic_catalog::{PartitionHandle, Topic, TopicState};
 
-use crate::coordinators::groups::{Groups, RejectRecords};
-use crate::coordinators::transactions::Transactions;
-use crate::node::context::Context;
 use crate::topics::TopicChanges;
 use crate::write::produce::{Acks, RecordWriter, check_replicas, keyed_producer};
 use source::Letter;

@@ -18,14 +18,14 @@ use levada_engine_errors::{ClusterCause, ProduceError, QueueError, StoreError, T
 use levada_model::base64_bytes::Base64Bytes;
 use levada_model::{Backoff, Principal, TopicName, limits};
 use levada_partition::PartitionError;
+use levada_running_coordinators::{
+    Groups, KeptResult, PendingOffsets, Queues, TransactionOffsets, TransactionRoute, Transactions,
+};
 use levada_schema_registry::PartEncoding;
 use levada_topic_catalog::leader_deadline;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::coordinators::groups::{Groups, PendingOffsets, TransactionOffsets};
-use crate::coordinators::queues::Queues;
-use crate::coordinators::transactions::{KeptResult, TransactionRoute, Transactions};
 use crate::write::produce::{Idempotence, Placed, ProduceRecord, ProduceRequest, Produced, RecordWriter};
 use accept::PendingAccept;
 use ids::{ExecuteId, ExecuteIds};

@@ -18,11 +18,11 @@ use std::sync::Arc;
 use levada_access::Quota;
 use levada_engine_errors::ProduceError;
 use levada_model::{Compression, Operation, Principal, Resource, Timestamp, TopicName, limits};
+use levada_node_context::Context;
+use levada_running_coordinators::Transactions;
 use levada_threads::{CpuWork, run_for};
 use levada_topic_catalog::{Topic, TopicState};
 
-use crate::coordinators::transactions::Transactions;
-use crate::node::context::Context;
 use crate::topics::{CreateTopic, TopicChanges};
 use append::{append, key_reused, offset_mismatch, producer_of};
 use checks::{check_disks, check_others, check_records, one_partition};

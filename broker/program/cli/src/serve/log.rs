@@ -59,7 +59,7 @@ impl LogFilter {
                 continue;
             }
             named += &format!("{}={level},", aliases::current_path(target));
-            implied.extend(aliases::moved_out_of(target).map(|path| format!("{path}={level},")));
+            implied.extend(aliases::moved_out_of(target).into_iter().map(|path| format!("{path}={level},")));
         }
         let filter = EnvFilter::try_new(format!("{RAFT}=off,{implied}{named}{PANIC}=error"));
         filter.map(Self).map_err(|_| invalid(LEVELS.to_owned()))

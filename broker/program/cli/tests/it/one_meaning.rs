@@ -87,7 +87,7 @@ const OTHER_DOORS: &[(&str, &str, &str)] = &[
     ),
     ("broker/program/cli/src/input.rs", HERE, "a_position_in_seconds_gets_a_warning"),
     (
-        "broker/engine/engine/src/read/outline.rs",
+        "broker/engine/reads/src/outline.rs",
         "broker/engine/engine/tests/it/queues/order.rs",
         "a_record_is_delivered_at_the_time_in_its_header_and_an_unreadable_time_gives_a_letter",
     ),

@@ -23,12 +23,10 @@ const ORDERS: &[Order] = &[
         folder: "broker/engine/engine/src",
         parent: &[],
         modules: &[
-            "node",
+            "start",
             "cluster",
             "topics",
             "registry",
-            "read",
-            "coordinators",
             "write",
             "background",
             "services",
@@ -40,8 +38,8 @@ const ORDERS: &[Order] = &[
         ],
     },
     Order {
-        folder: "broker/engine/engine/src/node",
-        parent: &["node"],
+        folder: "broker/engine/node-context/src",
+        parent: &[],
         modules: &[
             "counters",
             "producer_ids",
@@ -52,13 +50,14 @@ const ORDERS: &[Order] = &[
             "audit",
             "broadcast",
             "store_use",
-            "start",
+            "partitions",
+            "local_node",
         ],
     },
     Order {
-        folder: "broker/engine/engine/src/coordinators",
-        parent: &["coordinators"],
-        modules: &["pattern", "shards", "groups", "queues", "transactions"],
+        folder: "broker/engine/running-coordinators/src",
+        parent: &[],
+        modules: &["pattern", "shards", "queue_types", "groups", "queues", "transactions"],
     },
     Order {
         folder: "broker/engine/engine/src/write",

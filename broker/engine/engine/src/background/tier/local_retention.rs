@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use levada_metadata::Image;
 use levada_model::Offset;
+use levada_node_context::Context;
 use levada_object_store::StoreError;
 use levada_partition::Partition;
 use levada_threads::{boxed, run_blocking};
@@ -16,7 +17,6 @@ use tokio::sync::{Mutex, oneshot};
 use tokio::time::timeout;
 
 use super::{Repair, Uploader};
-use crate::node::context::Context;
 
 /// How long one maintenance waits for a round. On a slow link the round continues without it.
 const ROUND_WAIT: Duration = Duration::from_secs(5);

@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use levada_api::FailedUpload;
 use levada_metadata::{Command, Image, TierEntry};
 use levada_model::{Backoff, LeaderEpoch, NodeId, Offset, PartitionIndex, limits};
+use levada_node_context::{ANSWER_WAIT_MAX, Context};
 use levada_object_store::{STORE_BACKOFF, Store, StoreError};
 use levada_partition::PartitionKey;
 use levada_peers::PeerCall;
@@ -24,8 +25,6 @@ use tokio::time::{Instant, timeout};
 
 use super::upload::{Need, Upload, UploadError};
 use super::upload_marks::UploadTo;
-use crate::node::broadcast::ANSWER_WAIT_MAX;
-use crate::node::context::Context;
 
 const VISIT_INTERVAL: Duration = Duration::from_secs(1);
 /// Most partitions of a node that upload at the same time.

@@ -10,6 +10,7 @@ use levada_engine_errors::TopicError;
 use levada_membership::{Change, MetadataError};
 use levada_metadata::{Command, Image, Refusal, StoreImage, TierRow};
 use levada_model::{ClusterError, NodeId, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
+use levada_node_context::EngineStore;
 use levada_partition::FenceError;
 use levada_threads::boxed;
 use thiserror::Error;
@@ -17,7 +18,6 @@ use tokio::time::timeout;
 
 use super::EngineHandle;
 use crate::background::tier::{Repair, RepairError, UploadMark};
-use crate::node::context::EngineStore;
 use crate::services::service::{BackupStep, HeldProcessors};
 use crate::topics::CreateTopic;
 

@@ -6,10 +6,10 @@ use levada_coordinator::{Committed, Reading, SavedGroup};
 use levada_engine_errors::GroupError;
 use levada_extension::TopicPartition;
 use levada_model::GroupName;
+use levada_running_coordinators::{Forecast, Lag};
 use levada_threads::boxed;
 
 use super::EngineHandle;
-use crate::coordinators::groups::{Forecast, Lag};
 
 /// See [`with_reset_epoch`](crate::with_reset_epoch) for the reset epoch of positions.
 impl EngineHandle {

@@ -6,12 +6,10 @@ use levada_api::Queue;
 use levada_coordinator::QueueScope;
 use levada_engine_errors::{QueueError, RefusedReceipt};
 use levada_model::{GroupName, NodeId, Principal};
+use levada_running_coordinators::{Acknowledge, GroupKind, Kind, OwnWorker, Receive, Received, index_of};
 use levada_threads::boxed;
 
 use super::EngineHandle;
-use crate::coordinators::groups::{GroupKind, OwnWorker};
-use crate::coordinators::queues::{Acknowledge, Receive, Received};
-use crate::coordinators::shards::{Kind, index_of};
 
 impl EngineHandle {
     /// The node that coordinates the queue of this name, in this node's image.
@@ -35,7 +33,7 @@ impl EngineHandle {
 
     /// Names the worker of a queue that this node coordinates, until the worker is dropped.
     pub fn add_own_worker(&self, queue: &GroupName, worker: Weak<dyn OwnWorker>) {
-        self.groups.shards().kind().own_workers.add(queue, worker);
+        self.queues.add_own_worker(queue, worker);
     }
 
     /// As [`Engine::receive`](crate::Engine::receive), for the records of a scope.

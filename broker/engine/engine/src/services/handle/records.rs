@@ -11,14 +11,14 @@ use levada_model::{
     GroupName, Offset, Operation, PartitionIndex, Principal, ProcessorName, Record, Resource, TopicId, TopicName,
     TransactionalId,
 };
+use levada_node_context::ExpectedCommit;
 use levada_partition::{Isolation, PartitionKey};
+use levada_reads::{FetchRequest, Fetched, PartitionReader, fetch};
 use levada_schema_registry::Schemas;
 use levada_threads::boxed;
 use levada_topic_catalog::{PartitionHandle, Topic};
 
 use super::EngineHandle;
-use crate::node::expected_commits::ExpectedCommit;
-use crate::read::{FetchRequest, Fetched, PartitionReader, fetch};
 use crate::write::dead_letters::{DeadLetterError, RecordLocation};
 use crate::write::produce::{Accepted, ProduceRequest, Produced};
 

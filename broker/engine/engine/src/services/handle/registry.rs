@@ -10,7 +10,7 @@ use levada_schema_registry::NewSchema;
 use levada_threads::boxed;
 
 use super::EngineHandle;
-use crate::registry::Registration;
+use crate::registry::{Registration, Subjects};
 
 /// The registrations for one [`Command::All`].
 #[derive(Clone, Debug)]
@@ -51,7 +51,7 @@ impl EngineHandle {
         subject: &Subject,
         new: NewSchema,
     ) -> Result<(Arc<Schema>, Vec<String>), RegistryError> {
-        self.context.check_schema(who, subject, &new).await
+        Subjects::of(&self.context).check_schema(who, subject, &new).await
     }
 
     /// Checks a registration by `who`, and adds it to `prepared`. Returns the id that the schema has after the commands.
@@ -63,11 +63,12 @@ impl EngineHandle {
         subject: &Subject,
         new: NewSchema,
     ) -> Result<SchemaId, RegistryError> {
-        self.context.authorize_subject(who, Operation::Write, subject)?;
-        let change = match self.context.plan_registration(who, &prepared.after, subject, &new.into()).await? {
-            Registration::Known(found) => return Ok(found.id),
-            Registration::New(change) => change,
-        };
+        Subjects::of(&self.context).authorize_subject(who, Operation::Write, subject)?;
+        let change =
+            match Subjects::of(&self.context).plan_registration(who, &prepared.after, subject, &new.into()).await? {
+                Registration::Known(found) => return Ok(found.id),
+                Registration::New(change) => change,
+            };
         let (registry, Applied::Schema { id, .. }) = prepared.after.registry.with_change(&change)? else {
             unreachable!("a registration has this result")
         };

@@ -18,15 +18,13 @@ use levada_engine_errors::{ProduceError, TopicError};
 use levada_extension::TopicPartition;
 use levada_model::{Backoff, GroupName, Login, Offset, Principal, QueueConfig, RequestSource, TopicName, limits};
 use levada_partition::Isolation;
+use levada_reads::{Content, PartitionReader, RangeForm, Span};
+use levada_running_coordinators::{CoordinatorHandle, GroupKind, Queues, missing_records};
 use tokio::time::{Instant, sleep_until};
 
 use super::source::{Letter, Origin};
 use super::target::is_topic_of;
 use super::{DeadLetterError, DeadLetters, PORTION_BYTES};
-use crate::coordinators::groups::GroupKind;
-use crate::coordinators::queues::{Queues, missing_records};
-use crate::coordinators::shards::CoordinatorHandle;
-use crate::read::{Content, PartitionReader, RangeForm, Span};
 
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
 /// After this time, a wait for a quota begins again, because the quota may have changed.

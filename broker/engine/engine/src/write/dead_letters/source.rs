@@ -11,12 +11,11 @@ use levada_model::{
     GroupName, Header, ModuleRef, Offset, PartitionIndex, Principal, Record, Timestamp, TopicId, TopicName,
     dead_letter, limits,
 };
+use levada_node_context::Context;
 use levada_partition::Isolation;
+use levada_reads::{Fetched, PartitionReader, detach};
+use levada_running_coordinators::RejectRecords;
 use levada_threads::{CpuWork, run_for};
-
-use crate::coordinators::groups::RejectRecords;
-use crate::node::context::Context;
-use crate::read::{Fetched, PartitionReader, detach};
 
 /// The topic, partition and offset of a record.
 pub type RecordLocation = (TopicName, PartitionIndex, Offset);

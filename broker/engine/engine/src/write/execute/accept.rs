@@ -4,12 +4,9 @@
 use levada_coordinator::{QueueRefusal, TransactionHandle};
 use levada_engine_errors::TransactionError;
 use levada_model::{GroupName, Principal, QueueReceipt};
+use levada_running_coordinators::{GroupKind, Route, pending_error, producer_of, queue_result};
 
 use super::Executor;
-use crate::coordinators::groups::{GroupKind, pending_error};
-use crate::coordinators::queues::queue_result;
-use crate::coordinators::shards::Route;
-use crate::coordinators::transactions::producer_of;
 
 /// Received records that are accepted if a transaction commits.
 #[derive(Clone, Debug)]

@@ -8,6 +8,7 @@ use levada_coordinator::TransactionHandle;
 use levada_engine_errors::{ProduceError, StoreError};
 use levada_log::{AppendNumbers, BatchBuf, BatchHeader, CompressionError, RecordsError, SequenceCheck};
 use levada_model::{Compression, PartitionIndex, Principal, Timestamp, TimestampType, TopicConfig, limits};
+use levada_node_context::ProducerIds;
 use levada_partition::{AppendResult, NewAppend};
 use levada_threads::{CpuWork, run_for};
 use levada_topic_catalog::{Topic, TopicState};
@@ -17,7 +18,6 @@ use super::checks::{check_partition, check_record, check_replicas};
 use super::transaction::{self, TransactionErrors};
 use super::types::{Acks, BatchesRequest, Produced};
 use super::{RecordWriter, modules, repeats, schemas};
-use crate::node::producer_ids::ProducerIds;
 
 /// The most bytes of a record in a batch besides key, value and headers.
 const RECORD_OVERHEAD_BYTES_MAX: usize = 40 + limits::RECORD_HEADERS_MAX * 10;

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use levada_access::Owner;
 use levada_engine_errors::{ProduceError, RecordFault};
 use levada_model::{PartitionIndex, Record, Timestamp, TimestampType, TopicConfig, limits};
+use levada_node_context::Disks;
 use levada_topic_catalog::{Topic, TopicState};
 
 use super::repeats::StoredParts;
 use super::types::{Acks, ProduceRecord, ProduceRequest};
 use super::{RecordWriter, modules, schemas};
-use crate::node::disks::Disks;
 
 impl RecordWriter {
     /// Applies the schemas and the validator of a topic, as a produce of the owner would. Returns the records in their stored form.

@@ -15,6 +15,8 @@ use levada_log::{BatchBuf, RecordsError};
 use levada_metadata::ModuleUse;
 use levada_model::{Offset, PartitionIndex, Principal, Timestamp, TopicName, limits};
 use levada_module_registry::{Emits, JudgedFront, ModuleUser};
+use levada_node_context::Context;
+use levada_reads::call_section;
 use levada_topic_catalog::{Topic, TopicState};
 use tokio::time::Instant;
 
@@ -22,8 +24,6 @@ use super::append::by_partition;
 use super::repeats::StoredParts;
 use super::schemas::{decoded_records, decoded_sections};
 use super::types::{Idempotence, ProduceRecord, ProduceRequest};
-use crate::node::context::Context;
-use crate::read::call_section;
 
 /// The partition of each record: the one that it names, or the partitioner's choice. With an `Idempotency-Key`, that
 /// key replaces the key of records without one, so that a retry goes to the same partition.

@@ -13,6 +13,7 @@ use levada_engine_errors::{ClusterCause, ClusterError, ProduceError, StoreError}
 use levada_log::{AppendError, AppendNumbers, Batch, SequenceCheck, is_derived};
 use levada_model::{PartitionIndex, Principal, Record, Timestamp};
 use levada_partition::{AppendResult, Isolation, PartitionError};
+use levada_reads::unpacking_bytes;
 use levada_threads::{CpuWork, run_for};
 use levada_topic_catalog::{PartitionHandle, SearchDepth, TopicState};
 
@@ -20,7 +21,6 @@ use super::append::Producer;
 use super::checks::one_partition;
 use super::schemas::may_move_keys;
 use super::types::{ProduceRecord, ProduceRequest};
-use crate::read::unpacking_bytes;
 
 /// The parts of a request that are stored already.
 #[derive(Default)]

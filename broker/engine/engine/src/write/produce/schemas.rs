@@ -9,11 +9,11 @@ use levada_extension::CallSection;
 use levada_model::{
     PartitionIndex, Principal, Record, RecordPart, RequiredSchemas, Timestamp, TopicConfig, TopicName, limits,
 };
+use levada_node_context::Context;
 use levada_schema_registry::{Decoder, SchemaCause, SchemaFault};
 use levada_threads::run_schema_work;
 
 use super::types::{ProduceRecord, ProduceRequest};
-use crate::node::context::Context;
 
 /// Whether the bytes of keys depend on the latest version of a subject. Then another attempt may choose other partitions.
 pub(super) fn may_move_keys(config: &TopicConfig, request: &ProduceRequest) -> bool {

@@ -12,10 +12,10 @@ use levada_extension::TopicPartition;
 use levada_log::AppendError;
 use levada_model::PartitionIndex;
 use levada_partition::PartitionError;
+use levada_running_coordinators::Transactions;
 use levada_topic_catalog::Topic;
 
 use super::types::Acks;
-use crate::coordinators::transactions::Transactions;
 
 /// The partitions of a request that were added to its transaction.
 pub(crate) struct TransactionParts {

@@ -9,19 +9,22 @@ const ALIASES: &[(&str, &str)] = &[
     ("levada_engine::audit_topic", "levada_engine::background::audit_topic"),
     ("levada_engine::catalog", "levada_topic_catalog"),
     ("levada_engine::compaction", "levada_engine::background::compaction"),
-    ("levada_engine::context", "levada_engine::node::context"),
-    ("levada_engine::disks", "levada_engine::node::disks"),
+    ("levada_engine::context", "levada_node_context::context"),
+    ("levada_engine::coordinators", "levada_running_coordinators"),
+    ("levada_engine::coordinators::groups::outline_errors", "levada_running_coordinators::queue_types::outline_errors"),
+    ("levada_engine::disks", "levada_node_context::disks"),
     ("levada_engine::execute", "levada_engine::write::execute"),
-    ("levada_engine::groups", "levada_engine::coordinators::groups"),
+    ("levada_engine::groups", "levada_running_coordinators::groups"),
     ("levada_engine::maintenance", "levada_engine::background::maintenance"),
     ("levada_engine::module_topic", "levada_engine::module_changes::module_topic"),
     ("levada_engine::modules", "levada_module_registry"),
+    ("levada_engine::node", "levada_node_context"),
+    ("levada_engine::node::start", "levada_engine::start"),
     ("levada_engine::produce", "levada_engine::write::produce"),
-    ("levada_engine::shards", "levada_engine::coordinators::shards"),
-    ("levada_engine::start", "levada_engine::node::start"),
-    ("levada_engine::store_use", "levada_engine::node::store_use"),
+    ("levada_engine::shards", "levada_running_coordinators::shards"),
+    ("levada_engine::store_use", "levada_node_context::store_use"),
     ("levada_engine::tier", "levada_engine::background::tier"),
-    ("levada_engine::transactions", "levada_engine::coordinators::transactions"),
+    ("levada_engine::transactions", "levada_running_coordinators::transactions"),
     ("levada_input", "levada_input_formats"),
     ("levada_processors::processors", "levada_processors"),
     ("levada_processors::processors::scratch", "levada_processors::state::files"),
@@ -45,10 +48,13 @@ pub(super) fn current_path(target: &str) -> String {
 }
 
 /// The modules that were inside a target in a release, and are outside of it in this program.
-pub(super) fn moved_out_of(target: &str) -> impl Iterator<Item = &'static str> {
+pub(super) fn moved_out_of(target: &str) -> Vec<&'static str> {
     let current = current_path(target);
-    let moved = ALIASES.iter().filter(move |(alias, path)| is_within(alias, target) && !is_within(path, &current));
-    moved.map(|(_, path)| *path)
+    let moved = ALIASES.iter().filter(|(alias, path)| is_within(alias, target) && !is_within(path, &current));
+    let paths: Vec<_> = moved.map(|(_, path)| *path).collect();
+    // A directive for an inner module would override one that the filter has for the outer module.
+    let outermost = paths.iter().filter(|path| !paths.iter().any(|outer| outer != *path && is_within(path, outer)));
+    outermost.copied().collect()
 }
 
 /// Whether the path is that of the module, or of a module in it.
@@ -69,13 +75,23 @@ mod tests {
             ("levada_server::connection", &["levada_http::connection"][..]),
             ("levada_archive", &["levada_backup", "levada_tables"]),
             ("levada_archive::table::task", &["levada_tables::task"]),
-            ("levada_engine", &["levada_engine", "levada_topic_catalog", "levada_module_registry"]),
+            (
+                "levada_engine",
+                &[
+                    "levada_engine",
+                    "levada_topic_catalog",
+                    "levada_running_coordinators",
+                    "levada_module_registry",
+                    "levada_node_context",
+                ],
+            ),
+            ("levada_engine::coordinators::shards", &["levada_running_coordinators::shards"]),
             ("levada_engine::tier::uploader", &["levada_engine::background::tier::uploader"]),
             ("levada_processors::processors::runner", &["levada_processors::runner"]),
             ("levada_tables", &["levada_tables"]),
         ] {
             assert_eq!(current_path(target), meant[0]);
-            assert_eq!(moved_out_of(target).collect::<Vec<_>>(), meant[1..]);
+            assert_eq!(moved_out_of(target), meant[1..]);
         }
     }
 

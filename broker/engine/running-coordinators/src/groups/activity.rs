@@ -1,0 +1,187 @@
+//! What groups do now, for metrics and for operators. It reads the latest state of the loaded coordinators,
+//! durable or not.
+//!
+//! A sample has only the groups with the highest lag. So each second a node checks those, the groups with members, and a part of the
+//! others in turns.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use levada_coordinator::{Coordinator, GroupState, GroupView};
+use levada_model::{GroupName, Offset, PartitionIndex, TopicName, limits};
+use levada_partition::Isolation;
+use levada_peers::PeerCall;
+use levada_replication::RELEASE_3_LEVEL;
+use levada_threads::boxed;
+use serde::{Deserialize, Serialize};
+
+use super::Groups;
+
+/// How long a sample waits for another node.
+const ANSWER_WAIT: Duration = Duration::from_millis(400);
+
+/// Groups by name, and the number of all groups of their nodes.
+type SelectedGroups = (BTreeMap<GroupName, GroupActivity>, u64);
+
+/// Asks a node below [`RELEASE_3_LEVEL`] for all groups that it coordinates.
+#[derive(Serialize, Deserialize)]
+pub struct ReadGroupActivity;
+
+impl PeerCall for ReadGroupActivity {
+    const NAME: &'static str = "group-activity";
+    type Response = BTreeMap<GroupName, GroupActivity>;
+}
+
+/// Asks a node for some of the groups that it coordinates.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum GroupSelection {
+    /// Every group.
+    All,
+    /// Those that may be in a sample.
+    Sampled,
+    /// At least those that read a topic.
+    Readers(TopicName),
+}
+
+impl PeerCall for GroupSelection {
+    const NAME: &'static str = "selected-group-activity";
+    type Response = SelectedGroups;
+}
+
+/// What the samples of a node remember of its groups.
+#[derive(Default)]
+pub(super) struct Ranking {
+    highest: Vec<GroupName>,
+    /// The coordinator whose groups have the next turn, and the last of them that had one.
+    turn: (u32, Option<GroupName>),
+}
+
+/// A group at one moment.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct GroupActivity {
+    /// Its state.
+    pub state: GroupState,
+    /// The number of its members.
+    pub members: u64,
+    /// The existing topics for which it has a member or a committed offset.
+    pub topics: BTreeMap<TopicName, GroupTopic>,
+}
+
+/// A group in one topic.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct GroupTopic {
+    /// The number of members that read the topic.
+    pub members: u64,
+    /// The sum of the lags of the committed offsets.
+    pub lag: u64,
+    /// The committed offsets.
+    pub committed: BTreeMap<PartitionIndex, Offset>,
+}
+
+impl GroupActivity {
+    /// The sum of its lags.
+    #[must_use]
+    pub fn lag(&self) -> u64 {
+        self.topics.values().map(|topic| topic.lag).sum()
+    }
+}
+
+impl Groups {
+    /// The selected groups of all nodes that answer soon. Older nodes add all their other groups.
+    #[boxed]
+    pub async fn activity(&self, selection: &GroupSelection) -> SelectedGroups {
+        let (mut all, mut count) = self.activity_here(selection);
+        let answers: Vec<_> = if self.context.metadata.image().nodes.feature_level() >= RELEASE_3_LEVEL {
+            self.context
+                .ask_others(selection, ANSWER_WAIT)
+                .await
+                .into_iter()
+                .filter_map(|(_, answer)| answer.ok())
+                .collect()
+        } else {
+            let answers = self.context.ask_others(&ReadGroupActivity, ANSWER_WAIT).await;
+            let answers = answers.into_iter().filter_map(|(_, answer)| answer.ok());
+            answers.map(|groups| (groups.len() as u64, groups)).map(|(count, groups)| (groups, count)).collect()
+        };
+        for (groups, of_node) in answers {
+            all.extend(groups);
+            count += of_node;
+        }
+        (all, count)
+    }
+
+    /// The selected groups whose coordinator is on this node, without the broker's own.
+    pub fn activity_here(&self, selection: &GroupSelection) -> SelectedGroups {
+        let names = match selection {
+            GroupSelection::All => self.shards.read_loaded(Coordinator::groups).flatten().map(|it| it.group).collect(),
+            GroupSelection::Sampled => {
+                let highest = self.ranking.lock().highest.clone();
+                self.shards.read_loaded(Coordinator::groups_with_members).flatten().chain(highest).collect()
+            }
+            GroupSelection::Readers(name) => self.context.catalog.get(name).map_or_else(BTreeSet::new, |topic| {
+                self.shards.read_loaded(|machine| machine.groups_of_topic(name, topic.id())).flatten().collect()
+            }),
+        };
+        (self.read_groups(names).collect(), self.shards.read_loaded(Coordinator::group_count).sum::<usize>() as u64)
+    }
+
+    /// Lets the next groups without members compete for a place in the samples.
+    pub fn rank_next(&self) {
+        let mut ranking = self.ranking.lock();
+        let mut names = self.take_turn(&mut ranking.turn);
+        names.extend(ranking.highest.drain(..));
+        let lags = self.read_groups(names).map(|(name, group)| (Reverse(group.lag()), name));
+        let mut lags: Vec<_> = lags.collect();
+        lags.sort_unstable();
+        ranking.highest.extend(lags.into_iter().take(limits::SAMPLE_ENTRIES_MAX).map(|(_, name)| name));
+    }
+
+    /// The groups after `turn`; all, if there are few.
+    fn take_turn(&self, (index, last): &mut (u32, Option<GroupName>)) -> BTreeSet<GroupName> {
+        let mut names = BTreeSet::new();
+        // The first coordinator comes twice: its turn may have begun in the middle.
+        for _ in 0..=limits::CONSUMER_OFFSETS_PARTITIONS {
+            let room = limits::IDLE_GROUPS_VISITED_MAX - names.len();
+            let coordinator = self.shards.by_index(PartitionIndex(*index));
+            let found = coordinator.and_then(|it| it.read_loaded(|machine| machine.groups_after(last.as_ref(), room)));
+            let found = found.unwrap_or_default();
+            *last = found.get(room - 1).map(|summary| summary.group.clone());
+            names.extend(found.into_iter().map(|summary| summary.group));
+            if last.is_some() {
+                break;
+            }
+            *index = (*index + 1) % limits::CONSUMER_OFFSETS_PARTITIONS;
+        }
+        names
+    }
+
+    /// Each group locks its coordinator again, so that requests run in between.
+    fn read_groups(&self, names: BTreeSet<GroupName>) -> impl Iterator<Item = (GroupName, GroupActivity)> {
+        names.into_iter().filter(|name| !name.is_internal()).filter_map(|name| {
+            let view = self.shards.by_key(name.as_str())?.read_loaded(|machine| machine.group(&name))??;
+            Some((name, self.activity_of(view)))
+        })
+    }
+
+    fn activity_of(&self, view: GroupView) -> GroupActivity {
+        let catalog = self.context.catalog.topics();
+        let members = view.members.len() as u64;
+        let mut topics: BTreeMap<_, GroupTopic> = BTreeMap::new();
+        let subscribed = view.members.into_iter().flat_map(|member| member.topics);
+        for name in subscribed.filter(|name| catalog.by_name(name).is_some()) {
+            topics.entry(name).or_default().members += 1;
+        }
+        for (at, committed) in view.offsets {
+            if let Some(topic) = catalog.by_id(at.topic)
+                && let Some(partition) = topic.state().partition(at.partition)
+            {
+                let entry = topics.entry(topic.name().clone()).or_default();
+                entry.lag += partition.lag(committed.offset, Isolation::ReadCommitted);
+                entry.committed.insert(at.partition, committed.offset);
+            }
+        }
+        GroupActivity { state: view.state, members, topics }
+    }
+}

@@ -1,0 +1,129 @@
+//! The assignors of groups: built-in ones and modules. They never run on a thread that handles requests.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use levada_coordinator::{Committed, Coordinator};
+use levada_engine_errors::{GroupError, ModuleError};
+use levada_extension::{
+    Assignment, Assignor, AssignorError, AssignorInput, AssignorPartition, AssignorTopic, ModuleConfigError,
+    ModuleDigest, ModuleWork, TopicPartition, native_assignor,
+};
+use levada_model::{GroupName, ModuleRef, Principal};
+use levada_module_registry::{Extension, Modules};
+use levada_partition::Isolation;
+use levada_threads::{CpuWork, boxed, run_for};
+use levada_topic_catalog::Topics;
+use serde::{Deserialize, Serialize};
+
+use super::Groups;
+use super::types::AssignorName;
+
+/// The work for a member or partition, compared with reading bytes.
+const ITEM_BYTES: usize = 1_024;
+/// The config of a module if the member names none.
+const NO_CONFIG: &str = "{}";
+
+/// Adds the lag of each partition that has a committed offset.
+pub(super) fn with_lags(
+    mut input: AssignorInput,
+    committed: &[(TopicPartition, Committed)],
+    topics: &Topics,
+) -> AssignorInput {
+    let committed: HashMap<_, _> = committed.iter().map(|(at, committed)| (*at, committed.offset)).collect();
+    for AssignorTopic { topic: id, partitions, .. } in &mut input.topics {
+        let Some(state) = topics.by_id(*id).map(|topic| topic.state_full()) else { continue };
+        for AssignorPartition { partition: index, lag } in partitions {
+            let next = committed.get(&TopicPartition { topic: *id, partition: *index });
+            if let (Some(next), Some(partition)) = (next, state.partition(*index)) {
+                *lag = Some(partition.lag(*next, Isolation::ReadCommitted));
+            }
+        }
+    }
+    input
+}
+
+/// A group with members that want a module as assignor, and the config that they have for it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AssignorVote {
+    /// The group of the member.
+    pub group: GroupName,
+    /// The module that the member wants as the assignor.
+    pub module: ModuleRef,
+    /// The config for that module.
+    pub config: String,
+}
+
+impl Groups {
+    /// The modules that members want as assignors. Waits until all coordinators are loaded.
+    #[boxed]
+    pub async fn votes(&self) -> Result<Vec<AssignorVote>, GroupError> {
+        self.shards.votes().await?.concat().await
+    }
+
+    /// The same for the coordinators that are loaded on this node now.
+    pub fn known_votes(&self) -> Vec<AssignorVote> {
+        self.shards.read_loaded(votes_of).flatten().collect()
+    }
+}
+
+pub(super) fn votes_of(machine: &Coordinator) -> Vec<AssignorVote> {
+    let votes = machine.votes().filter_map(|(group, vote)| {
+        let (name, config) = AssignorName::of_vote(vote);
+        let module = ModuleRef::in_setting(name)?;
+        Some(AssignorVote { group: group.clone(), module, config: config.unwrap_or(NO_CONFIG).to_owned() })
+    });
+    votes.collect()
+}
+
+/// Checks that the module that a member wants as assignor exists, is an assignor, and accepts the config. Returns its
+/// active version; none for a built-in assignor.
+///
+/// If the module cannot be called now, the member may join: the built-in assignor replaces the module until it can.
+pub(super) async fn check(
+    modules: &Arc<Modules>,
+    who: &Principal,
+    assignor: &AssignorName,
+) -> Result<Option<(ModuleRef, ModuleDigest)>, GroupError> {
+    let AssignorName::Module { module, config } = assignor else { return Ok(None) };
+    let (_, active) = modules.find(module).await.map_err(|error| match error {
+        ModuleError::Cluster(error) => GroupError::Cluster(error),
+        _ => GroupError::NoAssignor(module.clone()),
+    })?;
+    let extension = Extension::<dyn Assignor>::new(module.clone(), config.as_deref().unwrap_or(NO_CONFIG));
+    let digest = match Arc::new(extension).check(modules, who, ModuleWork::Process).await {
+        Ok(checked) => checked,
+        Err(
+            ModuleError::NotFound(_)
+            | ModuleError::NoVersion { .. }
+            | ModuleError::Config { error: ModuleConfigError::World { .. }, .. },
+        ) => return Err(GroupError::NoAssignor(module.clone())),
+        Err(ModuleError::Config { module, error }) => return Err(GroupError::AssignorConfig { module, error }),
+        Err(error) => {
+            tracing::debug!(%module, %error, "an assignor cannot be checked now");
+            active.digest
+        }
+    };
+    Ok(Some((module.clone(), digest)))
+}
+
+/// Runs the assignor for which the members voted.
+pub(super) async fn assign(
+    modules: &Arc<Modules>,
+    vote: &str,
+    input: AssignorInput,
+) -> Result<Assignment, AssignorError> {
+    let (name, config) = AssignorName::of_vote(vote);
+    if let Some(module) = ModuleRef::in_setting(name) {
+        let extension = Arc::new(Extension::<dyn Assignor>::new(module, config.unwrap_or(NO_CONFIG)));
+        let user = modules.user(&Principal::broker(), input.topics.iter().map(|topic| topic.name.clone()).collect());
+        let assigned = extension.call(&user, ModuleWork::Process, move |assignor, _| Ok(assignor.assign(&input))).await;
+        return assigned.unwrap_or_else(|fault| Err(AssignorError { reason: fault.to_string() }));
+    }
+    let Some(assignor) = native_assignor(name) else {
+        return Err(AssignorError { reason: format!("there is no assignor {name}") });
+    };
+    let partitions: usize = input.topics.iter().map(|topic| topic.partitions.len()).sum();
+    let bytes = (input.members.len() + partitions) * ITEM_BYTES;
+    run_for(&Principal::broker(), CpuWork::Check, bytes, move || assignor.assign(&input)).await
+}

@@ -1,0 +1,83 @@
+//! The settings of groups, which their coordinators store. The only one is the session time-out of KIP-848.
+
+use std::ops::RangeInclusive;
+
+use levada_coordinator::CONFIGURED_GROUPS_MAX;
+use levada_engine_errors::GroupError;
+use levada_model::{GroupName, limits};
+use levada_replication::RELEASE_3_LEVEL;
+use levada_threads::boxed;
+use thiserror::Error;
+
+use super::Groups;
+
+/// A session lasts at least two heartbeats.
+const CONSUMER_SESSION_TIMEOUTS_MS: RangeInclusive<u64> =
+    2 * limits::CONSUMER_HEARTBEAT_INTERVAL_MS..=*limits::SESSION_TIMEOUT_MS.end();
+
+/// Why the setting of a group was not changed.
+#[derive(Debug, Error)]
+pub enum GroupSettingError {
+    /// As for other calls to a group.
+    #[error(transparent)]
+    Group(#[from] GroupError),
+    /// The time-out is out of bounds.
+    #[error(
+        "invalid value {0} for consumer.session.timeout.ms: expected {min} to {max}",
+        min = CONSUMER_SESSION_TIMEOUTS_MS.start(),
+        max = CONSUMER_SESSION_TIMEOUTS_MS.end()
+    )]
+    SessionTimeout(u64),
+    /// Too many groups have settings.
+    #[error("{CONFIGURED_GROUPS_MAX} groups of this coordinator have settings; delete those that are not needed")]
+    TooManyGroups,
+    /// A node could not read the setting.
+    #[error("a node of the cluster has a version without settings of groups; upgrade all nodes first")]
+    OlderNode,
+}
+
+impl Groups {
+    /// Sets or (none) resets the session time-out, durably. With `dry_run`, only checks it.
+    #[boxed]
+    pub async fn set_session_timeout(
+        &self,
+        group: &GroupName,
+        timeout_ms: Option<u64>,
+        dry_run: bool,
+    ) -> Result<(), GroupSettingError> {
+        if let Some(timeout_ms) = timeout_ms.filter(|timeout_ms| !CONSUMER_SESSION_TIMEOUTS_MS.contains(timeout_ms)) {
+            return Err(GroupSettingError::SessionTimeout(timeout_ms));
+        }
+        if !self.stores_settings() {
+            return Err(GroupSettingError::OlderNode);
+        }
+        if dry_run {
+            return Ok(());
+        }
+        let coordinator = self.shards.ensure_route(group.as_str()).await.map_err(GroupError::from)?;
+        let is_set = coordinator.set_session_timeout(group.clone(), timeout_ms).await?;
+        if is_set { Ok(()) } else { Err(GroupSettingError::TooManyGroups) }
+    }
+
+    /// The session time-out that was set for a group, in milliseconds.
+    #[boxed]
+    pub async fn session_timeout(&self, group: &GroupName) -> Result<Option<u64>, GroupError> {
+        match self.coordinator(group).await? {
+            Some(coordinator) if self.stores_settings() => coordinator.session_timeout(group.clone()).await,
+            _ => Ok(None),
+        }
+    }
+
+    /// The groups that have a setting.
+    #[boxed]
+    pub async fn configured_groups(&self) -> Result<Vec<GroupName>, GroupError> {
+        if !self.stores_settings() {
+            return Ok(Vec::new());
+        }
+        self.shards.configured_groups().await?.concat().await
+    }
+
+    fn stores_settings(&self) -> bool {
+        self.context.metadata.image().nodes.feature_level() >= RELEASE_3_LEVEL
+    }
+}

@@ -1,0 +1,331 @@
+//! Requests and results of the calls on consumer groups.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_api::ResetCause;
+use levada_coordinator::{AssignmentEpoch, AssignorFallback, GroupState, MemberState, Start};
+use levada_metadata::StartPosition;
+use levada_model::{
+    GroupName, InstanceId, MemberId, ModuleRef, Offset, PartitionIndex, Timestamp, TopicId, TopicName, limits,
+};
+use levada_reads::Fetched;
+
+use super::forecast::Forecast;
+
+/// The settings of all consumer groups and queues.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupOptions {
+    /// How long the first assignment of an empty group waits for more members.
+    pub initial_rebalance_delay: Duration,
+    /// The least time between two rebalances of a group, so that several joins cause one.
+    pub rebalance_interval: Duration,
+    /// How long committed offsets are kept after the group became empty.
+    pub offsets_retention: Duration,
+    /// Most memory for the open records of the queues that this node coordinates.
+    pub queue_memory_bytes: usize,
+}
+
+impl Default for GroupOptions {
+    fn default() -> Self {
+        Self {
+            initial_rebalance_delay: Duration::from_millis(limits::INITIAL_REBALANCE_DELAY_MS),
+            rebalance_interval: Duration::from_millis(limits::REBALANCE_INTERVAL_MS),
+            offsets_retention: Duration::from_millis(limits::OFFSETS_RETENTION_MS),
+            queue_memory_bytes: (1 << 30) / limits::QUEUE_MEMORY_DIVISOR,
+        }
+    }
+}
+
+/// The number of consumer groups in each state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct GroupStats {
+    /// Without members.
+    pub empty: u64,
+    /// A new assignment is being computed.
+    pub assigning: u64,
+    /// Members give up partitions, or begin to read them.
+    pub reconciling: u64,
+    /// Every member has its assignment.
+    pub stable: u64,
+    /// Members of all groups.
+    pub members: u64,
+}
+
+/// A commit of one partition that does not come from a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OffsetCommit {
+    /// The topic.
+    pub topic: TopicName,
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// Next to read.
+    pub offset: StartPosition,
+}
+
+/// A committed offset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CommittedOffset {
+    /// The topic.
+    pub topic: TopicName,
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// Next to read.
+    pub committed: Offset,
+    /// The partition's high watermark.
+    pub high_watermark: Offset,
+    /// Offsets between the committed one, or the log start if that is higher, and the last stable one.
+    pub lag: u64,
+    /// When it was committed.
+    pub committed_at: Timestamp,
+}
+
+/// The positions of a member, as in a cursor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupCursor {
+    /// The member's group.
+    pub group: GroupName,
+    /// By topic and partition, each at most once.
+    pub positions: Vec<GroupPosition>,
+}
+
+/// The position of a member in one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GroupPosition {
+    /// The topic.
+    pub topic: TopicId,
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// The holding in which the records before `next` were delivered.
+    pub epoch: AssignmentEpoch,
+    /// Next to read.
+    pub next: Offset,
+}
+
+/// The assignors, by the names that members use.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum AssignorName {
+    /// Each member gets neighbouring partitions of each topic.
+    Range,
+    /// The members get the partitions in turn.
+    RoundRobin,
+    /// Evenly, with as few moved partitions as possible.
+    Sticky,
+    /// The same as `sticky`.
+    #[default]
+    CooperativeSticky,
+    /// A module.
+    Module {
+        /// Which.
+        module: ModuleRef,
+        /// Its config: JSON text of at most `ASSIGNOR_CONFIG_BYTES_MAX`; none: `{}`.
+        config: Option<Box<str>>,
+    },
+}
+
+impl AssignorName {
+    /// The text with which members vote for it: its name and, for a module with a config, a space and the config.
+    pub(super) fn vote(&self) -> Cow<'static, str> {
+        match self {
+            Self::Range => "range".into(),
+            Self::RoundRobin => "round-robin".into(),
+            Self::Sticky => "sticky".into(),
+            Self::CooperativeSticky => "cooperative-sticky".into(),
+            Self::Module { module, config: None } => format!("module:{module}").into(),
+            Self::Module { module, config: Some(config) } => format!("module:{module} {config}").into(),
+        }
+    }
+
+    /// The name and the config in a vote.
+    pub fn of_vote(vote: &str) -> (&str, Option<&str>) {
+        vote.split_once(' ').map_or((vote, None), |(name, config)| (name, Some(config)))
+    }
+}
+
+/// A request to join. The timeouts are within the bounds of `limits`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JoinGroup {
+    /// Topics to read, at least one, each once, at most `GROUP_TOPICS_MAX`.
+    pub topics: Vec<TopicName>,
+    /// The assignor for which the member votes.
+    pub assignor: AssignorName,
+    /// The member is removed after this time without a heartbeat.
+    pub session_timeout_ms: u64,
+    /// How long it may take to give up partitions.
+    pub rebalance_timeout_ms: u64,
+    /// The member is removed after this time without a fetch.
+    pub max_poll_interval_ms: u64,
+    /// Where the group starts in those of its topics that are new to it.
+    pub start: Start,
+    /// Its identity over restarts (KIP-345).
+    pub instance_id: Option<InstanceId>,
+    /// The name of the client (its user agent); the first `CLIENT_BYTES_MAX` bytes are kept.
+    pub client: String,
+}
+
+/// The membership, in every response to a member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Membership {
+    /// The member.
+    pub member_id: MemberId,
+    /// The group's generation.
+    pub generation: u32,
+    /// The partitions that it holds and keeps, by topic and partition.
+    pub assignment: Vec<(TopicName, PartitionIndex)>,
+    /// The partitions that it must give up, likewise.
+    pub revoked: Vec<(TopicName, PartitionIndex)>,
+    /// When it loses the partitions that it has not given up; none without such partitions.
+    pub revoke_deadline: Option<Timestamp>,
+    /// Its state.
+    pub state: MemberState,
+}
+
+/// A member's fetch.
+#[derive(Clone, Debug)]
+pub struct GroupFetch {
+    /// The member's positions; none: the committed offsets, or where the group started.
+    pub cursor: Option<GroupCursor>,
+    /// Most records, of all partitions together.
+    pub max_records: usize,
+    /// Most bytes, likewise. The first record is returned whatever its size.
+    pub max_bytes: usize,
+    /// How long to wait for records or another assignment.
+    pub wait: Duration,
+}
+
+/// The result of a member's fetch.
+#[derive(Clone, Debug)]
+pub struct GroupFetched {
+    /// The member's assignment.
+    pub membership: Membership,
+    /// One read for each partition with records or gaps.
+    pub parts: Vec<GroupPart>,
+    /// The positions after these records.
+    pub cursor: GroupCursor,
+    /// Positions that were changed.
+    pub resets: Vec<OffsetReset>,
+}
+
+/// Records of one partition.
+#[derive(Clone, Debug)]
+pub struct GroupPart {
+    /// The topic.
+    pub topic: TopicName,
+    /// Its id, as in cursors.
+    pub topic_id: TopicId,
+    /// The records.
+    pub fetched: Fetched,
+}
+
+/// A position that was changed, so that the member skips or repeats records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OffsetReset {
+    /// The topic.
+    pub topic: TopicName,
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// The new position.
+    pub to: Offset,
+    /// Why.
+    pub cause: ResetCause,
+}
+
+/// The offsets of a member's commit.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CommitWhat {
+    /// Everything that was delivered up to a cursor. Never moves a committed offset back.
+    Cursor(GroupCursor),
+    /// The next offsets to read. They may be lower than the committed ones.
+    Offsets(Vec<(TopicName, PartitionIndex, Offset)>),
+}
+
+/// Records that a member cannot process. They are copied to the dead letters of their topics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RejectRecords {
+    /// At least one, at most `REJECT_RECORDS_MAX`.
+    pub records: Vec<(TopicName, PartitionIndex, Offset)>,
+    /// Why; the header `error` of the dead letters.
+    pub reason: String,
+    /// The number of attempts, if known; the header `attempts`.
+    pub attempts: Option<u32>,
+}
+
+/// Offsets of a group that are committed with a transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TransactionOffsets {
+    /// The group.
+    pub group: GroupName,
+    /// The member that read the records; none for a consumer that only stores its offsets here, which is refused while
+    /// the group has members.
+    pub member_id: Option<MemberId>,
+    /// Each partition at most once.
+    pub offsets: Vec<TransactionOffset>,
+}
+
+/// The offset of one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TransactionOffset {
+    /// The topic.
+    pub topic: TopicName,
+    /// The partition.
+    pub partition: PartitionIndex,
+    /// Next to read.
+    pub offset: Offset,
+}
+
+/// A group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupDescription {
+    /// Its name.
+    pub group: GroupName,
+    /// Its state.
+    pub state: GroupState,
+    /// Its generation.
+    pub generation: u32,
+    /// The assignor in use; none for a group that never had a member.
+    pub assignor: Option<Arc<str>>,
+    /// The assignor's config, as JSON text, if it has one.
+    pub assignor_config: Option<Arc<str>>,
+    /// Why the assignment is from the built-in assignor instead of the requested one.
+    pub fallback: Option<AssignorFallback>,
+    /// By id.
+    pub members: Vec<GroupMember>,
+    /// By topic and partition, without those of deleted topics.
+    pub offsets: Vec<GroupOffset>,
+    /// What becomes of their lag.
+    pub forecast: Forecast,
+}
+
+/// A member of a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupMember {
+    /// Its id.
+    pub member_id: MemberId,
+    /// Its identity over restarts.
+    pub instance_id: Option<InstanceId>,
+    /// The name of the client.
+    pub client: String,
+    /// The topics that it reads.
+    pub topics: Vec<TopicName>,
+    /// The partitions that it holds and keeps.
+    pub assignment: Vec<(TopicName, PartitionIndex)>,
+    /// The partitions that it must give up.
+    pub revoked: Vec<(TopicName, PartitionIndex)>,
+    /// Its state.
+    pub state: MemberState,
+    /// Milliseconds since its last fetch; none if its fetches do not go through the coordinator.
+    pub last_fetch_ago_ms: Option<u64>,
+    /// It is removed after this time without a fetch.
+    pub max_poll_interval_ms: Option<u64>,
+}
+
+/// A committed offset with its lag in time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GroupOffset {
+    /// The offset.
+    pub offset: CommittedOffset,
+    /// Milliseconds since the timestamp of the next record to read; 0 without such a record, or if the timestamp is in
+    /// the future. None if the record cannot be read.
+    pub lag_ms: Option<u64>,
+}

@@ -1,0 +1,121 @@
+//! How a kind of coordinators declares its calls, so that any node can make them.
+//!
+//! Not here: how a call reaches its coordinator (`route`), and how that node runs it (`serving`).
+
+use futures_util::future::BoxFuture;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{CoordinatorHandle, Kind};
+
+/// The calls of one kind of coordinators, as [`coordinator_calls`] declares them.
+pub trait CoordinatorCall<K: Kind>: Clone + Serialize + DeserializeOwned + Send + Sync + 'static {
+    /// The results of all calls.
+    type Reply: Serialize + DeserializeOwned + Send + Sync + 'static;
+
+    fn delivery(&self) -> Delivery;
+
+    /// Runs the call at its coordinator.
+    fn run(self, coordinator: &CoordinatorHandle<K>) -> BoxFuture<'_, CallResult<K>>;
+}
+
+/// The result of any call of a kind.
+pub(crate) type CallResult<K> = Result<<<K as Kind>::Call as CoordinatorCall<K>>::Reply, <K as Kind>::Error>;
+
+/// When a call is sent again that may have run. Its first copy may still arrive later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Delivery {
+    /// At any time: it reads, or its effect is harmless.
+    Repeatable,
+    /// As `Repeatable`. A success is also harmless if it comes from a deposed coordinator, so it needs no confirmation.
+    Unconfirmed,
+    /// As `Repeatable`, to all coordinators.
+    Gathered,
+    /// At any time: it has its effect once.
+    Idempotent,
+    /// Only to the coordinator of a later epoch, which makes the first copy invalid. That copy could undo later calls.
+    OncePerEpoch,
+    /// Never: the client's protocol has its own retry. It may wait for a whole rebalance.
+    Once,
+}
+
+/// Declares the calls of a kind: `DELIVERY Variant = method(arguments) -> result;`.
+///
+/// The method of [`CoordinatorHandle`] runs a call. A [`Route`](super::Route) gets a method of the same name that works on
+/// every node. For a gathered call the [`ShardSet`](super::ShardSet) gets it.
+macro_rules! coordinator_calls {
+    ($kind:ty: $calls:ident -> $replies:ident;
+     $($delivery:ident $variant:ident = $method:ident($($name:ident: $type:ty),*) -> $result:ty;)*) => {
+        #[derive(Clone, serde::Serialize, serde::Deserialize)]
+        #[serde(rename_all = "kebab-case")]
+        pub enum $calls {
+            $($variant(($($type,)*)),)*
+        }
+
+        #[derive(serde::Serialize, serde::Deserialize)]
+        #[serde(rename_all = "kebab-case")]
+        pub enum $replies {
+            $($variant($result),)*
+        }
+
+        impl $crate::shards::CoordinatorCall<$kind> for $calls {
+            type Reply = $replies;
+
+            fn delivery(&self) -> $crate::shards::Delivery {
+                match self {
+                    $(Self::$variant(_) => $crate::shards::Delivery::$delivery,)*
+                }
+            }
+
+            fn run(
+                self,
+                coordinator: &$crate::shards::CoordinatorHandle<$kind>,
+            ) -> futures_util::future::BoxFuture<'_, $crate::shards::CallResult<$kind>> {
+                match self {
+                    $(Self::$variant(($($name,)*)) => {
+                        Box::pin(async move { coordinator.$method($($name),*).await.map($replies::$variant) })
+                    })*
+                }
+            }
+        }
+
+        $(coordinator_calls!(@$delivery $kind, $calls, $replies, $variant, $method($($name: $type),*) -> $result);)*
+    };
+    (@Gathered $kind:ty, $calls:ident, $replies:ident, $variant:ident,
+     $method:ident($($name:ident: $type:ty),*) -> $result:ty) => {
+        impl $crate::shards::ShardSet<$kind> {
+            #[doc = concat!("Makes the call `", stringify!($variant), "` at all coordinators.")]
+            #[levada_threads::boxed]
+            pub async fn $method(
+                self: &std::sync::Arc<Self>,
+                $($name: $type),*
+            ) -> Result<
+                $crate::shards::Gathered<$kind, $result>,
+                $crate::shards::ShardError,
+            > {
+                let gathered = self.gather($calls::$variant(($($name,)*)), |reply| {
+                    let $replies::$variant(result) = reply else { unreachable!("a call has its own reply") };
+                    result
+                });
+                gathered.await
+            }
+        }
+    };
+    (@$delivery:ident $kind:ty, $calls:ident, $replies:ident, $variant:ident,
+     $method:ident($($name:ident: $type:ty),*) -> $result:ty) => {
+        impl $crate::shards::Route<$kind> {
+            #[doc = concat!("Makes the call `", stringify!($variant), "` at this coordinator.")]
+            #[levada_threads::boxed]
+            pub async fn $method(
+                &self,
+                $($name: $type),*
+            ) -> Result<$result, <$kind as $crate::shards::Kind>::Error> {
+                let reply = self.call($calls::$variant(($($name,)*))).await?;
+                let $replies::$variant(result) = reply else { unreachable!("a call has its own reply") };
+                Ok(result)
+            }
+        }
+    };
+}
+
+pub(crate) use coordinator_calls;

@@ -1,0 +1,279 @@
+//! The calls that run at a transaction's coordinator. Records and offsets go from the client's node to their own leaders.
+//!
+//! A call that names a transaction can be repeated at any time, because a handle never names a later transaction.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_coordinator::{
+    AddError, BodyDigest, Executing, InitError, KafkaTransaction, Now, Producer, Progress, ResolveError,
+    TransactionCoordinator, TransactionHandle, TransactionOutcome, TransactionState, TransactionStep, TransactionUse,
+    TransactionView, TransactionalIdView,
+};
+use levada_engine_errors::TransactionError;
+use levada_extension::TopicPartition;
+use levada_model::base64_bytes::Base64Bytes;
+use levada_model::{GroupName, ProducerId, TransactionalId, limits};
+use levada_replication::RELEASE_3_LEVEL;
+use tokio::time::timeout;
+
+use super::requests::{Durability, Reply, begin_reply, end_reply, execute_reply, init_reply, unless_waiting};
+use super::{TransactionKind, TransactionsCoordinator, producer_of};
+use crate::shards::{LastChange, OrderedReply, coordinator_calls};
+
+/// The digest of a request with an `Idempotency-Key`, and the result that is stored with its commit.
+pub type KeptResult = (BodyDigest, Base64Bytes);
+
+/// A start that arrives late would fence the producer of the client's retry.
+type StartReply = OrderedReply<Producer, Producer>;
+type InitStep = TransactionStep<Result<Progress<Producer>, InitError>>;
+
+coordinator_calls! {
+    TransactionKind: TransactionCall -> TransactionReply;
+
+    OncePerEpoch StartProducer = start_producer(id: TransactionalId, timeout_ms: u64, last: LastChange<Producer>) -> StartReply;
+    Gathered KnowsProducer = knows_producer(id: ProducerId) -> bool;
+    // A producer id never gets another transactional id.
+    Unconfirmed IdOfProducer = id_of_producer(id: ProducerId) -> TransactionalId;
+    Repeatable Begin = begin(producer: Producer) -> TransactionHandle;
+    // Partitions and groups reject what arrives after the marker of its transaction.
+    Unconfirmed IsInternal = is_internal(id: ProducerId) -> bool;
+    Unconfirmed AddPartitions = add_partitions(transaction: TransactionHandle, partitions: Vec<TopicPartition>) -> ();
+    Unconfirmed AddGroup = add_group(transaction: TransactionHandle, group: GroupName) -> ();
+    Idempotent End = end(transaction: TransactionHandle, outcome: TransactionOutcome, kept: Option<KeptResult>) -> Producer;
+    Repeatable WaitForMarkers = wait_for_markers(id: TransactionalId) -> ();
+
+    Repeatable BeginExecution = begin_execution(id: TransactionalId, body: Option<BodyDigest>) -> Executing;
+    Repeatable Executed = executed(id: TransactionalId, body: BodyDigest) -> Option<Base64Bytes>;
+
+    Gathered OpenIds = open_ids(after: Option<TransactionalId>, limit: usize) -> Vec<TransactionalId>;
+    Repeatable Views = views(ids: Vec<TransactionalId>) -> Vec<TransactionView>;
+    Gathered ListIds = list_ids() -> Vec<TransactionalIdView>;
+    Repeatable DescribeId = describe_id(id: TransactionalId) -> Option<TransactionalIdView>;
+
+    OncePerEpoch StartKafkaProducer = start_kafka_producer(
+        id: TransactionalId, timeout_ms: u64, old: Option<Producer>, last: LastChange<Producer>
+    ) -> StartReply;
+    Repeatable Resolve = resolve(transaction: KafkaTransaction, pair: Producer, purpose: TransactionUse)
+        -> TransactionHandle;
+    // The pair of an older client also names its next transaction.
+    OncePerEpoch EndKafka = end_kafka(transaction: KafkaTransaction, pair: Producer, outcome: TransactionOutcome) -> Producer;
+}
+
+impl TransactionsCoordinator {
+    async fn start_producer(
+        &self,
+        id: TransactionalId,
+        timeout_ms: u64,
+        last: LastChange<Producer>,
+    ) -> Result<StartReply, TransactionError> {
+        self.start_after(&id, last, |machine, now, spare| machine.init(now, &id, timeout_ms, spare)).await
+    }
+
+    async fn knows_producer(&self, id: ProducerId) -> Result<bool, TransactionError> {
+        Ok(self.read_latest(|machine| machine.knows_producer(id)).await?)
+    }
+
+    async fn id_of_producer(&self, id: ProducerId) -> Result<TransactionalId, TransactionError> {
+        self.read_latest(|machine| machine.id_of_producer(id).cloned()).await?.ok_or(TransactionError::NotFound)
+    }
+
+    async fn begin(&self, producer: Producer) -> Result<TransactionHandle, TransactionError> {
+        self.request(Durability::NotNeeded, |machine, now, spare| {
+            unless_waiting(machine, producer, |machine| {
+                machine.begin(now, producer.id, producer.epoch, spare).map(|result| begin_reply(producer, result))
+            })
+        })
+        .await
+    }
+
+    async fn is_internal(&self, id: ProducerId) -> Result<bool, TransactionError> {
+        // This was decided when the producer id was assigned, and never changes.
+        Ok(self.read_latest(|machine| machine.is_internal(id)).await?)
+    }
+
+    async fn add_partitions(
+        &self,
+        transaction: TransactionHandle,
+        partitions: Vec<TopicPartition>,
+    ) -> Result<(), TransactionError> {
+        let known = &self.set().kind().known;
+        let is_known = known.has(transaction, &partitions);
+        let durability = if is_known { Durability::NotNeeded } else { Durability::Required };
+        self.add(transaction, durability, |machine, now| machine.add_partitions(now, transaction, &partitions)).await?;
+        if !is_known {
+            known.add(transaction, &partitions);
+        }
+        Ok(())
+    }
+
+    async fn add_group(&self, transaction: TransactionHandle, group: GroupName) -> Result<(), TransactionError> {
+        self.add(transaction, Durability::Required, |machine, now| machine.add_offsets(now, transaction, &group)).await
+    }
+
+    async fn end(
+        &self,
+        transaction: TransactionHandle,
+        outcome: TransactionOutcome,
+        kept: Option<KeptResult>,
+    ) -> Result<Producer, TransactionError> {
+        self.request(Durability::AfterWait, |machine, now, _| {
+            unless_waiting(machine, producer_of(transaction), |machine| {
+                let step = match &kept {
+                    Some((body, result)) => machine.commit_execution(now, transaction, *body, result.0.clone()),
+                    None => machine.end(now, transaction, outcome),
+                };
+                step.map(|result| end_reply(transaction, result))
+            })
+        })
+        .await
+    }
+
+    async fn wait_for_markers(&self, id: TransactionalId) -> Result<(), TransactionError> {
+        let woken = Arc::default();
+        let mut watch = None;
+        loop {
+            let open = self.read_latest(|machine| machine.transaction(&id, 0)).await?;
+            match (open.map(|open| open.state), &watch) {
+                (None | Some(TransactionState::Ongoing), _) => return Ok(()),
+                (Some(TransactionState::Prepared(_)), None) => watch = Some(self.watches().register(&id, &woken)),
+                (Some(TransactionState::Prepared(_)), Some(_)) => woken.notified().await,
+            }
+        }
+    }
+
+    async fn begin_execution(
+        &self,
+        id: TransactionalId,
+        body: Option<BodyDigest>,
+    ) -> Result<Executing, TransactionError> {
+        let request = self.request(Durability::NotNeeded, |machine, now, spare| {
+            let step = machine.execute(now, &id, limits::EXECUTE_TIMEOUT_MS, body, spare);
+            step.map(|result| execute_reply(body.is_some(), result))
+        });
+        self.take_over(&id, request).await
+    }
+
+    async fn executed(&self, id: TransactionalId, body: BodyDigest) -> Result<Option<Base64Bytes>, TransactionError> {
+        let request = self.request(Durability::NotNeeded, |machine, now, _| {
+            machine.executed(now, &id, body).map(|result| execute_reply(true, result))
+        });
+        Ok(self.take_over(&id, request).await?.map(Base64Bytes))
+    }
+
+    async fn open_ids(
+        &self,
+        after: Option<TransactionalId>,
+        limit: usize,
+    ) -> Result<Vec<TransactionalId>, TransactionError> {
+        Ok(self.read_durable(|machine| machine.open_ids(after.as_ref(), limit)).await?)
+    }
+
+    async fn views(&self, ids: Vec<TransactionalId>) -> Result<Vec<TransactionView>, TransactionError> {
+        let views = self.read_durable(|machine| {
+            ids.iter().filter_map(|id| machine.transaction(id, limits::TRANSACTION_PARTITIONS_LISTED_MAX)).collect()
+        });
+        Ok(views.await?)
+    }
+
+    async fn list_ids(&self) -> Result<Vec<TransactionalIdView>, TransactionError> {
+        Ok(self.read_durable(TransactionCoordinator::list_ids).await?)
+    }
+
+    async fn describe_id(&self, id: TransactionalId) -> Result<Option<TransactionalIdView>, TransactionError> {
+        Ok(self.read_durable(|machine| machine.describe_id(&id)).await?)
+    }
+
+    async fn start_kafka_producer(
+        &self,
+        id: TransactionalId,
+        timeout_ms: u64,
+        old: Option<Producer>,
+        last: LastChange<Producer>,
+    ) -> Result<StartReply, TransactionError> {
+        self.start_after(&id, last, |machine, now, spare| machine.init_kafka(now, &id, timeout_ms, old, spare)).await
+    }
+
+    async fn resolve(
+        &self,
+        transaction: KafkaTransaction,
+        pair: Producer,
+        purpose: TransactionUse,
+    ) -> Result<TransactionHandle, TransactionError> {
+        self.request(Durability::NotNeeded, |machine, now, spare| {
+            machine.resolve(now, &transaction, pair, purpose.clone(), spare).map(|resolved| match resolved {
+                Ok(Progress::Done(handle)) => Ok(Reply::Done(handle)),
+                Ok(Progress::Wait(id)) => Ok(Reply::Wait(id)),
+                Err(ResolveError::NeedsProducerId) => Ok(Reply::NeedsProducerId),
+                Err(ResolveError::UnknownProducer) => Err(TransactionError::UnknownProducer(pair.id, pair.epoch)),
+                Err(ResolveError::Transaction(error)) => Err(error.into()),
+            })
+        })
+        .await
+    }
+
+    async fn end_kafka(
+        &self,
+        transaction: KafkaTransaction,
+        pair: Producer,
+        outcome: TransactionOutcome,
+    ) -> Result<Producer, TransactionError> {
+        let handle = self.resolve(transaction, pair, TransactionUse::End(outcome)).await?;
+        self.end(handle, outcome, None).await
+    }
+
+    /// Runs `init` only while `last` is the last start of the id, also after each wait.
+    async fn start_after(
+        &self,
+        id: &TransactionalId,
+        last: LastChange<Producer>,
+        init: impl Fn(&mut TransactionCoordinator, Now, Option<ProducerId>) -> InitStep,
+    ) -> Result<StartReply, TransactionError> {
+        self.request(Durability::Required, |machine, now, spare| {
+            match self.reject_outdated(last, machine.last_start(id)) {
+                Some(rejected) => TransactionStep::empty(Ok(Reply::Done(rejected))),
+                None => init(machine, now, spare).map(|result| init_reply(result, OrderedReply::Done)),
+            }
+        })
+        .await
+    }
+
+    async fn add(
+        &self,
+        transaction: TransactionHandle,
+        durability: Durability,
+        add: impl Fn(&mut TransactionCoordinator, Now) -> TransactionStep<Result<(), AddError>>,
+    ) -> Result<(), TransactionError> {
+        let allows_reservations = self.context().metadata.image().nodes.feature_level() >= RELEASE_3_LEVEL;
+        self.request(durability, |machine, now, _| {
+            if allows_reservations {
+                machine.allow_reservations();
+            }
+            unless_waiting(machine, producer_of(transaction), |machine| {
+                add(machine, now).map(|result| result.map(Reply::Done).map_err(TransactionError::from))
+            })
+        })
+        .await
+    }
+
+    /// Runs a request that waits for an earlier transaction of one request, and aborts that one if it takes long. Its node may
+    /// be dead, or may never have got its handle.
+    async fn take_over<T>(
+        &self,
+        id: &TransactionalId,
+        request: impl Future<Output = Result<T, TransactionError>>,
+    ) -> Result<T, TransactionError> {
+        let mut request = pin!(request);
+        if !self.context().is_alone()
+            && let Some(earlier) = self.read_latest(|machine| machine.transaction(id, 0)).await?
+        {
+            if let Ok(result) = timeout(Duration::from_millis(limits::EXECUTE_TAKEOVER_MS), &mut request).await {
+                return result;
+            }
+            // It stays committed if that was decided meanwhile.
+            drop(self.step(|machine, now, _| machine.end(now, earlier.transaction, TransactionOutcome::Abort)).await?);
+        }
+        request.await
+    }
+}

@@ -1,0 +1,130 @@
+//! Transactions as a kind of coordinators: the machine, its topic, and the markers that it sends.
+
+use std::sync::Arc;
+
+use levada_coordinator::{
+    Now, TransactionCoordinator, TransactionCounts, TransactionOptions, TransactionStep, WriteMarkers,
+};
+use levada_engine_errors::TransactionError;
+use levada_model::{LeaderEpoch, PartitionIndex, ProducerEpoch, Tick, TopicName, TransactionalId, limits};
+use levada_topic_catalog::Catalog;
+
+use super::coordinator::TransactionCall;
+use super::markers::{MarkerSender, Sent};
+use super::participants::KnownPartitions;
+use crate::shards::{Entry, Kind, ShardContext, StepParts, Stored};
+
+/// The kind of the coordinators of transactions.
+pub struct TransactionKind {
+    markers: Arc<dyn MarkerSender>,
+    pub(super) known: KnownPartitions,
+}
+
+impl TransactionKind {
+    /// The coordinators give the markers of ended transactions to this sender.
+    pub fn new(markers: Arc<dyn MarkerSender>) -> Self {
+        Self { markers, known: KnownPartitions::default() }
+    }
+}
+
+impl Kind for TransactionKind {
+    type Machine = TransactionCoordinator;
+    type Step<T> = TransactionStep<T>;
+    type Watched = TransactionalId;
+    type Effects = (Vec<WriteMarkers>, TransactionCounts);
+    type Call = TransactionCall;
+    type Error = TransactionError;
+
+    const NAME: &'static str = "transactions";
+    const PARTITIONS: u32 = limits::TRANSACTION_STATE_PARTITIONS;
+    const FOLLOWS_TOPICS: bool = false;
+
+    fn topic() -> TopicName {
+        TopicName::new("__transaction_state").expect("a valid name")
+    }
+
+    fn machine(&self, partition: PartitionIndex, epoch: LeaderEpoch) -> TransactionCoordinator {
+        TransactionCoordinator::new(TransactionOptions {
+            partition,
+            coordinator_epoch: epoch.0,
+            id_expiration_ms: limits::TRANSACTIONAL_ID_EXPIRATION_MS,
+            execute_response_ms: limits::EXECUTE_ANSWER_MS,
+            marker_retry_ms: limits::MARKER_RETRY_MS,
+        })
+    }
+
+    fn replay(machine: &mut TransactionCoordinator, stored: Stored<'_>) -> Result<(), String> {
+        match stored {
+            Stored::Record { transaction: None, key, value } => machine.replay(key, value),
+            Stored::Record { .. } | Stored::Marker { .. } => {
+                Err("the state of transactions is never part of a transaction".to_owned())
+            }
+        }
+    }
+
+    fn loaded(machine: &mut TransactionCoordinator, now: Now) -> TransactionStep<()> {
+        machine.loaded(now)
+    }
+
+    fn next_due(machine: &TransactionCoordinator) -> Option<Tick> {
+        machine.next_due()
+    }
+
+    fn tick(machine: &mut TransactionCoordinator, now: Now, _: &Catalog) -> TransactionStep<()> {
+        machine.tick(now)
+    }
+
+    fn parts<T>(step: TransactionStep<T>) -> StepParts<T, Self> {
+        let TransactionStep { result: answer, records, markers, completed, counts } = step;
+        StepParts {
+            result: answer,
+            entry: (!records.is_empty()).then_some(Entry::Records(records)),
+            producer: markers.first().map(|markers| markers.transaction.producer_id),
+            news: completed,
+            effects: (markers, counts),
+        }
+    }
+
+    fn start_effects(shard: &ShardContext<'_, Self>, (markers, counts): Self::Effects) {
+        let counters = &shard.set().context().counters;
+        counters.transactions_begun.add(counts.begun);
+        counters.transactions_committed.add(counts.committed);
+        counters.transactions_aborted.add(counts.aborted);
+        counters.transactions_timed_out.add(counts.timed_out);
+        for markers in markers {
+            shard.set().kind().known.remove(markers.transaction);
+            send_markers(shard, markers);
+        }
+    }
+}
+
+/// Sends markers when the outcome is durable, and gives the results to the machine.
+fn send_markers(shard: &ShardContext<'_, TransactionKind>, markers: WriteMarkers) {
+    let set = Arc::downgrade(shard.set());
+    let receipt = shard.receipt();
+    let machine = shard.machine_ref();
+    shard.spawn(async move {
+        // If it is not durable, the coordinator is loaded again, and continues with the state in its log.
+        if receipt.durable().await.is_err() {
+            return;
+        }
+        let Some(sender) = set.upgrade().map(|set| set.kind().markers.clone()) else { return };
+        let transaction = markers.transaction;
+        let keeps_id = markers.producer_epoch < ProducerEpoch(i16::MAX);
+        let sending = sender.send(markers);
+        drop(sender);
+        let Sent { written, failed } = sending.await;
+        if !written.is_empty() {
+            // The end of the transaction follows from its outcome and its markers, which are durable. But a new
+            // producer id is only in the record of this step.
+            if keeps_id {
+                machine.step_deferred(|machine, now, _| machine.markers_written(now, transaction, &written)).await;
+            } else {
+                machine.step(|machine, now, _| machine.markers_written(now, transaction, &written)).await;
+            }
+        }
+        if !failed.is_empty() {
+            machine.step(|machine, now, _| machine.markers_failed(now, transaction, &failed)).await;
+        }
+    });
+}
