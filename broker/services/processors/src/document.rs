@@ -15,7 +15,7 @@ use levada_model::limits::{JSON_INTEGER_MAX, PROCESSOR_COMMIT_INTERVAL_MS_DEFAUL
 
 use fields::{Errors, key_pointers};
 use operator::operator;
-pub use sql::reads_stored;
+pub use sql::{decodes_connect_types, reads_stored};
 pub(crate) use sql::{from_text, has_sink_time, is_table, join_of, rows_of};
 
 /// The rule for a start.

@@ -44,7 +44,7 @@ mod tests;
 
 pub use changes::statements::StatementChange;
 pub use document::permissions::owner_absence;
-pub use document::{START_RULE, named_start, reads_stored, to_spec, to_steps};
+pub use document::{START_RULE, decodes_connect_types, named_start, reads_stored, to_spec, to_steps};
 pub use dry_runs::{
     CompareWith, DryRun, DryRunInput, DryRunMember, DryRunOutput, DryRunRecord, DryRunReport, DryRunRow, DryRunSide,
     DryRunTopic, Explanation, ProcessorDryRun,

@@ -235,6 +235,10 @@ impl plan::Catalog for Catalog<'_> {
         ProcessorName::new(name).is_ok_and(|name| processors.contains_key(&name) || states.contains_key(&name))
     }
 
+    fn has_connect_types(&self) -> bool {
+        self.image.nodes.feature_level() >= RELEASE_5_LEVEL
+    }
+
     fn schema(&self, topic: &str, part: RecordPart, named: &NamedSchema) -> Result<Option<SchemaFacts>, String> {
         let registry = &self.image.registry;
         let name = TopicName::new(topic).map_err(|error| error.to_string())?;
@@ -254,7 +258,7 @@ impl plan::Catalog for Catalog<'_> {
         let message = named.full_name.clone().filter(|_| schema.kind() == SchemaType::Protobuf);
         let found = schema.message(message.as_deref()).map_err(|error| format!("in the schema {id}, {error}"))?;
         let stored_type = type_of(&schema.shape(found));
-        let has_connect_types = part == RecordPart::Value && self.image.nodes.feature_level() >= RELEASE_5_LEVEL;
+        let has_connect_types = part == RecordPart::Value && self.has_connect_types();
         let sql_type = if has_connect_types { type_of(&schema.connect_shape(found)) } else { stored_type.clone() };
         Ok(Some(SchemaFacts { id: id.0, kind: schema.kind(), message, sql_type, stored_type }))
     }

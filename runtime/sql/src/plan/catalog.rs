@@ -38,6 +38,10 @@ pub trait Catalog {
     fn function_names(&self) -> Vec<String>;
     /// Whether a processor has this name.
     fn has_processor(&self, name: &str) -> bool;
+    /// Whether all nodes know the logical types of Kafka Connect.
+    fn has_connect_types(&self) -> bool {
+        false
+    }
     /// The schema with the named id. Without an id, the latest version of the topic's subject, if the topic decodes that.
     ///
     /// # Errors

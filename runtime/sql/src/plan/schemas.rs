@@ -40,6 +40,15 @@ pub(super) fn row_of_topic(topic: &str, kind: RowKindWord, catalog: &dyn Catalog
     Layout::new(&row).is_ok().then_some(row)
 }
 
+/// Whether the values of a source can have logical types of Kafka Connect for its columns, today or in a later version of its schema.
+pub(super) fn may_have_connect_types(Declaration { topic, row, .. }: &Declaration, catalog: &dyn Catalog) -> bool {
+    if row.columns.is_none() || !catalog.has_connect_types() {
+        return false;
+    }
+    row.format.value.schema_type().is_some()
+        || matches!(catalog.schema(topic, RecordPart::Value, &NamedSchema::default()), Ok(Some(_)))
+}
+
 /// Adds the columns of each part that has a format with schemas, and no declared columns.
 pub(super) fn copy_columns(
     declaration: &mut Declaration,

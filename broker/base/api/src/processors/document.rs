@@ -324,6 +324,19 @@ pub enum GuaranteeWord {
     AtLeastOnce,
 }
 
+impl ProcessorDocument {
+    /// All rows as which it reads its sources.
+    pub fn source_rows_mut(&mut self) -> Vec<&mut ProcessorRow> {
+        let mut rows = Vec::from_iter(&mut self.row);
+        rows.extend(self.inputs.iter_mut().map(|input| &mut input.row));
+        for side in self.join.iter_mut().flat_map(|join| [&mut join.left, &mut join.right]) {
+            rows.push(&mut side.row);
+            rows.extend(side.inputs.iter_mut().map(|input| &mut input.row));
+        }
+        rows
+    }
+}
+
 impl<'de> Deserialize<'de> for ProcessorTime {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]

@@ -37,6 +37,10 @@ pub struct ProcessorRow {
     /// decimals are then numbers, and its times have their units. A statement of SQL sets it if its source has that column.
     #[serde(default, skip_serializing_if = "is_default")]
     pub decodes_payload: bool,
+    /// Whether declared columns get the logical types of Kafka Connect that a registered schema names. A decimal is then a number,
+    /// and a time has its unit. A statement of SQL sets it if its source has a schema, or a format with schemas.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub decodes_connect_types: bool,
 }
 
 /// What the records of a topic are.

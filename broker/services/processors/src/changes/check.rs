@@ -21,6 +21,7 @@ use levada_sql::with_newer_sql;
 use levada_streams::supports_merge;
 use levada_threads::{CpuWork, run_for};
 
+use crate::document::decodes_connect_types;
 use crate::document::has_sink_time;
 use crate::document::permissions::is_between_stages;
 use crate::error::ProcessorError;
@@ -58,12 +59,15 @@ pub(crate) async fn check(
     let mut wrong = check_values(spec);
     let mut needs_relations = spec.relation_field().is_some();
     if wrong.is_empty() && spec.sql_field().is_some() {
+        let reads_connect_types = decodes_connect_types(spec);
         let spec = spec.clone();
         let ((compiled, has_newer_sql), has_newest_sql) = run_for(who, CpuWork::Parse, usize::MAX, move || {
             with_newest_sql(|| with_newer_sql(|| Pipeline::check(&spec)))
         })
         .await;
-        if has_newest_sql && let Some(node) = engine.image().nodes.first_below(RELEASE_5_LEVEL) {
+        if (has_newest_sql || reads_connect_types)
+            && let Some(node) = engine.image().nodes.first_below(RELEASE_5_LEVEL)
+        {
             return Err(ProcessorError::OlderNode(node));
         }
         wrong.extend(compiled.err());

@@ -199,6 +199,12 @@ pub fn reads_stored(spec: &ProcessorSpec, topic: &TopicName) -> [bool; 2] {
     [0, 1].map(|part| rows.iter().any(|row| row.format.reads_stored()[part]))
 }
 
+/// Whether a document reads a source with the logical types of Kafka Connect.
+#[must_use]
+pub fn decodes_connect_types(spec: &ProcessorSpec) -> bool {
+    spec.sources.iter().flat_map(|source| rows_of(spec, &source.topic)).any(|row| row.decodes_connect_types)
+}
+
 /// The rows as which a document reads a topic.
 pub(crate) fn rows_of(spec: &ProcessorSpec, topic: &TopicName) -> Vec<ProcessorRow> {
     let inputs = spec.sql.inputs.iter().filter(|input| input.topic == *topic);

@@ -83,6 +83,9 @@ impl Decoding {
 }
 
 fn wanted_by_row(row: &ProcessorRow) -> Wanted {
+    if !row.decodes_connect_types {
+        return Wanted::Stored;
+    }
     let Some(Ok(mut columns)) = row.columns.as_deref().map(parse_columns) else { return Wanted::Stored };
     columns.retain(|column| column.role == ColumnRole::Value);
     match &columns[..] {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use levada_api::{OnError, ProcessorDocument, ProcessorJoin, ProcessorRow, SqlDone, ThenWord};
 use levada_metadata::{OperatorKind, ProcessorSpec, QuerySpec};
 use levada_model::{Operation, ProcessorName, Resource, TopicName, dead_letter};
-use levada_processors::{ProcessorError, StatementChange, to_spec};
+use levada_processors::{ProcessorError, StatementChange, decodes_connect_types, to_spec};
 use levada_sql::plan::{ControlAction, PersistentQuery, Stage, WrittenSchemas};
 use levada_sql::syntax::Name;
 use levada_sql::{Span, SqlError};
@@ -106,12 +106,15 @@ impl Attempt<'_> {
         }
         self.check_stage_names(&query, span)?;
         name_dead_letter_topics(&mut stages);
+        let mut old_specs = Vec::new();
         for (stage, name) in stages.iter_mut().zip(&query.stages) {
             let running = self.image.processors.get(name).map(|processor| &processor.spec);
             if let Some(old) = running.or_else(|| self.image.states.get(name).map(|state| &state.spec)) {
                 keep_form_of_payload(stage, old);
+                old_specs.push(&**old);
             }
         }
+        keep_form_of_connect_types(&mut stages, &old_specs);
         let specs = stage_specs(&stages, &query).map_err(|error| in_clauses(error, query.name(), self.span))?;
         let old = self.image.query_of(query.name()).map(|_| self.image.stages(query.name())).unwrap_or_default();
         let deleted = old.into_iter().filter(|stage| !query.stages.contains(stage)).collect();
@@ -299,6 +302,15 @@ fn keep_form_of_payload(Stage { document, .. }: &mut Stage, old: &ProcessorSpec)
             row.decodes_payload &= old.is_some_and(|old| old.decodes_payload);
         }
         _ => (),
+    }
+}
+
+/// The same for `decodes_connect_types`. A state that was built without it can also have windows in the year 56000.
+fn keep_form_of_connect_types(stages: &mut [Stage], old: &[&ProcessorSpec]) {
+    if old.iter().any(|spec| spec.has_state()) && !old.iter().any(|spec| decodes_connect_types(spec)) {
+        for row in stages.iter_mut().flat_map(|stage| stage.document.source_rows_mut()) {
+            row.decodes_connect_types = false;
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use crate::plan::planner::{Mode, Wish};
 use crate::plan::relation::{Operation, Relation, Scan};
 use crate::plan::shape::{Kind, Shape};
 use crate::plan::types::TopicRead;
-use crate::plan::{bounds, expectations, joins, trees};
+use crate::plan::{bounds, expectations, joins, schemas, trees};
 use crate::syntax::{Expr, ExprKind, JoinCondition, Name, Operator, Source, SourceInput};
 
 impl Select<'_> {
@@ -172,6 +172,7 @@ impl Select<'_> {
         if planner.mode != Mode::Persistent || !planner.settings.has_older_node {
             row.decodes_payload = source.has_payload();
         }
+        row.decodes_connect_types = schemas::may_have_connect_types(declaration, planner.catalog);
         let conditions: Vec<_> =
             self.conditions.iter().chain(self.joins.iter().flat_map(|join| &join.conditions)).collect();
         let named = &mut planner.sources.borrow_mut()[stored.index];
