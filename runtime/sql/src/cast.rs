@@ -6,26 +6,21 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use base64::Engine;
-use base64::alphabet::{STANDARD, URL_SAFE};
-use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use base64::prelude::BASE64_STANDARD;
 use jiff::civil::Time;
 use levada_model::json;
 use levada_model::json::Choice;
-use levada_model::{Counting, IntegerError, Number, TimeCause, TimeReading, Timestamp, parse_boolean, parse_integer};
+use levada_model::{IntegerError, Number, Timestamp, parse_base64, parse_boolean, parse_integer};
 use rust_decimal::prelude::ToPrimitive;
 use rust_decimal::{Decimal, RoundingStrategy};
 
 use crate::calendar::DAY_MS;
 use crate::embedded::open_string;
 use crate::limits::SQL_RECORD_WORK_BYTES_MAX;
+use crate::time_units::{Doubts, NO_DATE, NO_TIMESTAMP};
 use crate::types::Type;
 use crate::value::{Failure, Value, decimal_to_double, double_to_decimal, parse_number};
 
-const ANY_PADDING: GeneralPurposeConfig =
-    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
-static BASE64_ALPHABETS: [GeneralPurpose; 2] =
-    [GeneralPurpose::new(&STANDARD, ANY_PADDING), GeneralPurpose::new(&URL_SAFE, ANY_PADDING)];
 const NO_NUMBER: Failure = Failure::Invalid("expected a number");
 /// The failure for a decimal that has come without its schema.
 const UNREAD_DECIMAL: Failure = Failure::Invalid(
@@ -40,41 +35,50 @@ impl<'a> Value<'a> {
     /// The value of valid JSON text, which has no space around it.
     ///
     /// # Errors
-    /// If it does not fit the type.
+    /// If it does not fit the type, or has a number for a time that is probably in another unit.
     pub fn from_json(text: &'a str, ty: &Type) -> Result<Self, Failure> {
+        Self::read_json(text, ty, &mut Doubts::Rejected)
+    }
+
+    /// The same for JSON that can have times.
+    pub(crate) fn read_json(text: &'a str, ty: &Type, doubts: &mut Doubts<'_>) -> Result<Self, Failure> {
         match (text.as_bytes().first(), ty) {
             (Some(b'n'), _) => Ok(Self::Null),
             (_, Type::Json) => Ok(Self::Json(text.into())),
             // Most numbers of records are plain integers.
             (_, Type::Int | Type::BigInt) if let Ok(number) = text.parse() => fit_int(number, ty),
             (Some(b'"'), Type::String) => Ok(json::string(text).map_or(Self::Null, Self::String)),
-            (Some(b'"'), _) if !ty.is_nested() => Self::from_text(json::string(text).unwrap_or_default(), ty),
-            (Some(b'"'), _) => Value::from_json(&open_string(text).ok_or(expected(ty))?, ty).map(Value::into_owned),
+            (Some(b'"'), _) if !ty.is_nested() => Self::read_text(json::string(text).unwrap_or_default(), ty, doubts),
+            (Some(b'"'), _) => {
+                Value::read_json(&open_string(text).ok_or(expected(ty))?, ty, doubts).map(Value::into_owned)
+            }
             (Some(b'['), Type::Array(ty)) => {
                 let mut size = Size::default();
-                let values = json::elements(text).map(|element| size.add(Self::from_json(element, ty)?));
+                let values = json::elements(text).map(|element| size.add(Self::read_json(element, ty, doubts)?));
                 values.collect::<Result<_, _>>().map(Self::Array)
             }
             (Some(b'{'), Type::Map(ty)) => {
                 let mut size = Size::default();
-                let entries = json::members(text).map(|(key, value)| Ok((key, size.add(Self::from_json(value, ty)?)?)));
+                let entries =
+                    json::members(text).map(|(key, value)| Ok((key, size.add(Self::read_json(value, ty, doubts)?)?)));
                 entries.collect::<Result<_, _>>().map(Self::map)
             }
             (Some(b'{'), Type::Struct(fields)) => to_struct(
                 &json::members(text).map(|(name, value)| (name, Self::json(value))).collect::<Vec<_>>(),
                 fields,
                 false,
+                doubts,
             ),
             (Some(b'[' | b'{'), Type::String) => Ok(Self::String(Self::Json(text.into()).to_json().into())),
             (Some(b'-' | b'0'..=b'9' | b't' | b'f'), _) if !ty.is_nested() && *ty != Type::Bytes => {
-                Self::from_text(text.into(), ty)
+                Self::read_text(text.into(), ty, doubts)
             }
             _ => Err(misfit(text, ty)),
         }
     }
 
     /// The value of a text: a field of CSV, a key, a JSON string.
-    pub(crate) fn from_text(text: Cow<'a, str>, ty: &Type) -> Result<Self, Failure> {
+    pub(crate) fn read_text(text: Cow<'a, str>, ty: &Type, doubts: &mut Doubts<'_>) -> Result<Self, Failure> {
         if *ty == Type::String {
             return Ok(Self::String(text));
         }
@@ -94,11 +98,11 @@ impl<'a> Value<'a> {
                 return fit_decimal(number, *precision, *scale);
             }
             Type::Decimal { .. } => parse_number(text).map(|number| number.cast(ty)).transpose()?,
-            Type::Bytes => decode_base64(text).map(|bytes| Self::Bytes(bytes.into())),
-            Type::Timestamp | Type::Date => Some(read_time(text, ty)?),
+            Type::Bytes => parse_base64(text).map(|bytes| Self::Bytes(bytes.into())),
+            Type::Timestamp | Type::Date => Some(doubts.time_of_text(text, ty)?),
             Type::Time => parse_time_of_day(text).map(Self::Time),
             Type::Json | Type::Array(_) | Type::Map(_) | Type::Struct(_) => {
-                let value = json::check(text.as_bytes()).ok().map(|json| Value::from_json(json, ty));
+                let value = json::check(text.as_bytes()).ok().map(|json| Value::read_json(json, ty, doubts));
                 value.transpose()?.map(Value::into_owned)
             }
             _ => None,
@@ -125,17 +129,18 @@ impl<'a> Value<'a> {
     /// The result of `CAST`. An integer loses the fraction, and a `DECIMAL` is rounded half up. A text becomes a JSON string.
     ///
     /// # Errors
-    /// If the value does not fit the type.
+    /// If the value does not fit the type, or has a number for a time that is probably in another unit.
     pub fn cast(self, to: &Type) -> Result<Self, Failure> {
-        self.change_type(to, true)
+        self.change_type(to, true, &mut Doubts::Rejected)
     }
 
     /// The conversion where no `CAST` is written: JSON must fit the type.
     pub(crate) fn convert(self, to: &Type) -> Result<Self, Failure> {
-        self.change_type(to, false)
+        self.change_type(to, false, &mut Doubts::Rejected)
     }
 
-    fn change_type(self, to: &Type, is_cast: bool) -> Result<Self, Failure> {
+    /// [`cast`](Self::cast) or [`convert`](Self::convert), for a value whose numbers can become times.
+    pub(crate) fn change_type(self, to: &Type, is_cast: bool, doubts: &mut Doubts<'_>) -> Result<Self, Failure> {
         let mut size = Size::default();
         Ok(match (self, to) {
             (Self::Null, _) => Self::Null,
@@ -152,9 +157,9 @@ impl<'a> Value<'a> {
             (Self::String(text), Type::Int | Type::BigInt) => {
                 parse_number(text.trim()).ok_or_else(|| misfit(&text, &Type::Double))?.cast(to)?
             }
-            (Self::Json(Cow::Borrowed(text)), _) => Self::from_json(text, to)?,
-            (Self::Json(Cow::Owned(text)), _) => Value::from_json(&text, to)?.into_owned(),
-            (Self::String(text), _) => Self::from_text(text, to)?,
+            (Self::Json(Cow::Borrowed(text)), _) => Self::read_json(text, to, doubts)?,
+            (Self::Json(Cow::Owned(text)), _) => Value::read_json(&text, to, doubts)?.into_owned(),
+            (Self::String(text), _) => Self::read_text(text, to, doubts)?,
             (value, Type::String) => Self::String(value.to_text()?),
             (Self::Int(number) | Self::Timestamp(number), Type::Int | Type::BigInt) => fit_int(number, to)?,
             (Self::Decimal(number), Type::Int | Type::BigInt) => {
@@ -171,8 +176,7 @@ impl<'a> Value<'a> {
                 fit_decimal(double_to_decimal(number).ok_or(Failure::OVERFLOW)?, *precision, *scale)?
             }
             (Self::Boolean(truth), Type::Int | Type::BigInt) => Self::Int(truth.into()),
-            (Self::Int(number), Type::Date) => read_time(&number.to_string(), to)?,
-            (Self::Int(ms), Type::Timestamp) => Self::Timestamp(ms),
+            (Self::Int(number), Type::Date | Type::Timestamp) => doubts.time_of_integer(number, to)?,
             (Self::Date(days), Type::Timestamp) => Self::Timestamp(i64::from(days) * DAY_MS),
             (Self::Timestamp(ms), Type::Date) => {
                 Self::Date(ms.div_euclid(DAY_MS).try_into().map_err(|_| Failure::YEAR)?)
@@ -181,16 +185,16 @@ impl<'a> Value<'a> {
             (Self::Array(values), Type::Array(ty)) => Self::Array(
                 values
                     .iter()
-                    .map(|value| size.add(value.clone().change_type(ty, is_cast)?))
+                    .map(|value| size.add(value.clone().change_type(ty, is_cast, doubts)?))
                     .collect::<Result<_, _>>()?,
             ),
             (Self::Map(entries), Type::Map(ty)) => {
                 let entries = entries
                     .iter()
-                    .map(|(key, value)| Ok((key.clone(), size.add(value.clone().change_type(ty, is_cast)?)?)));
+                    .map(|(key, value)| Ok((key.clone(), size.add(value.clone().change_type(ty, is_cast, doubts)?)?)));
                 Self::Map(entries.collect::<Result<_, _>>()?)
             }
-            (Self::Struct(members), Type::Struct(fields)) => to_struct(&members, fields, is_cast)?,
+            (Self::Struct(members), Type::Struct(fields)) => to_struct(&members, fields, is_cast, doubts)?,
             (value @ Self::Boolean(_), Type::Boolean)
             | (value @ Self::Double(_), Type::Double)
             | (value @ Self::Bytes(_), Type::Bytes)
@@ -241,18 +245,13 @@ pub(crate) fn expected(ty: &Type) -> Failure {
         Type::Double | Type::Decimal { .. } => return NO_NUMBER,
         Type::String => "expected UTF-8 text",
         Type::Bytes => "expected base64",
-        Type::Date => "expected a date like 2026-01-31, or days since 1970",
+        Type::Date => NO_DATE,
         Type::Time => "expected a time like 12:30:00, or milliseconds since midnight",
-        Type::Timestamp => "expected a time like 2026-01-31T12:00:00Z, or milliseconds since 1970",
+        Type::Timestamp => NO_TIMESTAMP,
         Type::Json => "expected JSON",
         Type::Array(_) => "expected an array",
         Type::Map(_) | Type::Struct(_) => "expected an object",
     })
-}
-
-/// The bytes of base64 in either alphabet, with or without padding.
-pub(crate) fn decode_base64(text: &str) -> Option<Vec<u8>> {
-    BASE64_ALPHABETS.iter().find_map(|base64| base64.decode(text).ok())
 }
 
 /// The failure for a text that is not of this type.
@@ -271,7 +270,7 @@ fn looks_like_decimal(text: &str) -> bool {
     if text.starts_with(r#"{"scale":"#) {
         return true;
     }
-    let is_base64 = text.len() <= DECIMAL_CHARS_MAX && text.len().is_multiple_of(4) && decode_base64(text).is_some();
+    let is_base64 = text.len() <= DECIMAL_CHARS_MAX && text.len().is_multiple_of(4) && parse_base64(text).is_some();
     let has_both_cases = text.bytes().skip(1).any(|byte| byte.is_ascii_uppercase())
         && text.bytes().any(|byte| byte.is_ascii_lowercase());
     is_base64 && (text.ends_with('=') || has_both_cases)
@@ -281,35 +280,18 @@ fn to_struct<'a>(
     members: &[(Cow<'a, str>, Value<'a>)],
     fields: &[(String, Type)],
     is_cast: bool,
+    doubts: &mut Doubts<'_>,
 ) -> Result<Value<'a>, Failure> {
     let mut size = Size::default();
     let values = fields.iter().map(|(name, ty)| {
         let choice = Choice::among(members.iter().map(|member| (Cow::Borrowed(&*member.0), member)), name, false);
         let member = choice.get().map_err(Failure::Invalid)?;
-        let value = member.map_or(Ok(Value::Null), |member| member.1.clone().change_type(ty, is_cast))?;
+        let value = member
+            .map_or(Ok(Value::Null), |member| member.1.clone().change_type(ty, is_cast, &mut doubts.within(name)))?;
         let same_name = member.filter(|member| member.0 == **name).map(|member| member.0.clone());
         Ok((same_name.unwrap_or_else(|| name.clone().into()), size.add(value)?))
     });
     values.collect::<Result<Arc<_>, _>>().map(Value::Struct)
-}
-
-/// The `TIMESTAMP` or the `DATE` of a number or a date. A date that has several meanings, or is too late, says so.
-///
-/// Values are converted without their record, so a doubt cannot be counted here. It has an unusual result, for which the column or
-/// the expression calls `time_units::check_units`.
-fn read_time(text: &str, ty: &Type) -> Result<Value<'static>, Failure> {
-    let is_date = *ty == Type::Date;
-    let reading = TimeReading::of(text, if is_date { Counting::DateColumn } else { Counting::Assumed });
-    let reading = reading.map_err(|error| match error.cause {
-        TimeCause::DayOrMonth => {
-            Failure::Invalid("the order of day and month is not known; give it to PARSE_DATE or PARSE_TIMESTAMP")
-        }
-        TimeCause::Zone => Failure::Invalid("the time zone is not known; read it with PARSE_TIMESTAMP"),
-        TimeCause::Range => Failure::YEAR,
-        TimeCause::Spelling => expected(ty),
-    })?;
-    let time = reading.or_warn(|_| ());
-    Ok(if is_date { Value::Date(time.days() as i32) } else { Value::Timestamp(time.ms.0) })
 }
 
 fn parse_time_of_day(text: &str) -> Option<i32> {

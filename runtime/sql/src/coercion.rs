@@ -8,6 +8,7 @@ use crate::expression::{Bound, Node, Test};
 use crate::newer;
 use crate::syntax::Operator;
 use crate::time_order::has_iso_day;
+use crate::time_units::Doubts;
 use crate::types::{DECIMAL_DIGITS_MAX, Type};
 use crate::value::{Failure, Value, parse_number};
 
@@ -50,7 +51,7 @@ impl Operand {
             }
             // It must fit as the JSON of a record must, so `'2.5'` is no `INT`.
             (Some(value), _) if !self.ty().converts_to(beside) && self.ty().converts_as_literal(beside) => {
-                let read = Value::from_json(&value.to_json(), beside).map(Value::into_owned);
+                let read = Value::read_json(&value.to_json(), beside, &mut Doubts::Settled).map(Value::into_owned);
                 read.ok().map(|value| (beside.clone(), Node::Constant(value)))
             }
             _ => None,
@@ -141,9 +142,7 @@ impl Operand {
 
     /// Converts it. A constant that does not fit is an error.
     fn convert_checked(&mut self, conversion: Conversion, to: &Type) -> Result<(), SqlError> {
-        if let Some(Err(Failure::Invalid(cause))) =
-            self.bound.constant().map(|value| conversion.apply(value.borrowed()))
-        {
+        if let Some(Failure::Invalid(cause)) = self.bound.constant().and_then(|value| conversion.failure(value)) {
             return Err(SqlError::invalid(self.span, format!("invalid {to} {}: {cause}", self.bound.label())));
         }
         self.convert(conversion, to);

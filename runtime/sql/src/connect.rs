@@ -1,15 +1,15 @@
 //! The `payload` of a message that Kafka Connect's JSON converter has written with its `schema`, as Debezium does by default.
 //!
 //! The schema says which strings are decimals in base64, and which unit each time has. A decimal becomes a number. A time stays
-//! the number that it is, so that queries can compute with it, and gets its unit when it becomes a time.
+//! the number that it is, so that queries can compute with it, and gets its unit when it becomes a time. Not here: what each value
+//! means ([`ConnectType`]).
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
-use levada_model::json::{self, Choice};
-use levada_model::{ConnectType, Counting, TimeReading, TimeUnit};
+use levada_model::json::{self, Choice, member};
+use levada_model::{ConnectPlaces, ConnectType, TimeUnit};
 
-use crate::cast::decode_base64;
+use crate::faults::StatedTimes;
 use crate::types::Type;
 use crate::value::Value;
 
@@ -20,19 +20,7 @@ pub(crate) const PAYLOAD: &str = "payload";
 #[derive(Default)]
 pub(crate) struct Payloads<'a> {
     schema: &'a str,
-    encoding: Option<Encoding<'a>>,
-}
-
-/// The numbers of the current record whose unit its schema states, and whether each is a time of day.
-#[derive(Debug, Default)]
-pub(crate) struct StatedTimes(BTreeMap<(i64, bool), Value<'static>>);
-
-/// The parts of a schema whose JSON is not what it seems.
-enum Encoding<'a> {
-    Value(ConnectType),
-    Struct(BTreeMap<Cow<'a, str>, Self>),
-    /// An array or a map.
-    List(Box<Self>),
+    places: Option<ConnectPlaces>,
 }
 
 impl<'a> Payloads<'a> {
@@ -46,104 +34,15 @@ impl<'a> Payloads<'a> {
     ) -> Option<String> {
         // Many other messages have a payload too, and this search is much faster than a scan.
         memchr::memmem::find(message.as_bytes(), br#""schema""#)?;
-        let (_, schema) = json::members(message).find(|(name, _)| name == "schema")?;
+        let schema = member(message, "schema")?;
         if schema != self.schema {
-            *self = Self { schema, encoding: Encoding::of(schema) };
+            *self = Self { schema, places: places_of(schema) };
         }
         let mut out = Vec::new();
-        self.encoding.as_ref()?.write(payload, ty, times, &mut out);
+        self.places.as_ref()?.rewrite(payload, ty, part_type, &mut out, &mut |kind, json, ty, out| {
+            write_value(kind, json, ty, times, out)
+        });
         Some(String::from_utf8(out).expect("JSON is UTF-8"))
-    }
-}
-
-impl StatedTimes {
-    pub(crate) fn clear(&mut self) {
-        // It runs for each record, and clearing an empty tree is not free.
-        if !self.0.is_empty() {
-            self.0.clear();
-        }
-    }
-
-    /// The time for a value that is converted to `to`, if the schema has that number as such a time.
-    pub(crate) fn get(&self, value: &Value<'_>, to: &Type) -> Option<Value<'static>> {
-        let number = match value {
-            _ if self.0.is_empty() || !to.is_time() => return None,
-            Value::Int(number) => *number,
-            Value::Json(text) => text.parse().ok()?,
-            _ => return None,
-        };
-        self.0.get(&(number, *to == Type::Time)).cloned()
-    }
-}
-
-impl<'a> Encoding<'a> {
-    /// None if all of its values are what they seem.
-    fn of(schema: &'a str) -> Option<Self> {
-        levada_model::give_way();
-        let name = member(schema, "name").and_then(json::string).unwrap_or_default();
-        let scale = member(schema, "parameters").and_then(|parameters| member(parameters, "scale"));
-        Some(match ConnectType::named(&name, scale.map(|scale| scale.trim_matches('"'))) {
-            Some(ConnectType::Time(TimeUnit::Milliseconds) | ConnectType::Timestamp(TimeUnit::Milliseconds)) => {
-                return None;
-            }
-            Some(kind) => Self::Value(kind),
-            _ if let Some(fields) = member(schema, "fields") => {
-                let fields = json::elements(fields)
-                    .filter_map(|field| Some((json::string(member(field, "field")?)?, Self::of(field)?)));
-                Self::Struct(Some(fields.collect::<BTreeMap<_, _>>()).filter(|fields| !fields.is_empty())?)
-            }
-            _ => Self::List(Self::of(member(schema, "items").or_else(|| member(schema, "values"))?)?.into()),
-        })
-    }
-
-    /// A value stays as it is if it does not fit its schema, or if `ty` asks for its stored form.
-    fn write(&self, value: &str, ty: &Type, times: &mut StatedTimes, out: &mut Vec<u8>) {
-        if matches!(self, Self::Struct(_) | Self::List(_)) && value.starts_with(['{', '[']) {
-            return json::rewrite_parts(
-                value,
-                out,
-                &mut |name, part, out| match (self.part(name), part_type(ty, name)) {
-                    (Some(encoding), Some(ty)) => encoding.write(part, ty, times, out),
-                    _ => out.extend_from_slice(part.as_bytes()),
-                },
-            );
-        }
-        let takes_number = ty.is_number() || *ty == Type::Json;
-        let decoded = match self {
-            Self::Value(ConnectType::Decimal(scale)) if takes_number => decimal(value, *scale),
-            Self::Value(ConnectType::VariableDecimal) if takes_number => variable_decimal(value),
-            _ => match self.time(value) {
-                Some((_, time)) if ty.is_time() => time.cast(ty).ok().map(|time| time.to_json()),
-                Some((number, time)) => {
-                    times.0.insert((number, matches!(self, Self::Value(ConnectType::Time(_)))), time);
-                    None
-                }
-                None => None,
-            },
-        };
-        out.extend_from_slice(decoded.as_deref().unwrap_or(value).as_bytes());
-    }
-
-    fn part(&self, name: Option<&str>) -> Option<&Self> {
-        match self {
-            Self::Struct(fields) => fields.get(name?),
-            Self::List(element) => Some(element),
-            _ => None,
-        }
-    }
-
-    /// The number of a time, and that time.
-    fn time(&self, value: &str) -> Option<(i64, Value<'static>)> {
-        let number = value.parse::<i64>().ok()?;
-        let time = match *self {
-            Self::Value(ConnectType::Date) => Value::Date(number.try_into().ok()?),
-            Self::Value(ConnectType::Time(unit)) => {
-                Value::from_text(milliseconds(value, unit)?.to_string().into(), &Type::Time).ok()?
-            }
-            Self::Value(ConnectType::Timestamp(unit)) => Value::Timestamp(milliseconds(value, unit)?),
-            _ => return None,
-        };
-        Some((number, time))
     }
 }
 
@@ -168,30 +67,40 @@ fn part_type<'t>(ty: &'t Type, name: Option<&str>) -> Option<&'t Type> {
     }
 }
 
-fn member<'a>(object: &'a str, name: &str) -> Option<&'a str> {
-    json::members(object).find(|member| member.0 == name).map(|member| member.1)
-}
-
-fn milliseconds(number: &str, unit: TimeUnit) -> Option<i64> {
-    Some(TimeReading::of(number, Counting::Written(unit)).ok()?.certain().ok()?.ms.0)
-}
-
-fn variable_decimal(object: &str) -> Option<String> {
-    decimal(member(object, "value")?, member(object, "scale")?.parse().ok()?)
-}
-
-/// The digits of a JSON string with the base64 of an integer in two's complement, with the highest byte first.
-fn decimal(string: &str, scale: i16) -> Option<String> {
-    let bytes = decode_base64(&json::string(string)?)?;
-    let (first, rest) = bytes.split_first()?;
-    let mut unscaled = i128::from(first.cast_signed());
-    for byte in rest {
-        unscaled = unscaled.checked_mul(256)?.checked_add((*byte).into())?;
+/// None if all values of the schema are what they seem. SQL reads milliseconds without help.
+fn places_of(schema: &str) -> Option<ConnectPlaces> {
+    levada_model::give_way();
+    let name = member(schema, "name").and_then(json::string).unwrap_or_default();
+    let scale = member(schema, "parameters").and_then(|parameters| member(parameters, "scale"));
+    match ConnectType::named(&name, scale.map(|scale| scale.trim_matches('"'))) {
+        Some(ConnectType::Time(TimeUnit::Milliseconds) | ConnectType::Timestamp(TimeUnit::Milliseconds)) => None,
+        Some(kind) => Some(ConnectPlaces::Value(kind)),
+        None if let Some(fields) = member(schema, "fields") => ConnectPlaces::of_fields(
+            json::elements(fields)
+                .filter_map(|field| Some((json::string(member(field, "field")?)?.into_owned(), places_of(field)?))),
+        ),
+        None => {
+            let part = member(schema, "items").or_else(|| member(schema, "values"))?;
+            Some(ConnectPlaces::Each(places_of(part)?.into()))
+        }
     }
-    let Ok(scale @ 1..=40) = usize::try_from(scale) else {
-        return Some(if scale == 0 { unscaled.to_string() } else { format!("{unscaled}e{}", -i32::from(scale)) });
+}
+
+/// Writes a value for the type `ty`. None if it stays as it is: it does not fit its schema, or `ty` asks for its stored form.
+fn write_value(kind: ConnectType, json: &str, ty: &Type, times: &mut StatedTimes, out: &mut Vec<u8>) -> Option<()> {
+    let Some(time) = kind.time(json) else {
+        return if ty.is_number() || *ty == Type::Json { kind.write_number(json, out) } else { None };
     };
-    let digits = format!("{:0width$}", unscaled.unsigned_abs(), width = scale + 1);
-    let (whole, fraction) = digits.split_at(digits.len() - scale);
-    Some(format!("{}{whole}.{fraction}", if unscaled < 0 { "-" } else { "" }))
+    let time = match kind {
+        ConnectType::Date => Value::Date(time.days().try_into().ok()?),
+        ConnectType::Time(_) if time.days() == 0 => Value::Time(time.ms.0 as i32),
+        ConnectType::Timestamp(_) => Value::Timestamp(time.ms.0),
+        _ => return None,
+    };
+    if !ty.is_time() {
+        times.add(json.parse().ok()?, time);
+        return None;
+    }
+    time.cast(ty).ok()?.write_json(out);
+    Some(())
 }

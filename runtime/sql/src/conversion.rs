@@ -6,7 +6,7 @@ use levada_model::{Counting, Timestamp};
 
 use crate::faults::Faults;
 use crate::time_order::has_iso_day;
-use crate::time_units::{as_written, check_units, has_unit, is_usual};
+use crate::time_units::{Doubts, Role};
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
@@ -25,21 +25,26 @@ pub(crate) enum Conversion {
 }
 
 impl Conversion {
-    pub(crate) fn apply<'a>(&self, value: Value<'a>) -> Result<Value<'a>, Failure> {
+    /// Why it fails for a value, if it does.
+    pub(crate) fn failure(&self, value: &Value<'_>) -> Option<Failure> {
+        self.apply(value.borrowed(), &mut Doubts::Settled).err()
+    }
+
+    fn apply<'a>(&self, value: Value<'a>, doubts: &mut Doubts<'_>) -> Result<Value<'a>, Failure> {
         match self {
             Self::Number => value.number(),
-            Self::NumberOrTime if value.time_in_text().is_some() => value.convert(&Type::Timestamp),
+            Self::NumberOrTime if value.time_in_text().is_some() => value.change_type(&Type::Timestamp, false, doubts),
             Self::NumberOrTime => value.number(),
             Self::Text if matches!(&value, Value::Json(text) if !text.starts_with('"')) => Err(Failure::Invalid(
                 "expected a string, because it is compared with a text; write a number without quotes, or TIMESTAMP '…'",
             )),
             Self::Text => value.convert(&Type::String),
             Self::Day => match time_in_other_form(&value) {
-                Some(ty) => day_text(value.convert(&ty)?),
-                None => Self::Text.apply(value),
+                Some(ty) => day_text(change_type(value, &ty, false, doubts)?),
+                None => Self::Text.apply(value, doubts),
             },
-            Self::Implicit(ty) => value.convert(ty),
-            Self::Cast(ty) => value.cast(ty),
+            Self::Implicit(ty) => change_type(value, ty, false, doubts),
+            Self::Cast(ty) => change_type(value, ty, true, doubts),
         }
     }
 
@@ -52,15 +57,7 @@ impl Conversion {
         {
             return Value::Int(number);
         }
-        let converted = match self {
-            Self::Implicit(ty) | Self::Cast(ty) if ty.contains(Type::is_time) => {
-                self.to_times(subject, value, ty, faults)
-            }
-            Self::Day if let Some(ty) = time_in_other_form(value) => {
-                Self::Implicit(ty.clone()).to_times(subject, value, &ty, faults).and_then(day_text)
-            }
-            _ => self.apply(value.clone()),
-        };
+        let converted = self.apply(value.clone(), &mut Doubts::counted(Role::Expression, subject, faults));
         let converted = converted.and_then(|converted| match converted {
             Value::String(Cow::Borrowed(_)) => Ok(converted),
             _ => faults.spend(converted.size_bytes()).map(|()| converted),
@@ -70,32 +67,6 @@ impl Conversion {
             Value::Null
         })
     }
-
-    fn to_times<'a>(
-        &self,
-        subject: &str,
-        value: &Value<'a>,
-        ty: &Type,
-        faults: &mut Faults,
-    ) -> Result<Value<'a>, Failure> {
-        if let Some(time) = faults.stated_times.get(value, ty) {
-            return time.cast(ty);
-        }
-        let converted = self.apply(value.clone());
-        if *ty == Type::Timestamp && looks_like_days(value) {
-            let reason = "that is read as milliseconds, but looks like days: write CAST(… AS DATE) around it";
-            faults.doubt(&format!("a time in {subject}"), reason, value);
-        }
-        let is_time = matches!(value, Value::Timestamp(_) | Value::Date(_));
-        if !is_usual(converted.as_ref())
-            && !is_time
-            && has_unit(ty)
-            && let Ok(written) = value.borrowed().cast(&as_written(ty))
-        {
-            check_units(subject, &written, ty, faults);
-        }
-        converted
-    }
 }
 
 /// The type of a number beside a day. Milliseconds that are small enough to be days would be in the first hour of 1970.
@@ -103,14 +74,12 @@ pub(crate) fn type_beside_day(number: &str) -> Type {
     if Counting::days_in(number.trim_matches('"')).is_some() { Type::Date } else { Type::Timestamp }
 }
 
-/// Whether a number is a day from 2000 to 2099, as a `DATE` is written. A round number is more likely a small time that is meant.
-fn looks_like_days(value: &Value<'_>) -> bool {
-    let days = match value {
-        Value::Int(days) => Some(*days),
-        Value::Json(text) if text.len() == 5 => text.parse().ok(),
-        _ => None,
-    };
-    days.is_some_and(|days| (10_957..47_482).contains(&days) && days % 100 != 0)
+/// A number that the schema in its record calls a time is converted as that time.
+fn change_type<'a>(value: Value<'a>, ty: &Type, is_cast: bool, doubts: &mut Doubts<'_>) -> Result<Value<'a>, Failure> {
+    match doubts.stated_time(&value, ty) {
+        Some(time) => time.cast(ty),
+        None => value.change_type(ty, is_cast, doubts),
+    }
 }
 
 /// The type of JSON that is a number, or a time that does not begin like `2026-01-31`.

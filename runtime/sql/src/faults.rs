@@ -1,11 +1,12 @@
 //! The counts of failed expressions and skipped records in a batch, each with its cause and one example.
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
 use levada_model::{Offset, Timestamp, give_way_now};
 
-use crate::connect::StatedTimes;
 use crate::limits::{SQL_RECORD_WORK_BYTES_MAX, SQL_VALUE_BYTES_MAX};
+use crate::types::Type;
 use crate::value::{Failure, Value};
 
 /// Most characters that a message quotes of a value or an expression.
@@ -51,6 +52,10 @@ pub enum FaultKind {
     /// Its value is used, but is probably not what was meant, such as a time in another unit than milliseconds.
     Doubtful,
 }
+
+/// The numbers of the current record whose unit its schema states, and whether each is a time of day.
+#[derive(Debug, Default)]
+pub(crate) struct StatedTimes(BTreeMap<(i64, bool), Value<'static>>);
 
 #[derive(Debug)]
 struct Entry {
@@ -187,6 +192,30 @@ impl Faults {
         if offsets.last() != Some(&self.offset) {
             offsets.push(self.offset);
         }
+    }
+}
+
+impl StatedTimes {
+    pub(crate) fn add(&mut self, number: i64, time: Value<'static>) {
+        self.0.insert((number, matches!(time, Value::Time(_))), time);
+    }
+
+    fn clear(&mut self) {
+        // It runs for each record, and clearing an empty tree is not free.
+        if !self.0.is_empty() {
+            self.0.clear();
+        }
+    }
+
+    /// The time for a value that is converted to `to`, if the schema has that number as such a time.
+    pub(crate) fn get(&self, value: &Value<'_>, to: &Type) -> Option<Value<'static>> {
+        let number = match value {
+            _ if self.0.is_empty() || !to.is_time() => return None,
+            Value::Int(number) => *number,
+            Value::Json(text) => text.parse().ok()?,
+            _ => return None,
+        };
+        self.0.get(&(number, *to == Type::Time)).cloned()
     }
 }
 

@@ -28,6 +28,7 @@ use crate::formats::{invalid, read_text_key, write_partition_key, write_text_key
 use crate::limits::SQL_TOP_ROWS_MAX;
 use crate::rows::RowDecoder;
 use crate::syntax::{self, Expr, ExprKind, FrameUnit, List, OverCall, SelectItem, SortOrder};
+use crate::time_units::{Doubts, Role};
 use crate::types::Type;
 use crate::value::{Value, decimal_to_double};
 
@@ -195,7 +196,10 @@ impl OverPlan {
         let number = match (value.borrowed(), unit) {
             (Value::Null, _) => Ok(Value::Null),
             (Value::Time(ms), _) => Ok(Value::Int(ms.into())),
-            (time, FrameUnit::Time) => time.cast(&Type::Timestamp).and_then(|time| time.cast(&Type::BigInt)),
+            (time, FrameUnit::Time) => {
+                let doubts = &mut Doubts::counted(Role::Column, bound.label(), faults);
+                time.change_type(&Type::Timestamp, true, doubts).and_then(|time| time.cast(&Type::BigInt))
+            }
             (number, _) => Ok(number),
         };
         match number.and_then(|number| number.cast(&Type::Double)) {
@@ -234,7 +238,7 @@ impl OverPlan {
         }
         let mut parts = Vec::with_capacity(self.partition.len() + 1);
         let mut key = Vec::with_capacity(group.len() + 8);
-        if read_text_key(group, &mut self.partition.iter().map(Bound::ty), &mut parts).is_ok() {
+        if read_text_key(group, &mut self.partition.iter().map(Bound::ty), &mut parts, &mut Doubts::Settled).is_ok() {
             write_partition_key(&parts, &mut key);
         }
         // The text "7.0" is another group than the number.

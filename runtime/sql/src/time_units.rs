@@ -1,73 +1,145 @@
-//! The check of the unit of a number that has become a time. Not here: which numbers are doubtful ([`TimeDoubt`]).
+//! The one place in SQL where a number becomes a `TIMESTAMP` or a `DATE`, and what happens to the doubt about its unit. Not here:
+//! which numbers are doubtful ([`TimeReading`]).
 
-use levada_model::{Counting, TimeDoubt, TimeReading, TimeUnit, Timestamp};
+use std::fmt;
 
-use crate::calendar::DAY_MS;
+use levada_model::{Counting, TimeCause, TimeDoubt, TimeError, TimeReading, TimeUnit};
+
 use crate::faults::Faults;
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
-/// Whether a conversion to this type can turn a number into a date or a timestamp.
-pub(crate) fn has_unit(ty: &Type) -> bool {
-    ty.contains(|part| matches!(part, Type::Timestamp | Type::Date))
+pub(crate) const NO_DATE: &str = "expected a date like 2026-01-31, or days since 1970";
+pub(crate) const NO_TIMESTAMP: &str = "expected a time like 2026-01-31T12:00:00Z, or milliseconds since 1970";
+
+/// What a conversion does with a number that becomes a time, and is probably in another unit.
+pub(crate) enum Doubts<'d> {
+    /// The number is used as it is, because small times can be meant. The record gets a warning.
+    Counted(Subject<'d>, &'d mut Faults),
+    /// The conversion fails. This is for callers that expect no such number.
+    Rejected,
+    /// There is no doubt, because SQL has written the value, or has counted its doubts before.
+    Settled,
 }
 
-/// Whether a conversion gave only usual times. Then its numbers need no [`check_units`].
-pub(crate) fn is_usual(converted: Result<&Value<'_>, &Failure>) -> bool {
-    match converted {
-        Ok(Value::Timestamp(ms)) => Timestamp(*ms).is_usual(),
-        Ok(Value::Date(days)) => Timestamp(i64::from(*days) * DAY_MS).is_usual(),
-        Ok(Value::Array(values)) => values.iter().all(|value| is_usual(Ok(value))),
-        Ok(Value::Map(members) | Value::Struct(members)) => members.iter().all(|member| is_usual(Ok(&member.1))),
-        Ok(_) => true,
-        Err(failure) => *failure == Failure::Null,
+/// The value that a warning names.
+pub(crate) struct Subject<'d> {
+    role: Role,
+    name: &'d str,
+    /// The struct that has it as a field.
+    outer: Option<&'d Subject<'d>>,
+}
+
+/// What a value is in its query.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Column,
+    Expression,
+    /// The column with the time of the row. No expression of the query can convert it.
+    RowTime,
+}
+
+impl<'d> Doubts<'d> {
+    pub(crate) fn counted(role: Role, name: &'d str, faults: &'d mut Faults) -> Self {
+        Self::Counted(Subject { role, name, outer: None }, faults)
     }
-}
 
-/// The type in which a value keeps its times as they are written.
-pub(crate) fn as_written(ty: &Type) -> Type {
-    match ty {
-        Type::Timestamp | Type::Date => Type::Json,
-        Type::Array(element) => Type::Array(as_written(element).into()),
-        Type::Map(value) => Type::Map(as_written(value).into()),
-        Type::Struct(fields) => Type::Struct(fields.iter().map(|(name, ty)| (name.clone(), as_written(ty))).collect()),
-        other => other.clone(),
-    }
-}
-
-/// Warns of each number that becomes a time in `ty`, and is probably not milliseconds. `written` has the type [`as_written`].
-/// The number is used as it is, because small times can be meant.
-#[cold]
-pub(crate) fn check_units(subject: &str, written: &Value<'_>, ty: &Type, faults: &mut Faults) {
-    match (written, ty) {
-        (_, Type::Timestamp | Type::Date) => {
-            if let Ok(reading) = TimeReading::of(written.to_json().trim_matches('"'), Counting::Assumed) {
-                reading.or_warn(|doubt| warn_of_unit(subject, doubt, &remedy(doubt), written, faults));
+    /// The doubts about a field of the value.
+    pub(crate) fn within<'f>(&'f mut self, name: &'f str) -> Doubts<'f> {
+        match self {
+            Self::Counted(outer, faults) => {
+                Doubts::Counted(Subject { role: outer.role, name, outer: Some(&*outer) }, faults)
             }
+            Self::Rejected => Doubts::Rejected,
+            Self::Settled => Doubts::Settled,
         }
-        (Value::Array(values), Type::Array(ty)) => {
-            values.iter().for_each(|value| check_units(subject, value, ty, faults));
+    }
+
+    /// The time that the schema in the record states for a number that is converted to `ty`.
+    pub(crate) fn stated_time(&self, number: &Value<'_>, ty: &Type) -> Option<Value<'static>> {
+        if let Self::Counted(_, faults) = self { faults.stated_times.get(number, ty) } else { None }
+    }
+
+    /// The `TIMESTAMP` or the `DATE` of a number or a date.
+    pub(crate) fn time_of_text(&mut self, text: &str, ty: &Type) -> Result<Value<'static>, Failure> {
+        self.settle(TimeReading::of(text, self.counting(ty)), &text, ty)
+    }
+
+    /// The same for an integer.
+    #[inline]
+    pub(crate) fn time_of_integer(&mut self, number: i64, ty: &Type) -> Result<Value<'static>, Failure> {
+        self.settle(TimeReading::of_integer(number, self.counting(ty)), &number, ty)
+    }
+
+    fn counting(&self, ty: &Type) -> Counting {
+        match (self, ty) {
+            (Self::Settled, Type::Date) => Counting::CheckedDateColumn,
+            (_, Type::Date) => Counting::DateColumn,
+            (Self::Settled, _) => Counting::Written(TimeUnit::Milliseconds),
+            (Self::Counted(Subject { role: Role::Expression, .. }, _), _) => Counting::Expression,
+            _ => Counting::Assumed,
         }
-        (Value::Map(entries), Type::Map(ty)) => {
-            entries.iter().for_each(|(_, value)| check_units(subject, value, ty, faults));
-        }
-        (Value::Struct(members), Type::Struct(fields)) => {
-            for ((name, value), (_, ty)) in members.iter().zip(&**fields).filter(|(_, field)| has_unit(&field.1)) {
-                check_units(&format!("{subject}->{name}"), value, ty, faults);
+    }
+
+    #[inline]
+    fn settle(
+        &mut self,
+        reading: Result<TimeReading, TimeError>,
+        written: &dyn fmt::Display,
+        ty: &Type,
+    ) -> Result<Value<'static>, Failure> {
+        let reading = reading.map_err(|error| self.failure(&error, ty))?;
+        let time = match self {
+            Self::Counted(subject, faults) => reading.or_warn(|doubt| subject.warn(doubt, written, faults)),
+            Self::Rejected | Self::Settled => {
+                reading.certain().map_err(|_| Failure::Invalid("the number is probably not milliseconds"))?
             }
+        };
+        Ok(if *ty == Type::Date { Value::Date(time.days() as i32) } else { Value::Timestamp(time.ms.0) })
+    }
+
+    /// A number such as 20260131 is no `DATE`. Its warning has the remedy.
+    #[cold]
+    fn failure(&mut self, error: &TimeError, ty: &Type) -> Failure {
+        if let Self::Counted(subject, faults) = self
+            && let Some(doubt) = TimeDoubt::of(&error.text, None)
+        {
+            subject.warn(doubt, &error.text, faults);
         }
-        _ => (),
+        Failure::Invalid(match error.cause {
+            TimeCause::DayOrMonth => {
+                "the order of day and month is not known; give it to PARSE_DATE or PARSE_TIMESTAMP"
+            }
+            TimeCause::Zone => "the time zone is not known; read it with PARSE_TIMESTAMP",
+            TimeCause::Range => Failure::YEAR.cause(),
+            TimeCause::Spelling if *ty == Type::Date => NO_DATE,
+            TimeCause::Spelling => NO_TIMESTAMP,
+        })
     }
 }
 
-/// Counts a record with such a number in `subject`.
-pub(crate) fn warn_of_unit(subject: &str, doubt: TimeDoubt, remedy: &str, number: &Value<'_>, faults: &mut Faults) {
-    let reason = format!("that is read as milliseconds, but looks like {}: {remedy}", doubt.name());
-    faults.doubt(&format!("a time in {subject}"), &reason, number);
+impl Subject<'_> {
+    #[cold]
+    fn warn(&self, doubt: TimeDoubt, number: &dyn fmt::Display, faults: &mut Faults) {
+        let remedy =
+            if self.role == Role::RowTime { "convert it in an earlier query".to_owned() } else { remedy(doubt) };
+        let reason = format!("that is read as milliseconds, but looks like {}: {remedy}", doubt.name());
+        faults.doubt(&format!("a time in {self}"), &reason, &Value::Json(number.to_string().into()));
+    }
+}
+
+impl fmt::Display for Subject<'_> {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.outer {
+            Some(outer) => write!(out, "{outer}->{}", self.name),
+            None => out.write_str(self.name),
+        }
+    }
 }
 
 fn remedy(doubt: TimeDoubt) -> String {
     let conversion = match doubt {
+        TimeDoubt::Days => return "write CAST(… AS DATE) around it".to_owned(),
         TimeDoubt::Unit(TimeUnit::Seconds) => "FROM_UNIXTIME(CAST(n * 1000 AS BIGINT))",
         TimeDoubt::Unit(TimeUnit::Milliseconds) => "FROM_UNIXTIME(n)",
         TimeDoubt::Unit(TimeUnit::Microseconds) => "FROM_UNIXTIME(CAST(n AS BIGINT) / 1000)",

@@ -1,15 +1,11 @@
-//! The values of Kafka Connect's logical types, between their decoded JSON and what they mean: a time is RFC 3339 text, and a
-//! decimal is a number. It works on JSON, so it is the same for all languages. Not here: the names of these types (`levada_model`).
+//! The forms in which readers get, and writers give, the values of Kafka Connect's logical types: a time as RFC 3339 text, and a
+//! decimal as a number. Not here: the names of these types, and what a stored value means ([`ConnectType`]).
 
-use std::collections::BTreeMap;
-
-use levada_model::json::{self, Choice};
-use levada_model::{ConnectType, Number};
+use levada_model::json::{self, Choice, member};
+use levada_model::{ConnectPlaces, ConnectType, Number, TimeUnit};
 
 use crate::error::Mismatch;
-use crate::scalars::{
-    is_in_calendar, parse_base64, parse_decimal, scale_of, write_base64, write_decimal, write_number,
-};
+use crate::scalars::{is_in_calendar, parse_decimal, scale_of, write_base64, write_number};
 use crate::shape::Shape;
 use crate::time::Time;
 use crate::types::Input;
@@ -31,13 +27,6 @@ pub enum Wanted {
     /// The same for each of these members, whose names may have another case.
     Fields(Vec<(String, Self)>),
     /// The same for all elements of an array, or all values of a map.
-    Each(Box<Self>),
-}
-
-/// The places in a value that have logical types.
-pub(crate) enum Places {
-    Value(ConnectType),
-    Fields(BTreeMap<String, Self>),
     Each(Box<Self>),
 }
 
@@ -70,67 +59,32 @@ impl Wanted {
         }
     }
 
-    fn part(&self, name: Option<&str>) -> &Self {
-        match (self, name) {
-            (Self::Json, _) => self,
-            (Self::Each(part), _) => part,
-            (Self::Fields(fields), Some(name)) => {
-                let choice = Choice::among(fields.iter().map(|(name, it)| (name.as_str().into(), it)), name, false);
-                choice.get().ok().flatten().copied().unwrap_or(&Self::Stored)
-            }
-            _ => &Self::Stored,
-        }
-    }
-}
-
-impl Places {
-    /// None if the shape has no logical type.
-    pub(crate) fn of(shape: &Shape) -> Option<Self> {
-        match shape {
-            Shape::Connect(connect) => Some(Self::Value(connect.kind)),
-            Shape::Array(part) | Shape::Map(part) => Some(Self::Each(Self::of(part)?.into())),
-            Shape::Struct(fields) => {
-                let fields = fields.iter().filter_map(|(name, shape)| Some((name.clone(), Self::of(shape)?)));
-                Some(fields.collect::<BTreeMap<_, _>>()).filter(|fields| !fields.is_empty()).map(Self::Fields)
-            }
+    /// Writes decoded JSON in this form. A value that has no such form stays as it is.
+    pub(crate) fn write(&self, places: &ConnectPlaces, json: &str, out: &mut Vec<u8>) {
+        places.rewrite(json, self, Self::part, out, &mut |kind, json, wanted, out| match wanted {
+            Self::Time => write_time(kind, json, out),
+            Self::Number | Self::Json => kind.write_number(json, out),
             _ => None,
-        }
-    }
-
-    /// Writes decoded JSON in the wanted form. A value that has no such form stays as it is.
-    pub(crate) fn write_wanted(&self, json: &str, wanted: &Wanted, out: &mut Vec<u8>) {
-        let start = out.len();
-        let written = match (self, wanted) {
-            (_, Wanted::Stored) => None,
-            (Self::Value(kind), Wanted::Time) => write_time(*kind, json, out),
-            (Self::Value(kind), Wanted::Number | Wanted::Json) => write_exact_number(*kind, json, out),
-            (Self::Fields(_) | Self::Each(_), _) if json.starts_with(['{', '[']) => {
-                return json::rewrite_parts(json, out, &mut |name, part, out| match self.part(name) {
-                    Some(places) => places.write_wanted(part, wanted.part(name), out),
-                    None => out.extend_from_slice(part.as_bytes()),
-                });
-            }
-            _ => None,
-        };
-        if written.is_none() {
-            out.truncate(start);
-            out.extend_from_slice(json.as_bytes());
-        }
+        });
     }
 
     fn part(&self, name: Option<&str>) -> Option<&Self> {
         match self {
-            Self::Fields(fields) => fields.get(name?),
+            Self::Json => Some(self),
             Self::Each(part) => Some(part),
-            Self::Value(_) => None,
+            Self::Fields(fields) => {
+                let fields = fields.iter().map(|(name, wanted)| (name.as_str().into(), wanted));
+                Choice::among(fields, name?, false).get().ok()?.copied()
+            }
+            _ => None,
         }
     }
 }
 
 impl Storing {
     /// Writes JSON that may have both forms.
-    pub(crate) fn write(&mut self, places: &Places, json: &str, out: &mut Vec<u8>) -> Result<(), Mismatch> {
-        if let Places::Value(kind) = places {
+    pub(crate) fn write(&mut self, places: &ConnectPlaces, json: &str, out: &mut Vec<u8>) -> Result<(), Mismatch> {
+        if let ConnectPlaces::Value(kind) = places {
             let start = out.len();
             self.write_value(*kind, json, out)?;
             self.has_changed |= out[start..] != *json.as_bytes();
@@ -182,6 +136,18 @@ impl Storing {
     }
 }
 
+/// None if the shape has no logical type.
+pub(crate) fn places_of(shape: &Shape) -> Option<ConnectPlaces> {
+    match shape {
+        Shape::Connect(connect) => Some(ConnectPlaces::Value(connect.kind)),
+        Shape::Array(part) | Shape::Map(part) => Some(ConnectPlaces::Each(places_of(part)?.into())),
+        Shape::Struct(fields) => {
+            ConnectPlaces::of_fields(fields.iter().filter_map(|(name, shape)| Some((name.clone(), places_of(shape)?))))
+        }
+        _ => None,
+    }
+}
+
 fn within(mismatch: Mismatch, name: Option<&str>, index: usize) -> Mismatch {
     match name {
         Some(name) => mismatch.within(name),
@@ -199,37 +165,17 @@ fn time_of(kind: ConnectType) -> Option<Time> {
 }
 
 fn write_time(kind: ConnectType, json: &str, out: &mut Vec<u8>) -> Option<()> {
-    match kind {
-        ConnectType::DateFields => {
-            let [year, month, day] = ["year", "month", "day"].map(|name| member(json, name)?.parse::<i16>().ok());
-            let date =
-                jiff::civil::Date::new(year.filter(|year| *year > 0)?, month?.try_into().ok()?, day?.try_into().ok()?);
-            json::write_string(&date.ok()?.to_string(), out);
-        }
-        ConnectType::TimeFields => {
-            let [hours, minutes, seconds] =
-                ["hours", "minutes", "seconds"].map(|name| member(json, name)?.parse().ok());
-            let time = jiff::civil::Time::new(hours?, minutes?, seconds?, member(json, "nanos")?.parse().ok()?);
-            json::write_string(&time.ok()?.to_string(), out);
-        }
+    let time = kind.time(json)?;
+    let form = match kind {
         // Debezium writes infinity so. A reader would take the bare number for milliseconds.
-        ConnectType::Date if !is_in_calendar(json.parse().ok()?) => {
+        ConnectType::Date if !is_in_calendar(time.days()) => {
             out.extend_from_slice(format!(r#"{{"{DAYS}":{json}}}"#).as_bytes());
+            return Some(());
         }
-        _ => time_of(kind)?.write(json.parse().ok()?, out),
-    }
-    Some(())
-}
-
-fn write_exact_number(kind: ConnectType, json: &str, out: &mut Vec<u8>) -> Option<()> {
-    let (string, scale) = match kind {
-        ConnectType::Decimal(scale) => (json, scale.into()),
-        ConnectType::VariableDecimal => (member(json, "value")?, member(json, "scale")?.parse().ok()?),
-        _ => return None,
+        ConnectType::DateFields => Time::Date,
+        ConnectType::TimeFields => Time::OfDay(TimeUnit::Nanoseconds),
+        _ => time_of(kind)?,
     };
-    write_decimal(&parse_base64(&json::string(string)?)?, scale, out).ok()
-}
-
-fn member<'a>(object: &'a str, name: &str) -> Option<&'a str> {
-    json::members(object).find(|member| member.0 == name).map(|member| member.1)
+    form.write((time.nanoseconds() / form.unit_ns()).try_into().ok()?, out);
+    Some(())
 }

@@ -22,6 +22,7 @@ use std::panic::{UnwindSafe, catch_unwind};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use levada_model::limits::SCHEMA_BYTES_MAX;
+use levada_model::parse_base64;
 use prost_reflect::DescriptorPool;
 use prost_reflect::prost::Message as _;
 use prost_reflect::prost_types::FileDescriptorProto;
@@ -30,7 +31,7 @@ pub use self::edits::Numbering;
 pub(crate) use self::outline::Outline;
 use self::types::{MessageType, Types};
 use crate::error::{InvalidSchema, Mismatch, shorten};
-use crate::scalars::{parse_base64, read_zigzag, write_zigzag};
+use crate::scalars::{read_zigzag, write_zigzag};
 use crate::shape::Shape;
 use crate::types::{Input, Message, Reference};
 

@@ -1,27 +1,20 @@
 //! What Avro and Protobuf share in records: varints, and the JSON of numbers, bytes, decimals and times.
 
-use std::iter::repeat_n;
 use std::str::FromStr;
 
 use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE, URL_SAFE_NO_PAD};
+use base64::engine::general_purpose::STANDARD;
 use jiff::SignedDuration;
 use jiff::civil::Date;
-use levada_model::json;
 use levada_model::limits::DECODED_BYTES_MAX;
 use levada_model::varint::{self, VarintError};
+use levada_model::{decimal, json};
 
 use crate::error::{Mismatch, shorten};
 
-/// Most digits of a decimal, as in PostgreSQL. The time of a conversion grows with their square.
-pub(crate) const DECIMAL_DIGITS_MAX: usize = 1_000;
-/// The bytes that so many digits and a sign need.
-const DECIMAL_BYTES_MAX: usize = 416;
 /// No scalar grows 32 times when it is encoded and decoded. So up to this size of JSON, with what decoding adds to it, readers can get
 /// the value. An encoder decodes a larger value, to be sure of that.
 pub(crate) const SURELY_READABLE_BYTES: usize = DECODED_BYTES_MAX / 32;
-/// The digits that are converted at once. With one more byte they fit 64 bits.
-const GROUP_DIGITS: u32 = 16;
 pub(crate) const SECONDS_PER_DAY: i64 = 86_400;
 /// The days since 1970 of the years 0 to 9999, which RFC 3339 can express.
 const CALENDAR_DAYS: std::ops::Range<i64> = -719_528..2_932_897;
@@ -125,91 +118,14 @@ pub(crate) fn write_base64(bytes: &[u8], out: &mut Vec<u8>) {
     STANDARD.encode_slice(bytes, &mut out[start..]).expect("the space was added");
 }
 
-/// Reads base64 in the standard alphabet or in that for URLs, with or without padding.
-pub(crate) fn parse_base64(text: &str) -> Option<Vec<u8>> {
-    [&STANDARD, &STANDARD_NO_PAD, &URL_SAFE, &URL_SAFE_NO_PAD].iter().find_map(|form| form.decode(text).ok())
+/// Writes the JSON number for the bytes of a [decimal].
+pub(crate) fn write_decimal(unscaled: &[u8], scale: i32, out: &mut Vec<u8>) -> Result<(), Mismatch> {
+    decimal::write(unscaled, scale, out).map_err(|error| Mismatch::new(format!("a decimal {error}")))
 }
 
-/// Writes a JSON number: `unscaled`, which is big-endian two's complement, divided by 10 to the power of `scale`.
-pub(crate) fn write_decimal(mut unscaled: &[u8], scale: i32, out: &mut Vec<u8>) -> Result<(), Mismatch> {
-    let is_negative = unscaled.first().is_some_and(|byte| *byte >= 0x80);
-    let sign = if is_negative { 0xff } else { 0 };
-    while unscaled.first() == Some(&sign) {
-        unscaled = &unscaled[1..];
-    }
-    if is_negative {
-        out.push(b'-');
-    }
-    let start = out.len();
-    if unscaled.len() < size_of::<i128>() {
-        let number = unscaled.iter().fold(-i128::from(is_negative), |number, byte| number << 8 | i128::from(*byte));
-        write_number(number.unsigned_abs(), out);
-    } else if unscaled.len() <= DECIMAL_BYTES_MAX {
-        let mut magnitude = [&[sign], unscaled].concat();
-        if is_negative {
-            negate(&mut magnitude);
-        }
-        write_magnitude(&mut magnitude, out);
-    }
-    let digits = out.len() - start;
-    if !(1..=DECIMAL_DIGITS_MAX).contains(&digits) {
-        return Err(Mismatch::new(format!("a decimal has more than {DECIMAL_DIGITS_MAX} digits")));
-    }
-    match usize::try_from(scale) {
-        Ok(0) => (),
-        Ok(scale @ ..=DECIMAL_DIGITS_MAX) => {
-            out.splice(start..start, repeat_n(b'0', (scale + 1).saturating_sub(digits)));
-            out.insert(out.len() - scale, b'.');
-        }
-        _ => {
-            out.push(b'e');
-            write_number(-i64::from(scale), out);
-        }
-    }
-    Ok(())
-}
-
-/// The reverse of [`write_decimal`], in the fewest bytes, for a valid JSON number. No digit may be lost, and the unscaled number
-/// has at most `precision` digits.
+/// The bytes of a [decimal] for a valid JSON number.
 pub(crate) fn parse_decimal(number: &str, precision: u32, scale: i32) -> Result<Vec<u8>, Mismatch> {
-    let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
-    let exponent = exponent.parse().unwrap_or(if exponent.starts_with('-') { i32::MIN } else { i32::MAX });
-    let fraction = mantissa.split_once('.').map_or("", |(_, fraction)| fraction);
-    let digits = mantissa.trim_start_matches(['-', '0', '.']).bytes().filter(u8::is_ascii_digit);
-    let written = digits.clone().count();
-    if written == 0 {
-        return Ok(vec![0]);
-    }
-    let wanted = written as i64 + i64::from(exponent) + i64::from(scale) - fraction.len() as i64;
-    let wanted = usize::try_from(wanted).unwrap_or(0);
-    if digits.clone().skip(wanted).any(|digit| digit != b'0') {
-        let detail = format!("{} has more than {scale} digits after the point: round it", shorten(number));
-        return Err(Mismatch::new(detail));
-    }
-    let precision = DECIMAL_DIGITS_MAX.min(precision as usize);
-    if wanted > precision {
-        let rule = format!("expected at most {precision} digits, with {scale} of them after the point");
-        return Err(Mismatch::new(format!("{} is too large: {rule}", shorten(number))));
-    }
-    // Two digits need less than a byte.
-    let mut bytes = vec![0_u8; wanted / 2 + 1];
-    let mut digits = digits.chain(std::iter::repeat(b'0'));
-    for done in (0..wanted).step_by(GROUP_DIGITS as usize) {
-        let count = GROUP_DIGITS.min((wanted - done) as u32);
-        let factor = 10_u64.pow(count);
-        let mut carry = digits.by_ref().take(count as usize).fold(0, |sum, digit| sum * 10 + u64::from(digit - b'0'));
-        for byte in bytes.iter_mut().rev() {
-            carry += u64::from(*byte) * factor;
-            *byte = carry as u8;
-            carry >>= 8;
-        }
-    }
-    if number.starts_with('-') {
-        negate(&mut bytes);
-    }
-    let surplus = bytes.windows(2).take_while(|pair| matches!(pair, [0, 0..0x80] | [0xff, 0x80..=0xff])).count();
-    bytes.drain(..surplus);
-    Ok(bytes)
+    decimal::parse(number, precision, scale).map_err(|error| Mismatch::new(format!("{} {error}", shorten(number))))
 }
 
 /// The scale that a JSON number has as it is written, as in Java's `BigDecimal`. None for other JSON.
@@ -273,31 +189,6 @@ fn write_padded(mut number: u32, digits: u32, out: &mut Vec<u8>) {
         number /= 10;
     }
     out.extend_from_slice(text);
-}
-
-/// Writes the digits of a big-endian number above 0. It divides the number until nothing is left.
-fn write_magnitude(mut magnitude: &mut [u8], out: &mut Vec<u8>) {
-    let start = out.len();
-    while let Some(first) = magnitude.iter().position(|byte| *byte != 0) {
-        magnitude = &mut magnitude[first..];
-        let mut rest = 0;
-        for byte in &mut *magnitude {
-            rest = rest << 8 | u64::from(*byte);
-            *byte = (rest / 10_u64.pow(GROUP_DIGITS)) as u8;
-            rest %= 10_u64.pow(GROUP_DIGITS);
-        }
-        out.extend((0..GROUP_DIGITS).map(|place| b'0' + (rest / 10_u64.pow(place) % 10) as u8));
-    }
-    while out.pop_if(|digit| *digit == b'0').is_some() {}
-    out[start..].reverse();
-}
-
-/// Changes the sign of a number in big-endian two's complement.
-fn negate(bytes: &mut [u8]) {
-    let mut carry = true;
-    for byte in bytes.iter_mut().rev() {
-        (*byte, carry) = (!*byte).overflowing_add(carry.into());
-    }
 }
 
 #[cold]

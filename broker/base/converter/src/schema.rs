@@ -10,12 +10,11 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use levada_model::limits::SCHEMA_BYTES_MAX;
-use levada_model::{CompatibilityPolicy, SchemaType, Unmarked as _};
+use levada_model::{CompatibilityPolicy, ConnectPlaces, SchemaType, Unmarked as _};
 
 pub use self::encoding::Encoded;
 pub use self::spelling::{Difference, MovedMessages, SoughtSchema};
 use crate::avro::{self, Avro};
-use crate::connect::Places;
 use crate::error::{InvalidSchema, Mismatch, printable};
 use crate::json_schema::{self, JsonSchema};
 use crate::protobuf::{self, Protobuf};
@@ -36,7 +35,7 @@ pub struct Schema {
     was_descriptor: bool,
     compiled: Compiled,
     /// Where the first message has logical types of Kafka Connect.
-    places: OnceLock<Option<Places>>,
+    places: OnceLock<Option<ConnectPlaces>>,
 }
 
 enum Compiled {

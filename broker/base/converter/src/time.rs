@@ -63,12 +63,8 @@ impl Time {
     /// The number for a text. No digit of the text may be lost, except those that SQL has only passed on.
     pub(crate) fn parse(self, text: &str, input: Input) -> Result<i64, Mismatch> {
         let Some(ns) = self.nanoseconds(text) else { return Err(self.mismatch(text, "is not a valid")) };
-        let unit_ns = match self {
-            Self::Date => SECONDS_PER_DAY * 1_000_000_000,
-            _ => 10_i64.pow(9 - self.digits()),
-        };
-        let number = ns.div_euclid(unit_ns.into());
-        let lost_ns = ns - number * i128::from(unit_ns);
+        let number = ns.div_euclid(self.unit_ns());
+        let lost_ns = ns - number * self.unit_ns();
         if lost_ns > 0 && (input != Input::Row || lost_ns >= NS_PER_MS) {
             return Err(self.mismatch(text, "is more precise than this"));
         }
@@ -109,6 +105,14 @@ impl Time {
                 let zone = if matches!(self, Self::Instant(_)) { "Z" } else { "" };
                 format!("a text like \"2026-01-31T12:00:00.{fraction}{zone}\", or a number of {unit} since 1970")
             }
+        }
+    }
+
+    /// The length of its unit.
+    pub(crate) fn unit_ns(self) -> i128 {
+        match self {
+            Self::Date => i128::from(SECONDS_PER_DAY) * 1_000_000_000,
+            _ => 10_i128.pow(9 - self.digits()),
         }
     }
 

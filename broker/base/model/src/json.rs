@@ -99,6 +99,11 @@ pub fn members(object: &str) -> impl Iterator<Item = (Cow<'_, str>, &str)> {
     })
 }
 
+/// The value of the first of the [`members`] with this name.
+pub fn member<'a>(object: &'a str, name: &str) -> Option<&'a str> {
+    members(object).find(|member| member.0 == name).map(|member| member.1)
+}
+
 /// The elements of a valid array; nothing for other JSON.
 pub fn elements(array: &str) -> impl Iterator<Item = &str> {
     let mut cursor = Cursor { text: if array.starts_with('[') { array } else { "[]" }, at: 1 };

@@ -14,6 +14,7 @@ mod config;
 mod connect;
 pub mod csv;
 pub mod dead_letter;
+pub mod decimal;
 mod ids;
 pub mod json;
 mod json_test;
@@ -49,7 +50,7 @@ pub use config::{
     CleanupPolicy, Compression, ConfigError, ConfigKey, Durability, OffsetReset, QueueConfig, TableConfig, TierConfig,
     TimestampType, TopicConfig, TopicModule,
 };
-pub use connect::ConnectType;
+pub use connect::{ConnectPlaces, ConnectType};
 pub use ids::{
     BackupId, BackupIdError, ClusterId, DirectoryId, Incarnation, LeaderEpoch, LockId, NodeId, Offset, PartitionIndex,
     ProducerEpoch, ProducerId, QueueEpoch, RegistrationId, SchemaGuid, SchemaId, Sequence, StoreId, Tick, Timestamp,
@@ -69,7 +70,7 @@ pub use rate::{Rate, RateMeter};
 pub use receipt::{QueueReceipt, ReceiptError};
 pub use record::{Header, Record};
 pub use reserve::{ShareUse, ShareUsed, check_share, leaves_reserve, share_of};
-pub use scalar::{IntegerError, Number, parse_boolean, parse_integer};
+pub use scalar::{IntegerError, Number, parse_base64, parse_boolean, parse_integer};
 pub use schema::{
     Compatibility, CompatibilityPolicy, DecodedSchemas, RecordPart, RegistryMode, RequiredSchemas, SchemaChoice,
     SchemaReference, SchemaType, WireFormat,

@@ -1,9 +1,18 @@
-//! The one reader of numbers and booleans in records: in JSON, in a JSON string, in a key or in a cell of CSV. Not here: the
-//! decimal commas of spreadsheets, which `levada_input_formats` turns into JSON first.
+//! The one reader of numbers, booleans and bytes in records: in JSON, in a JSON string, in a key or in a cell of CSV. Not here:
+//! the decimal commas of spreadsheets, which `levada_input_formats` turns into JSON first.
 
 use std::cmp::Ordering;
 
+use base64::Engine as _;
+use base64::alphabet::{STANDARD, URL_SAFE};
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+
 use crate::json;
+
+const ANY_PADDING: GeneralPurposeConfig =
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
+static BASE64_ALPHABETS: [GeneralPurpose; 2] =
+    [GeneralPurpose::new(&STANDARD, ANY_PADDING), GeneralPurpose::new(&URL_SAFE, ANY_PADDING)];
 
 /// A number, as filters and aggregates use it.
 #[derive(Clone, Copy, Debug)]
@@ -94,6 +103,11 @@ pub fn parse_integer(text: &str) -> Result<i64, IntegerError> {
         Some((_, false)) => Err(IntegerError::NotWhole),
         None => Err(IntegerError::Overflow),
     }
+}
+
+/// Reads base64 in the standard alphabet or in that for URLs, with or without padding.
+pub fn parse_base64(text: &str) -> Option<Vec<u8>> {
+    BASE64_ALPHABETS.iter().find_map(|base64| base64.decode(text).ok())
 }
 
 /// Reads `true` or `false`, in any case.

@@ -79,7 +79,7 @@ pub(crate) async fn run(
             attempt.drop_declaration(kind, &name, span, exists, delete_topic).await
         }
         Plan::InsertQuery { name, topic, query, schemas } => attempt.insert_query(&name, &topic, query, *schemas).await,
-        Plan::Write { is_delete, name, topic, records, schemas } => {
+        Plan::Write { is_delete, name, topic, records, schemas, .. } => {
             attempt.write(is_delete, name, &topic, records, *schemas).await
         }
         Plan::Control { action, name } => attempt.control(action, &name).await.map(Some),

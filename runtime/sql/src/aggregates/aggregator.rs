@@ -22,6 +22,7 @@ use super::tail::Tails;
 use crate::faults::{Fault, Faults};
 use crate::formats::read_text_key;
 use crate::limits::SQL_AGGREGATE_CALL_BYTES_MAX;
+use crate::time_units::Doubts;
 use crate::types::Type;
 use crate::value::Value;
 
@@ -472,7 +473,7 @@ fn read_keys<'a>(
     let read = match columns {
         [] => Ok(()),
         [_] if is_string => Value::String(key.into()).cast(&Type::Json).map(|value| row.push(value)),
-        _ => read_text_key(key, &mut columns.iter().map(|column| &column.1), row),
+        _ => read_text_key(key, &mut columns.iter().map(|column| &column.1), row, &mut Doubts::Settled),
     };
     if let Err(failure) = read {
         faults.fail("the group key", failure, &Value::String(key.into()));

@@ -11,6 +11,7 @@ use levada_model::json;
 use super::encoding::{Reader, StateError, put, put_bytes};
 use super::sum::ExactSum;
 use crate::limits::SQL_VALUE_BYTES_MAX;
+use crate::time_units::Doubts;
 use crate::types::Type;
 use crate::value::Value;
 
@@ -331,7 +332,10 @@ impl ListRule {
 
     /// The value of stored JSON.
     pub(super) fn read<'a>(&self, text: &'a [u8]) -> Result<Value<'a>, StateError> {
-        json::check(text).ok().and_then(|text| Value::from_json(text, &self.ty).ok()).ok_or(StateError::Damaged)
+        json::check(text)
+            .ok()
+            .and_then(|text| Value::read_json(text, &self.ty, &mut Doubts::Settled).ok())
+            .ok_or(StateError::Damaged)
     }
 
     /// In the order of a sorted list.

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use levada_model::json;
 use levada_model::{BYTE_ORDER_MARK, Unmarked as _, csv};
 
+use crate::time_units::Doubts;
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
@@ -52,10 +53,10 @@ pub(crate) fn split<'a>(
     }
 }
 
-pub(crate) fn read<'a>(cell: &Cell<'a>, ty: &Type) -> Result<Value<'a>, Failure> {
+pub(crate) fn read<'a>(cell: &Cell<'a>, ty: &Type, doubts: &mut Doubts<'_>) -> Result<Value<'a>, Failure> {
     match cell {
         Some(text) if *ty == Type::Json => Ok(super::keys::guess_json(text).into_owned()),
-        Some(text) if *ty == Type::String || !text.trim().is_empty() => Value::from_text(text.clone(), ty),
+        Some(text) if *ty == Type::String || !text.trim().is_empty() => Value::read_text(text.clone(), ty, doubts),
         _ => Ok(Value::Null),
     }
 }

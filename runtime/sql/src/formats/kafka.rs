@@ -2,6 +2,7 @@
 
 use crate::cast::expected;
 use crate::error::SqlError;
+use crate::time_units::Doubts;
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
@@ -19,14 +20,14 @@ pub(super) fn check(columns: &[(String, Type)], part: &str) -> Result<(), SqlErr
     Err(super::invalid(detail))
 }
 
-pub(crate) fn read<'a>(bytes: &'a [u8], ty: &Type) -> Result<Value<'a>, Failure> {
+pub(crate) fn read<'a>(bytes: &'a [u8], ty: &Type, doubts: &mut Doubts<'_>) -> Result<Value<'a>, Failure> {
     match (ty, <[u8; 4]>::try_from(bytes), <[u8; 8]>::try_from(bytes)) {
         (Type::Bytes, ..) => Ok(Value::Bytes(bytes.into())),
         (Type::String, ..) => str::from_utf8(bytes).map(|text| Value::String(text.into())).map_err(|_| expected(ty)),
         (Type::Int, Ok(bytes), _) => Ok(Value::Int(i32::from_be_bytes(bytes).into())),
         (Type::Int, ..) => Err(Failure::Invalid("expected the 4 bytes of a Java int")),
         (Type::Double, _, Ok(bytes)) => Value::double(f64::from_be_bytes(bytes)),
-        (Type::Timestamp, _, Ok(bytes)) => Ok(Value::Timestamp(i64::from_be_bytes(bytes))),
+        (Type::Timestamp, _, Ok(bytes)) => doubts.time_of_integer(i64::from_be_bytes(bytes), ty),
         (_, _, Ok(bytes)) => Ok(Value::Int(i64::from_be_bytes(bytes))),
         _ => Err(Failure::Invalid("expected the 8 bytes of a Java long or double")),
     }

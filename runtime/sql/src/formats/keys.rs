@@ -10,6 +10,7 @@ use crate::cast::expected;
 use crate::connect::decimal_in_key;
 use crate::error::SqlError;
 use crate::faults::excerpt;
+use crate::time_units::Doubts;
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
@@ -91,9 +92,14 @@ impl KeyLayout {
     }
 
     /// Replaces `values` by those of the key. The error says what is wrong with the key.
-    pub(crate) fn read<'a>(&self, key: &'a [u8], values: &mut Vec<Value<'a>>) -> Result<(), String> {
+    pub(crate) fn read<'a>(
+        &self,
+        key: &'a [u8],
+        values: &mut Vec<Value<'a>>,
+        doubts: &mut Doubts<'_>,
+    ) -> Result<(), String> {
         values.clear();
-        self.read_values(key, values).map_err(|cause| {
+        self.read_values(key, values, doubts).map_err(|cause| {
             let names = self.columns.iter().map(|column| &*column.0).collect::<Vec<_>>().join(", ");
             let remedy = match self.likely_format(key) {
                 Some(KeyFormatWord::Kafka) => "; for Java's serializers, set KEY_FORMAT='KAFKA'".to_owned(),
@@ -162,48 +168,58 @@ impl KeyLayout {
     }
 
     fn fits(&self, key: &[u8]) -> bool {
-        self.read_values(key, &mut Vec::new()).is_ok()
+        self.read_values(key, &mut Vec::new(), &mut Doubts::Settled).is_ok()
     }
 
-    fn read_values<'a>(&self, key: &'a [u8], values: &mut Vec<Value<'a>>) -> Result<(), String> {
+    fn read_values<'a>(
+        &self,
+        key: &'a [u8],
+        values: &mut Vec<Value<'a>>,
+        doubts: &mut Doubts<'_>,
+    ) -> Result<(), String> {
         let types = &mut self.columns.iter().map(|column| &column.1);
         match self.format {
             _ if self.is_windowed => {
                 let (text, _) = read_window(key).map_err(describe)?;
                 let mut inner = Vec::new();
-                read_text_key(&text, types, &mut inner).map_err(describe)?;
+                read_text_key(&text, types, &mut inner, doubts).map_err(describe)?;
                 values.extend(inner.into_iter().map(|value| -> Value<'a> { value.into_owned() }));
             }
             KeyFormatWord::Kafka if self.is_declared => {
-                values.push(kafka::read(key, &self.columns[0].1).map_err(describe)?)
+                values.push(kafka::read(key, &self.columns[0].1, doubts).map_err(describe)?)
             }
-            KeyFormatWord::Json if self.is_declared => self.read_json(key, values)?,
-            _ if self.is_record => self.read_record(key, values)?,
+            KeyFormatWord::Json if self.is_declared => self.read_json(key, values, doubts)?,
+            _ if self.is_record => self.read_record(key, values, doubts)?,
             _ if self.has_schema() && is_frame(key) => return Err(UNDECODED.to_owned()),
             KeyFormatWord::Delimited if self.is_declared => {
                 let mut cells = Vec::new();
                 delimited::split(key, delimited::Part::Key, self.delimiter, self.columns.len(), &mut cells)?;
                 for (cell, ty) in cells.iter().zip(types) {
-                    values.push(delimited::read(cell, ty).map_err(describe)?);
+                    values.push(delimited::read(cell, ty, doubts).map_err(describe)?);
                 }
             }
             _ => {
                 let text = str::from_utf8(key).map_err(|_| expected(&Type::String));
-                text.and_then(|text| read_text_key(text, types, values)).map_err(describe)?;
+                text.and_then(|text| read_text_key(text, types, values, doubts)).map_err(describe)?;
             }
         }
         Ok(())
     }
 
     /// A field that an earlier version of the schema lacks is NULL.
-    fn read_record<'a>(&self, key: &'a [u8], values: &mut Vec<Value<'a>>) -> Result<(), String> {
+    fn read_record<'a>(
+        &self,
+        key: &'a [u8],
+        values: &mut Vec<Value<'a>>,
+        doubts: &mut Doubts<'_>,
+    ) -> Result<(), String> {
         let record = json::check(key).ok().filter(|json| json.starts_with('{'));
         let record = record.ok_or(if is_frame(key) { UNDECODED } else { "expected a record" })?;
         let mut has_field = false;
         for (name, ty) in &self.columns {
             let field = Choice::among(json::members(record), name, false).get()?.copied();
             has_field |= field.is_some();
-            values.push(Value::from_json(field.unwrap_or("null"), ty).map_err(describe)?);
+            values.push(Value::read_json(field.unwrap_or("null"), ty, doubts).map_err(describe)?);
         }
         if has_field { Ok(()) } else { Err("the record has no such field".to_owned()) }
     }
@@ -221,7 +237,7 @@ impl KeyLayout {
     }
 
     /// An object with a member for each column, or the value of the only column.
-    fn read_json<'a>(&self, key: &'a [u8], values: &mut Vec<Value<'a>>) -> Result<(), String> {
+    fn read_json<'a>(&self, key: &'a [u8], values: &mut Vec<Value<'a>>, doubts: &mut Doubts<'_>) -> Result<(), String> {
         let whole = json::check(key).map_err(|error| format!("it is not JSON ({error})"))?;
         let text = self.connect_payload(whole).unwrap_or(whole);
         for (name, ty) in &self.columns {
@@ -236,7 +252,8 @@ impl KeyLayout {
                 None if self.columns.len() == 1 && takes_object => text,
                 None => return Err(format!("expected an object with the member {name}")),
             };
-            let value = Value::from_json(member, ty).or_else(|failure| decimal_in_key(whole, name, ty).ok_or(failure));
+            let value =
+                Value::read_json(member, ty, doubts).or_else(|failure| decimal_in_key(whole, name, ty).ok_or(failure));
             values.push(value.map_err(describe)?);
         }
         Ok(())
@@ -253,6 +270,7 @@ pub(crate) fn read_text_key<'a>(
     key: &'a str,
     types: &mut dyn ExactSizeIterator<Item = &Type>,
     values: &mut Vec<Value<'a>>,
+    doubts: &mut Doubts<'_>,
 ) -> Result<(), Failure> {
     const NO_ARRAY: Failure = Failure::Invalid("expected a JSON array with a value for each key column");
     if types.len() == 1 {
@@ -260,14 +278,14 @@ pub(crate) fn read_text_key<'a>(
         values.push(match (key, ty) {
             (NULL_KEY, _) => Value::Null,
             (_, Type::Json) => guess_json(key),
-            _ => Value::from_text(key.into(), ty)?,
+            _ => Value::read_text(key.into(), ty, doubts)?,
         });
         return Ok(());
     }
     let array = json::check(key.as_bytes()).ok().filter(|json| json.starts_with('[')).ok_or(NO_ARRAY)?;
     let mut elements = json::elements(array);
     for ty in types {
-        values.push(Value::from_json(elements.next().ok_or(NO_ARRAY)?, ty)?);
+        values.push(Value::read_json(elements.next().ok_or(NO_ARRAY)?, ty, doubts)?);
     }
     if elements.next().is_some() { Err(NO_ARRAY) } else { Ok(()) }
 }

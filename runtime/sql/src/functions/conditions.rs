@@ -113,7 +113,7 @@ fn try_cast(call: &mut Call<'_>) -> Result<Function, SqlError> {
     Ok(Function::new(ty.clone(), move |args| {
         let value = args.some(0)?;
         let is_stated = args.faults().stated_times.get(&value, &ty).is_some();
-        if !is_stated && matches!(conversion.apply(value.borrowed()), Err(Failure::Invalid(_))) {
+        if !is_stated && matches!(conversion.failure(&value), Some(Failure::Invalid(_))) {
             return Ok(Value::Null);
         }
         Ok(conversion.run(&label, &value, args.faults()))

@@ -4,13 +4,13 @@ use std::borrow::Cow;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use levada_model::json;
+use levada_model::{json, parse_base64};
 use md5::{Digest, Md5};
 
 use super::prepared::Prepared;
 use super::{Code, FunctionInfo, check_bytes};
 use crate::call::{Call, Function};
-use crate::cast::{decode_base64, expected};
+use crate::cast::expected;
 use crate::error::SqlError;
 use crate::limits::SQL_DEPTH_MAX;
 use crate::types::Type;
@@ -88,7 +88,7 @@ impl Encoding {
         check_bytes(text.len() / 2)?;
         match self {
             Self::Hex => decode_hex(text.trim()).ok_or(Failure::Invalid("expected pairs of hexadecimal digits")),
-            Self::Base64 => decode_base64(text.trim()).ok_or(expected(&Type::Bytes)),
+            Self::Base64 => parse_base64(text.trim()).ok_or(expected(&Type::Bytes)),
             Self::Ascii if !text.is_ascii() => Err(NOT_ASCII),
             Self::Utf8 | Self::Ascii => Ok(text.into_owned().into_bytes()),
         }

@@ -10,6 +10,7 @@ use super::{OnceRow, Operator, Step};
 use crate::error::SqlError;
 use crate::syntax::SortOrder;
 use crate::time_order::TEXT_ORDER;
+use crate::time_units::Doubts;
 use crate::types::Type;
 use crate::value::Value;
 
@@ -99,7 +100,8 @@ impl Sort {
         let mut values = vec![Value::Null; self.plan.keys.len()];
         for (name, json) in json::members(row) {
             for (key, value) in self.plan.keys.iter().zip(&mut values).filter(|(key, _)| key.column == name) {
-                *value = Value::from_json(json, &key.sql_type).unwrap_or_default().into_sort_key();
+                *value =
+                    Value::read_json(json, &key.sql_type, &mut Doubts::Settled).unwrap_or_default().into_sort_key();
             }
             if self.plan.hidden.iter().all(|hidden| *hidden != name) {
                 shown = &row[..json.as_ptr().addr() - row.as_ptr().addr() + json.len()];

@@ -15,6 +15,7 @@ use crate::formats::{KeyLayout, Layout, format_name, write_text_key};
 use crate::limits::{SQL_COLUMNS_MAX, SQL_SAMPLE_RECORDS};
 use crate::rows::pseudo_column;
 use crate::syntax::{ColumnRole, Name};
+use crate::time_units::Doubts;
 use crate::value::Value;
 
 /// The name for a value that is no object.
@@ -159,10 +160,10 @@ impl SampleRecord {
     fn has_key_as_field(&self, layout: &KeyLayout) -> Option<bool> {
         let (name, sql_type) = &layout.columns[0];
         let mut key = Vec::new();
-        layout.read(self.key.as_deref()?, &mut key).ok()?;
+        layout.read(self.key.as_deref()?, &mut key, &mut Doubts::Settled).ok()?;
         let choice = Choice::among(json::members(self.json.as_deref()?), name, false);
         let field = choice.get().ok()??;
-        let field = Value::from_json(field, sql_type).ok().filter(|field| !field.is_null())?;
+        let field = Value::read_json(field, sql_type, &mut Doubts::Settled).ok().filter(|field| !field.is_null())?;
         let mut of_key = Vec::new();
         let mut of_field = Vec::new();
         write_text_key(&key[..1], &mut of_key);

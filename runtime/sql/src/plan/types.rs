@@ -69,6 +69,8 @@ pub enum Plan {
         records: Vec<NewRecord>,
         /// What their JSON is encoded with.
         schemas: Box<WrittenSchemas>,
+        /// About values that are probably not what was meant.
+        warnings: Vec<String>,
     },
     /// `DROP`.
     Drop {

@@ -19,8 +19,12 @@ use crate::faults::{FaultKind, Faults};
 use crate::formats::{Layout, encoded};
 use crate::limits::SQL_WRITE_BYTES_MAX;
 use crate::syntax::{Expr, ExprKind, Name, Source};
+use crate::time_units::{Doubts, Role};
 use crate::types::Type;
 use crate::value::Value;
+
+/// The rows of one statement usually share their mistake.
+const WARNINGS_MAX: usize = 3;
 
 /// Where a value of `INSERT` goes.
 #[derive(Clone, PartialEq)]
@@ -51,6 +55,8 @@ struct Evaluator<'a> {
     names: Names<'a>,
     faults: Faults,
     bytes: usize,
+    /// About the first values that are probably not what was meant.
+    warnings: Vec<String>,
 }
 
 pub(super) fn insert(
@@ -74,13 +80,22 @@ pub(super) fn insert(
         for (expr, (_, sql_type)) in row.iter().zip(&inserter.places) {
             values.push(evaluator.evaluate(expr, sql_type)?);
         }
-        let record = inserter.record(values).map_err(|detail| SqlError::invalid(*span, detail))?;
+        let record =
+            inserter.record(values, &mut evaluator.faults).map_err(|detail| SqlError::invalid(*span, detail))?;
+        evaluator.take_faults(*span)?;
         // Each record has the names of all columns.
         evaluator.count_bytes(record.value.as_ref().map_or(0, Vec::len), *span)?;
         records.push(record);
     }
     let Inserter { target, schemas, .. } = inserter;
-    Ok(Plan::Write { is_delete: false, name: target.name, topic: target.topic, records, schemas: schemas.into() })
+    Ok(Plan::Write {
+        is_delete: false,
+        name: target.name,
+        topic: target.topic,
+        records,
+        schemas: schemas.into(),
+        warnings: evaluator.warnings,
+    })
 }
 
 pub(super) fn delete(
@@ -122,6 +137,7 @@ pub(super) fn delete(
         topic: target.topic,
         records,
         schemas: [key_schema, None].into(),
+        warnings: evaluator.warnings,
     })
 }
 
@@ -176,7 +192,7 @@ impl Inserter {
         })
     }
 
-    fn record(&self, values: Vec<Value<'static>>) -> Result<NewRecord, String> {
+    fn record(&self, values: Vec<Value<'static>>, faults: &mut Faults) -> Result<NewRecord, String> {
         let mut record = NewRecord { key: None, value: None, timestamp: None };
         let mut row = vec![Value::Null; self.columns.len()];
         let mut fields = Vec::new();
@@ -187,7 +203,11 @@ impl Inserter {
                 (Place::Value, value) => record.value = Some(value.to_json().into_bytes()),
                 (Place::Key, Value::String(text)) => record.key = Some(text.into_owned().into_bytes()),
                 (Place::Key | Place::Time, Value::Null) => {}
-                (Place::Key | Place::Time, value) => match value.cast(&Type::Timestamp) {
+                (Place::Key | Place::Time, value) => match value.change_type(
+                    &Type::Timestamp,
+                    true,
+                    &mut Doubts::counted(Role::Column, "ROWTIME", faults),
+                ) {
                     Ok(Value::Timestamp(ms)) if ms >= 0 => record.timestamp = Some(ms),
                     _ => return Err("invalid ROWTIME: expected milliseconds or a date, from 1970".to_owned()),
                 },
@@ -244,7 +264,12 @@ impl Place {
 
 impl<'a> Evaluator<'a> {
     fn new(planner: &'a Planner<'a>) -> Self {
-        Self { names: Names::new(planner), faults: Faults::new(Timestamp(planner.settings.now_ms)), bytes: 0 }
+        Self {
+            names: Names::new(planner),
+            faults: Faults::new(Timestamp(planner.settings.now_ms)),
+            bytes: 0,
+            warnings: Vec::new(),
+        }
     }
 
     /// The value of an expression without columns. What would be NULL and counted in a query is an error here.
@@ -263,10 +288,20 @@ impl<'a> Evaluator<'a> {
         if let Some(detail) = self.faults.too_large() {
             return Err(SqlError::too_large(expr.span, format!("{detail}; here, all rows count as one record")));
         }
-        if let Some(fault) = self.faults.take().iter().find(|fault| fault.kind == FaultKind::Failed) {
-            return Err(SqlError::invalid(expr.span, format!("the expression {}", fault.cause)));
-        }
+        self.take_faults(expr.span)?;
         self.count_bytes(value.size_bytes(), expr.span).and(Ok(value))
+    }
+
+    fn take_faults(&mut self, span: Span) -> Result<(), SqlError> {
+        for fault in self.faults.take() {
+            if fault.kind == FaultKind::Failed {
+                return Err(SqlError::invalid(span, format!("the expression {}", fault.cause)));
+            }
+            if self.warnings.len() < WARNINGS_MAX {
+                self.warnings.push(format!("a row {} ({})", fault.cause, fault.detail));
+            }
+        }
+        Ok(())
     }
 
     fn count_bytes(&mut self, more: usize, span: Span) -> Result<(), SqlError> {

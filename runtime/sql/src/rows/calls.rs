@@ -15,6 +15,7 @@ use crate::faults::{Faults, excerpt};
 use crate::formats::invalid;
 use crate::limits::SQL_VALUE_BYTES_MAX;
 use crate::syntax::{Name, parse_expressions, parse_type};
+use crate::time_units::{Doubts, Role};
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
@@ -164,7 +165,7 @@ pub(crate) fn read_module_result<'a>(result: &'a [u8], subject: &str, ty: &Type,
     let json = json::check(result);
     let value = match json {
         _ if result.len() > SQL_VALUE_BYTES_MAX => Err(Failure::TooLarge),
-        Ok(json) => Value::from_json(json, ty),
+        Ok(json) => Value::read_json(json, ty, &mut Doubts::counted(Role::Column, subject, faults)),
         Err(_) => Err(expected(&Type::Json)),
     };
     value.unwrap_or_else(|failure| {

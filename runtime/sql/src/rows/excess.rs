@@ -7,6 +7,7 @@ use levada_model::Timestamp;
 use levada_model::json::{self, Choice};
 
 use crate::time_order::has_iso_day;
+use crate::time_units::Doubts;
 use crate::types::Type;
 use crate::value::{Failure, Value};
 
@@ -34,11 +35,17 @@ fn is_non_finite(value: &Value<'_>) -> bool {
 /// Converts JSON that has failed as a whole. None if a part has failed for another reason than its excess. With `keeps_nan`,
 /// NaN and the infinities stay JSON.
 #[cold]
-pub(super) fn read_rest<'a>(json: Value<'a>, ty: &Type, keeps_nan: bool, lost: &mut Lost<'a>) -> Option<Value<'a>> {
+pub(super) fn read_rest<'a>(
+    json: Value<'a>,
+    ty: &Type,
+    keeps_nan: bool,
+    lost: &mut Lost<'a>,
+    doubts: &mut Doubts<'_>,
+) -> Option<Value<'a>> {
     let open = [Type::Double, Type::Date, Type::Time, Type::Timestamp]
         .iter()
         .fold(ty.clone(), |ty, part| ty.replaced(part, &Type::Json));
-    convert_parts(json.convert(&open).ok()?, ty, keeps_nan, lost)
+    convert_parts(json.convert(&open).ok()?, ty, keeps_nan, lost, doubts)
 }
 
 /// The value of a column with what its JSON has beyond it. Only a sink with a schema may get the result, which has other types.
@@ -76,24 +83,33 @@ pub(super) fn with_excess<'a>(value: &Value<'a>, ty: &Type, written: &'a str) ->
     }
 }
 
-fn convert_parts<'a>(value: Value<'a>, ty: &Type, keeps_nan: bool, lost: &mut Lost<'a>) -> Option<Value<'a>> {
+fn convert_parts<'a>(
+    value: Value<'a>,
+    ty: &Type,
+    keeps_nan: bool,
+    lost: &mut Lost<'a>,
+    doubts: &mut Doubts<'_>,
+) -> Option<Value<'a>> {
     Some(match (value, ty) {
         (Value::Array(values), Type::Array(ty)) => Value::Array(
-            values.iter().map(|value| convert_parts(value.clone(), ty, keeps_nan, lost)).collect::<Option<_>>()?,
+            values
+                .iter()
+                .map(|value| convert_parts(value.clone(), ty, keeps_nan, lost, doubts))
+                .collect::<Option<_>>()?,
         ),
         (Value::Map(entries), Type::Map(ty)) => {
             let entries = entries
                 .iter()
-                .map(|(key, value)| Some((key.clone(), convert_parts(value.clone(), ty, keeps_nan, lost)?)));
+                .map(|(key, value)| Some((key.clone(), convert_parts(value.clone(), ty, keeps_nan, lost, doubts)?)));
             Value::Map(entries.collect::<Option<_>>()?)
         }
         (Value::Struct(members), Type::Struct(fields)) => {
             let members = members.iter().zip(&**fields).map(|((name, value), (_, ty))| {
-                Some((name.clone(), convert_parts(value.clone(), ty, keeps_nan, lost)?))
+                Some((name.clone(), convert_parts(value.clone(), ty, keeps_nan, lost, &mut doubts.within(name))?))
             });
             Value::Struct(members.collect::<Option<_>>()?)
         }
-        (json @ Value::Json(_), _) => match json.clone().convert(ty) {
+        (json @ Value::Json(_), _) => match json.clone().change_type(ty, false, doubts) {
             Ok(value) => value,
             Err(_) if keeps_nan && *ty == Type::Double && is_non_finite(&json) => json,
             Err(failure) if is_excess(&json, ty) => {

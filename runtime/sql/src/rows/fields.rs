@@ -10,6 +10,7 @@ use crate::cast::expected;
 use crate::error::SqlError;
 use crate::faults::Faults;
 use crate::syntax::{Expr, ExprKind, differs_only_by_case};
+use crate::time_units::Doubts;
 use crate::types::Type;
 use crate::value::Value;
 
@@ -120,10 +121,10 @@ impl RowDecoder {
                 return;
             };
             let (name, ty) = &self.columns[index];
-            row[index] = Value::from_json(member.value, ty).unwrap_or_else(|failure| {
+            row[index] = Value::read_json(member.value, ty, &mut Doubts::Settled).unwrap_or_else(|failure| {
                 let whole = Value::json(member.value);
                 let mut lost = None;
-                let rest = read_rest(whole.clone(), ty, false, &mut lost);
+                let rest = read_rest(whole.clone(), ty, false, &mut lost, &mut Doubts::Settled);
                 match lost {
                     Some((part, failure)) if rest.is_some() => faults.fail(&subject_of_part(name, ty), failure, &part),
                     _ => faults.fail(name, failure, &whole),

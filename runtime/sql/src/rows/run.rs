@@ -8,13 +8,13 @@ use jiff::tz::TimeZone;
 use levada_api::WindowBoundWord;
 use levada_extension::{CallBatch, CallHeader, CallRecord, MalformedRecord};
 use levada_model::json::{self, Choice};
-use levada_model::{Offset, TimeDoubt, Timestamp};
+use levada_model::{Offset, Timestamp};
 
 use super::excess::{read_rest, subject_of_part, with_excess};
 use super::fields::Found;
 use super::group_rows::GroupRow;
 use super::outcome::{Draft, Outputs, RowOutcome, RowRejection};
-use super::program::{GroupEnd, KeyEnd, Load, Operation, Place, RowProgram, Spread, ValueEnd, write_value};
+use super::program::{GroupEnd, KeyEnd, Load, Operation, Place, Reader, RowProgram, Spread, ValueEnd, write_value};
 use crate::cast::expected;
 use crate::connect::{PAYLOAD, Payloads};
 use crate::expression::Bound;
@@ -23,9 +23,11 @@ use crate::formats::delimited::{self, Cell, Part};
 use crate::formats::{UNDECODED, ValueLayout, is_frame, kafka, read_window, write_partition_key};
 use crate::limits::SQL_RECORD_WORK_BYTES_MAX;
 use crate::time_pattern::TimePattern;
-use crate::time_units::{as_written, check_units, has_unit, is_usual, warn_of_unit};
+use crate::time_units::{Doubts, Role};
 use crate::types::Type;
 use crate::value::{Failure, Value};
+
+const JOIN_KEY: &str = "the key of the join";
 
 /// The record that a pass has reached.
 #[derive(Clone, Copy)]
@@ -166,33 +168,26 @@ impl<'a> Run<'a> {
             return Ok(false);
         }
         match (&reader.key, self.input.key) {
-            (Some(layout), Some(key)) => layout.read(key, &mut self.key_values)?,
+            (Some(layout), Some(key)) => {
+                layout.read(key, &mut self.key_values, &mut doubts_of("the key", reader, &mut self.faults))?;
+            }
             _ => self.key_values.clear(),
         }
         let Some((load, pattern)) = reader.time.as_ref().filter(|_| self.input.value.is_some()) else {
             return Ok(true);
         };
-        let time = self.load(load).and_then(|value| to_time(value, pattern.as_ref()));
+        let time = self.load(load).and_then(|value| {
+            to_time(value, pattern.as_ref(), &mut Doubts::counted(Role::RowTime, &load.label, &mut self.faults))
+        });
         match time {
-            Ok(Value::Timestamp(ms)) if pattern.is_some() || Timestamp(ms).is_usual() => {
-                self.input.timestamp = Timestamp(ms)
-            }
-            Ok(Value::Timestamp(ms)) => self.use_unusual_time(load, ms),
+            Ok(Value::Timestamp(ms)) => self.input.timestamp = Timestamp(ms),
             Ok(_) => self.faults.skip(&load.label, "is missing or NULL, and should have the time", &Value::Null),
-            Err(_) => self.faults.skip(&load.label, "is no time: check its TIMESTAMP_FORMAT", &self.example(load)),
+            Err(_) => {
+                let example = self.example(load);
+                self.faults.skip(&load.label, "is no time: check its TIMESTAMP_FORMAT", &example);
+            }
         }
         Ok(matches!(time, Ok(Value::Timestamp(_))))
-    }
-
-    /// Warns if the number is probably in another unit. It is used as it is: small times can be meant.
-    #[cold]
-    fn use_unusual_time(&mut self, load: &Load, ms: i64) {
-        self.input.timestamp = Timestamp(ms);
-        if let Some(doubt) = TimeDoubt::of_ms(ms)
-            && self.example(load).time_in_text().is_none()
-        {
-            warn_of_unit(&load.label, doubt, "convert it in an earlier query", &Value::Int(ms), &mut self.faults);
-        }
     }
 
     fn read_value(&mut self, value: &'a [u8], layout: ValueLayout) -> Result<(), String> {
@@ -259,22 +254,23 @@ impl<'a> Run<'a> {
         self.write(true);
     }
 
-    fn load(&self, Load { place, ty, .. }: &Load) -> Result<Value<'a>, Failure> {
+    fn load(&mut self, Load { place, ty, label, .. }: &Load) -> Result<Value<'a>, Failure> {
+        let doubts = &mut doubts_of(label, &self.program.reader, &mut self.faults);
         match place {
             Place::Member(index) => self.found[*index]
                 .get()
                 .map_err(Failure::Invalid)?
-                .map_or(Ok(Value::Null), |json| Value::from_json(json, ty)),
-            Place::Cell(index) => delimited::read(&self.cells[*index], ty),
-            Place::KafkaValue => kafka::read(self.input.value.unwrap_or_default(), ty),
-            Place::JsonValue => Value::from_json(self.json, ty),
+                .map_or(Ok(Value::Null), |json| Value::read_json(json, ty, doubts)),
+            Place::Cell(index) => delimited::read(&self.cells[*index], ty, doubts),
+            Place::KafkaValue => kafka::read(self.input.value.unwrap_or_default(), ty, doubts),
+            Place::JsonValue => Value::read_json(self.json, ty, doubts),
             Place::MemberOrKeyColumn(index, _) if let Ok(Some(json)) = self.found[*index].get() => {
-                Value::from_json(json, ty)
+                Value::read_json(json, ty, doubts)
             }
             Place::KeyColumn(index) | Place::MemberOrKeyColumn(_, index) => {
                 Ok(self.key_values.get(*index).cloned().unwrap_or_default())
             }
-            Place::KeyText => kafka::read(self.input.key.ok_or(Failure::Null)?, &Type::String),
+            Place::KeyText => kafka::read(self.input.key.ok_or(Failure::Null)?, &Type::String, doubts),
             Place::Window(index) => Ok(Value::Int(read_window(self.input.key.ok_or(Failure::Null)?)?.1[*index])),
             Place::Time => Ok(Value::Int(self.input.timestamp.0)),
             Place::Partition => Ok(Value::Int(self.partition)),
@@ -285,7 +281,9 @@ impl<'a> Run<'a> {
                 let last = last.or_else(|| self.headers.iter().rfind(|header| header.0.eq_ignore_ascii_case(name)));
                 match last.and_then(|header| header.1).ok_or(Failure::Null)? {
                     bytes if *ty == Type::Bytes => Ok(Value::Bytes(bytes.into())),
-                    bytes => Value::from_text(str::from_utf8(bytes).map_err(|_| expected(&Type::String))?.into(), ty),
+                    bytes => {
+                        Value::read_text(str::from_utf8(bytes).map_err(|_| expected(&Type::String))?.into(), ty, doubts)
+                    }
                 }
             }
         }
@@ -296,11 +294,13 @@ impl<'a> Run<'a> {
         if load.ty.is_nested() {
             self.faults.spend(0)?;
         }
-        let payload = self.decode_payload(load);
-        let value = self.load_from(payload.as_deref(), load);
-        if has_unit(&load.ty) && !is_usual(value.as_ref()) {
-            self.check_units_of(payload.as_deref(), load);
-        }
+        let value = match self.decode_payload(load) {
+            Some(json) => {
+                let doubts = &mut doubts_of(&load.label, &self.program.reader, &mut self.faults);
+                Value::read_json(&json, &load.ty, doubts).map(Value::into_owned)
+            }
+            None => self.load(load),
+        };
         match value {
             Ok(value) if load.ty.is_nested() => self.faults.spend(value.size_bytes()).map(|()| value),
             other => other,
@@ -315,7 +315,8 @@ impl<'a> Run<'a> {
         let json = payload.map_or_else(|| example.clone(), |payload| Value::Json(payload.into()));
         let mut lost = None;
         let is_json = matches!((&json, failure), (Value::Json(_), Failure::Invalid(_)));
-        let rest = if is_json { read_rest(json, &load.ty, load.is_passed, &mut lost) } else { None };
+        let doubts = &mut doubts_of(&load.label, &self.program.reader, &mut self.faults);
+        let rest = if is_json { read_rest(json, &load.ty, load.is_passed, &mut lost, doubts) } else { None };
         let Some(rest) = rest.filter(|rest| self.faults.spend(rest.size_bytes()).is_ok()) else {
             self.faults.fail(&load.label, failure, &example);
             return Value::Null;
@@ -337,29 +338,9 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn load_from(&self, payload: Option<&str>, load: &Load) -> Result<Value<'a>, Failure> {
-        match payload {
-            Some(json) => Value::from_json(json, &load.ty).map(Value::into_owned),
-            None => self.load(load),
-        }
-    }
-
-    /// The rows of an earlier step were checked there, and the column of the row's time when that was read.
-    #[cold]
-    fn check_units_of(&mut self, payload: Option<&str>, load: &Load) {
-        let reader = &self.program.reader;
-        if !reader.is_source || reader.time.as_ref().is_some_and(|(time, _)| time.label == load.label) {
-            return;
-        }
-        let written = load.with_type(as_written(&load.ty));
-        if let Ok(written) = self.load_from(payload, &written) {
-            check_units(&load.label, &written, &load.ty, &mut self.faults);
-        }
-    }
-
     /// What a column has that does not fit its type.
     #[cold]
-    fn example(&self, load: &Load) -> Value<'a> {
+    fn example(&mut self, load: &Load) -> Value<'a> {
         let ty = if matches!(load.place, Place::Member(_) | Place::JsonValue) { Type::Json } else { Type::String };
         self.load(&load.with_type(ty)).unwrap_or_default()
     }
@@ -439,9 +420,13 @@ impl<'a> Run<'a> {
     }
 
     /// A record cannot have a time before 1970. Its readers in SQL use the column, and report a row that has no time there.
-    fn sink_time(&self) -> Timestamp {
+    fn sink_time(&mut self) -> Timestamp {
         let Some((slot, pattern)) = &self.program.time else { return self.input.timestamp };
-        match to_time(self.slots[*slot].borrowed(), pattern.as_ref()) {
+        match to_time(
+            self.slots[*slot].borrowed(),
+            pattern.as_ref(),
+            &mut Doubts::counted(Role::Column, "the sink's TIMESTAMP", &mut self.faults),
+        ) {
             Ok(Value::Timestamp(ms)) if ms >= 0 => Timestamp(ms),
             _ => self.input.timestamp,
         }
@@ -458,17 +443,27 @@ impl<'a> Run<'a> {
         for (value, ty) in self.key_values.iter_mut().zip(types) {
             let Some(ty) = ty else { continue };
             let old = mem::take(value);
-            match old.clone().convert(ty) {
+            match old.clone().change_type(ty, false, &mut Doubts::counted(Role::Column, JOIN_KEY, &mut self.faults)) {
                 Ok(new) => *value = new,
-                Err(failure) => self.faults.fail("the key of the join", failure, &old),
+                Err(failure) => self.faults.fail(JOIN_KEY, failure, &old),
             }
         }
     }
 }
 
+/// The doubts about a column of the input. The rows of an earlier step were checked there.
+#[inline]
+fn doubts_of<'d>(column: &'d str, reader: &Reader, faults: &'d mut Faults) -> Doubts<'d> {
+    match &reader.time {
+        _ if !reader.is_source => Doubts::Settled,
+        Some((time, _)) if time.label == column => Doubts::counted(Role::RowTime, column, faults),
+        _ => Doubts::counted(Role::Column, column, faults),
+    }
+}
+
 /// The value of a `TIMESTAMP` column as a time, or NULL.
-fn to_time<'a>(value: Value<'a>, pattern: Option<&TimePattern>) -> Result<Value<'a>, Failure> {
-    let Some(pattern) = pattern else { return value.cast(&Type::Timestamp) };
+fn to_time<'a>(value: Value<'a>, pattern: Option<&TimePattern>, doubts: &mut Doubts<'_>) -> Result<Value<'a>, Failure> {
+    let Some(pattern) = pattern else { return value.change_type(&Type::Timestamp, true, doubts) };
     match value.cast(&Type::String)? {
         Value::String(text) => pattern.parse(&text, &TimeZone::UTC).map(Value::Timestamp),
         null => Ok(null),

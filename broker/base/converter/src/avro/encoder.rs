@@ -10,7 +10,7 @@ use std::iter::repeat_n;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use levada_model::limits::{DECODED_BYTES_MAX, SCHEMA_STEPS_MAX};
-use levada_model::{Number, TimeDoubt, give_way, json, parse_integer};
+use levada_model::{Number, TimeDoubt, decimal, give_way, json, parse_integer};
 use uuid::Uuid;
 
 use self::stored::{History, Stored};
@@ -19,8 +19,7 @@ use super::decoder::{decode, deeper};
 use super::types::{Field, Fixed, JsonKind, Record, Type, TypeId, list};
 use crate::error::{Mismatch, shorten};
 use crate::scalars::{
-    DECIMAL_DIGITS_MAX, SURELY_READABLE_BYTES, fill_varint, parse_decimal, parse_float, write_decimal, write_float,
-    write_zigzag,
+    SURELY_READABLE_BYTES, fill_varint, parse_decimal, parse_float, write_decimal, write_float, write_zigzag,
 };
 use crate::time::Time;
 use crate::types::Input;
@@ -252,7 +251,7 @@ impl<'a> Encoder<'a> {
     fn bytes(&mut self, expected: &Type, json: &str) -> Result<Vec<u8>, Mismatch> {
         let bytes = match (json::string(json), expected.decimal()) {
             (None, Some(decimal)) if JsonKind::of(json) == JsonKind::Number && self.form != Form::Default => {
-                self.tally.added_bytes += DECIMAL_DIGITS_MAX.min(decimal.scale as usize);
+                self.tally.added_bytes += decimal::DIGITS_MAX.min(decimal.scale as usize);
                 return parse_decimal(json, decimal.precision, decimal.scale as i32);
             }
             (Some(text), decimal) if self.has_latin_1() => {

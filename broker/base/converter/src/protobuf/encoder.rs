@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use std::str::FromStr;
 
 use levada_model::limits::JSON_DEPTH_MAX;
-use levada_model::{Counting, ExactTime, TimeReading, TimeUnit, give_way, json, parse_integer};
+use levada_model::{Counting, ExactTime, TimeReading, TimeUnit, decimal, give_way, json, parse_base64, parse_integer};
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 
 use super::decoder::decode;
@@ -19,8 +19,7 @@ use super::types::{
 };
 use crate::error::{Mismatch, shorten};
 use crate::scalars::{
-    DECIMAL_DIGITS_MAX, SURELY_READABLE_BYTES, fill_varint, parse_base64, parse_decimal, parse_float, scale_of,
-    write_varint, write_zigzag,
+    SURELY_READABLE_BYTES, fill_varint, parse_decimal, parse_float, scale_of, write_varint, write_zigzag,
 };
 use crate::time::Time;
 use crate::types::Input;
@@ -351,7 +350,7 @@ impl<'a> Encoder<'a> {
         let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
         let (precision_max, scale) = digits.unwrap_or((u32::MAX, own_scale));
         let unscaled = parse_decimal(number, precision_max, scale)?;
-        self.added_bytes += DECIMAL_DIGITS_MAX.min(scale.unsigned_abs() as usize);
+        self.added_bytes += decimal::DIGITS_MAX.min(scale.unsigned_abs() as usize);
         let own_precision = mantissa.trim_start_matches(['-', '0', '.']).bytes().filter(u8::is_ascii_digit).count();
         self.tag(1, DELIMITED);
         self.bytes(&unscaled);

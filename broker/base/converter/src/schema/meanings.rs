@@ -1,7 +1,9 @@
 //! The logical types of Kafka Connect in a schema. Connect writes only the first message of Protobuf, so only that has them.
 
+use levada_model::ConnectPlaces;
+
 use super::Schema;
-use crate::connect::{Places, Wanted};
+use crate::connect::{Wanted, places_of};
 use crate::shape::Shape;
 use crate::types::Message;
 
@@ -16,14 +18,14 @@ impl Schema {
     pub fn convert(&self, message: Message, wanted: &Wanted, start: usize, out: &mut Vec<u8>) {
         if let Some(places) = self.places(message) {
             let decoded = String::from_utf8(out.split_off(start)).expect("JSON is UTF-8");
-            places.write_wanted(&decoded, wanted, out);
+            wanted.write(places, &decoded, out);
         }
     }
 
-    pub(super) fn places(&self, message: Message) -> Option<&Places> {
+    pub(super) fn places(&self, message: Message) -> Option<&ConnectPlaces> {
         if message != Message::default() {
             return None;
         }
-        self.places.get_or_init(|| Places::of(&self.whole_shape(message))).as_ref()
+        self.places.get_or_init(|| places_of(&self.whole_shape(message))).as_ref()
     }
 }

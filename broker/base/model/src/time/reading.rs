@@ -1,5 +1,6 @@
 //! The one function in which a number becomes a time or a date: [`TimeReading::of`]. Its caller gets the time only together with
-//! the doubt about its unit. The test `one_meaning` of the program fails for a caller that it does not know.
+//! the doubt about its unit. The test `one_meaning` of the program fails for a caller that it does not know, and for a function
+//! that makes a time in another way.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -18,22 +19,30 @@ const DAYS: RangeInclusive<i64> = -4_371_587..=2_932_896;
 const DATE_MS_MIN: u64 = 100_000_000;
 /// The years 2000 to 2049, as spreadsheets count their days. Since 1970, these would be the years 2070 to 2119.
 const SPREADSHEET_DAYS: Range<i64> = 36_526..54_789;
+/// The days since 1970 of the years 2000 to 2099.
+const USUAL_DAYS: Range<i64> = 10_957..47_482;
 
 /// What a number counts, and who says so. That decides which numbers are doubtful.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Counting {
     /// Milliseconds, because no unit is known.
     Assumed,
+    /// Milliseconds in an expression of SQL, where the number of a `DATE` is easily taken for them.
+    Expression,
     /// The unit that a user has set for this data.
     Stated(TimeUnit),
     /// The unit in the schema of the value's own writer. There is no doubt.
     Written(TimeUnit),
+    /// Days, by such a schema.
+    WrittenDays,
     /// The unit of a schema's field for which the number is encoded.
     Field(TimeUnit),
     /// The days of such a field.
     DateField,
     /// Days, as SQL writes a date; a large number is milliseconds. A text gives the day as it is written, whatever its offset.
     DateColumn,
+    /// The same in a row that an earlier step of SQL has checked. There is no doubt.
+    CheckedDateColumn,
 }
 
 /// A time that is read, with the doubt about its unit.
@@ -62,6 +71,8 @@ pub enum TimeDoubt {
     CompactDate,
     /// Days since 1900, such as 46053. Only a number for the field of a schema gets this doubt.
     SpreadsheetDay,
+    /// Days since 1970, such as 20484. Only a number in an [expression](Counting::Expression) gets this doubt.
+    Days,
 }
 
 impl TimeReading {
@@ -72,10 +83,11 @@ impl TimeReading {
     pub fn of(text: &str, counting: Counting) -> Result<Self, TimeError> {
         let text = text.trim();
         let unit = match counting {
-            Counting::Assumed => TimeUnit::Milliseconds,
+            Counting::Assumed | Counting::Expression => TimeUnit::Milliseconds,
             Counting::Stated(unit) | Counting::Written(unit) | Counting::Field(unit) => unit,
-            Counting::DateField => return Self::of_days(text),
-            Counting::DateColumn => return Self::of_day(text),
+            Counting::DateField | Counting::WrittenDays => return Self::of_days(text, counting),
+            Counting::DateColumn => return Self::of_day(text, Counting::Assumed),
+            Counting::CheckedDateColumn => return Self::of_day(text, Counting::Written(TimeUnit::Milliseconds)),
         };
         let time = match ExactTime::of_number(text, unit) {
             Some(time) => time,
@@ -87,12 +99,29 @@ impl TimeReading {
         };
         let doubt = match counting {
             _ if time.ms.is_usual() => None,
-            Counting::Assumed => TimeDoubt::of(text, None),
+            Counting::Expression if looks_like_days(time.ms.0) => Some(TimeDoubt::Days),
+            Counting::Assumed | Counting::Expression => TimeDoubt::of(text, None),
             Counting::Stated(_) => TimeDoubt::of(text, Some(unit)),
             Counting::Field(_) => TimeDoubt::in_field(text, Some(unit)),
             _ => None,
         };
         Ok(Self { time, doubt })
+    }
+
+    /// [`of`](Self::of) for the digits of an integer. It is quick for the usual milliseconds.
+    ///
+    /// # Errors
+    /// As there.
+    #[inline]
+    pub fn of_integer(number: i64, counting: Counting) -> Result<Self, TimeError> {
+        let is_certain = match counting {
+            Counting::Assumed | Counting::Expression => Timestamp(number).is_usual(),
+            _ => counting == Counting::Written(TimeUnit::Milliseconds),
+        };
+        if is_certain {
+            return Ok(Self { time: ExactTime::of_ms(number), doubt: None });
+        }
+        Self::of(&number.to_string(), counting)
     }
 
     /// The time, for a caller that uses it in spite of a doubt. `warn` must show that doubt to the user.
@@ -116,15 +145,16 @@ impl TimeReading {
         Ok(Self { time, doubt: None })
     }
 
-    fn of_days(text: &str) -> Result<Self, TimeError> {
+    fn of_days(text: &str, counting: Counting) -> Result<Self, TimeError> {
         let Some(ms) = parse_integer(text).ok().and_then(|days| days.checked_mul(DAY_MS)) else {
             return Self::of_date(text);
         };
-        let is_small = ms < SPREADSHEET_DAYS.start * DAY_MS;
-        Ok(Self { time: ExactTime::of_ms(ms), doubt: if is_small { None } else { TimeDoubt::in_field(text, None) } })
+        let is_certain = counting == Counting::WrittenDays || ms < SPREADSHEET_DAYS.start * DAY_MS;
+        Ok(Self { time: ExactTime::of_ms(ms), doubt: if is_certain { None } else { TimeDoubt::in_field(text, None) } })
     }
 
-    fn of_day(text: &str) -> Result<Self, TimeError> {
+    /// `milliseconds` is the counting of a number that is too large for days.
+    fn of_day(text: &str, milliseconds: Counting) -> Result<Self, TimeError> {
         if text.as_bytes().get(4) == Some(&b'-')
             && let Some(Ok(day)) = text.get(..10).map(str::parse::<Date>)
         {
@@ -135,7 +165,7 @@ impl TimeReading {
             return Ok(Self { time: ExactTime::of_ms(i64::from(days) * DAY_MS), doubt: None });
         }
         let is_number = Digits::parse(text).is_some();
-        let reading = Self::of(text, Counting::Assumed)?;
+        let reading = Self::of(text, milliseconds)?;
         if !DAYS.contains(&reading.time.days()) || (is_number && reading.time.ms.0.unsigned_abs() < DATE_MS_MIN) {
             return Err(TimeError::new(text, TimeCause::Spelling));
         }
@@ -215,6 +245,7 @@ impl TimeDoubt {
             Self::Unit(unit) => unit.name(),
             Self::CompactDate => "a date",
             Self::SpreadsheetDay => "a day of a spreadsheet",
+            Self::Days => "days",
         }
     }
 
@@ -230,9 +261,14 @@ impl TimeDoubt {
     }
 }
 
+/// A round number is more likely a small time that is meant.
+fn looks_like_days(number: i64) -> bool {
+    USUAL_DAYS.contains(&number) && number % 100 != 0
+}
+
 #[cfg(test)]
 mod tests {
-    use super::TimeDoubt::{CompactDate, SpreadsheetDay, Unit};
+    use super::TimeDoubt::{CompactDate, Days, SpreadsheetDay, Unit};
     use super::TimeUnit::{Microseconds, Milliseconds, Seconds};
     use super::*;
 
@@ -253,9 +289,18 @@ mod tests {
             ("46053", Counting::DateColumn, Ok(46_053 * DAY_MS)),
             ("2026-01-31T00:30:00+01:00", Counting::DateColumn, Ok(20_484 * DAY_MS)),
             ("1769860800", Counting::DateColumn, Err(Unit(Seconds))),
+            ("1769860800", Counting::CheckedDateColumn, Ok(1_769_860_800)),
+            ("46053", Counting::WrittenDays, Ok(46_053 * DAY_MS)),
+            ("20484", Counting::Assumed, Ok(20_484)),
+            ("20484", Counting::Expression, Err(Days)),
+            ("1769860800", Counting::Expression, Err(Unit(Seconds))),
+            ("1769860800000", Counting::Expression, Ok(1_769_860_800_000)),
         ] {
             let time = TimeReading::of(text, counting).expect(text).certain();
             assert_eq!(time.map(|time| time.ms.0), expected, "{text} as {counting:?}");
+            if let Ok(number) = text.parse() {
+                assert_eq!(TimeReading::of_integer(number, counting).expect(text).certain(), time, "{text}");
+            }
         }
     }
 }

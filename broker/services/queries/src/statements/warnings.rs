@@ -32,7 +32,7 @@ impl Attempt<'_> {
                 }
             },
             Plan::InsertQuery { query, .. } => self.check_sources(query).await,
-            Plan::Write { name, .. } => self.overwritten(name).into_iter().collect(),
+            Plan::Write { name, warnings, .. } => self.overwritten(name).into_iter().chain(warnings.clone()).collect(),
             _ => Vec::new(),
         }
     }

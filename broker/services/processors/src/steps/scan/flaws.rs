@@ -44,7 +44,9 @@ impl Scan {
         judged.note(kind, record.offset, || {
             let remedy = match doubt {
                 TimeDoubt::Unit(unit) => format!(r#"set "unit":"{unit}" in timestamp"#),
-                TimeDoubt::CompactDate | TimeDoubt::SpreadsheetDay => "write it like 2026-01-31".to_owned(),
+                TimeDoubt::CompactDate | TimeDoubt::SpreadsheetDay | TimeDoubt::Days => {
+                    "write it like 2026-01-31".to_owned()
+                }
             };
             let pointer = self.pointers.get(at);
             let unit = self.time_unit.unwrap_or_default().name();
