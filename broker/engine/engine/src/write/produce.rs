@@ -7,26 +7,27 @@ mod batches;
 mod checks;
 mod kafka;
 mod modules;
+mod pass;
 mod repeats;
 mod schemas;
 mod transaction;
 mod types;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use levada_access::Quota;
 use levada_engine_errors::ProduceError;
-use levada_model::{Compression, Operation, Principal, Resource, Timestamp, TopicName, limits};
+use levada_model::{Operation, Principal, Resource, Timestamp, TopicName, limits};
 use levada_node_context::Context;
 use levada_running_coordinators::Transactions;
-use levada_threads::{CpuWork, run_for};
 use levada_topic_catalog::{Topic, TopicState};
 
 use crate::topics::{CreateTopic, TopicChanges};
-use append::{append, key_reused, offset_mismatch, producer_of};
-use checks::{check_disks, check_others, check_records, one_partition};
-use repeats::{SearchError, StoredParts};
+use append::{key_reused, offset_mismatch, producer_of};
+use checks::{check_disks, check_records, one_partition};
+use pass::{Next, Pass};
+use repeats::SearchError;
 
 pub use append::Accepted;
 pub(crate) use append::keyed_producer;
@@ -36,9 +37,6 @@ pub use modules::choose_partitions;
 #[cfg(test)]
 pub(crate) use transaction::{TransactionErrors, add_partitions};
 pub use types::{Acks, BatchesRequest, Idempotence, Placed, ProduceRecord, ProduceRequest, Produced};
-
-/// An append counts as the work for so many more bytes. So thousands of small ones do not block a thread of the runtime.
-const PARTITION_WORK_BYTES: usize = 1 << 10;
 
 /// Stores records.
 pub(crate) struct RecordWriter {
@@ -124,10 +122,10 @@ impl RecordWriter {
         let topic = self.context.catalog.get(topic).ok_or_else(|| ProduceError::NotFound(topic.clone()))?;
         let state = topic.state_full();
         let now = self.context.directory.now();
-        let stored = StoredParts::default();
+        let stored = repeats::StoredParts::default();
         let (request, partitions) = modules::place(&self.context, who, &topic, &state, request, &stored, now).await?;
         let producer = producer_of(who, &topic, &request.once);
-        Ok(append(who.clone(), &state, request, &partitions, &stored, producer, now).produced().await)
+        Ok(append::append(who.clone(), &state, request, &partitions, &stored, producer, now).produced().await)
     }
 
     /// Stores batches as they are, all in one partition. All are checked before the first is stored.
@@ -165,7 +163,8 @@ impl RecordWriter {
         Ok(state.active_count as usize)
     }
 
-    /// As [`begin`](Self::begin), in a topic that exists.
+    /// As [`begin`](Self::begin), in a topic that exists. A refusal waits for the placement, because a repeated request gets its
+    /// first result whatever has changed since.
     async fn begin_in(
         &self,
         who: &Principal,
@@ -173,91 +172,23 @@ impl RecordWriter {
         mut request: ProduceRequest,
     ) -> Result<Accepted, ProduceError> {
         let producer = producer_of(who, topic, &request.once);
-        let (state, now, stored, partitions) = loop {
-            let state = topic.state_full();
-            let now = self.context.directory.now();
-            let encoded = schemas::encode(&self.context, who, topic.name(), &state.config, &mut request).await;
-            let is_unencoded = encoded.is_err();
-            let refusal = encoded.and_then(|()| self.check(topic.name(), &state, &request, now)).err();
-            if refusal.is_some() && self.has_more_partitions(topic, &state, &request).await? {
+        loop {
+            let pass = Pass::new(self, who, topic, producer);
+            let refusal = pass.encode(&mut request).await.err();
+            if refusal.is_some() && pass.has_more_partitions(&request).await? {
                 continue;
             }
-            let mut stored = match StoredParts::find(&state, &request, producer, refusal.is_some()).await {
+            let stored = match pass.find_repeats(&request, refusal.as_ref()).await {
                 Ok(stored) => stored,
                 Err(SearchError::KeyReused) => return Ok(Accepted::rejected(&request, key_reused())),
                 Err(SearchError::Cluster(error)) => return Err(error.into()),
             };
-            let is_refused = refusal.is_some();
-            let refusal = match refusal {
-                Some(error) if stored.is_empty() => return Err(error),
-                other => other,
-            };
-            request = stored.name_partitions(who, &state, request).await;
-            if stored.has_unknown_rest() {
-                schemas::check_keys_stay(&state.config, &request).map_err(|error| stored.wrap_error(error))?;
+            let mut placement = pass.place(request, stored, refusal).await?;
+            match pass.validate(&mut placement).await? {
+                Next::Append => return pass.append(placement).await,
+                Next::AnotherPass => request = placement.request,
             }
-            let (placed, mut partitions) =
-                modules::place(&self.context, who, topic, &state, request, &stored, now).await?;
-            stored.avoid_holders(&placed.records, &mut partitions, state.active_count);
-            if is_refused {
-                check_others(&state, &placed, &partitions, &stored, now)?;
-            }
-            if let Some(error) = refusal.filter(|_| is_unencoded)
-                && !partitions.iter().all(|partition| stored.is_stored_in(*partition))
-            {
-                return Err(stored.wrap_error(error));
-            }
-            request = placed;
-            let validated =
-                modules::validate(&self.context, who, topic, &state, &mut request, (&partitions, &stored), now);
-            if let Err(error) = validated.await {
-                // The validator may have accepted an earlier attempt that is not committed yet.
-                match StoredParts::find(&state, &request, producer, true).await {
-                    Ok(later) if stored.lacks_part_of(&later) => continue,
-                    Err(SearchError::Cluster(error)) => return Err(stored.wrap_error(error.into())),
-                    Ok(_) | Err(SearchError::KeyReused) => return Err(stored.wrap_error(error)),
-                }
-            }
-            // If the topic changed, another attempt with this key would look for this one in other partitions.
-            if !matches!(request.once, Idempotence::Key { .. }) || state.image.version == topic.state().image.version {
-                break (state, now, stored, partitions);
-            }
-        };
-        let transaction = match &request.once {
-            Idempotence::Transaction { transaction, .. } => {
-                let others = partitions.iter().copied().filter(|partition| !stored.is_stored_in(*partition));
-                let others = BTreeSet::from_iter(others);
-                // If all records are stored, the transaction may have ended since.
-                if others.is_empty() {
-                    None
-                } else {
-                    Some(transaction::add_partitions(&self.transactions, topic, *transaction, others).await?)
-                }
-            }
-            Idempotence::No | Idempotence::Key { .. } | Idempotence::Producer { .. } => None,
-        };
-        let part_bytes = if request.encoding.is_some() { append::part_bytes(&request) } else { Vec::new() };
-        let work = if state.config.compression == Compression::None { CpuWork::Check } else { CpuWork::Parse };
-        let record_bytes: usize = request.records.iter().map(|record| record.record.size_bytes()).sum();
-        let bytes = record_bytes + partitions.len().min(state.partitions.len()) * PARTITION_WORK_BYTES;
-        let owner = who.clone();
-        let mut appended =
-            run_for(who, work, bytes, move || append(owner, &state, request, &partitions, &stored, producer, now))
-                .await;
-        (appended.transaction, appended.part_bytes) = (transaction, part_bytes);
-        Ok(Accepted::from(appended))
-    }
-
-    /// Whether the request names a partition that `state` lacks, and the topic has got more partitions since.
-    async fn has_more_partitions(
-        &self,
-        topic: &Topic,
-        state: &TopicState,
-        request: &ProduceRequest,
-    ) -> Result<bool, ProduceError> {
-        let Some(last) = request.records.iter().filter_map(|record| record.partition).max() else { return Ok(false) };
-        self.context.learn_partition(topic, last).await?;
-        Ok(topic.state().active_count > state.active_count)
+        }
     }
 
     /// The topic, unless its modules have no time left for `who`; none if this node does not know it.

@@ -85,7 +85,7 @@ fn check_in_topic(state: &TopicState, record: &ProduceRecord, now: Timestamp) ->
     record.partition.map_or(Ok(()), |partition| check_partition(state, partition))
 }
 
-/// As [`check_records`], for the records that are not stored already.
+/// Checks the replicas of the topic, and the records that are not stored already.
 pub(super) fn check_others(
     state: &TopicState,
     request: &ProduceRequest,
@@ -93,14 +93,10 @@ pub(super) fn check_others(
     stored: &StoredParts,
     now: Timestamp,
 ) -> Result<(), ProduceError> {
-    if partitions.iter().all(|partition| stored.is_stored_in(*partition)) {
-        return Ok(());
-    }
+    check_replicas(state, request.acks).map_err(|error| stored.wrap_error(error))?;
     let mut wrong = check_records(state, &request.records, now);
     wrong.retain(|(index, _)| !stored.is_stored_in(partitions[*index]));
-    let refusal = check_replicas(state, request.acks).err();
-    let refusal = refusal.or((!wrong.is_empty()).then_some(ProduceError::Records(wrong)));
-    refusal.map_or(Ok(()), |error| Err(stored.wrap_error(error)))
+    if wrong.is_empty() { Ok(()) } else { Err(stored.wrap_error(ProduceError::Records(wrong))) }
 }
 
 pub(super) fn check_record(
