@@ -2,18 +2,19 @@
 //! stores rows, and returns pairs of them. A stateful module gets the records and timers of each key, and emits records. A rank or
 //! `OVER` gives the rows of each group to a function, and returns its rows. Start at [`Operator`].
 //!
-//! - *Stream time* is the highest time of the records so far. It closes windows.
+//! - *Stream time* is the highest time of the records so far. It closes windows. A [`StreamClock`] decides how far the
+//!   sources are read, and when their records advance stream time.
 //! - A *part* is one stored accumulator: that of a window, of a session, or of a *pane* that several windows share.
 //!   In a join or a table, it is one stored row. For a stateful module, it is the state and the timer of a key.
 //! - A *group* is one key with its parts. An *evicted* group is only in the [`StateFile`], and not in memory.
 //! - *Entries* are values that the aggregator keeps beside a part's accumulator, ordered by their keys.
 //! - A *plan* has the aggregator calls that a batch needs. The window code never reads an accumulator.
 //!
-//! Not here: SQL, I/O, clocks and threads. The engine reads the records, and writes rows and changes in a transaction.
+//! Not here: SQL, I/O, threads and the time of day. The engine reads the records, and writes rows and changes in a transaction.
 
 mod calls;
 mod change_log;
-mod delayed_ends;
+mod clock;
 mod file;
 mod inline;
 mod joiner;
@@ -32,7 +33,10 @@ mod types;
 
 pub use calls::{next_seed, supports_merge};
 pub use change_log::{Changes, CommitReader, RestoreError, StoredCommit};
-pub use delayed_ends::{DELAY_STEP, DelayedEnds};
+pub use clock::{
+    ClockTime, DELAY_STEP, HOLD, HOLD_STEP, HoldStart, PendingRows, Release, ReleasedTime, RoundBounds, RoundOrder,
+    RoundStep, SourceEnd, SourceSelection, StreamClock, Unread,
+};
 pub use file::{FileError, FileWriter, StateFile};
 pub use inline::GroupKey;
 pub use operator::{MigrationCursor, Operator};

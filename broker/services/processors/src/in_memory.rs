@@ -6,105 +6,40 @@
 
 mod group_queues;
 mod groups;
+mod input_queues;
+mod reports;
 mod state;
 mod steps;
 mod tally;
+mod types;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use levada_engine::{EngineHandle, ModuleUser};
-use levada_extension::{Aggregator, CallBatch, ModuleStats, ModuleVersion, ModuleWork, Moment};
+use levada_extension::{Aggregator, CallBatch, ModuleWork, Moment};
 use levada_metadata::ProcessorSpec;
-use levada_model::{ModuleDigest, ModuleRef, Offset, PartitionIndex, Record, Timestamp, TopicName};
-use levada_streams::{Calls, StateEntry, supports_merge};
+use levada_model::{ModuleDigest, ModuleRef, Offset, Timestamp, TopicName};
+use levada_streams::{PendingRows, supports_merge};
 use levada_threads::{boxed, run_blocking};
-use parking_lot::{Mutex, MutexGuard};
-use thiserror::Error;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::document::wording::in_sql_words;
 use crate::error::ProcessorError;
 use crate::operator::OperatorPlan;
 use crate::operator::aggregator::LoadedAggregator;
-use crate::status::writers::PendingRows;
-use crate::steps::outcome::{BatchOutcome, Output, RowRole};
+use crate::steps::outcome::BatchOutcome;
 use crate::steps::pipeline::Pipeline;
 use crate::steps::slices::{SliceSize, Slices};
 use crate::tasks::mixed_sources::has_mixed_source;
-use state::{Mixed, State};
+use state::State;
 pub(crate) use steps::Steps;
 use tally::Place;
 pub(crate) use tally::{Cause, Failure, Subject, Tally};
+pub use types::{InputRole, RunError, RunMode, RunStep, SinkRecord};
 
 /// The moment of all calls of a dry run, so that the same one has the same result.
 pub(crate) const DRY_RUN_MOMENT: Moment = Moment { time: Timestamp(0), seed: 0 };
-
-/// What a run is for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RunMode {
-    /// One round, in which no record is late. Each row of the result comes once.
-    Bounded {
-        /// The value of `NOW()`.
-        now: Timestamp,
-        /// Whether an aggregate without records has a row.
-        has_one_row: bool,
-    },
-    /// Any number of rounds. After the first one, a running aggregate or a join of tables gives its current rows, and then changes.
-    Push,
-    /// One round, with the rows that a new processor would write. Its modules have their own instances.
-    DryRun {
-        /// The number of that processor's tasks, each of which has its own stream time.
-        tasks: u32,
-        /// Stream time moves there after the last record.
-        until: Option<Timestamp>,
-        /// With the wall clock, no record advances stream time beyond it.
-        present: Timestamp,
-    },
-}
-
-/// Which outputs of the steps an input gives.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum InputRole {
-    /// All of them.
-    All,
-    /// The stream of a stream-table join.
-    Left,
-    /// Its table.
-    Right,
-    /// Its table again, for the first row of each key. These inputs are read before the others.
-    Copy,
-}
-
-/// A record for the sink, after its number and its time.
-pub type SinkRecord = (Offset, Timestamp, Record);
-
-/// What a call of [`MemoryRun::advance`] has done.
-#[derive(Debug)]
-pub enum RunStep {
-    /// Nothing, because it needs a [`push`](MemoryRun::push).
-    Needs {
-        /// The index of the input.
-        input: usize,
-        /// About so many records should come at once.
-        records: usize,
-    },
-    /// A slice of work, with these results. There may be none.
-    Gave(Vec<SinkRecord>),
-    /// Nothing, because the round is over.
-    Ended,
-}
-
-/// Why a run cannot continue.
-#[derive(Debug, Error)]
-pub enum RunError {
-    /// A value of a query is beyond its limit.
-    #[error("{0}")]
-    TooLarge(String),
-    /// After [`ProcessorError::Busy`], the call may be repeated.
-    #[error(transparent)]
-    Processor(#[from] ProcessorError),
-}
 
 /// A document that runs in memory.
 pub struct MemoryRun {
@@ -146,7 +81,7 @@ struct OperatorPart {
 
 /// Running.
 impl MemoryRun {
-    /// A run without inputs. It keeps the versions of modules that are active now.
+    /// A run without inputs. The run keeps the versions of modules that are active now.
     ///
     /// # Errors
     /// If the document is invalid, or a module cannot be used now.
@@ -179,7 +114,9 @@ impl MemoryRun {
             let merges = aggregator.run(ModuleWork::Read, |it| supports_merge(it, DRY_RUN_MOMENT) == Ok(true)).await;
             let module = operator_plan.module().cloned();
             let mut state = State::new(operator_plan, aggregator.clone(), merges.map_err(ProcessorError::busy)?, mode);
-            state.mixed = has_mixed_source(&engine.image(), spec).then(Mixed::default);
+            if has_mixed_source(&engine.image(), spec) {
+                state.clock.note_mixed();
+            }
             if let Some(aggregates) = state.group_aggregates() {
                 steps.iter_mut().for_each(|(_, steps)| steps.give_group_rows(aggregates));
             }
@@ -225,14 +162,14 @@ impl MemoryRun {
         let steps = self.steps.iter().position(|(source, _)| source == topic).expect("the topic is a source");
         self.inputs.push(Input { steps, role, batches: VecDeque::new(), has_more: false });
         if let Some(operator) = &self.operator {
-            operator.state.lock().add_queue(ahead_ms);
+            operator.state.lock().queues.add_input(ahead_ms);
         }
     }
 
     /// Lets a join of tables give each change in its first round too, in place of its current rows. It is for [`RunMode::Push`].
     pub fn give_history(&mut self) {
         if let Some(operator) = &self.operator {
-            operator.state.lock().give_history();
+            operator.state.lock().clock.end_history();
         }
     }
 
@@ -240,7 +177,7 @@ impl MemoryRun {
     pub fn begin_round(&mut self, has_more: &dyn Fn(usize) -> bool) {
         self.inputs.iter_mut().enumerate().for_each(|(index, input)| input.has_more = has_more(index));
         if let Some(operator) = &self.operator {
-            operator.state.lock().begin_round();
+            operator.state.lock().clock.begin_stage_round(Instant::now());
         }
     }
 
@@ -262,7 +199,7 @@ impl MemoryRun {
             input.batches.clear();
         }
         if let Some(operator) = &self.operator {
-            operator.state.lock().clear_queues();
+            operator.state.lock().queues.clear();
         }
     }
 
@@ -273,7 +210,7 @@ impl MemoryRun {
             return self.finish_results().await;
         }
         let has_work = self.operator.as_ref().is_some_and(|operator| operator.state.lock().has_work());
-        if let Some(index) = self.empty_input().filter(|_| !has_work) {
+        if !has_work && let Some(index) = self.empty_input() {
             let input = &self.inputs[index];
             return match input.batches.is_empty() {
                 true => Ok(RunStep::Needs { input: index, records: self.read_records(input) }),
@@ -302,7 +239,9 @@ impl MemoryRun {
             }
         };
         let (batch, causes) = results.map_err(ProcessorError::busy)??;
-        operator.results.extend((!batch.sections.is_empty()).then_some(batch));
+        if !batch.sections.is_empty() {
+            operator.results.push_back(batch);
+        }
         operator.causes = causes;
         Ok(RunStep::Gave(Vec::new()))
     }
@@ -319,7 +258,7 @@ impl MemoryRun {
     fn empty_input(&self) -> Option<usize> {
         let state = self.operator.as_ref().map(|operator| operator.state.lock());
         let open = self.inputs.iter().enumerate().filter(|(_, input)| input.is_open());
-        let empty = open.filter(|(index, _)| state.as_ref().is_none_or(|state| state.is_empty(*index)));
+        let empty = open.filter(|(index, _)| state.as_ref().is_none_or(|state| state.queues.is_empty(*index)));
         empty.min_by_key(|(_, input)| input.role != InputRole::Copy).map(|(index, _)| index)
     }
 
@@ -376,7 +315,7 @@ impl MemoryRun {
 /// Stream time over a *mixed* source, whose writers have put sorted records out of order. Without these calls, a round is taken to
 /// have all their rows.
 impl MemoryRun {
-    /// Notes that it reads the results of an earlier stage: before its first round, and when that stage has ended a round.
+    /// Notes that the run reads the results of an earlier stage: before its first round, and when that stage has ended a round.
     pub fn follow_stage(&self, earlier: &Self) {
         if let Some((operator, earlier)) = self.operator.as_ref().zip(earlier.operator.as_ref()) {
             operator.state.lock().follow_stage(&earlier.state.lock());
@@ -386,98 +325,17 @@ impl MemoryRun {
     /// Whether the next round could advance stream time, and must wait for the writers of the sources first.
     #[must_use]
     pub fn needs_writers(&self) -> bool {
-        self.operator.as_ref().is_some_and(|operator| operator.state.lock().needs_writers())
+        self.operator.as_ref().is_some_and(|operator| operator.state.lock().clock.needs_writers(Instant::now()))
     }
 
     /// Notes how the wait for the writers before this round has ended; none if there was none, or a writer is behind. Stream time
     /// is held only while the state has fewer than `state_bytes_max` bytes.
     pub fn note_writers(&self, waited: Option<(Instant, PendingRows)>, state_bytes_max: usize) {
         if let Some(operator) = &self.operator {
-            operator.state.lock().note_writers(waited, state_bytes_max);
+            let mut state = operator.state.lock();
+            state.clock.note_writers(waited);
+            state.held_bytes_max = state_bytes_max;
         }
-    }
-}
-
-/// What it reports between two slices.
-impl MemoryRun {
-    /// When a round must begin even without records, because stream time advances.
-    #[must_use]
-    pub fn due_at(&self) -> Option<Instant> {
-        self.operator.as_ref()?.state.lock().due_at(self.engine.now())
-    }
-
-    /// The first offset of an input that was pushed, and has not passed the steps.
-    #[must_use]
-    pub fn first_unused(&self, input: usize) -> Option<Offset> {
-        Some(self.inputs.get(input)?.batches.front()?.records().next()?.ok()?.offset)
-    }
-
-    /// About the memory of its state, and of the records that wait.
-    #[must_use]
-    pub fn memory_bytes(&self) -> usize {
-        let results = self.operator.iter().flat_map(|operator| &operator.results);
-        let batches = self.inputs.iter().flat_map(|input| &input.batches).chain(results);
-        let waiting: usize = batches.flat_map(|batch| &batch.sections).map(|section| section.records.len()).sum();
-        waiting
-            + self.operator.as_ref().map_or(0, |operator| operator.state.lock().waiting_bytes())
-            + self.state_bytes()
-    }
-
-    pub(crate) fn state_bytes(&self) -> usize {
-        self.operator.as_ref().map_or(0, |operator| operator.state.lock().state_bytes())
-    }
-
-    /// The records that had no effect, because they were skipped or have failed.
-    #[must_use]
-    pub fn skipped(&self) -> u64 {
-        let counts = &self.tally.lock().counts;
-        counts.skipped + counts.errors
-    }
-
-    /// Why records are not used, or expressions fail: each cause, with a text for a user of SQL that has its count and one record.
-    #[must_use]
-    pub fn warnings(&self) -> Vec<(String, String)> {
-        // No finding has a time, so all of them are recent at time 0.
-        self.tally
-            .lock()
-            .counts
-            .warnings(Timestamp(0))
-            .map(|it| (it.cause.to_owned(), in_sql_words(&it.text)))
-            .collect()
-    }
-
-    /// What a dry run reports besides its rows.
-    pub(crate) fn tally(&self) -> MutexGuard<'_, Tally> {
-        self.tally.lock()
-    }
-
-    /// Whether stream time has an effect on its results.
-    pub(crate) fn has_stream_time(&self) -> bool {
-        self.operator.as_ref().is_some_and(|operator| operator.state.lock().operator_plan.has_stream_time())
-    }
-
-    /// What the aggregator or the stateful module of a dry run has used.
-    pub(crate) fn aggregator_stats(&self) -> Option<ModuleStats> {
-        Some(self.operator.as_ref()?.aggregator.version()?.stats())
-    }
-
-    /// Its modules, in the order in which a record passes them. In a dry run, each has its own log.
-    pub(crate) fn modules(&self) -> impl Iterator<Item = (&ModuleRef, &Arc<dyn ModuleVersion>)> {
-        let of_operator = self.operator.iter().flat_map(|operator| {
-            operator.module.as_ref().zip(operator.aggregator.version()).into_iter().chain(operator.after.modules())
-        });
-        self.steps.iter().flat_map(|(_, steps)| steps.modules()).chain(of_operator)
-    }
-
-    /// The keys of a stateful module, in order.
-    pub(crate) async fn keys(&self) -> Result<Vec<StateEntry>, ProcessorError> {
-        let Some(operator) = &self.operator else { return Ok(Vec::new()) };
-        let state = operator.state.clone();
-        let topic = self.steps[0].0.clone();
-        let keys = operator.aggregator.run(ModuleWork::Read, move |aggregator| {
-            state.lock().keys(Calls { aggregator, moment: DRY_RUN_MOMENT, topic: &topic, partition: PartitionIndex(0) })
-        });
-        keys.await.map_err(ProcessorError::busy)?.map_err(ProcessorError::busy)
     }
 }
 
@@ -487,21 +345,7 @@ impl Input {
     }
 }
 
-impl InputRole {
-    /// Whether an output is for the operator. That of a copy gets its role.
-    fn takes(self, output: &mut Output, mode: RunMode) -> bool {
-        let is_right = matches!(output.role, RowRole::Right | RowRole::RightWithoutKey);
-        match self {
-            // A bounded query gets each row of a table once, so a row that fails a condition has nothing to delete.
-            Self::All => output.record.value.is_some() || !matches!(mode, RunMode::Bounded { .. }),
-            Self::Left => !is_right,
-            Self::Right => is_right,
-            Self::Copy => std::mem::replace(&mut output.role, RowRole::Copy) == RowRole::Right,
-        }
-    }
-}
-
-/// The aggregator of a document. That of a dry run has its own instances, so that its calls are not in the log and the statistics
+/// The aggregator of a document. In a dry run it has its own instances, so that its calls are not in the log and the statistics
 /// of its module.
 pub(crate) async fn load_aggregator(
     engine: &EngineHandle,

@@ -56,12 +56,12 @@ pub use levada_metadata::{
     ProcessorStep, QuerySpec, SinkKey, SourceKey, SourceSpec, SourceTime, SqlSpec, StatefulSpec, Then, WindowShape,
     WindowSpec,
 };
-pub use levada_streams::{DelayedEnds, StateEntry, StateQuery};
+pub use levada_streams::{PendingRows, StateEntry, StateQuery};
 pub use record_steps::{RecordSteps, StepsFailure};
 pub use service::ProcessorService;
 pub use stats::ProcessorStats;
 pub use status::omissions::Freshness;
-pub use status::writers::{PendingRows, WriterLag};
+pub use status::writers::WriterLag;
 pub use steps::slices::Slices;
 pub use steps::stored_records::{ReadSize, StoredRecords};
 pub use stored_queries::{has_wrong_rows, stored_meanings};

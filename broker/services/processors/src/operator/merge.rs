@@ -5,6 +5,7 @@ use std::collections::binary_heap::{BinaryHeap, PeekMut};
 use std::sync::Arc;
 
 use levada_model::{Offset, Timestamp};
+use levada_streams::RoundBounds;
 
 use crate::steps::outcome::{Output, RowRole};
 
@@ -29,22 +30,8 @@ pub(crate) trait Queued {
     fn merge_order(&self, ahead_ms: i64) -> (Timestamp, bool);
 }
 
-/// The part of a partition that belongs to a round.
-#[derive(Clone, Copy)]
-pub(crate) struct RoundBounds {
-    /// Records from here on wait for the next round. So do the later records of all partitions, unless one is overdue.
-    pub(crate) end: Offset,
-    /// Records before this have waited for a whole round. A partition that always has earlier ones must not block them forever.
-    pub(crate) overdue: Offset,
-}
-
 /// The place of a queue in the merge: the time of its next record, whether that is of a left side, and its index.
 type Head = Reverse<(Timestamp, bool, usize)>;
-
-impl RoundBounds {
-    /// Without rounds.
-    pub(crate) const ALL: Self = Self { end: Offset(u64::MAX), overdue: Offset(0) };
-}
 
 impl Queued for Output {
     fn offset(&self) -> Offset {

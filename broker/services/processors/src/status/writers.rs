@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use levada_engine::{PartitionHandle, refresh_marks};
 use levada_metadata::Image;
-use levada_model::{Backoff, Offset, ProcessorName, Timestamp, TopicName};
+use levada_model::{Backoff, Offset, ProcessorName, TopicName};
 use levada_partition::PartitionKey;
+use levada_streams::PendingRows;
 use thiserror::Error;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -21,8 +22,6 @@ use crate::types::ProcessorState;
 
 /// The waits between two checks.
 pub(crate) const CHECK_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(25));
-/// A task whose stream time is further behind counts as silent. Its pending rows must not keep all later windows open.
-const SILENT_MS_MIN: i64 = 60 * 60 * 1_000;
 
 /// A processor whose results are missing in its sink.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -34,14 +33,6 @@ pub struct WriterLag {
     pub reason: String,
     /// Whether it is paused or has failed.
     pub is_stopped: bool,
-}
-
-/// The rows that writers give only when their stream time advances: final rows of windows, outer rows of joins, and the records
-/// of timers. They are older than the rows before them.
-#[derive(Clone, Debug, Default)]
-pub struct PendingRows {
-    /// For each task that has some: its stream time, and the earliest time that they can have.
-    pub(crate) tasks: Vec<(Timestamp, Timestamp)>,
 }
 
 /// A wait in progress.
@@ -86,14 +77,6 @@ impl Processors {
             true
         });
         if waited.await == Ok(true) { Ok(wait.pending) } else { Err(lag) }
-    }
-}
-
-impl PendingRows {
-    /// How far a reader that has seen a time may advance its stream time.
-    pub(crate) fn limit(&self, time: Timestamp) -> Timestamp {
-        let active = self.tasks.iter().filter(|(stream_time, _)| stream_time.0 + SILENT_MS_MIN >= time.0);
-        active.map(|(_, earliest)| *earliest).fold(time, Timestamp::min)
     }
 }
 

@@ -9,6 +9,7 @@ use levada_engine::RecordLocation;
 use levada_extension::MalformedRecord;
 use levada_model::{ModuleRef, Offset, Record, Timestamp};
 use levada_sql::{Fault, FaultKind, GroupRows};
+use levada_streams::ReleasedTime;
 
 use super::findings::WarningRule;
 
@@ -35,15 +36,6 @@ pub(crate) struct BatchOutcome {
     pub(crate) quiet_at: Option<Timestamp>,
     /// The release records of the regroup task.
     pub(crate) releases: Vec<(Offset, ReleasedTime)>,
-}
-
-/// What a release record says.
-#[derive(Clone, Copy)]
-pub(crate) struct ReleasedTime {
-    /// The held records before it advance stream time up to this time.
-    pub(crate) limit: Timestamp,
-    /// Whether no later release applies to these records.
-    pub(crate) is_last: bool,
 }
 
 /// What a built-in step cannot use. Each kind has one text for a document.

@@ -4,9 +4,9 @@ use bytes::{Buf, BufMut, Bytes};
 use levada_engine::RecordLocation;
 use levada_extension::{CallRecord, CallSection, SectionWriter, partition_of_key};
 use levada_model::{Header, ModuleDigest, ModuleName, Offset, PartitionIndex, Record, Timestamp, TopicName};
-use levada_streams::RecordPlace;
+use levada_streams::{RecordPlace, ReleasedTime};
 
-use super::outcome::{Output, ReleasedTime, RowRole};
+use super::outcome::{Output, RowRole};
 
 /// The name of the header after those of the record.
 const ORIGIN: &str = "origin";

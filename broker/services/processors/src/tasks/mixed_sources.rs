@@ -1,5 +1,5 @@
 //! Which sources are *mixed*: their writers put records out of order, although the writers' input is sorted by time. The metadata
-//! say so. Not here: how stream time waits for these writers (`time_hold`).
+//! say so. Not here: how stream time waits for these writers (`levada_streams`).
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};

@@ -1,11 +1,7 @@
 //! How far the rounds of a query read one partition. Not here: when they begin (`sources::rounds`).
 
-use std::time::Duration;
-
 use levada_engine::{FetchError, Isolation};
 use levada_model::Offset;
-use levada_processors::DelayedEnds;
-use tokio::time::Instant;
 
 use crate::error::QueryCause;
 use crate::reader::Reader;
@@ -14,49 +10,35 @@ pub(super) struct PartitionFeed {
     pub(super) reader: Reader,
     /// The round reads up to here.
     pub(super) end: Offset,
-    /// Later ends, which wait for the delay.
-    delayed: DelayedEnds<Instant, Offset>,
+    /// The end that the partition had at the last round. A delay keeps `end` before it.
+    pub(super) noted_end: Offset,
 }
 
 impl PartitionFeed {
     pub(super) fn new(reader: Reader) -> Self {
-        Self { end: reader.next, reader, delayed: DelayedEnds::default() }
+        Self { end: reader.next, noted_end: reader.next, reader }
     }
 
-    /// Moves the end of the round to the one that the partition had `delay` ago.
-    pub(super) fn note_end(&mut self, delay: Duration) -> Result<(), QueryCause> {
+    /// Notes the end of the partition. A partition that its topic no longer has ends at the reader's position.
+    pub(super) fn note_end(&mut self) -> Result<(), QueryCause> {
         if !self.reader.is_in(&self.reader.topic.state()) {
-            self.end = self.reader.next;
-            self.delayed = DelayedEnds::default();
+            self.noted_end = self.reader.next;
             return Ok(());
         }
         self.check(false)?;
         self.reader.partition.check_available().map_err(FetchError::from)?;
-        let end = self.reader.partition.last_stable_offset();
-        let now = Instant::now();
-        if delay.is_zero() {
-            self.end = end;
-        } else if end > self.noted_end() {
-            self.delayed.note(end, now, delay);
-        }
-        if let Some(end) = self.delayed.take_due(now) {
-            self.end = end;
-        }
+        self.noted_end = self.reader.partition.last_stable_offset();
         Ok(())
     }
 
-    /// When a delayed end may be read.
-    pub(super) fn due_at(&self) -> Option<Instant> {
-        self.delayed.next_due()
+    /// Moves the end of the round forward to a bound, but not beyond the noted end.
+    pub(super) fn extend_round(&mut self, bound: Offset) {
+        self.end = self.end.max(bound).min(self.noted_end);
     }
 
     /// The offsets after the last end that was noted.
     pub(super) fn unnoted_offsets(&self) -> u64 {
-        self.lag_after(self.noted_end())
-    }
-
-    fn noted_end(&self) -> Offset {
-        self.delayed.newest().copied().unwrap_or(self.end)
+        self.lag_after(self.noted_end)
     }
 
     pub(super) fn lag_after(&self, next: Offset) -> u64 {

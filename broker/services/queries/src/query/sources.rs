@@ -12,7 +12,8 @@ use std::time::Duration;
 use levada_engine::{StartPosition, Topic};
 use levada_extension::CallBatch;
 use levada_model::{Offset, Operation, Resource, Timestamp};
-use levada_processors::{InputRole, PendingRows, ReadSize, WriterLag};
+use levada_processors::{InputRole, ReadSize, WriterLag};
+use levada_streams::StreamClock;
 use tokio::time::Instant;
 
 use super::cursor;
@@ -30,7 +31,8 @@ pub(super) struct Sources {
     sources: Vec<Source>,
     /// The first ones are those of the earlier rounds.
     pub(super) feeds: Vec<Feed>,
-    is_first_round: bool,
+    /// The rounds. The sources of this clock are the feeds.
+    pub(super) clock: StreamClock<Instant>,
     has_missed_rows: bool,
     pub(super) read: u64,
     /// Table records without a key.
@@ -38,8 +40,6 @@ pub(super) struct Sources {
     /// Offsets that were damaged, or removed before they were read.
     lost: u64,
     writer_lag: Option<WriterLag>,
-    /// When the last wait of this round for the writers began, if they were done in time.
-    pub(super) waited: Option<(Instant, PendingRows)>,
 }
 
 /// What is the same for all sources of a query.
@@ -105,19 +105,19 @@ impl Sources {
         options: SourceOptions,
         sources: Vec<Source>,
     ) -> Self {
+        let clock = StreamClock::new(rounds::order(&sources, options.has_join), options.delay);
         Self {
             service: service.clone(),
             permissions: permissions.clone(),
             options,
             sources,
             feeds: Vec::new(),
-            is_first_round: true,
+            clock,
             has_missed_rows: false,
             read: 0,
             keyless: 0,
             lost: 0,
             writer_lag: None,
-            waited: None,
         }
     }
 

@@ -206,7 +206,7 @@ impl Stages {
         self.connected = self.sources.feeds.len();
         for Stage { run, origins, .. } in &mut self.stages {
             let Run::Document(run) = run else { continue };
-            run.note_writers(self.sources.waited.clone(), self.held_bytes);
+            run.note_writers(self.sources.clock.waited(), self.held_bytes);
             run.begin_round(&|input| match origins[input] {
                 Origin::Stage(_) | Origin::CopiesOfStage(_) | Origin::Copies => true,
                 Origin::Feed(feed) => self.sources.feeds[feed].has_more(),

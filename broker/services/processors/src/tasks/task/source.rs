@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use levada_engine::{EngineHandle, PartitionHandle, RecordLocation, Topic};
 use levada_model::{Offset, Timestamp};
+use levada_streams::ReleasedTime;
 
 use super::bisection::Bisection;
 use super::read_ahead::ReadAhead;
@@ -15,7 +16,7 @@ use crate::state::progress::{Progress, Report};
 use crate::steps::counts::{Counts, within};
 use crate::steps::findings::WarningRule;
 use crate::steps::input::Input;
-use crate::steps::outcome::{BatchOutcome, Output, ReleasedTime};
+use crate::steps::outcome::{BatchOutcome, Output};
 use crate::steps::pipeline::{Pipeline, Versions};
 use crate::task_error::Halt;
 

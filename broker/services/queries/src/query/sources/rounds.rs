@@ -1,37 +1,34 @@
-//! How far each round of a query reads its sources, and the wait for new records between two rounds.
+//! The steps of a query's rounds, and the wait for new records between two rounds.
 //!
 //! A round reads up to the ends that it notes when it begins. Before that, it may wait for the *writers*: the processors whose sink
-//! is a source. Not here: the end of one partition (`partition_feed`), and the wait itself (`levada_processors`).
+//! is a source. Not here: the order of these steps ([`StreamClock`](levada_streams::StreamClock)), the end of one partition
+//! (`partition_feed`), and the wait itself (`levada_processors`).
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use levada_engine::{FetchError, Isolation, refresh_marks};
 use levada_model::Offset;
-use levada_processors::PendingRows;
+use levada_streams::{PendingRows, RoundOrder, RoundStep, SourceEnd, SourceSelection};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Begin, Feed, FeedKind, Source, Sources};
 use crate::error::QueryCause;
 
-/// The sources whose ends a step of a round notes.
-#[derive(Clone, Copy)]
-enum Selection {
-    All,
-    /// The tables of stream-table joins.
-    JoinedTables,
-    AllButJoinedTables,
+/// When the rounds of a query with these sources wait for the writers.
+pub(super) fn order(sources: &[Source], has_join: bool) -> RoundOrder {
+    if sources.iter().any(Source::is_joined_table) {
+        RoundOrder::TablesLast
+    } else if has_join {
+        RoundOrder::WritersFirst
+    } else {
+        RoundOrder::Plain
+    }
 }
 
-impl Selection {
-    fn includes(self, source: &Source) -> bool {
-        let is_joined_table = matches!(source.begin, Begin::History);
-        match self {
-            Self::All => true,
-            Self::JoinedTables => is_joined_table,
-            Self::AllButJoinedTables => !is_joined_table,
-        }
+impl Source {
+    fn is_joined_table(&self) -> bool {
+        matches!(self.begin, Begin::History)
     }
 }
 
@@ -43,27 +40,17 @@ impl Sources {
             return Err(FetchError::Closing.into());
         }
         let deadline = Instant::now() + self.options.wait;
-        self.waited = None;
-        if self.is_first_round || needs_writers {
-            self.wait_for_writers(deadline).await;
-        }
-        for source in 0..self.sources.len() {
-            self.open_source(source).await?;
-        }
-        if self.sources.iter().any(|source| Selection::JoinedTables.includes(source)) {
-            // A table must have what its writers make of the records that the streams have now.
-            self.note_ends(Selection::AllButJoinedTables).await?;
-            self.wait_for_writers(deadline).await;
-            self.note_ends(Selection::JoinedTables).await?;
-        } else {
-            // Each round of any other join waits too. The first one has waited above.
-            if self.options.has_join && !self.is_first_round {
-                self.wait_for_writers(deadline).await;
+        self.clock.begin_round(needs_writers);
+        loop {
+            match self.clock.next_step() {
+                Some(RoundStep::WaitForWriters) => {
+                    let waited = self.wait_for_writers(deadline).await;
+                    self.clock.note_writers(waited);
+                }
+                Some(RoundStep::NoteEnds(selection)) => self.note_ends(selection).await?,
+                Some(RoundStep::Read) | None => return Ok(()),
             }
-            self.note_ends(Selection::All).await?;
         }
-        self.is_first_round = false;
-        Ok(())
     }
 
     /// Waits until a round would read something, or until a time.
@@ -75,8 +62,7 @@ impl Sources {
         if self.has_news() {
             return;
         }
-        let delayed = self.partitions().filter_map(|(_, feed)| feed.due_at());
-        match delayed.chain(until).min() {
+        match self.clock.delayed_until().into_iter().chain(until).min() {
             Some(until) => drop(timeout_at(until, woken.notified()).await),
             None => woken.notified().await,
         }
@@ -97,41 +83,56 @@ impl Sources {
             || self.partitions().any(|(_, feed)| feed.reader.is_unclean())
     }
 
-    async fn wait_for_writers(&mut self, deadline: Instant) {
+    /// Returns when the wait began, and the rows that the writers still have. None if a writer was not done in time.
+    async fn wait_for_writers(&mut self, deadline: Instant) -> Option<(Instant, PendingRows)> {
         let began = Instant::now();
-        self.waited = Some((began, PendingRows::default()));
         if self.options.wait.is_zero() {
-            return;
+            return Some((began, PendingRows::default()));
         }
         let wait = deadline.saturating_duration_since(began);
         match self.service.processors.wait_for_writers(&self.permissions.topics, wait).await {
-            Ok(pending) => self.waited = Some((began, pending)),
+            Ok(pending) => Some((began, pending)),
             Err(lag) => {
-                self.waited = None;
                 // The warning names the first writer that was behind.
                 self.writer_lag.get_or_insert(lag);
+                None
             }
         }
     }
 
-    async fn note_ends(&mut self, selection: Selection) -> Result<(), QueryCause> {
+    async fn note_ends(&mut self, selection: SourceSelection) -> Result<(), QueryCause> {
+        // The first of a round's steps that note ends opens all sources.
+        if selection != SourceSelection::JoinedTables {
+            for source in 0..self.sources.len() {
+                self.open_source(source).await?;
+            }
+        }
+        let is_first_round = self.clock.is_first_round();
         // Without a join, a later round reads what this node knows of. That saves a call to each leader.
-        if self.is_first_round || self.options.has_join {
-            let selected = self.partitions().filter(|(source, _)| selection.includes(source));
+        if is_first_round || self.options.has_join {
+            let selected = self.partitions().filter(|(source, _)| selection.includes(source.is_joined_table()));
             let partitions: Vec<_> = selected.map(|(_, feed)| &feed.reader.partition).collect();
             refresh_marks(partitions).await?;
         }
+        let mut ends = Vec::with_capacity(self.feeds.len());
         for Feed { source, kind } in &mut self.feeds {
             let source = &self.sources[*source];
-            let FeedKind::Partition(feed) = kind else { continue };
-            if !selection.includes(source) {
+            let FeedKind::Partition(feed) = kind else {
+                ends.push(SourceEnd { offset: Offset(0), is_delayed: false });
                 continue;
+            };
+            // The first round reads only the scan, which has all records before the feed's position.
+            let is_scanned = is_first_round && matches!(source.begin, Begin::CurrentRows(_));
+            if selection.includes(source.is_joined_table()) && !is_scanned {
+                feed.note_end()?;
             }
-            match source.begin {
-                // The first round reads only the scan, which has all records before the feed's position.
-                Begin::CurrentRows(_) if self.is_first_round => (),
-                Begin::Stream(..) if !self.is_first_round => feed.note_end(self.options.delay)?,
-                _ => feed.note_end(Duration::ZERO)?,
+            let is_delayed = !is_first_round && matches!(source.begin, Begin::Stream(..));
+            ends.push(SourceEnd { offset: feed.noted_end, is_delayed });
+        }
+        self.clock.note_ends(&ends, Instant::now());
+        for (index, Feed { kind, .. }) in self.feeds.iter_mut().enumerate() {
+            if let FeedKind::Partition(feed) = kind {
+                feed.extend_round(self.clock.bounds(index).end);
             }
         }
         Ok(())

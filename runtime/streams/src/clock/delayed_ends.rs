@@ -1,6 +1,6 @@
 //! The delay of a stream-table join: its stream is read later than its table, so that the table has its rows first.
 //!
-//! Processors and queries both read in *rounds*. Each notes here how far the stream reaches, and a later round reads up to there.
+//! A round notes here how far the stream reaches, and a later round reads up to there.
 
 use std::collections::VecDeque;
 use std::ops::Add;
@@ -10,7 +10,7 @@ use std::time::Duration;
 pub const DELAY_STEP: Duration = Duration::from_millis(50);
 
 /// Ends of partitions that wait for their delay. `Time` is a moment of the caller's clock, and `Ends` is one offset or several.
-pub struct DelayedEnds<Time, Ends> {
+pub(super) struct DelayedEnds<Time, Ends> {
     /// Each with the time at which it is due, the earliest first.
     noted: VecDeque<(Time, Ends)>,
 }
@@ -23,7 +23,7 @@ impl<Time, Ends> Default for DelayedEnds<Time, Ends> {
 
 impl<Time: Copy + Ord + Add<Duration, Output = Time>, Ends: PartialEq> DelayedEnds<Time, Ends> {
     /// Notes the ends that the partitions have now. Without a delay, they are due at once.
-    pub fn note(&mut self, ends: Ends, now: Time, delay: Duration) {
+    pub(super) fn note(&mut self, ends: Ends, now: Time, delay: Duration) {
         let due = now + delay;
         match self.noted.back_mut() {
             Some((last_due, last)) if delay.is_zero() || *last_due >= due || *last == ends => *last = ends,
@@ -33,7 +33,7 @@ impl<Time: Copy + Ord + Add<Duration, Output = Time>, Ends: PartialEq> DelayedEn
     }
 
     /// Removes all ends that are due, and returns the newest of them.
-    pub fn take_due(&mut self, now: Time) -> Option<Ends> {
+    pub(super) fn take_due(&mut self, now: Time) -> Option<Ends> {
         let mut newest = None;
         while let Some((_, ends)) = self.noted.pop_front_if(|(due, _)| *due <= now) {
             newest = Some(ends);
@@ -42,12 +42,12 @@ impl<Time: Copy + Ord + Add<Duration, Output = Time>, Ends: PartialEq> DelayedEn
     }
 
     /// When the next ends are due.
-    pub fn next_due(&self) -> Option<Time> {
+    pub(super) fn next_due(&self) -> Option<Time> {
         self.noted.front().map(|(due, _)| *due)
     }
 
     /// The ends that were noted last, unless they were taken.
-    pub fn newest(&self) -> Option<&Ends> {
+    pub(super) fn newest(&self) -> Option<&Ends> {
         self.noted.back().map(|(_, ends)| ends)
     }
 }

@@ -1,0 +1,137 @@
+//! The outputs of the steps on their way to the operator of a run in memory: a queue for each input, and their merge by time.
+
+use std::sync::Arc;
+
+use levada_model::{Offset, Timestamp};
+
+use super::group_queues::GroupQueues;
+use super::tally::Place;
+use crate::operator::merge::{Queue, merge_by_time};
+use crate::steps::outcome::{BatchOutcome, Output};
+
+/// The outputs that wait for the merge.
+pub(super) struct InputQueues {
+    /// For each input.
+    queues: Vec<Queue>,
+    /// For each input, the memory of its outputs.
+    queued_bytes: Vec<usize>,
+    /// If the run has groups, their rows wait here, and `queues` stay empty.
+    pub(super) for_groups: Option<GroupQueues>,
+}
+
+/// The outputs in the order in which the operator gets them.
+#[derive(Default)]
+pub(super) struct Merged {
+    /// The outputs, whose offsets count all outputs of the run. Rows for groups stay in their queues.
+    pub(super) outputs: Vec<Output>,
+    /// For each output: its record, and the time to which it advances stream time.
+    pub(super) origins: Vec<(Place, Timestamp)>,
+    /// The number of these outputs that the operator has taken.
+    pub(super) used: usize,
+    /// The number of all earlier outputs.
+    pub(super) before: u64,
+    /// The record of the last output that the operator has taken, or is taking.
+    pub(super) last: Place,
+    pub(super) bytes: usize,
+}
+
+impl InputQueues {
+    pub(super) fn new(has_groups: bool) -> Self {
+        Self { queues: Vec::new(), queued_bytes: Vec::new(), for_groups: has_groups.then(GroupQueues::default) }
+    }
+
+    pub(super) fn add_input(&mut self, ahead_ms: i64) {
+        if let Some(for_groups) = &mut self.for_groups {
+            for_groups.add_input(ahead_ms);
+        }
+        self.queues.push(Queue::new(Arc::default(), ahead_ms, false));
+        self.queued_bytes.push(0);
+    }
+
+    pub(super) fn ahead_ms(&self, input: usize) -> i64 {
+        self.queues[input].ahead_ms
+    }
+
+    /// Whether all outputs of an input are merged.
+    pub(super) fn is_empty(&self, input: usize) -> bool {
+        match &self.for_groups {
+            Some(for_groups) => for_groups.is_empty(input),
+            None => self.queues[input].next == self.queues[input].outputs.len(),
+        }
+    }
+
+    /// Whether any input has outputs that are not merged.
+    pub(super) fn has_outputs(&self) -> bool {
+        (0..self.queues.len()).any(|input| !self.is_empty(input))
+    }
+
+    /// Replaces the outputs of an input.
+    pub(super) fn fill(&mut self, input: usize, judged: BatchOutcome) {
+        let BatchOutcome { outputs, group_rows, .. } = judged;
+        if let Some(for_groups) = &mut self.for_groups {
+            return for_groups.fill(input, group_rows, outputs);
+        }
+        self.queued_bytes[input] = outputs.iter().map(memory_bytes).sum();
+        self.queues[input].outputs = Arc::new(outputs);
+        self.queues[input].next = 0;
+    }
+
+    pub(super) fn clear(&mut self) {
+        (0..self.queues.len()).for_each(|input| self.fill(input, BatchOutcome::default()));
+    }
+
+    /// Notes which inputs have further outputs in this round.
+    pub(super) fn set_open(&mut self, is_open: &dyn Fn(usize) -> bool) {
+        self.queues.iter_mut().enumerate().for_each(|(input, queue)| queue.has_more = is_open(input));
+    }
+
+    /// Adds the next outputs to `merged`, until an open input must be read again.
+    pub(super) fn merge(&mut self, merged: &mut Merged) {
+        if let Some(for_groups) = &mut self.for_groups {
+            return for_groups.merge(&|input| self.queues[input].has_more, &mut merged.origins);
+        }
+        let aheads: Vec<_> = self.queues.iter().map(|queue| queue.ahead_ms).collect();
+        merge_by_time(&mut self.queues, &mut |input, outputs| merged.add(input, outputs, aheads[input]));
+        for input in 0..self.queues.len() {
+            if self.queues[input].next > 0 && self.is_empty(input) {
+                self.fill(input, BatchOutcome::default());
+            }
+        }
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.queued_bytes.iter().sum::<usize>() + self.for_groups.as_ref().map_or(0, GroupQueues::memory_bytes)
+    }
+}
+
+impl Merged {
+    pub(super) fn add(&mut self, input: usize, outputs: &[Output], ahead_ms: i64) {
+        for output in outputs {
+            levada_model::give_way();
+            self.origins.push((Place { input, offset: output.offset }, output.advances_to(ahead_ms)));
+            self.outputs.push(Output { offset: Offset(self.before + self.outputs.len() as u64), ..output.clone() });
+            self.bytes += memory_bytes(output);
+        }
+    }
+
+    pub(super) fn take(&mut self, count: usize) {
+        self.used += count;
+        if count > 0 {
+            self.last = self.origins[self.used - 1].0;
+        }
+    }
+
+    pub(super) fn clear(&mut self) {
+        *self = Self { before: self.before + self.origins.len() as u64, last: self.last, ..Self::default() };
+    }
+
+    /// The record of the output with this offset; the last one for an output that is gone.
+    pub(super) fn place_of(&self, offset: Offset) -> Place {
+        let origin = offset.0.checked_sub(self.before).and_then(|index| self.origins.get(index as usize));
+        origin.map_or(self.last, |(place, _)| *place)
+    }
+}
+
+fn memory_bytes(output: &Output) -> usize {
+    size_of::<Output>() + output.record.size_bytes() + output.group.len()
+}

@@ -1,0 +1,96 @@
+//! What a run in memory reports between two slices.
+
+use std::sync::Arc;
+
+use levada_extension::{ModuleStats, ModuleVersion, ModuleWork};
+use levada_model::{ModuleRef, Offset, PartitionIndex, Timestamp};
+use levada_streams::{Calls, StateEntry};
+use parking_lot::MutexGuard;
+use tokio::time::Instant;
+
+use super::tally::Tally;
+use super::{DRY_RUN_MOMENT, MemoryRun};
+use crate::document::wording::in_sql_words;
+use crate::error::ProcessorError;
+
+impl MemoryRun {
+    /// When a round must begin even without records, because stream time advances.
+    #[must_use]
+    pub fn due_at(&self) -> Option<Instant> {
+        self.operator.as_ref()?.state.lock().due_at(self.engine.now())
+    }
+
+    /// The first offset of an input that was pushed, and has not passed the steps.
+    #[must_use]
+    pub fn first_unused(&self, input: usize) -> Option<Offset> {
+        Some(self.inputs.get(input)?.batches.front()?.records().next()?.ok()?.offset)
+    }
+
+    /// About the memory of the state, and of the records that wait.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        let results = self.operator.iter().flat_map(|operator| &operator.results);
+        let batches = self.inputs.iter().flat_map(|input| &input.batches).chain(results);
+        let waiting: usize = batches.flat_map(|batch| &batch.sections).map(|section| section.records.len()).sum();
+        waiting
+            + self.operator.as_ref().map_or(0, |operator| operator.state.lock().waiting_bytes())
+            + self.state_bytes()
+    }
+
+    pub(crate) fn state_bytes(&self) -> usize {
+        self.operator.as_ref().map_or(0, |operator| operator.state.lock().state_bytes())
+    }
+
+    /// The records that had no effect, because they were skipped or have failed.
+    #[must_use]
+    pub fn skipped(&self) -> u64 {
+        let counts = &self.tally.lock().counts;
+        counts.skipped + counts.errors
+    }
+
+    /// Why records are not used, or expressions fail: each cause, with a text for a user of SQL that has its count and one record.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<(String, String)> {
+        // No finding has a time, so all of them are recent at time 0.
+        self.tally
+            .lock()
+            .counts
+            .warnings(Timestamp(0))
+            .map(|it| (it.cause.to_owned(), in_sql_words(&it.text)))
+            .collect()
+    }
+
+    /// What a dry run reports besides its rows.
+    pub(crate) fn tally(&self) -> MutexGuard<'_, Tally> {
+        self.tally.lock()
+    }
+
+    /// Whether stream time has an effect on the results.
+    pub(crate) fn has_stream_time(&self) -> bool {
+        self.operator.as_ref().is_some_and(|operator| operator.state.lock().operator_plan.has_stream_time())
+    }
+
+    /// What the aggregator or the stateful module of a dry run has used.
+    pub(crate) fn aggregator_stats(&self) -> Option<ModuleStats> {
+        Some(self.operator.as_ref()?.aggregator.version()?.stats())
+    }
+
+    /// The modules of the run, in the order in which a record passes them. In a dry run, each has its own log.
+    pub(crate) fn modules(&self) -> impl Iterator<Item = (&ModuleRef, &Arc<dyn ModuleVersion>)> {
+        let of_operator = self.operator.iter().flat_map(|operator| {
+            operator.module.as_ref().zip(operator.aggregator.version()).into_iter().chain(operator.after.modules())
+        });
+        self.steps.iter().flat_map(|(_, steps)| steps.modules()).chain(of_operator)
+    }
+
+    /// The keys of a stateful module, in order.
+    pub(crate) async fn keys(&self) -> Result<Vec<StateEntry>, ProcessorError> {
+        let Some(operator) = &self.operator else { return Ok(Vec::new()) };
+        let state = operator.state.clone();
+        let topic = self.steps[0].0.clone();
+        let keys = operator.aggregator.run(ModuleWork::Read, move |aggregator| {
+            state.lock().keys(Calls { aggregator, moment: DRY_RUN_MOMENT, topic: &topic, partition: PartitionIndex(0) })
+        });
+        keys.await.map_err(ProcessorError::busy)?.map_err(ProcessorError::busy)
+    }
+}

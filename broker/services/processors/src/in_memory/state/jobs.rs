@@ -1,0 +1,215 @@
+//! The jobs of a run in memory: each gives a slice of the merged outputs to the operator, or to the groups that replace it.
+
+use bytes::Bytes;
+use levada_extension::{Aggregator, CallBatch, ModuleCallError, Moment};
+use levada_model::{Offset, PartitionIndex, Timestamp, limits};
+use levada_sql::Faults;
+use levada_streams::{
+    Calls, JoinOptions, JoinShape, Operator, OperatorOptions, Outcome, ProcessError, Search, StateEntry, StateQuery,
+    next_seed,
+};
+use tokio::time::Instant;
+
+use super::results::rejection;
+use super::{Results, State};
+use crate::error::ProcessorError;
+use crate::in_memory::groups::Groups;
+use crate::in_memory::tally::Tally;
+use crate::in_memory::types::{RunError, RunMode};
+use crate::steps::outcome::{BatchOutcome, Output};
+use crate::steps::regrouped::partition_of;
+use crate::steps::slices::SLICE;
+
+impl State {
+    /// Whether a job has something to do without a merge.
+    pub(in crate::in_memory) fn has_work(&self) -> bool {
+        self.merged.used < self.merged.origins.len()
+            || self.task_with_backlog().is_some()
+            || (!self.clock.is_history() && self.groups.as_ref().is_some_and(Groups::has_rows))
+            || self.owes_one_row()
+    }
+
+    /// Does one slice of work. A query gets about `rows_max` results at most.
+    pub(in crate::in_memory) fn work(
+        &mut self,
+        aggregator: &dyn Aggregator,
+        moment: Moment,
+        rows_max: usize,
+        tally: &mut Tally,
+    ) -> Result<Results, RunError> {
+        let began = Instant::now();
+        let mut results = (CallBatch { moment, sections: Vec::new() }, Vec::new());
+        if !self.has_work() {
+            self.queues.merge(&mut self.merged);
+        }
+        loop {
+            // A backlog belongs to the record before it.
+            if let Some((next, _)) = self.merged.origins.get(self.merged.used)
+                && self.task_with_backlog().is_none()
+            {
+                self.merged.last = *next;
+            }
+            let (topic, partition, _) = tally.locate(self.merged.last);
+            let calls = Calls { aggregator, moment, topic: &topic, partition };
+            let used = self.merged.used;
+            let outcome = self.next_outcome(calls, rows_max, tally)?;
+            self.add_results(used, &outcome, calls, tally, &mut results)?;
+            // A dry run processes each output alone, so that each row names the record that caused it.
+            if tally.trace.is_none() || !self.has_work() || began.elapsed() >= SLICE || results.1.len() >= rows_max {
+                self.size.note(self.merged.used - used, began.elapsed());
+                break;
+            }
+        }
+        if self.merged.used == self.merged.origins.len() {
+            self.merged.clear();
+        }
+        Ok(results)
+    }
+
+    /// The keys of a stateful module in all tasks, in order.
+    pub(in crate::in_memory) fn keys(&mut self, calls: Calls<'_>) -> Result<Vec<StateEntry>, ModuleCallError> {
+        let query = StateQuery { limit: usize::MAX, ..StateQuery::default() };
+        let mut keys = Vec::new();
+        for operator in self.operators.values_mut() {
+            // Keys may have expired since the last event.
+            operator.commit_in_memory();
+            let mut search = Search::new(query.clone());
+            while !search.step(operator, calls)? {}
+            keys.extend(search.finish());
+        }
+        query.keep_first(&mut keys);
+        Ok(keys)
+    }
+
+    fn owes_one_row(&self) -> bool {
+        matches!(self.mode, RunMode::Bounded { has_one_row: true, .. })
+            && self.operator_plan.is_aggregate()
+            && !self.clock.is_history()
+            && self.merged.before + self.merged.used as u64 == 0
+    }
+
+    fn next_outcome(&mut self, calls: Calls<'_>, rows_max: usize, tally: &mut Tally) -> Result<Outcome, RunError> {
+        let outcome = if self.owes_one_row() {
+            self.merged.before = 1;
+            self.empty_group(calls.moment)
+        } else if self.groups.is_some() {
+            self.fold_groups(calls.moment, rows_max, tally)?
+        } else {
+            self.process(calls, rows_max, tally)?
+        };
+        self.merged.take(outcome.used);
+        Ok(outcome)
+    }
+
+    fn process(&mut self, mut calls: Calls<'_>, rows_max: usize, tally: &mut Tally) -> Result<Outcome, RunError> {
+        let merged = &self.merged;
+        let is_bounded = self.is_bounded();
+        let (count, rows_max) = match tally.trace {
+            // With several timers in a call, their order would depend on the CPU time of the module.
+            Some(_) if self.operator_plan.is_stateful() => (1, 1),
+            Some(_) => (1, limits::WINDOWS_PER_RECORD_MAX),
+            None => (self.size.0, rows_max),
+        };
+        let with_backlog = self.task_with_backlog();
+        let count = if with_backlog.is_some() { 0 } else { count.min(merged.outputs.len() - merged.used) };
+        let outputs = &merged.outputs[merged.used..][..count];
+        let is_held = self.holds_records();
+        let mut records = self.operator_plan.keyed(outputs, i64::MAX);
+        for (record, (place, advances_to)) in records.iter_mut().zip(&merged.origins[merged.used..]) {
+            record.advances_to = *advances_to;
+            record.is_held = is_held;
+            // A module that is no function of SQL may read where its record is stored.
+            record.offset = if self.operator_plan.is_sql() { record.offset } else { place.offset };
+        }
+        if let RunMode::DryRun { present, .. } = self.mode {
+            self.operator_plan.limit_to_present(&mut records, present);
+        }
+        let task = with_backlog.unwrap_or_else(|| self.task_of(&outputs[0]));
+        let operator = self.operators.entry(task).or_insert_with(|| match is_bounded {
+            true => Operator::bounded(self.operator_plan.options, self.merges),
+            false => Operator::new(self.operator_plan.options, self.merges),
+        });
+        operator.set_plan_rows_max(rows_max);
+        // The operator has no change log that an older node could read.
+        operator.allow_entries();
+        // A module that sets its timers by its own clock must see the time of the history.
+        if self.operator_plan.is_stateful() {
+            let times = records.iter().map(|record| record.advances_to).chain(operator.stream_time());
+            calls.moment.time = times.fold(calls.moment.time, Timestamp::max);
+            // Each event has its own call, so with one seed all would get the same random numbers.
+            self.seed = next_seed(self.seed);
+            calls.moment.seed = self.seed;
+        }
+        let outcome = match operator.process(calls, &records) {
+            Ok(outcome) => outcome,
+            Err(ProcessError::Unavailable(error)) => return Err(ProcessorError::busy(error).into()),
+            Err(ProcessError::Record(error)) => {
+                let key = records.first().map(|it| it.group);
+                let rejection = rejection(&self.operator_plan, &error, error.to_string());
+                tally.reject_of_key(merged.last, key, None, &rejection)?;
+                // A record can be skipped, but a backlog cannot.
+                if with_backlog.is_some() {
+                    let reason = format!("closed windows cannot give their rows: {error}");
+                    return Err(ProcessorError::Document(vec![("/aggregate".to_owned(), reason)]).into());
+                }
+                return Ok(Outcome { used: 1, ..Outcome::default() });
+            }
+        };
+        operator.commit_in_memory();
+        if is_held && let Some(time) = records[..outcome.used].iter().map(|record| record.advances_to).max() {
+            self.clock.note_held(time);
+        }
+        let locate = &|output: &Output| tally.locate(merged.place_of(output.offset));
+        let mut counts = self.operator_plan.count_unused(outputs, &outcome, locate);
+        self.aggregator.count_faults(&outputs[..outcome.used], &tally.locate(merged.last), locate, &mut counts);
+        tally.counts.add(&counts);
+        Ok(outcome)
+    }
+
+    fn task_with_backlog(&self) -> Option<PartitionIndex> {
+        self.operators.iter().find(|(_, operator)| operator.has_backlog()).map(|(task, _)| *task)
+    }
+
+    fn task_of(&self, output: &Output) -> PartitionIndex {
+        let has_one_task = matches!(
+            self.operator_plan.options,
+            OperatorOptions::Join(JoinOptions { shape: JoinShape::ForeignKey { .. }, .. })
+        );
+        match self.mode {
+            RunMode::DryRun { tasks, .. } if !has_one_task => partition_of(&output.group, tasks),
+            _ => PartitionIndex(0),
+        }
+    }
+
+    /// Adds the next outputs to their groups. Without outputs, it gives the next rows.
+    fn fold_groups(&mut self, moment: Moment, rows_max: usize, tally: &mut Tally) -> Result<Outcome, RunError> {
+        let (groups, queues) = self.groups.as_mut().zip(self.queues.for_groups.as_mut()).expect("the run has groups");
+        let sql = self.aggregator.sql().expect("only an SQL aggregate has groups");
+        let merged = &self.merged;
+        let mut outcome = Outcome::default();
+        let mut faults = Faults::new(moment.time);
+        outcome.used = self.size.0.min(merged.origins.len() - merged.used);
+        let rows = queues.take(&merged.origins[merged.used..][..outcome.used]);
+        let mut failed = groups.add(sql, rows, Offset(merged.before + merged.used as u64), &mut faults);
+        queues.release();
+        let mut bytes = 0;
+        while outcome.used == 0 && outcome.rows.len() < rows_max && bytes < limits::WINDOW_PLAN_BYTES_MAX {
+            match groups.next_row(sql, &mut faults) {
+                Some(Ok(row)) => {
+                    bytes += row.value.as_ref().map_or(0, Bytes::len);
+                    outcome.rows.push(row);
+                }
+                Some(Err(error)) => failed.push((Offset(0), error)),
+                None => break,
+            }
+        }
+        let mut judged = BatchOutcome::default();
+        judged.add_faults(faults.take());
+        judged.failed_expressions.sort_unstable();
+        let rejections =
+            failed.iter().map(|(at, error)| (*at, rejection(&self.operator_plan, error, error.to_string())));
+        judged.rejected.extend(rejections);
+        tally.add(&judged, &|offset| merged.place_of(offset))?;
+        Ok(outcome)
+    }
+}

@@ -1,0 +1,88 @@
+//! The results of an operator in memory as records, each with its cause.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use levada_extension::{ModuleCallError, Moment, SectionWriter};
+use levada_model::{Offset, Timestamp};
+use levada_sql::{Faults, SqlAggregator};
+use levada_streams::{Calls, Outcome, Row};
+
+use super::{Results, State};
+use crate::in_memory::tally::{Cause, Subject, Tally};
+use crate::in_memory::types::RunError;
+use crate::operator::OperatorPlan;
+use crate::operator::emitted::complete_record;
+use crate::steps::keys::ONE_GROUP;
+use crate::steps::outcome::Rejection;
+use crate::tasks::operator::output::{describe_timer, describe_window};
+
+impl State {
+    /// The row of an aggregate without `GROUP BY` that has had no record. The result of a module is NULL there.
+    pub(super) fn empty_group(&self, moment: Moment) -> Outcome {
+        let sql = self.aggregator.sql().expect("only an SQL aggregate has one row");
+        let row = Row {
+            key: ONE_GROUP.into(),
+            window: None,
+            timestamp: Timestamp(0),
+            value: None,
+            accumulator: Bytes::new(),
+        };
+        match sql.finish(&sql.new_state(), ONE_GROUP, None, &mut Faults::new(moment.time)) {
+            Ok(value) => Outcome { rows: vec![Row { value, ..row }], ..Outcome::default() },
+            Err(error) => Outcome { failed: vec![(row, error)], ..Outcome::default() },
+        }
+    }
+
+    /// Adds the results and the failures of an outcome. `first` is the index of the first output that the outcome has used.
+    pub(super) fn add_results(
+        &self,
+        first: usize,
+        outcome: &Outcome,
+        calls: Calls<'_>,
+        tally: &mut Tally,
+        (batch, causes): &mut Results,
+    ) -> Result<(), RunError> {
+        let last = self.merged.last;
+        let mut sections = self.operator_plan.results(outcome, calls).sections;
+        let first_cause = causes.len() as u64;
+        for row in &outcome.rows {
+            let subject =
+                if tally.trace.is_some() { Subject::Window(Arc::from(&*row.key), row.window) } else { Subject::Record };
+            causes.push(Cause { subject, ..Cause::of_record(last) });
+        }
+        let places =
+            outcome.pairs.iter().map(|pair| pair.record.map_or(last, |index| self.merged.origins[first + index].0));
+        causes.extend(places.map(Cause::of_record));
+        let mut emitted = SectionWriter::default();
+        for (index, emission) in (0..).zip(&outcome.emitted) {
+            let (timestamp, record) = complete_record(emission, &self.merged.outputs[first..]);
+            emitted.push(Offset(index), timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
+            let subject =
+                if emission.input.is_some() { Subject::Record } else { Subject::Timer(Arc::from(&*emission.key)) };
+            causes.push(Cause { place: last, subject, output: emission.output });
+        }
+        if !outcome.emitted.is_empty() {
+            sections.push(emitted.finish(calls.topic.clone(), calls.partition));
+        }
+        for mut section in sections {
+            section.base_offset = section.base_offset.advance(first_cause);
+            batch.sections.push(section);
+        }
+        for (row, error) in &outcome.failed {
+            let timer = self.operator_plan.is_stateful().then_some(row.timestamp);
+            let subject = if timer.is_some() { describe_timer(row) } else { describe_window(row) };
+            let rejection = rejection(&self.operator_plan, error, format!("{subject} failed: {error}"));
+            tally.reject_of_key(last, Some(&row.key), timer, &rejection)?;
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn rejection(operator_plan: &OperatorPlan, error: &ModuleCallError, reason: String) -> Rejection {
+    Rejection {
+        module: operator_plan.module().cloned(),
+        is_too_large: SqlAggregator::is_too_large(error),
+        ..Rejection::new(reason)
+    }
+}

@@ -1,0 +1,85 @@
+//! What the rounds of a run in memory do to its operator: they end a bounded one, and advance the stream time of the others. Not
+//! here: when a held time is released ([`StreamClock`](levada_streams::StreamClock)).
+
+use levada_model::Timestamp;
+use levada_streams::{JoinOptions, JoinShape, OperatorOptions, PendingRows, ReleasedTime, Windows};
+use tokio::time::Instant;
+
+use super::State;
+use crate::in_memory::types::RunMode;
+use crate::operator::idle_wait;
+
+impl State {
+    /// Notes the rows that the stage before this one still has, if that stage mixes its results.
+    pub(in crate::in_memory) fn follow_stage(&mut self, earlier: &Self) {
+        if self.operator_plan.has_stream_time() && (earlier.clock.is_mixed() || earlier.operator_plan.waits_for_time())
+        {
+            let tasks = earlier.operators.values().filter_map(|it| it.stream_time().zip(it.pending_from()));
+            self.clock.note_earlier_stage(PendingRows { tasks: tasks.collect() });
+        }
+    }
+
+    /// Called without [work](Self::has_work), when each open input has outputs. Returns whether the round needs another job.
+    pub(in crate::in_memory) fn prepare(&mut self, is_open: &dyn Fn(usize) -> bool, now: Timestamp) -> bool {
+        self.queues.set_open(is_open);
+        if self.queues.has_outputs() {
+            return true;
+        }
+        if self.clock.next_step().is_some() {
+            self.end_round(now);
+        }
+        self.has_work()
+    }
+
+    /// When stream time advances without a record.
+    pub(in crate::in_memory) fn due_at(&self, now: Timestamp) -> Option<Instant> {
+        if let Some(due_at) = self.clock.release_due_at() {
+            return Some(due_at);
+        }
+        let operator = self.operators.values().next().filter(|operator| operator.next_idle_close().is_some())?;
+        Some(Instant::now() + idle_wait(operator, self.operator_plan.idle_at(operator)?, now))
+    }
+
+    /// Whether the next records are held. The history of a mixed source is held too, until the first round ends.
+    pub(super) fn holds_records(&self) -> bool {
+        self.operator_plan.has_stream_time()
+            && (!self.clock.is_history()
+                || (self.clock.is_mixed() && !self.is_bounded() && self.state_bytes() < self.held_bytes_max))
+    }
+
+    /// Whether a new operator keeps its rows until the round ends.
+    pub(super) fn is_bounded(&self) -> bool {
+        let can_continue = match self.operator_plan.options {
+            OperatorOptions::Query(options) => options.windows == Windows::None,
+            OperatorOptions::Join(JoinOptions { shape, .. }) => {
+                matches!(shape, JoinShape::Tables | JoinShape::ForeignKey { .. })
+            }
+            options => options == OperatorOptions::Subtracting,
+        };
+        self.clock.is_history()
+            && (matches!(self.mode, RunMode::Bounded { .. }) || (self.mode == RunMode::Push && can_continue))
+    }
+
+    fn end_round(&mut self, now: Timestamp) {
+        let finishes = self.is_bounded();
+        if let Some(ReleasedTime { limit, is_last }) = self.clock.end_stage_round() {
+            for operator in self.operators.values_mut() {
+                operator.release_time(limit);
+                if is_last {
+                    operator.forget_held_time();
+                }
+            }
+        }
+        if let RunMode::DryRun { until: Some(until), .. } = self.mode {
+            self.operators.values_mut().for_each(|operator| operator.advance_to(until));
+        }
+        let Some(operator) = self.operators.values_mut().next() else { return };
+        if finishes {
+            return operator.finish();
+        }
+        let is_idle = self.operator_plan.idle_at(operator).is_some_and(|idle_at| idle_at <= now);
+        if self.mode == RunMode::Push && self.clock.release_due_at().is_none() && is_idle {
+            operator.advance_idle(now);
+        }
+    }
+}

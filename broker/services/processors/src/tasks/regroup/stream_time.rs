@@ -1,0 +1,141 @@
+//! The records with which a regroup task advances the stream time of its operator tasks: releases, and time records. Not here: when
+//! a release is due ([`StreamClock`](levada_streams::StreamClock)).
+
+use std::time::Duration;
+
+use levada_model::{PartitionIndex, Record, Timestamp};
+use levada_replication::RELEASE_3_LEVEL;
+use levada_streams::{HOLD, HOLD_STEP, HoldStart, Release, Unread};
+use tokio::time::Instant;
+
+use super::RegroupTask;
+use super::output::append;
+use crate::registry::processors::Processors;
+use crate::steps::regrouped::release_record;
+use crate::task_error::Halt;
+use crate::tasks::task::source::{Batch, Source};
+use crate::tasks::task::{Task, Turn};
+use crate::tasks::wall_clock::CHECK_INTERVAL;
+
+/// The time between two time records.
+const TIME_RECORD_INTERVAL: Duration = Duration::from_secs(1);
+
+impl RegroupTask {
+    /// Begins to hold stream time back, if that is needed and possible.
+    pub(super) async fn begin_hold(&mut self, task: &Task, processors: &Processors) -> Result<(), Halt> {
+        if !self.operator_plan.has_stream_time() || processors.engine.image().nodes.feature_level() < RELEASE_3_LEVEL {
+            return Ok(());
+        }
+        task.refresh_sources().await?;
+        let sources = self.sources(task);
+        let ends: Vec<_> = sources.iter().map(|source| source.partition.last_stable_offset()).collect();
+        let start = HoldStart {
+            history_ends: &ends,
+            has_history: sources.iter().zip(&ends).any(|(source, end)| source.position.next < *end),
+            windows: self.operator_plan.window_options,
+            task_count: self.layout.task_count as usize,
+            processed: sources.iter().filter_map(|source| source.position.stream_time).max(),
+        };
+        self.clock.begin_hold(start, Instant::now());
+        let since = Timestamp(processors.engine.now().0 - HOLD.as_millis() as i64);
+        if start.has_history && sources.iter().all(|source| is_silent_since(source, since)) {
+            self.clock.skip_start();
+        }
+        Ok(())
+    }
+
+    /// Releases the stream time that no source holds back any more. The task has just read the ends of the sources.
+    pub(super) async fn release_time(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
+        self.clock.note_sources_seen(Instant::now());
+        let sources = self.sources(task).iter().enumerate();
+        let unread = sources.map(|(index, source)| unread(source, self.batches.get(&index)));
+        let Some(Release { time, tasks, behind }) = self.clock.next_release(unread) else { return Ok(()) };
+        for (index, source) in task.sources.iter().enumerate() {
+            source.progress.lock().behind_ms = behind.filter(|(source, _)| *source == index).map(|(_, ms)| ms);
+        }
+        let now = processors.engine.now();
+        let records = tasks.iter().map(|index| (*index, vec![(now, release_record(time))])).collect();
+        append(&self.groups, task, processors, records).await?;
+        self.clock.note_release(time, &tasks);
+        Ok(())
+    }
+
+    /// A turn without new records.
+    pub(super) async fn take_quiet_turn(&mut self, task: &mut Task, processors: &Processors) -> Result<Turn, Halt> {
+        if self.clock.holds_any() {
+            self.follow_writers(task, processors).await?;
+            task.refresh_sources().await?;
+            self.clock.note_sources_seen(Instant::now());
+            if !self.release_can_wait() {
+                self.release_time(task, processors).await?;
+            }
+            if let Some(lag) = self.writer_check.stopped_writer() {
+                return Err(Halt::Backoff(match self.operator_plan.is_stateful() {
+                    true => format!("{lag}, so the timers of this processor wait"),
+                    false => format!("{lag}, so the windows of this processor stay open"),
+                }));
+            }
+        }
+        let next_step = self.clock.holds_any().then_some(HOLD_STEP);
+        let next_time_records = match &self.wall_clock {
+            Some(clock) if clock.is_waiting() => clock.check_writers().map(|()| Some(CHECK_INTERVAL))?,
+            Some(_) => Some(self.time_records_at.saturating_duration_since(Instant::now())),
+            None => self.write_time_records(task, processors).await?,
+        };
+        Ok(Turn::Nothing(next_step.into_iter().chain(next_time_records).min()))
+    }
+
+    /// Whether a release can wait for the next records, and share their commit: no row waits for it, and records keep coming.
+    fn release_can_wait(&self) -> bool {
+        self.clock.has_active_source() && !self.operator_plan.waits_for_time()
+    }
+
+    /// With the wall clock, reports to all operator tasks up to which time it has regrouped all records.
+    pub(super) async fn follow_wall_clock(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
+        let Some(clock) = &mut self.wall_clock else { return Ok(()) };
+        if self.time_records_at > Instant::now() {
+            return Ok(());
+        }
+        let Some(present) = clock.follow(task, processors).await? else { return Ok(()) };
+        self.time_records_at = Instant::now() + TIME_RECORD_INTERVAL;
+        let all = (0..self.layout.task_count).map(|index| (PartitionIndex(index), vec![(present, Record::default())]));
+        append(&self.groups, task, processors, all.collect()).await
+    }
+
+    /// With `idle_ms`, reports to the operator tasks that got no record up to which time there was none. Returns the time until the
+    /// next report.
+    async fn write_time_records(&mut self, task: &mut Task, processors: &Processors) -> Result<Option<Duration>, Halt> {
+        if self.operator_plan.spec.idle_ms.is_none() {
+            return Ok(None);
+        }
+        if self.time_records_at <= Instant::now() {
+            self.time_records_at = Instant::now() + TIME_RECORD_INTERVAL;
+            // Before the check, so that no unread record is older.
+            let now = processors.engine.now();
+            task.refresh_sources().await?;
+            if task.sources.iter().all(Source::is_at_end) {
+                let silent = (0..self.layout.task_count)
+                    .map(PartitionIndex)
+                    .filter(|index| !self.written.contains(index) && !self.clock.holds(*index));
+                let records = silent.map(|index| (index, vec![(now, Record::default())])).collect();
+                self.written.clear();
+                append(&self.groups, task, processors, records).await?;
+            }
+        }
+        Ok(Some(self.time_records_at.saturating_duration_since(Instant::now())))
+    }
+}
+
+/// Whether this node leads a source, which has had no record since a time.
+fn is_silent_since(source: &Source, since: Timestamp) -> bool {
+    source.partition.leading().is_some_and(|replica| replica.is_silent_since(since))
+}
+
+/// What a source has after the task's position.
+fn unread(source: &Source, batch: Option<&Batch>) -> Unread {
+    match batch.and_then(|batch| batch.outputs.get(batch.index_of(source.position.next))) {
+        Some(output) => Unread::From(output.advances_to(source.ahead_ms())),
+        None if source.is_at_end() => Unread::Nothing,
+        None => Unread::Unknown,
+    }
+}

@@ -1,0 +1,89 @@
+//! The clock of a stage that runs in memory, in a query or a dry run.
+//!
+//! A stage reads all records of a round before it releases a time. So it has no unread record and needs no survey, and the
+//! round's own wait for the writers is its check. Its first round is its history.
+
+use std::time::Duration;
+
+use levada_model::{PartitionIndex, Timestamp};
+
+use super::hold::{HOLD_STEP, ReleasedTime, TaskTime};
+use super::mixed::{PendingRows, WriterLimits};
+use super::rounds::RoundStep;
+use super::{ClockTime, StreamClock};
+
+/// All operators of a stage get the same releases, so the clock takes them as one task.
+const STAGE: PartitionIndex = PartitionIndex(0);
+
+/// Stages in memory.
+impl<Time: ClockTime> StreamClock<Time> {
+    /// The clock of a stage. Until the caller [notes a wait](Self::note_writers), a round is taken to have all rows of the writers.
+    #[must_use]
+    pub fn for_stage(now: Time) -> Self {
+        let mut clock = Self::default();
+        clock.rounds.waited = Some((now, PendingRows::default()));
+        clock.hold.is_history = true;
+        clock.hold.tasks = vec![TaskTime::default()];
+        clock
+    }
+
+    /// Notes that the stage reads the mixed results of an earlier stage, and the rows which that stage still has.
+    pub fn note_earlier_stage(&mut self, pending: PendingRows) {
+        self.mixed.get_or_insert_default().earlier_stage = pending;
+    }
+
+    /// Begins a round whose ends the caller has just noted.
+    pub fn begin_stage_round(&mut self, now: Time) {
+        self.rounds.steps = &[RoundStep::Read];
+        // A query sleeps between its rounds, so a long gap is no sign of a pause.
+        self.hold.advance(now, Duration::MAX);
+    }
+
+    /// Notes the latest time of some held records of the round.
+    pub fn note_held(&mut self, time: Timestamp) {
+        self.hold.add(time, STAGE);
+    }
+
+    /// Ends the round, after the stage has taken all its records. Returns the release that is due, if any.
+    pub fn end_stage_round(&mut self) -> Option<ReleasedTime> {
+        self.rounds.steps = &[];
+        let is_history = std::mem::take(&mut self.hold.is_history);
+        let complete_age = self.complete_age()?;
+        if !self.hold.ripen(if is_history { Duration::MAX } else { complete_age }) {
+            return None;
+        }
+        if let (Some(mixed), Some((_, pending))) = (&mut self.mixed, &self.rounds.waited) {
+            mixed.checked = WriterLimits::new(self.hold.ripe_time(), [pending, &mixed.earlier_stage]);
+        }
+        let time = self.released_time(None);
+        self.note_release(time, &[STAGE]);
+        Some(time)
+    }
+
+    /// When the stage needs a round for its next release. None if no time waits.
+    #[must_use]
+    pub fn release_due_at(&self) -> Option<Time> {
+        // Releases share a round, and a writer that is behind must not be asked without a pause.
+        Some(self.hold.seen_at? + self.time_to_ripen()?.max(HOLD_STEP))
+    }
+
+    /// Whether the next round could release a time, and must wait for the writers of mixed sources first.
+    #[must_use]
+    pub fn needs_writers(&self, now: Time) -> bool {
+        self.is_mixed() && self.hold.seen_at.zip(self.time_to_ripen()).is_some_and(|(at, wait)| at + wait <= now)
+    }
+
+    /// How long after the start of the last round the next held time has waited long enough.
+    fn time_to_ripen(&self) -> Option<Duration> {
+        self.hold.waiting.front().map(|(releasable_at, _)| releasable_at.saturating_sub(self.hold.age))
+    }
+
+    /// The round has all records that were stored at this age, with the writers' results. None if a writer may be behind.
+    fn complete_age(&self) -> Option<Duration> {
+        if !self.is_mixed() {
+            return Some(self.hold.age);
+        }
+        let (wait_began, _) = self.rounds.waited.as_ref()?;
+        Some(self.hold.age.saturating_sub(self.hold.seen_at? - *wait_began))
+    }
+}
