@@ -2,7 +2,8 @@
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { svelte } from '@sveltejs/vite-plugin-svelte';
-import { build, defineConfig, transformWithEsbuild } from 'vite';
+import { defineConfig } from 'vite';
+import { buildClient } from './build-client.js';
 
 const broker = { target: process.env.LEVADA_URL ?? 'http://127.0.0.1:8080', ws: true };
 
@@ -10,35 +11,16 @@ const broker = { target: process.env.LEVADA_URL ?? 'http://127.0.0.1:8080', ws: 
 const publicFiles = {
   name: 'public-files',
   async generateBundle() {
-    const client = 'src/client/levada.ts';
-    const { code } = await transformWithEsbuild(readFileSync(client, 'utf8'), client);
-    this.emitFile({ type: 'asset', fileName: 'client/levada.js', source: code });
-    this.emitFile({ type: 'asset', fileName: 'client/chart.js', source: await buildChart() });
-    for (const name of readdirSync('examples')) {
-      this.emitFile({
-        type: 'asset',
-        fileName: `examples/${name}`,
-        source: readFileSync(`examples/${name}`),
-      });
+    for (const [name, source] of await buildClient()) {
+      this.emitFile({ type: 'asset', fileName: `client/${name}`, source });
+    }
+    // The folders have examples with a server of their own.
+    for (const file of readdirSync('examples', { withFileTypes: true }).filter((it) => it.isFile())) {
+      const fileName = `examples/${file.name}`;
+      this.emitFile({ type: 'asset', fileName, source: readFileSync(fileName) });
     }
   },
 };
-
-/** One module with its styles, which imports only `levada.js`. */
-async function buildChart() {
-  const [{ output }] = await build({
-    configFile: false,
-    logLevel: 'warn',
-    build: {
-      target: 'es2022',
-      lib: { entry: 'src/client/chart.ts', formats: ['es'] },
-      rollupOptions: { external: ['./levada.js'], makeAbsoluteExternalsRelative: false },
-      minify: false,
-      write: false,
-    },
-  });
-  return output[0].code;
-}
 
 export default defineConfig({
   plugins: [svelte(), publicFiles],

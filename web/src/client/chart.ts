@@ -2,32 +2,22 @@
 
 import { plural } from '../format';
 import tokens from '../styles/tokens.css?inline';
-import { choose, formOf, type Cells, type Data, type Kind } from './chart/choice';
+import { choose, formOf, type Cells, type Column, type Data } from './chart/choice';
 import { html } from './chart/elements';
 import { buildFigure } from './chart/figure';
 import { ChartView, DRAW_INTERVAL_MS } from './chart/view';
-import { query, type Query, type QueryOptions, type Row } from './levada.js';
-
-export interface ChartOptions extends Omit<QueryOptions, 'onRows' | 'keep'> {
-  /** Default: the kind that fits the columns. */
-  kind?: Kind;
-  /** The column with the numbers. Default: the first that has numbers. */
-  value?: string;
-  /** Default: the names of the columns. */
-  title?: string;
-  /** Default: the theme of the user's system. */
-  theme?: 'light' | 'dark';
-}
+import { query, type Query, type Row } from './levada.js';
+import type * as Api from './types/chart';
+import type { ChartOptions } from './types/chart';
 
 const ROWS_MAX = 20_000;
 const WARNINGS_MAX = 5;
 
-/** Replaces the content of an element with a chart, which follows the query until `close` is called. */
 export function chart(element: Element, options: ChartOptions): Chart {
   return new Chart(element, options);
 }
 
-export class Chart {
+export class Chart implements Api.Chart {
   readonly #options: ChartOptions;
   readonly #host = html('div', '');
   readonly #view = new ChartView(this.#host, tokens);
@@ -71,7 +61,6 @@ export class Chart {
     this.#draw();
   }
 
-  /** Ends the query. The last picture stays. */
   close(): void {
     this.#query.close();
     this.#systemIsDark.onchange = null;
@@ -106,11 +95,17 @@ export class Chart {
     const { header } = this.#query;
     if (!header?.columns || !this.#rows) return undefined;
     return {
-      columns: header.columns,
+      columns: withColumnsOf(this.#rows[0], header.columns),
       rows: this.#rows.map(cellsOf),
       form: formOf(this.#options.sql, header),
     };
   }
+}
+
+/** The holder of a ticket learns the fields of a topic without declared columns only from its own rows. */
+function withColumnsOf(row: Row = {}, columns: Column[]): Column[] {
+  const others = Object.keys(row).filter((name) => !columns.some((column) => column.name === name));
+  return [...columns, ...others.map((name) => ({ name, type: 'JSON', key: false }))];
 }
 
 function cellsOf(row: Row): Cells {

@@ -1,124 +1,39 @@
-// Follows topics and SQL queries over a WebSocket, with flow control and resume. It has no dependencies, and the broker
-// serves it at /client/levada.js for other pages. The protocol is in broker/docs/formats/websocket.md.
+// Follows topics and SQL queries over a WebSocket, with flow control and resume. The broker serves this module at
+// /client/levada.js for other pages. Its types are in types/levada.d.ts, and the protocol in broker/docs/formats/websocket.md.
 
 import type { components } from '../api/schema';
+import { addressOf, backoffMs, getTicket, noBroker, RETRY_MS_MAX } from './broker';
+import type * as Api from './types/levada';
+import type { Change, ConnectionOptions, Header, Options, Problem, QueryOptions, Row } from './types/levada';
+
+export { produce, Producer } from './producer';
+export type { QueryOptions, Row };
 
 type Schemas = components['schemas'];
 
-export type TopicRecord = Schemas['ReadRecord'] & { topic: string };
-export type Gap = Schemas['GroupGap'];
-export type Problem = Schemas['Problem'];
-
-export interface Progress {
-  /** The position after the delivered records. Use it as `from` to continue later. */
-  cursor: string;
-  /** Offsets between this position and the end. */
-  lag: number;
-  /** Records that the filter has dropped, on all connections together. */
-  dropped: number;
-}
-
-export interface ConnectionOptions {
-  /** The broker, with the path that a proxy gives it. Default: the origin of the page. */
-  url?: string;
-  /**
-   * Gets a new ticket for the topics from the page's own server, if the broker needs a login. It is called for each
-   * connection, and before a ticket expires. If it fails, it is called again.
-   */
-  ticket?: () => string | Promise<string>;
-  /** How many records or rows may be delivered and not yet handled. Default: 1000. */
-  credit?: number;
-  onConnection?: (connected: boolean) => void;
-  /**
-   * It has ended, because a retry cannot help. The status is 401 if the broker rejects the login, and 403 if a
-   * permission is missing. Default: an uncaught error.
-   */
-  onError?: (problem: Problem) => void;
-}
-
-export interface Options extends ConnectionOptions {
-  topics: string[];
-  /** `latest` (default), `earliest`, `tail:N`, `time:MS`, `time:DATE` or a cursor. */
-  from?: string;
-  /** `json` (default) parses values, which rounds large numbers. `text` keeps them as `value_text`. */
-  format?: 'json' | 'text' | 'base64';
-  /** A module that runs at the broker: `module:NAME`. */
-  filter?: string;
-  /** The config of the filter, as JSON text. */
-  filterConfig?: string;
-  /** Gets the records in order. If it returns a promise, their credit is granted again when that settles. */
-  onRecords: (records: TopicRecord[]) => unknown;
-  onProgress?: (progress: Progress) => void;
-  /** Retention or damage has removed records before they were delivered. */
-  onGap?: (gap: Gap) => void;
-}
-
-/** Its numbers are rounded to those of JavaScript. `CAST(id AS STRING)` keeps all digits. */
-export type Row = Record<string, unknown>;
-
-/** Only the rows of a table have a key. `row` is null if it was deleted. */
-export interface Change {
-  key?: string;
-  row: Row | null;
-}
-
-export interface QueryOptions extends ConnectionOptions {
-  /** One `SELECT`. With `EMIT CHANGES` it continues. */
-  sql: string;
-  /** A value for each `?`. */
-  params?: unknown[];
-  /** Where it begins to read streams: `earliest`, `latest`, `tail:N`, `time:MS` or `time:DATE`. */
-  from?: string;
-  /** The broker sends at most one change for each key in this time. */
-  intervalMs?: number;
-  /** After this time without records, stream time follows the clock, so that windows close. */
-  idleMs?: number;
-  /** How many of the newest rows of a stream are in `rows`. Default: 1000. */
-  keep?: number;
-  /** The most rows in `rows`: the first ones of a query without `EMIT`, and else the newest. Default: no limit. */
-  rowsMax?: number;
-  /**
-   * Gets the whole result as soon as it is complete, and again after changes. `changes` are those since the last call.
-   * If it returns a promise, their credit is granted again when that settles.
-   */
-  onRows: (rows: Row[], changes: Change[]) => unknown;
-  /** Default: a warning in the console. */
-  onWarning?: (detail: string) => void;
-  /** The query has sent its last row. */
-  onEnd?: () => void;
-}
+type ReadRecord = Schemas['ReadRecord'] & { topic: string };
 
 type Frame =
   | { type: 'subscribed' | 'caught_up' | 'progress'; cursor: string; lag?: number; dropped?: number }
-  | { type: 'records'; cursor: string; lag: number; dropped?: number; records: TopicRecord[] }
-  | ({ type: 'gap' } & Gap)
+  | { type: 'records'; cursor: string; lag: number; dropped?: number; records: ReadRecord[] }
+  | ({ type: 'gap' } & Schemas['GroupGap'])
   | { type: 'sql'; lines: Schemas['SqlLine'][] }
-  | { type: 'error'; problem: Problem }
+  | { type: 'error'; problem: Schemas['Problem'] }
   | { type: 'welcome' | 'goaway' | 'pong' | 'expiring' | 'authenticated' };
 
-const RETRY_MS_MIN = 250;
-const RETRY_MS_MAX = 5000;
 /** After so many sockets in a row that did not open although the server responds, the cause is taken to last. */
 const REFUSALS_MAX = 5;
 const REFUSED =
   'the server responds, but no WebSocket opens. A proxy must pass the headers Upgrade and Connection, and Host with its ' +
   "port; if it changes Host, set --public-url. See 'Behind a proxy' in the manual's page on security";
 const PING_MS = 20_000;
-const TICKET = /^lvt_[\w.-]+$/;
 
-/** Delivers each record once, also across lost connections, until `close` is called. */
 export function subscribe(options: Options): Subscription {
   return new Subscription(options);
 }
 
-/** Keeps the result of a query up to date, also across lost connections, until it ends or `close` is called. */
 export function query(options: QueryOptions): Query {
   return new Query(options);
-}
-
-function noBroker(address: string): Problem {
-  const detail = `${address} does not exist; \`url\` must be the address of the broker, with its path`;
-  return { status: 404, code: 'not-found', detail, retryable: false } as Problem;
 }
 
 /** One subscription on a socket of its own: tickets, credit, and a new socket when one is lost. */
@@ -129,6 +44,8 @@ abstract class Connection {
   /** Counts the calls of `close`, so that a response is ignored if its connection was closed meanwhile. */
   #closes = 0;
   #subscribed = false;
+  /** Whether the broker has a new ticket, and has not yet accepted it. */
+  #isRenewing = false;
   #unhandled = 0;
   #failures = 0;
   #refusals = 0;
@@ -151,6 +68,9 @@ abstract class Connection {
   protected abstract request(): string;
 
   protected abstract handle(frame: Frame): void;
+
+  /** Whether a new `request` can avoid a problem that a retry cannot. */
+  protected abstract canStartAgain(problem: Problem): boolean;
 
   /** The broker has accepted the subscription. */
   protected begin() {
@@ -182,21 +102,16 @@ abstract class Connection {
 
   async #withNewTicket(use: (ticket: string) => void) {
     const closes = this.#closes;
-    try {
-      const ticket = await this.#options.ticket?.();
-      if (typeof ticket !== 'string' || !TICKET.test(ticket))
-        throw new Error('expected the field `ticket` of a response of POST /v1/tickets');
-      if (closes === this.#closes) use(ticket);
-    } catch (error) {
-      console.warn('levada.js: the function `ticket` failed, and is called again:', error);
-      // A socket that is open continues until its ticket expires.
-      if (closes === this.#closes && !this.#subscribed) this.#reconnect();
-    }
+    const ticket = await getTicket(this.#options);
+    if (closes !== this.#closes) return;
+    if (ticket) use(ticket);
+    // A socket that is open continues until its ticket expires.
+    else if (!this.#subscribed) this.#reconnect();
   }
 
   #open(ticket?: string) {
-    const broker = new URL(this.#options.url ?? location.origin);
-    const address = new URL(broker.pathname.replace(/(\/v1(\/ws)?)?\/*$/, '/v1/ws'), broker).href;
+    const address = addressOf(this.#options, 'ws');
+    this.#isRenewing = false;
     // Unlike a query, a protocol does not appear in the logs of proxies.
     const protocols = ticket ? ['levada.v1', `levada.token.${ticket}`] : ['levada.v1'];
     const socket = new WebSocket(address.replace(/^http/, 'ws'), protocols);
@@ -229,20 +144,22 @@ abstract class Connection {
 
   #reconnect() {
     this.close();
-    const waitMs = Math.min(RETRY_MS_MAX, RETRY_MS_MIN * 2 ** this.#failures++);
-    // The random part spreads the clients of a restarted broker over time.
-    this.#timer = setTimeout(() => this.#connect(), waitMs * (0.5 + Math.random() / 2));
+    this.#timer = setTimeout(() => this.#connect(), backoffMs(this.#failures++));
     this.#options.onConnection?.(false);
   }
 
   #receive(frame: Frame) {
     this.#watchSilence();
     if (frame.type === 'error') this.#fail(frame.problem);
-    if (frame.type === 'expiring' && this.#options.ticket)
-      void this.#withNewTicket((token) =>
-        this.#socket?.send(JSON.stringify({ type: 'authenticate', token })),
-      );
+    if (frame.type === 'authenticated') this.#isRenewing = false;
+    if (frame.type === 'expiring' && typeof this.#options.ticket === 'function')
+      void this.#withNewTicket((ticket) => this.#renew(ticket));
     this.handle(frame);
+  }
+
+  #renew(token: string) {
+    this.#isRenewing = true;
+    this.#socket?.send(JSON.stringify({ type: 'authenticate', token }));
   }
 
   #grant(records: number) {
@@ -260,7 +177,10 @@ abstract class Connection {
   }
 
   #fail(problem: Problem) {
-    if (problem.retryable || (problem.status === 401 && this.#options.ticket)) this.#reconnect();
+    // A new ticket ends a query whose parameters have changed. The next connection runs the new query.
+    const isReplaced = problem.status === 403 && this.#isRenewing;
+    const needsTicket = problem.status === 401 && this.#options.ticket;
+    if (problem.retryable || isReplaced || needsTicket || this.canStartAgain(problem)) this.#reconnect();
     else this.#end(problem);
   }
 
@@ -271,7 +191,7 @@ abstract class Connection {
   }
 }
 
-export class Subscription extends Connection {
+export class Subscription extends Connection implements Api.Subscription {
   readonly #options: Options;
   #cursor?: string;
   #dropped = 0;
@@ -297,6 +217,10 @@ export class Subscription extends Connection {
     return filterConfig ? `${frame.slice(0, -1)},"filter_config":${filterConfig}}` : frame;
   }
 
+  protected canStartAgain(): boolean {
+    return false;
+  }
+
   protected handle(frame: Frame) {
     if (frame.type === 'gap') this.#options.onGap?.(frame);
     if (!('cursor' in frame)) return;
@@ -313,7 +237,7 @@ export class Subscription extends Connection {
   }
 }
 
-export class Query extends Connection {
+export class Query extends Connection implements Api.Query {
   readonly #options: QueryOptions;
   /** The rows that the page has, by their key or their number. */
   readonly #rows = new Map<string | number, Row>();
@@ -331,28 +255,34 @@ export class Query extends Connection {
     this.#options = options;
   }
 
-  /** The `columns`, `kind` and `push` of the result, as soon as the broker has planned the query. */
-  get header(): Pick<Schemas['SqlLine'], 'columns' | 'kind' | 'push'> | undefined {
+  get header(): Header | undefined {
     return this.#columns;
   }
 
-  /** Whether rows were dropped because of `keep` or `rowsMax`. */
   get isCut(): boolean {
     return this.#isCut;
   }
 
   protected request(): string {
-    const { sql, params, from, intervalMs, idleMs } = this.#options;
+    const { sql, name, params, from, intervalMs, idleMs } = this.#options;
     const start = this.#cursor ? { cursor: this.#cursor } : { from };
     return JSON.stringify({
       type: 'subscribe',
       id: 0,
       sql,
+      name,
       params,
       interval_ms: intervalMs,
       idle_ms: idleMs,
       ...start,
     });
+  }
+
+  /** The cursor of a named query does not fit a ticket with other parameters. The new result then replaces the rows. */
+  protected canStartAgain({ code }: Problem): boolean {
+    if (code !== 'invalid-cursor' || this.#options.name === undefined || !this.#cursor) return false;
+    this.#cursor = undefined;
+    return true;
   }
 
   protected handle(frame: Frame) {

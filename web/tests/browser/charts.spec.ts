@@ -1,16 +1,14 @@
 // The charts of the page SQL, and the lines that show one on a page of another origin.
+import { runInNewContext } from 'node:vm';
 import type { Page } from '@playwright/test';
 import { expect, expectAccessible } from './harness';
-import { bearer } from './harness/broker';
 import { createToken, logIn, testWithSite } from './harness/logins';
 
 const TOTALS =
   "SELECT shop, SUM(n) AS sold FROM sales\nWHERE shop <> '</script>é' GROUP BY shop EMIT CHANGES";
 
 const test = testWithSite.extend({ serve: ({ site }, use) => use(`--allowed-origins ${site.url}`) });
-const testWithLogin = testWithSite.extend({
-  serve: ({ site }, use) => use(`--auth=on --allowed-origins ${site.url}`),
-});
+const testWithLogin = testWithSite.extend({ serve: '--auth=on' });
 
 function sale(shop: string, n: number, second = 0) {
   return { value: { shop, n }, timestamp: Date.UTC(2026, 0, 1, 12, 0, second) };
@@ -21,11 +19,11 @@ async function run(page: Page, sql: string) {
   await page.keyboard.press('Control+Enter');
 }
 
-async function readEmbedding(page: Page): Promise<string> {
+async function readEmbedding(page: Page): Promise<string[]> {
   await run(page, TOTALS);
   await page.getByRole('button', { name: 'Show on your page' }).click();
-  await expect(page.getByRole('dialog')).toContainText('--allowed-origins');
-  return page.getByRole('dialog').locator('pre').innerText();
+  await expect(page.getByRole('dialog')).toContainText('chart.js');
+  return page.getByRole('dialog').locator('pre').allInnerTexts();
 }
 
 test('each kind of chart follows its query, and the address keeps the choice', async ({ page, broker }) => {
@@ -75,7 +73,8 @@ test('each kind of chart follows its query, and the address keeps the choice', a
 test('the copied lines show the chart on a page of another origin', async ({ page, broker, site }) => {
   await broker.produce('sales', [sale('a', 1), sale('</script>é', 9)]);
   await page.goto('/ui/sql');
-  const html = await readEmbedding(page);
+  const [html] = await readEmbedding(page);
+  await expect(page.getByRole('dialog')).toContainText('--allowed-origins');
   site.server.on('request', (_, response) => response.setHeader('Content-Type', 'text/html').end(html));
   await page.goto(site.url);
   await expect(page.getByRole('listitem')).toHaveText(['a 1']);
@@ -89,19 +88,24 @@ test('the copied lines show the chart on a page of another origin', async ({ pag
 });
 
 testWithLogin(
-  'with a login, the copied lines ask the page’s server for tickets',
+  'with a login, the copied lines of the page and of its server show the chart',
   async ({ page, broker, site }) => {
     await broker.produce('sales', [sale('a', 1)]);
     const { token } = await createToken(broker, 'website', 'consume', 'sales');
     await page.goto('/ui/sql');
     await logIn(page, token, 'website');
-    const html = await readEmbedding(page);
-    site.server.on('request', (request, response) => {
-      if (request.url !== '/ticket') return response.setHeader('Content-Type', 'text/html').end(html);
-      void broker
-        .request('POST', '/v1/tickets', { topics: ['sales'] }, bearer(token))
-        .then((ticket) => response.end(JSON.stringify(ticket)));
-    });
+    const [html, route = ''] = await readEmbedding(page);
+    await expectAccessible(page);
+    // The printed route runs as it is. These objects are the parts of Express that it uses.
+    const app = {
+      post: (path: string, _: unknown, handle: (request: object, response: object) => void) =>
+        site.server.on('request', (request, response) => {
+          if (request.url !== path) return response.setHeader('Content-Type', 'text/html').end(html);
+          const json = (body: unknown) => response.end(JSON.stringify(body));
+          handle({ user: { id: 7 } }, { status: () => ({ json }) });
+        }),
+    };
+    runInNewContext(route, { app, fetch, requireUser: null, process: { env: { LEVADA_TOKEN: token } } });
     await page.goto(site.url);
     await expect(page.getByRole('listitem')).toHaveText(['a 1']);
   },

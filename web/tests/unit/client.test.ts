@@ -292,3 +292,33 @@ test.each([
   send(row(4, 'd'), row(5, 'e'), { type: last });
   expect(onRows.mock.lastCall?.[0]).toEqual(expected.map((n) => ({ n })));
 });
+
+test('a named query begins again when a renewed ticket has other parameters', async () => {
+  const onRows = vi.fn();
+  const onError = vi.fn();
+  query({ url: OPTIONS.url, name: 'orders', params: [1], ticket: () => 'lvt_a.b', onRows, onError });
+  const columns = { type: 'columns', kind: 'stream', push: true };
+  const answers = [
+    { type: 'sql', lines: [columns, { type: 'row', row: { n: 1 } }, { type: 'progress', cursor: 'old' }] },
+    { type: 'error', problem: { status: 400, code: 'invalid-cursor' } },
+    { type: 'sql', lines: [columns, { type: 'row', row: { n: 2 } }, { type: 'progress', cursor: 'new' }] },
+  ];
+  const requests = [];
+  for (const answer of answers) {
+    await vi.advanceTimersByTimeAsync(5000);
+    const socket = FakeSocket.last;
+    socket.onopen?.();
+    requests.push(socket.sent[0]);
+    socket.receive(answer);
+    if (requests.length > 1) continue;
+    socket.receive({ type: 'expiring' });
+    await vi.advanceTimersByTimeAsync(0);
+    socket.receive({ type: 'error', problem: { status: 403, code: 'denied' } });
+  }
+  const request = { type: 'subscribe', id: 0, name: 'orders', params: [1] };
+  expect(requests).toEqual([request, { ...request, cursor: 'old' }, request]);
+  expect(onRows.mock.calls.map(([rows]) => rows)).toEqual([[{ n: 1 }], [{ n: 2 }]]);
+  expect(onError).not.toHaveBeenCalled();
+  FakeSocket.last.receive({ type: 'error', problem: { status: 403, code: 'denied' } });
+  expect(onError).toHaveBeenCalledOnce();
+});

@@ -57,9 +57,13 @@ const ID_NAME = /^(.*_)?id$|^row(key|partition)$/i;
 const POSITION_NAME = /^(rn|rank|row_?(num|number|offset))$/i;
 const ISO_TIME = /^"(\d{4}-\d\d(?:-\d\d)?)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?)(Z|[+-]\d\d:\d\d)?)?"$/;
 
-export function formOf(sql: string, { push, kind }: { push?: boolean; kind?: string }): Data['form'] {
+/** The text of a named query is unknown, so its rows keep their order. */
+export function formOf(
+  sql: string | undefined,
+  { push, kind }: { push?: boolean; kind?: string },
+): Data['form'] {
   if (push) return kind === 'table' ? 'table' : 'stream';
-  return /\border\s+by\b/i.test(sql) ? 'sorted' : 'fixed';
+  return sql === undefined || /\border\s+by\b/i.test(sql) ? 'sorted' : 'fixed';
 }
 
 export function choose(data: Data, wishes: Wishes = {}): Choice {

@@ -1,9 +1,9 @@
-<!-- @component The lines that show a chart on a user's own page, and what the broker must allow for them. -->
+<!-- @component The lines that show a chart on a user's own page, and those of the page's server. -->
 <script lang="ts">
   import CodeSheet from '../../components/CodeSheet.svelte';
   import Dialog from '../../components/Dialog.svelte';
   import { session } from '../../state/session.svelte';
-  import { embeddingHtml, type Embedding } from './charts';
+  import { embeddingHtml, ticketRoute, type Embedding } from './charts';
 
   interface Props {
     chart: Omit<Embedding, 'url' | 'needsTicket'>;
@@ -12,21 +12,31 @@
   }
   let { chart, isLive, onclose }: Props = $props();
 
-  const needsTicket = $derived(session.login?.required ?? false);
+  let wantsTicket = $state(false);
+  const needsLogin = $derived(session.login?.required ?? false);
+  const embedding = $derived({ url: location.origin, ...chart, needsTicket: needsLogin || wantsTicket });
 </script>
 
 <Dialog title="Show this chart on your page" {onclose}>
-  <CodeSheet title="HTML" text={embeddingHtml({ url: location.origin, ...chart, needsTicket })} />
-  <p>
-    Serve the page over HTTP, not as a file. The broker must allow the origin of the page, for example with
-    <code class="nb">--allowed-origins http://127.0.0.1:5500</code>.
-  </p>
-  {#if needsTicket}
+  {#if !needsLogin}
+    <label class="check">
+      <input type="checkbox" bind:checked={wantsTicket} /> Let my own server give the page a ticket
+    </label>
+  {/if}
+  <CodeSheet title="HTML" text={embeddingHtml(embedding)} />
+  {#if embedding.needsTicket}
+    <CodeSheet title="Your server, with Express" text={ticketRoute(embedding)} />
     <p>
-      This broker needs a login. At <code>POST /ticket</code>, your own server must return the response of
-      <code>POST /v1/tickets</code> for the topics of the query. Never put a token into a page.
+      The ticket allows only this query. To show each user only their own rows, add
+      <code class="nb">WHERE customer = ?</code> to the query, and
+      <code class="nb">params: [request.user.id]</code>
+      after <code>sql</code>. Never put a token into a page.
     </p>
   {:else}
+    <p>
+      Serve the page over HTTP, not as a file. The broker must allow the origin of the page, for example with
+      <code class="nb">--allowed-origins http://127.0.0.1:5500</code>.
+    </p>
     <p class="wait">This broker has no login, so a page of an allowed origin may also write and delete.</p>
   {/if}
   {#if !isLive}<p>

@@ -28,22 +28,52 @@ export function chartData(result: Result, sql: string): Data {
 }
 
 /** HTML that works in an empty file. */
-export function embeddingHtml({ needsTicket, ...options }: Embedding): string {
-  // So the charts of two queries can be on one page.
-  const hash = [...JSON.stringify(options)].reduce((sum, it) => (sum * 31 + it.charCodeAt(0)) % 36 ** 4, 0);
-  const id = `chart-${hash.toString(36)}`;
-  const members = Object.entries(options).flatMap(([name, text]) => (text ? `${name}: ${quote(text)}` : []));
+export function embeddingHtml(embedding: Embedding): string {
+  const { url, sql, from, kind, value, needsTicket } = embedding;
+  const id = nameOf(embedding);
+  const members = membersOf({ url, ...(needsTicket ? { name: id } : { sql, from }), kind, value });
   if (needsTicket) members.push(`ticket: ${TICKET}`);
   return [
     '<meta charset="utf-8">',
     `<div id="${id}"></div>`,
     '<script type="module">',
-    `  import { chart } from ${quote(`${options.url}/client/chart.js`)};`,
+    `  import { chart } from ${quote(`${url}/client/chart.js`)};`,
     `  chart(document.getElementById('${id}'), {`,
     ...members.map((member) => `    ${member},`),
     '  });',
     '</script>',
   ].join('\n');
+}
+
+/** The route of the user's own server that gives the page of `embeddingHtml` its tickets. */
+export function ticketRoute(embedding: Embedding): string {
+  const { url, sql, from } = embedding;
+  return [
+    "app.post('/ticket', requireUser, async (request, response) => {",
+    '  const queries = {',
+    `    '${nameOf(embedding)}': {`,
+    ...membersOf({ sql, from }).map((member) => `      ${member},`),
+    '    },',
+    '  };',
+    `  const answer = await fetch(${quote(`${url}/v1/tickets`)}, {`,
+    "    method: 'POST',",
+    "    headers: { authorization: `Bearer ${process.env.LEVADA_TOKEN}`, 'content-type': 'application/json' },",
+    '    body: JSON.stringify({ subject: String(request.user.id), queries }),',
+    '  });',
+    '  response.status(answer.status).json(await answer.json());',
+    '});',
+  ].join('\n');
+}
+
+/** The names differ, so that the charts of two queries can be on one page. */
+function nameOf({ sql, from, kind, value }: Embedding): string {
+  const text = JSON.stringify([sql, from, kind, value]);
+  const hash = [...text].reduce((sum, it) => (sum * 31 + it.charCodeAt(0)) % 36 ** 4, 0);
+  return `chart-${hash.toString(36)}`;
+}
+
+function membersOf(options: Record<string, string | undefined>): string[] {
+  return Object.entries(options).flatMap(([name, text]) => (text ? `${name}: ${quote(text)}` : []));
 }
 
 /** A row is scanned once, and only if a chart needs it. */

@@ -1,0 +1,171 @@
+// The types of levada.js. The broker serves this file beside the module, so it imports nothing.
+
+/** Delivers each record once, also across lost connections, until `close` is called. */
+export function subscribe(options: Options): Subscription;
+
+/** Keeps the result of a query up to date, also across lost connections, until it ends or `close` is called. */
+export function query(options: QueryOptions): Query;
+
+/** Writes records to a topic, in batches and in order, and retries until each batch is stored or rejected. */
+export function produce(options: ProduceOptions): Producer;
+
+export class Subscription {
+  constructor(options: Options);
+  close(): void;
+}
+
+export class Query {
+  constructor(options: QueryOptions);
+  /** What the broker says about the result, as soon as it has planned the query. */
+  get header(): Header | undefined;
+  /** Whether rows were dropped because of `keep` or `rowsMax`. */
+  get isCut(): boolean;
+  close(): void;
+}
+
+export class Producer {
+  constructor(options: ProduceOptions);
+  /** Adds a record with this JSON value to the next batch. The broker adds the key and the headers of a ticket. */
+  send(value: unknown, record?: { key?: string; headers?: Record<string, string> }): void;
+  /** Resolves when all records that were sent are stored, or were given to `onError`. */
+  flush(): Promise<void>;
+  /** Flushes, and then stops the renewal of the ticket. */
+  close(): Promise<void>;
+}
+
+export interface Progress {
+  /** The position after the delivered records. Use it as `from` to continue later. */
+  cursor: string;
+  /** Offsets between this position and the end. */
+  lag: number;
+  /** Records that the filter has dropped, on all connections together. */
+  dropped: number;
+}
+
+export interface BrokerOptions {
+  /** The broker, with the path that a proxy gives it. Default: the origin of the page. */
+  url?: string;
+  /**
+   * A function that gets a new ticket from the page's own server. The module calls the function for each connection,
+   * before a ticket expires, and again after a failure. A fixed ticket works until it expires.
+   */
+  ticket?: string | (() => string | Promise<string>);
+}
+
+export interface ConnectionOptions extends BrokerOptions {
+  /** How many records or rows may be delivered and not yet handled. Default: 1000. */
+  credit?: number;
+  onConnection?: (connected: boolean) => void;
+  /**
+   * The subscription has ended, because a retry cannot help. The status is 401 if the broker rejects the login, and 403 if a
+   * permission is missing. Default: an uncaught error.
+   */
+  onError?: (problem: Problem) => void;
+}
+
+export interface Options extends ConnectionOptions {
+  topics: string[];
+  /** `latest` (default), `earliest`, `tail:N`, `time:MS`, `time:DATE` or a cursor. */
+  from?: string;
+  /** `json` (default) parses values, which rounds large numbers. `text` keeps them as `value_text`. */
+  format?: 'json' | 'text' | 'base64';
+  /** A module that runs at the broker: `module:NAME`. */
+  filter?: string;
+  /** The config of the filter, as JSON text. */
+  filterConfig?: string;
+  /** Gets the records in order. If it returns a promise, their credit is granted again when that settles. */
+  onRecords: (records: TopicRecord[]) => unknown;
+  onProgress?: (progress: Progress) => void;
+  /** Retention or damage has removed records before they were delivered. */
+  onGap?: (gap: Gap) => void;
+}
+
+/** The numbers of a row are rounded to those of JavaScript. `CAST(id AS STRING)` keeps all digits. */
+export type Row = Record<string, unknown>;
+
+/** Only the rows of a table have a key. `row` is null if it was deleted. */
+export interface Change {
+  key?: string;
+  row: Row | null;
+}
+
+export interface QueryOptions extends ConnectionOptions {
+  /** One `SELECT`. With `EMIT CHANGES` it continues. Give either `sql` or `name`. */
+  sql?: string;
+  /** The name of a query in the ticket. The ticket then also sets `from` and `idleMs`. */
+  name?: string;
+  /** A value for each `?`. With `name`, a value for each of the query's `page_params`. */
+  params?: unknown[];
+  /** Where it begins to read streams: `earliest`, `latest`, `tail:N`, `time:MS` or `time:DATE`. */
+  from?: string;
+  /** The broker sends at most one change for each key in this time. */
+  intervalMs?: number;
+  /** After this time without records, stream time follows the clock, so that windows close. */
+  idleMs?: number;
+  /** How many of the newest rows of a stream are in `rows`. Default: 1000. */
+  keep?: number;
+  /** The most rows in `rows`: the first ones of a query without `EMIT`, and else the newest. Default: no limit. */
+  rowsMax?: number;
+  /**
+   * Gets the whole result as soon as it is complete, and again after changes. `changes` are those since the last call.
+   * If it returns a promise, their credit is granted again when that settles.
+   */
+  onRows: (rows: Row[], changes: Change[]) => unknown;
+  /** Default: a warning in the console. */
+  onWarning?: (detail: string) => void;
+  /** The query has sent its last row. */
+  onEnd?: () => void;
+}
+
+export interface ProduceOptions extends BrokerOptions {
+  topic: string;
+  /** How long a record waits for others of its batch. Default: 100. */
+  lingerMs?: number;
+  /** Gets the values that were not stored, because a retry cannot help. Default: an error in the console. */
+  onError?: (problem: Problem, values: unknown[]) => void;
+}
+
+export interface Header {
+  columns?: { name: string; type: string; key: boolean }[];
+  kind?: 'stream' | 'table';
+  /** Whether the query continues after its present rows. */
+  push?: boolean;
+}
+
+export interface TopicRecord {
+  topic: string;
+  partition: number;
+  offset: number;
+  /** In milliseconds since 1970. */
+  timestamp: number;
+  timestamp_type: 'create' | 'append';
+  headers: [string, string | null | { base64: string }][];
+  key?: string | null;
+  key_base64?: string;
+  key_schema_id?: number;
+  key_message?: string;
+  key_error?: string;
+  value?: unknown;
+  value_text?: string;
+  value_base64?: string;
+  value_schema_id?: number;
+  value_message?: string;
+  value_error?: string;
+}
+
+/** Offsets of a partition whose records no longer exist. */
+export interface Gap {
+  topic: string;
+  partition: number;
+  from: number;
+  to: number;
+  cause: 'damaged' | 'removed';
+}
+
+/** An error, in the form of RFC 9457. The manual's reference lists the codes. */
+export interface Problem {
+  status: number;
+  code: string;
+  detail: string;
+  retryable: boolean;
+}

@@ -1,0 +1,12 @@
+// A user of the npm package. .ci/web compiles and runs this file in an empty project that has installed the tarball.
+import { produce, query, subscribe, type Row } from 'levada';
+import { chart } from 'levada/chart';
+
+export function show(element: Element, ticket: () => Promise<string>) {
+  const orders = query({ ticket, name: 'orders', onRows: (rows: Row[]) => console.log(rows) });
+  // @ts-expect-error -- A subscription needs topics.
+  subscribe({ ticket, onRecords: console.log });
+  return [orders, chart(element, { ticket, name: 'orders', kind: 'bars' })];
+}
+
+await produce({ url: 'http://127.0.0.1', topic: 'clicks' }).close();
