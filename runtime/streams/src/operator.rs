@@ -12,7 +12,7 @@ use crate::change_log::{ChangeLog, Changes, CommitReader, RestoreError, StoredCo
 use crate::file::FileError;
 use crate::joiner::Joiner;
 use crate::keyed::KeyedRun;
-use crate::options::OperatorOptions;
+use crate::options::{Machine, OperatorOptions};
 use crate::plan::{Plan, PlanRows};
 use crate::planner::{DeferredFolds, Planner, SinkChanges};
 use crate::sequencer::{Run, Sequencer};
@@ -143,19 +143,29 @@ impl Operator {
     /// # Panics
     /// If the operator is stateful, and the aggregator is no stateful module.
     pub fn process(&mut self, calls: Calls<'_>, records: &[KeyedRecord<'_>]) -> Result<Outcome, ProcessError> {
-        if matches!(self.kind, OperatorOptions::Stateful { .. }) {
-            return self.run_keyed(calls, records);
+        match self.kind.machine() {
+            Machine::Planner => self.run_until_cause(calls, records, Self::run_plan),
+            Machine::Sequencer => self.run_until_cause(calls, records, Self::run_ordered),
+            Machine::Keyed => self.run_keyed(calls, records),
+            Machine::Joiner => {
+                self.begin_run();
+                let joiner = Joiner::new(self.kind, &mut self.store, &mut self.progress, records, self.plan_rows_max);
+                let outcome = joiner.run(calls.moment.time);
+                self.check_file().map(|()| outcome)
+            }
         }
-        if !self.kind.is_aggregate() {
-            self.begin_run();
-            let joiner = Joiner::new(self.kind, &mut self.store, &mut self.progress, records, self.plan_rows_max);
-            let outcome = joiner.run(calls.moment.time);
-            return self.check_file().map(|()| outcome);
-        }
+    }
+
+    /// Repeats a run with fewer steps until it succeeds, or until one step fails.
+    fn run_until_cause(
+        &mut self,
+        calls: Calls<'_>,
+        records: &[KeyedRecord<'_>],
+        run: impl Fn(&mut Self, Calls<'_>, &[KeyedRecord<'_>]) -> (usize, Result<Outcome, ModuleCallError>),
+    ) -> Result<Outcome, ProcessError> {
         loop {
             let began = self.steps.begin(calls.aggregator.thread_cpu());
-            let (steps, result) =
-                if self.kind.is_ordered() { self.run_ordered(calls, records) } else { self.run_plan(calls, records) };
+            let (steps, result) = run(self, calls, records);
             let time = calls.aggregator.thread_cpu().saturating_sub(began);
             self.check_file()?;
             let error = match result {

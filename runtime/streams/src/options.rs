@@ -86,6 +86,15 @@ pub enum JoinKind {
     Full,
 }
 
+/// The module of this crate that processes the records of an operator.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Machine {
+    Planner,
+    Joiner,
+    Sequencer,
+    Keyed,
+}
+
 impl From<WindowOptions> for OperatorOptions {
     fn from(options: WindowOptions) -> Self {
         Self::Windows(options)
@@ -116,15 +125,13 @@ impl OperatorOptions {
         cause.or((is_row_needed && record.value.is_none()).then_some(SkipCause::Tombstone))
     }
 
-    /// Whether it calls an aggregator or a stateful module, and gives no pairs.
-    pub(crate) fn is_aggregate(&self) -> bool {
-        !matches!(self, Self::Join(_) | Self::Table { .. })
-    }
-
-    /// Whether it is a rank or `OVER`.
-    #[must_use]
-    pub fn is_ordered(&self) -> bool {
-        matches!(self, Self::Rank | Self::Over { .. })
+    pub(crate) fn machine(&self) -> Machine {
+        match self {
+            Self::Windows(_) | Self::Query(_) | Self::Subtracting => Machine::Planner,
+            Self::Join(_) | Self::Table { .. } => Machine::Joiner,
+            Self::Rank | Self::Over { .. } => Machine::Sequencer,
+            Self::Stateful { .. } => Machine::Keyed,
+        }
     }
 
     /// Whether its parts end, so that stream time closes them.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::inline::GroupKey;
 use crate::operator::Operator;
-use crate::options::OperatorOptions;
+use crate::options::{Machine, OperatorOptions};
 use crate::plan::{Plan, PlanRows};
 use crate::store::{Bounds, Group, Part, ScanPlace, Slot};
 use crate::types::{Calls, KeyedRecord, ProcessError, TIME_MS_MAX, WindowOptions, Windows};
@@ -146,7 +146,7 @@ impl Search {
     /// # Errors
     /// If the aggregator cannot be called now, or fails for many windows, or if the state file fails.
     pub fn step(&mut self, operator: &Operator, calls: Calls<'_>) -> Result<bool, ModuleCallError> {
-        if !operator.kind.is_aggregate() || operator.kind.is_ordered() {
+        if !matches!(operator.kind.machine(), Machine::Planner | Machine::Keyed) {
             return Ok(true);
         }
         let mut found = Found::default();
