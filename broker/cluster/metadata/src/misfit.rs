@@ -7,9 +7,8 @@ use std::sync::Arc;
 
 use levada_model::{ProcessorName, TopicName};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
-use crate::{EmitSpec, Image, OperatorKind, OperatorSpec, ProcessorSpec, Restored};
+use crate::{Image, OperatorSpec, ProcessorSpec, Restored};
 
 /// One way in which a processor does not fit the restored topics. It stays until the processor is reset or deleted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -165,12 +164,5 @@ impl Image {
 
 /// Whether readers take each of its rows as a new one.
 fn appends_rows(spec: &ProcessorSpec, operator: &OperatorSpec) -> bool {
-    match &operator.kind {
-        _ if spec.sql.after.as_ref().is_some_and(|after| !after.is_table) => true,
-        OperatorKind::Join { text, .. } => {
-            serde_json::from_str::<Value>(text).is_ok_and(|join| join["left"]["row"]["kind"] != "table")
-        }
-        OperatorKind::Over(_) | OperatorKind::Stateful(_) => true,
-        _ => operator.emit == EmitSpec::Final,
-    }
+    spec.sql.after.as_ref().is_some_and(|after| !after.is_table) || operator.appends_rows()
 }

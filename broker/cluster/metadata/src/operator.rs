@@ -1,7 +1,8 @@
-//! The part of a processor's document that needs state: groups, windows and the aggregate, or a join, a table, or a stateful module.
+//! The operator of a processor, as the metadata store it. Not here: how its kinds are checked and run (`levada_processors`).
 
 use levada_model::{ModuleRef, TopicName};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::ProcessorStep;
 
@@ -14,7 +15,7 @@ pub struct OperatorSpec {
     pub group_by: Option<KeyPointers>,
     /// None: a running aggregate.
     pub window: Option<WindowSpec>,
-    /// What it computes for each group and window.
+    /// What the operator computes.
     #[serde(rename = "aggregate")]
     pub kind: OperatorKind,
     /// When it writes rows. `Final` needs a window.
@@ -81,7 +82,7 @@ pub enum WindowShape {
     },
 }
 
-/// What a processor computes. The text of a built-in aggregate is a JSON pointer to a number in the value.
+/// The kind of an operator. The text of a built-in aggregate is a JSON pointer to a number in the value.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OperatorKind {
@@ -208,6 +209,21 @@ impl WindowShape {
     }
 }
 
+impl OperatorSpec {
+    /// Whether each of its results is a new row, and replaces no earlier one.
+    pub(crate) fn appends_rows(&self) -> bool {
+        use OperatorKind::{Avg, Count, Join, Max, Min, Module, Over, Rank, Sql, Stateful, Sum, Table};
+        match &self.kind {
+            Count | Sum(_) | Min(_) | Max(_) | Avg(_) | Module { .. } | Sql { .. } => self.emit == EmitSpec::Final,
+            Join { text, .. } => {
+                serde_json::from_str::<Value>(text).is_ok_and(|join| join["left"]["row"]["kind"] != "table")
+            }
+            Table(_) | Rank(_) => false,
+            Over(_) | Stateful(_) => true,
+        }
+    }
+}
+
 impl OperatorKind {
     /// The name of its field in a document.
     #[must_use]
@@ -238,6 +254,25 @@ impl OperatorKind {
             Self::Over(_) => "/over",
             Self::Stateful(_) => "/stateful",
             _ => "/aggregate",
+        }
+    }
+
+    /// A JSON pointer to the object of a document that names its [module](Self::module).
+    #[must_use]
+    pub fn module_field(&self) -> &'static str {
+        match self {
+            Self::Sql { .. } => "/aggregate/sql/module",
+            _ => self.field(),
+        }
+    }
+
+    /// A JSON pointer to its field, if it is a kind of SQL.
+    pub(crate) fn sql_field(&self) -> Option<&'static str> {
+        match self {
+            Self::Count | Self::Sum(_) | Self::Min(_) | Self::Max(_) | Self::Avg(_) => None,
+            Self::Module { .. } | Self::Stateful(_) => None,
+            Self::Sql { .. } => Some("/aggregate/sql"),
+            Self::Join { .. } | Self::Table(_) | Self::Rank(_) | Self::Over(_) => Some(self.field()),
         }
     }
 

@@ -115,8 +115,7 @@ impl ProcessorSpec {
         let field = match self.operator.as_ref().map(|operator| &operator.kind) {
             _ if self.sql.row.is_some() => "/row",
             _ if step.is_some() => return step,
-            Some(OperatorKind::Sql { .. }) => "/aggregate/sql",
-            Some(operator @ (OperatorKind::Join { .. } | OperatorKind::Table(_))) => operator.field(),
+            Some(kind) if let Some(field) = kind.sql_field() => field,
             _ if let Some(field) = self.relation_field() => return Some(field),
             _ if self.sql.sink_row.is_some() => "/sink/row",
             _ if self.sql.is_unused() => return None,
@@ -133,17 +132,6 @@ impl ProcessorSpec {
             _ if self.sql.after.is_some() => Some("/after".to_owned()),
             _ => self.sql.inputs.first().map(InputSpec::pointer),
         }
-    }
-
-    /// Whether it reads in rounds, each of which waits for the processors that write its sources.
-    #[must_use]
-    pub fn waits_for_writers(&self) -> bool {
-        self.operator.as_ref().is_some_and(|operator| match operator.kind {
-            OperatorKind::Join { .. } | OperatorKind::Over(_) => true,
-            OperatorKind::Sql { .. } => operator.window.is_some(),
-            OperatorKind::Stateful(_) => self.sources.len() > 1,
-            _ => false,
-        })
     }
 }
 

@@ -1,11 +1,9 @@
 //! Converts the document of a processor to the form in which the metadata store it, and returns all its errors at once. Not here:
 //! errors that depend on the cluster, such as topics that do not exist, and the SQL in it (`changes::check`).
 
-mod fields;
 mod operator;
 pub(crate) mod permissions;
 mod sql;
-mod stateful;
 pub(crate) mod wording;
 
 use levada_api::{GroupBy, GuaranteeWord, ProcessorDocument, ProcessorTime, read_time};
@@ -13,10 +11,10 @@ use levada_extension::JsonPointer;
 use levada_metadata::{Guarantee, ProcessorSpec, ProcessorStep, SourceKey, SourceSpec, SourceTime, StartPosition};
 use levada_model::limits::{JSON_INTEGER_MAX, PROCESSOR_COMMIT_INTERVAL_MS_DEFAULT};
 
-use fields::{Errors, key_pointers};
+use crate::fields::{Errors, key_pointers};
 use operator::operator;
 pub use sql::{decodes_connect_types, reads_stored};
-pub(crate) use sql::{from_text, has_sink_time, is_table, join_of, rows_of};
+pub(crate) use sql::{has_sink_time, is_table, rows_of};
 
 /// The rule for a start.
 pub const START_RULE: &str = "expected earliest, latest, time:MS, time:DATE or tail:N";

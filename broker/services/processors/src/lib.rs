@@ -11,6 +11,9 @@
 mod definition;
 mod document;
 mod error;
+mod fields;
+mod kinds;
+mod parts;
 mod stats;
 mod stored_queries;
 mod task_error;

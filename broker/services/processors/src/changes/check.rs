@@ -3,7 +3,6 @@
 mod sql;
 
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use levada_engine::{EngineHandle, Extension, FromModule, ModuleError};
@@ -11,8 +10,8 @@ use levada_extension::{
     Aggregator, JsonPointer, ModuleCallError, ModuleConfigError, ModuleDigest, ModuleWork, Stateful, Transform,
 };
 use levada_metadata::{
-    EmitSpec, FieldSource, KeyPointers, OperatorKind, OperatorSpec, ProcessorSpec, ProcessorStep, SourceKey,
-    SourceTime, StatefulSpec, Then, WindowShape, WindowSpec,
+    FieldSource, KeyPointers, OperatorSpec, ProcessorSpec, ProcessorStep, SourceKey, SourceTime, StatefulSpec, Then,
+    WindowShape, WindowSpec,
 };
 use levada_model::{ModuleRef, Operation, Principal, Resource, TopicName, dead_letter, limits};
 use levada_replication::{RELEASE_3_LEVEL, RELEASE_4_LEVEL, RELEASE_5_LEVEL};
@@ -25,14 +24,13 @@ use crate::document::decodes_connect_types;
 use crate::document::has_sink_time;
 use crate::document::permissions::is_between_stages;
 use crate::error::ProcessorError;
+use crate::fields::{WrongFields, check_ms};
+use crate::kinds::kind_of;
 use crate::steps::pipeline::Pipeline;
 
 const INTERNAL: &str = "it is the broker's own topic";
 const OLDER_NODE: &str = "a node of the cluster does not know this yet: upgrade all nodes first";
 const CYCLE: &str = "it is also a source, so the processor would read its own records again and again";
-
-/// JSON pointers into the document, each with what is wrong there.
-type WrongFields = Vec<(String, String)>;
 
 /// Checks that a document is valid, and that everything in it exists. Returns the active versions of its modules. A dry run needs
 /// no permission for the outputs, so they count as existing if `who` may not see them. So does `new_topic`, which is created together
@@ -191,8 +189,7 @@ async fn check_modules(
         return Ok(checked);
     }
     let Some(operator) = &spec.operator else { return Ok(checked) };
-    let is_sql = matches!(operator.kind, OperatorKind::Sql { .. });
-    let at = if is_sql { "/aggregate/sql/module" } else { "/aggregate" };
+    let at = operator.kind.module_field();
     if let Some((module, config)) = operator.kind.module()
         && let Some((aggregator, digest)) = check_module(engine, who, module, config, at, wrong).await?
     {
@@ -327,7 +324,9 @@ fn check_values(spec: &ProcessorSpec) -> WrongFields {
     }
     if let Some(operator) = &spec.operator {
         check_operator(operator, &mut wrong);
-        sql::check_operator(spec, operator, &mut wrong);
+    }
+    if let Some(kind) = kind_of(spec) {
+        kind.check(&mut wrong);
     }
     wrong
 }
@@ -364,33 +363,7 @@ fn check_operator(operator: &OperatorSpec, wrong: &mut WrongFields) {
         check_ms("/idle_ms", idle_ms, 1..=limits::JSON_INTEGER_MAX, wrong);
     }
     if let Some(window) = operator.window {
-        return check_window(window, wrong);
-    }
-    match &operator.kind {
-        OperatorKind::Join { .. } | OperatorKind::Over(_) => return,
-        OperatorKind::Stateful(stateful) => return check_stateful(stateful, wrong),
-        _ => (),
-    }
-    let dependent = [
-        ("/emit", operator.emit == EmitSpec::Final),
-        ("/idle_ms", operator.idle_ms.is_some()),
-        ("/late", operator.late.is_some()),
-    ];
-    for (at, _) in dependent.into_iter().filter(|(_, is_present)| *is_present) {
-        wrong.push((at.to_owned(), "it needs a window: a running aggregate never closes".to_owned()));
-    }
-}
-
-fn check_stateful(stateful: &StatefulSpec, wrong: &mut WrongFields) {
-    check_ms("/stateful/grace_ms", stateful.grace_ms, 0..=limits::JSON_INTEGER_MAX, wrong);
-    if let Some(ttl_ms) = stateful.ttl_ms {
-        check_ms("/stateful/ttl_ms", ttl_ms, 1..=limits::JSON_INTEGER_MAX, wrong);
-    }
-    let count = stateful.outputs.len();
-    let count_max = limits::STATEFUL_OUTPUTS_MAX;
-    if count > count_max {
-        let detail = format!("it has {count} outputs: a processor has at most {count_max}, besides its sink");
-        wrong.push(("/stateful/outputs".to_owned(), detail));
+        check_window(window, wrong);
     }
 }
 
@@ -417,12 +390,6 @@ fn check_window(WindowSpec { shape, grace_ms, offset_ms }: WindowSpec, wrong: &m
             let rule = format!("expected {least} to {size_ms}, so that a record is in 1 to {windows_max} windows");
             wrong.push((format!("{at}/advance_ms"), format!("invalid value {advance_ms}: {rule}")));
         }
-    }
-}
-
-fn check_ms(at: &str, ms: u64, allowed: RangeInclusive<u64>, wrong: &mut WrongFields) {
-    if !allowed.contains(&ms) {
-        wrong.push((at.to_owned(), format!("invalid value {ms}: expected {} to {}", allowed.start(), allowed.end())));
     }
 }
 

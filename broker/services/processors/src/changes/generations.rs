@@ -3,18 +3,19 @@
 
 use std::sync::Arc;
 
-use levada_api::{ProcessorRank, SqlAggregate};
 use levada_engine::{EngineHandle, FetchError, PartitionHandle, Topic, highest_reset_epoch};
 use levada_metadata::{
-    Command, Image, OperatorKind, ProcessorSpec, ProcessorStep, ResetImage, SourcePosition, StartPosition, StateLayout,
+    Command, Image, ProcessorSpec, ProcessorStep, ResetImage, SourcePosition, StartPosition, StateLayout,
 };
 use levada_model::{GroupName, PartitionIndex, Principal, ProcessorName, TopicId};
 use levada_threads::random_id;
 
 use crate::definition::Definition;
+use crate::document::is_table;
 use crate::document::permissions::source_topics;
-use crate::document::{from_text, is_table, join_of};
 use crate::error::ProcessorError;
+use crate::kinds::traits::Routing;
+use crate::kinds::traits_of;
 use crate::registry::processors::Processors;
 use crate::registry::runner_notices::{Notice, NotifyRunner, followed};
 use crate::state::positions::Position;
@@ -205,8 +206,7 @@ fn new_layout(engine: &EngineHandle, spec: &ProcessorSpec, starts: &[Start]) -> 
         let reason = format!("there is no topic {}", topics[0]);
         return Err(ProcessorError::Document(vec![("/sources/0/topic".to_owned(), reason)]));
     };
-    // With several tasks, the tombstone for an old foreign key could overtake the row for the new one.
-    let task_count = if join_of(spec).is_some_and(|join| join.is_foreign_key()) { 1 } else { largest };
+    let task_count = if traits_of(spec).is_some_and(|traits| traits.routing == Routing::OneTask) { 1 } else { largest };
     let fits = spec.sources.len() == 1 && starts.len() == task_count as usize;
     // Only a regroup task can hold stream time back.
     let is_direct = fits && reads_directly(spec, task_count) && !has_mixed_source(&engine.image(), spec);
@@ -221,18 +221,15 @@ fn new_layout(engine: &EngineHandle, spec: &ProcessorSpec, starts: &[Start]) -> 
 
 /// Whether each operator task can read one partition of the only source, without regrouping.
 fn reads_directly(spec: &ProcessorSpec, task_count: u32) -> bool {
-    let Some(operator) = &spec.operator else { return false };
-    match &operator.kind {
-        OperatorKind::Join { .. } => false,
-        OperatorKind::Sql { text, .. } if from_text::<SqlAggregate>(text).is_some_and(|sql| sql.subtract) => false,
-        OperatorKind::Rank(text) if from_text::<ProcessorRank>(text).is_some_and(|rank| rank.subtract) => false,
-        // SQL decodes keys, so records with different bytes as their key can belong to one group.
-        _ if spec.sql_field().is_some() => task_count == 1,
-        _ => {
-            let has_rekey = spec.steps.iter().any(|step| matches!(step, ProcessorStep::Rekey(_)));
-            task_count == 1 || (spec.group_by_of(&spec.sources[0].topic).is_none() && !has_rekey)
-        }
+    if traits_of(spec).is_none_or(|traits| traits.routing != Routing::ByGroup) {
+        return false;
     }
+    // SQL decodes keys, so records with different bytes as their key can belong to one group.
+    if spec.sql_field().is_some() {
+        return task_count == 1;
+    }
+    let has_rekey = spec.steps.iter().any(|step| matches!(step, ProcessorStep::Rekey(_)));
+    task_count == 1 || (spec.group_by_of(&spec.sources[0].topic).is_none() && !has_rekey)
 }
 
 fn start_error(error: FetchError) -> ProcessorError {

@@ -1,29 +1,22 @@
-//! Converts the fields of a document that need state: groups, windows and aggregates, a join, a table, or a stateful module.
+//! Converts the operator of a document, with the fields beside it: groups, windows and time. Not here: the field of each kind (`kinds`).
 
-use levada_api::{EmitWord, GroupBy, ProcessorAggregate, ProcessorDocument, ProcessorWindow, SinkKeyWord};
-use levada_metadata::{EmitSpec, OperatorKind, OperatorSpec, SinkKey, WindowShape, WindowSpec};
+use levada_api::{EmitWord, GroupBy, ProcessorDocument, ProcessorWindow, SinkKeyWord};
+use levada_metadata::{EmitSpec, OperatorSpec, SinkKey, WindowShape, WindowSpec};
 
-use super::fields::{Errors, config_text, key_pointers};
-use super::sql::{join, sql_aggregate, to_text};
-use super::stateful::{check_source_names, stateful};
+use crate::fields::{Errors, key_pointers, only};
+use crate::kinds::plan::KindField;
+use crate::kinds::{ONE_KIND_RULE, fields_of};
 
 const NEEDS_AGGREGATE: &str = r#"it needs an aggregate, such as "aggregate":{"count":{}}"#;
 
 /// The operator of a document; none if it has none, or if an error was added.
 pub(super) fn operator(document: &ProcessorDocument, errors: &mut Errors) -> Option<OperatorSpec> {
-    check_combination(document, errors);
+    let fields = fields_of(document);
+    check_combination(document, &fields, errors);
     if document.aggregate.is_some() && document.window.is_none() && document.sink.key == Some(SinkKeyWord::Window) {
         errors.push("/sink/key", "it needs a window");
     }
-    let kind = match (&document.stateful, &document.aggregate, &document.join, &document.table) {
-        (Some(read), ..) => stateful(document, read, errors),
-        (_, Some(read), ..) => aggregate(read.clone(), errors),
-        (.., Some(read), _) => Some(join(document, read, errors)),
-        (.., Some(read)) => Some(OperatorKind::Table(to_text(read))),
-        _ if let Some(read) = &document.rank => Some(OperatorKind::Rank(to_text(read))),
-        _ if let Some(read) = &document.over => Some(OperatorKind::Over(to_text(read))),
-        (None, None, None, None) => return None,
-    };
+    let kind = fields.first()?.convert(document, errors);
     Some(OperatorSpec {
         group_by: match &document.group_by {
             None | Some(GroupBy::Key(_)) => None,
@@ -45,22 +38,11 @@ pub(super) fn operator(document: &ProcessorDocument, errors: &mut Errors) -> Opt
 }
 
 /// Checks that a document has at most one kind of state, and no field that needs another one.
-fn check_combination(document: &ProcessorDocument, errors: &mut Errors) {
-    let has_aggregate = document.aggregate.is_some();
-    let has_join = document.join.is_some();
-    let has_stateful = document.stateful.is_some();
-    let kinds = [
-        ("/stateful", has_stateful),
-        ("/aggregate", has_aggregate),
-        ("/join", has_join),
-        ("/table", document.table.is_some()),
-        ("/rank", document.rank.is_some()),
-        ("/over", document.over.is_some()),
-    ];
-    for (pointer, _) in kinds.into_iter().filter(|(_, is_present)| *is_present).skip(1) {
-        errors.push(pointer, "a document has at most one of aggregate, join, table, rank, over and stateful");
+fn check_combination(document: &ProcessorDocument, fields: &[&dyn KindField], errors: &mut Errors) {
+    for field in fields.iter().skip(1) {
+        errors.push(field.pointer(), ONE_KIND_RULE);
     }
-    if has_aggregate || has_stateful {
+    if fields.iter().any(|field| field.companions().groups) {
         return check_source_names(document, errors);
     }
     for (index, source) in document.sources.iter().enumerate() {
@@ -72,7 +54,7 @@ fn check_combination(document: &ProcessorDocument, errors: &mut Errors) {
             errors.push(format!("/sources/{index}/group_by"), NEEDS_AGGREGATE);
         }
     }
-    let has_time = has_join || document.over.is_some();
+    let has_time = fields.iter().any(|field| field.companions().time);
     let dependent = [
         ("/group_by", document.group_by.is_some()),
         ("/window", document.window.is_some()),
@@ -83,6 +65,23 @@ fn check_combination(document: &ProcessorDocument, errors: &mut Errors) {
     ];
     for (pointer, _) in dependent.into_iter().filter(|(_, is_present)| *is_present) {
         errors.push(pointer, NEEDS_AGGREGATE);
+    }
+}
+
+/// Checks the names that sources have, and that no two sources share a name. A source without one has the name of its topic.
+fn check_source_names(document: &ProcessorDocument, errors: &mut Errors) {
+    for (index, source) in document.sources.iter().enumerate() {
+        let Some(name) = &source.name else { continue };
+        let at = format!("/sources/{index}/name");
+        errors.check_name(&at, name);
+        let mut others = document.sources.iter().enumerate().filter(|(other, _)| *other != index);
+        let twin = others.find(|(other, it)| match &it.name {
+            Some(its_name) => its_name == name && *other < index,
+            None => it.topic == *name,
+        });
+        if let Some((other, _)) = twin {
+            errors.push(at, format!("source {other} has this name too: give each source its own name"));
+        }
     }
 }
 
@@ -104,30 +103,4 @@ fn offset(read: &ProcessorWindow) -> u64 {
         Some((Some(offset_ms), advance_ms)) => offset_ms.rem_euclid(advance_ms.cast_signed()).cast_unsigned(),
         _ => 0,
     }
-}
-
-fn aggregate(read: ProcessorAggregate, errors: &mut Errors) -> Option<OperatorKind> {
-    if read.config.is_some() && read.module.is_none() {
-        errors.push("/aggregate/config", "only a module has a config");
-    }
-    let module = match &read.module {
-        Some(module) => Some(errors.module("/aggregate/module", module)?),
-        None => None,
-    };
-    let aggregate = only([
-        read.count.map(|_| OperatorKind::Count),
-        read.sum.map(|field| OperatorKind::Sum(field.json)),
-        read.min.map(|field| OperatorKind::Min(field.json)),
-        read.max.map(|field| OperatorKind::Max(field.json)),
-        read.avg.map(|field| OperatorKind::Avg(field.json)),
-        read.sql.map(|sql| sql_aggregate(&sql, errors)),
-        module.map(|module| OperatorKind::Module { module, config: config_text(read.config.as_deref()) }),
-    ]);
-    errors.value_of("/aggregate", aggregate.ok_or("expected exactly one of count, sum, min, max, avg, sql and module"))
-}
-
-/// The choice that is present, if exactly one is.
-fn only<T, const N: usize>(choices: [Option<T>; N]) -> Option<T> {
-    let mut present = choices.into_iter().flatten();
-    present.next().filter(|_| present.next().is_none())
 }

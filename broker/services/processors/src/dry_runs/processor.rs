@@ -15,6 +15,8 @@ use super::report::Report;
 use super::types::ProcessorDryRun;
 use crate::error::ProcessorError;
 use crate::in_memory::{DRY_RUN_MOMENT, MemoryRun, RunError, RunMode, RunStep};
+use crate::kinds::traits::OperatorInput;
+use crate::kinds::traits_of;
 use crate::steps::findings::join_warnings;
 use crate::steps::slices::Slices;
 
@@ -142,7 +144,7 @@ async fn run_document(
     }
     run.begin_round(&|_| true);
     let mut report = Report::new(spec, run.has_stream_time());
-    let is_stateful = spec.stateful().is_some();
+    let has_events = traits_of(spec).is_some_and(|traits| traits.input == OperatorInput::Event);
     let mut ends_with = None;
     while !report.result.truncated {
         match run.advance().await {
@@ -150,7 +152,7 @@ async fn run_document(
                 let history = &histories[inputs[input].0];
                 let batch = inputs[input].1.pop_front();
                 // Later records of other partitions would fire timers that the unread records of this one may remove.
-                if is_stateful && own.len() > 1 && batch.is_none() && history.is_cut && !history.batches.is_empty() {
+                if has_events && own.len() > 1 && batch.is_none() && history.is_cut && !history.batches.is_empty() {
                     ends_with = Some(history);
                     run.end_inputs();
                 } else {
@@ -160,7 +162,7 @@ async fn run_document(
             Ok(RunStep::Gave(records)) => {
                 report.add(records, &mut run.tally(), &|input| (inputs[input].0, &histories[inputs[input].0]));
                 let stats = run.aggregator_stats().unwrap_or_default();
-                report.has_many_events = is_stateful && stats.records > DRY_RUN_EVENTS_MAX;
+                report.has_many_events = has_events && stats.records > DRY_RUN_EVENTS_MAX;
                 report.result.truncated |= report.has_many_events
                     || run.state_bytes() > DRY_RUN_STATE_BYTES_MAX
                     || stats.instructions > Some(DRY_RUN_INSTRUCTIONS_MAX);
@@ -170,7 +172,7 @@ async fn run_document(
             Err(RunError::TooLarge(_)) => unreachable!("a dry run lists such a record among those that failed"),
         }
     }
-    if is_stateful && !report.result.truncated {
+    if has_events && !report.result.truncated {
         report.result.state = Some(run.keys().await?);
     }
     // The steps run ahead of the operator, as far as their time slices reach. The order must not depend on that.

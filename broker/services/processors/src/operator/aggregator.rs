@@ -8,12 +8,13 @@ use levada_extension::{
     Aggregator, ModuleConfigError, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, NativeAggregator,
     Stateful, StatefulAggregator, TopicAliases,
 };
-use levada_metadata::{EmitSpec, OperatorKind, OperatorSpec, ProcessorSpec, WindowShape};
+use levada_metadata::OperatorKind;
 use levada_model::{ModuleRef, Principal};
 use levada_replication::RELEASE_4_LEVEL;
 use levada_sql::{AggregatePlan, Fault, OverPlan, OverRows, SqlAggregator};
 use levada_threads::run_blocking;
 
+use crate::kinds::plan::Function;
 use crate::steps::counts::Counts;
 use crate::steps::findings::WarningRule;
 use crate::steps::outcome::{Locate, Output};
@@ -22,7 +23,7 @@ use crate::steps::slices::Slices;
 /// What an aggregator is made of.
 #[derive(Clone)]
 pub(crate) struct AggregatorSource {
-    /// It is called only if there is no module and no plan.
+    /// The built-in aggregator. It is called only if there is no module and no plan.
     native: Arc<dyn Aggregator>,
     /// For final rows of sliding windows: the one that replaces it when all nodes can read its accumulators.
     exact: Option<Arc<dyn Aggregator>>,
@@ -32,7 +33,7 @@ pub(crate) struct AggregatorSource {
 
 /// What SQL computes in an operator.
 #[derive(Clone)]
-pub(crate) enum SqlPlan {
+enum SqlPlan {
     Aggregates(AggregatePlan),
     /// A rank or `OVER`.
     Over(Arc<OverPlan>),
@@ -51,27 +52,32 @@ pub(crate) struct LoadedAggregator {
     who: Principal,
     version: Option<(Arc<dyn ModuleVersion>, ModuleUser)>,
     trial: Option<Trial>,
-    /// That of a plan, once it is created. It gathers the expressions that fail.
+    /// The aggregator of a plan, once it is created. It gathers the expressions that fail.
     sql: Arc<OnceLock<Arc<SqlAggregator>>>,
     over: Arc<OnceLock<Arc<OverRows>>>,
 }
 
 impl AggregatorSource {
-    pub(crate) fn new(document: &ProcessorSpec, operator: &OperatorSpec, plan: Option<SqlPlan>) -> Self {
-        let spec = &operator.kind;
-        // The scan of the steps finds the number, and a built-in aggregator gets only that.
-        let number = "".parse().expect("the empty pointer is valid");
-        let native = match spec {
-            OperatorKind::Sum(_) => NativeAggregator::Sum(number),
-            OperatorKind::Min(_) => NativeAggregator::Min(number),
-            OperatorKind::Max(_) => NativeAggregator::Max(number),
-            OperatorKind::Avg(_) => NativeAggregator::Avg(number),
-            _ => NativeAggregator::Count,
-        };
-        let module = spec.module().map(|(module, config)| Arc::new(OperatorModule::new(document, module, config)));
-        let is_sliding = operator.window.is_some_and(|window| matches!(window.shape, WindowShape::Sliding { .. }));
-        let exact = (is_sliding && operator.emit == EmitSpec::Final).then(|| native.clone().build_exact());
-        Self { native: native.build(), exact, module, plan }
+    pub(crate) fn new(kind: &OperatorKind, function: Function) -> Self {
+        let mut source = Self { native: NativeAggregator::Count.build(), exact: None, module: None, plan: None };
+        let mut aliases = None;
+        match function {
+            Function::None | Function::Module => (),
+            Function::BuiltIn { aggregator, prefers_exact } => {
+                source.exact = prefers_exact.then(|| aggregator.clone().build_exact());
+                source.native = aggregator.build();
+            }
+            Function::Stateful(names) => aliases = Some(names),
+            Function::Aggregates(plan) => source.plan = Some(SqlPlan::Aggregates(plan)),
+            Function::Over(plan) => source.plan = Some(SqlPlan::Over(plan)),
+        }
+        source.module = kind.module().map(|(module, config)| Arc::new(OperatorModule::new(module, config, aliases)));
+        source
+    }
+
+    /// Whether it computes expressions of SQL. Their work does not follow from the size of the records.
+    pub(crate) fn has_expressions(&self) -> bool {
+        self.plan.is_some()
     }
 
     pub(crate) async fn load(
@@ -130,15 +136,12 @@ impl AggregatorSource {
 }
 
 impl OperatorModule {
-    fn new(document: &ProcessorSpec, module: &ModuleRef, config: &str) -> Self {
-        let Some(stateful) = document.stateful() else {
-            return Self::Aggregator(Extension::new(module.clone(), config));
-        };
-        let names = TopicAliases {
-            sources: document.sources.iter().filter_map(|it| Some((it.topic.clone(), it.name.clone()?))).collect(),
-            outputs: stateful.outputs.iter().map(|(name, _)| name.clone()).collect(),
-        };
-        Self::Stateful(Extension::new(module.clone(), config), names)
+    /// Only a stateful module has aliases.
+    fn new(module: &ModuleRef, config: &str, aliases: Option<TopicAliases>) -> Self {
+        match aliases {
+            Some(names) => Self::Stateful(Extension::new(module.clone(), config), names),
+            None => Self::Aggregator(Extension::new(module.clone(), config)),
+        }
     }
 
     fn name(&self) -> &ModuleRef {

@@ -7,21 +7,8 @@ use levada_model::{Header, Offset};
 use levada_sql::RowJoin;
 use levada_streams::{Calls, Outcome, Pairs, Row, sink_records};
 
+use crate::kinds::plan::ResultForm;
 use crate::steps::keys::{OLD_ROW, key_of};
-
-/// What a result is.
-pub(super) enum ResultForm {
-    /// A window's key and bounds, with its value. With `has_plain_key`, the key is that of the group.
-    Window {
-        has_plain_key: bool,
-    },
-    /// The same key, and only the value.
-    Row {
-        has_plain_key: bool,
-    },
-    Join,
-    Table,
-}
 
 impl ResultForm {
     /// The offset of each record is the index of its row or pair. The batch may have no section.

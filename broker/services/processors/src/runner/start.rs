@@ -16,14 +16,14 @@ use tokio::task::JoinSet;
 
 use super::Runner;
 use crate::definition::{Definition, TaskId};
-use crate::document::from_text;
 use crate::document::permissions::module_user;
 use crate::operator::OperatorPlan;
+use crate::parts::{InvalidDocument, from_text};
 use crate::registry::batch_places::BatchPermits;
 use crate::registry::processors::Processors;
 use crate::state::memory::MemoryShare;
 use crate::state::stores::{NodeParts, Stores};
-use crate::steps::pipeline::{InvalidDocument, Pipeline};
+use crate::steps::pipeline::Pipeline;
 use crate::task_error::{Halt, TaskEnd};
 use crate::tasks::forward::ForwardTask;
 use crate::tasks::operator::OperatorTask;
@@ -134,7 +134,8 @@ impl Runner {
             None => sources,
             Some(id) => {
                 let groups = internal_topic(processors, id).await?;
-                let regrouped = self.sources_of(&groups, Pipeline::regrouped(&operator_plan.spec)?);
+                let regrouped =
+                    self.sources_of(&groups, Pipeline::regrouped(&operator_plan.spec, &operator_plan.traits)?);
                 if runs_here(processors, definition, TaskId::Regroup) {
                     let work = RegroupTask::new(layout.clone(), groups, operator_plan.clone(), &mut sources);
                     self.spawn(Task::new(plan.clone(), sources), |task| task.run(work));

@@ -3,21 +3,19 @@
 
 use std::collections::BTreeSet;
 
-use levada_api::{ProcessorRow, RowKindWord, SqlAggregate};
 use levada_metadata::{EmitSpec, Image, OperatorKind, OperatorSpec, ProcessorSpec, StateLayout};
 use levada_model::TopicName;
-use levada_sql::syntax::functions_without_distinct;
 
 use crate::definition::Definition;
-use crate::document::from_text;
-
-/// The aggregates of SQL whose value changes if a row comes twice, and the words by which their families begin.
-const ADDING_FUNCTIONS: [&str; 6] = ["SUM", "AVG", "COUNT", "COUNT_IF", "MEDIAN", "HISTOGRAM"];
-const ADDING_FAMILIES: [&str; 6] = ["STDDEV", "VAR", "COVAR", "CORR", "PERCENTILE", "QUANTILE"];
+use crate::kinds::traits::ResultMeaning;
+use crate::kinds::{kind_of, traits_of};
 
 /// The warning for an aggregate that takes each update of an earlier aggregate for a new record.
 pub(crate) fn updates_warning(image: &Image, spec: &ProcessorSpec) -> Option<String> {
-    let own = &spec.operator.as_ref().filter(|it| adds_records(spec, &it.kind))?.kind;
+    if !kind_of(spec)?.adds_records() {
+        return None;
+    }
+    let own = &spec.operator.as_ref()?.kind;
     let mut sources = spec.sources.iter().map(|source| &source.topic).filter(|topic| !topic.is_internal());
     sources.find_map(|topic| {
         let (writer, earlier) = earlier_aggregates(image, topic)
@@ -43,30 +41,6 @@ pub(super) fn unclean_warning(image: &Image, Definition { name, .. }: &Definitio
     })
 }
 
-/// Whether an aggregate takes each record as a new one. A module, and the other functions of SQL, may be made for updates.
-fn adds_records(spec: &ProcessorSpec, aggregate: &OperatorKind) -> bool {
-    match aggregate {
-        OperatorKind::Module { .. }
-        | OperatorKind::Stateful(_)
-        | OperatorKind::Join { .. }
-        | OperatorKind::Table(_)
-        | OperatorKind::Rank(_)
-        | OperatorKind::Over(_) => false,
-        OperatorKind::Sql { text, .. } => {
-            let row = spec.sql.row.as_deref().and_then(from_text::<ProcessorRow>);
-            let calls = from_text::<SqlAggregate>(text).map(|sql| sql.calls).unwrap_or_default();
-            row.is_none_or(|row| row.kind == RowKindWord::Stream)
-                && functions_without_distinct(&calls).iter().any(|name| is_adding(name))
-        }
-        _ => true,
-    }
-}
-
-fn is_adding(function: &str) -> bool {
-    let function = function.trim_start_matches("APPROX_");
-    ADDING_FUNCTIONS.contains(&function) || ADDING_FAMILIES.iter().any(|start| function.starts_with(start))
-}
-
 /// Whether the updates of the earlier aggregate only move in the direction that the later one selects.
 fn keeps_last_update(later: &OperatorKind, earlier: &OperatorKind) -> bool {
     use OperatorKind::{Count, Max, Min};
@@ -84,16 +58,10 @@ fn earlier_aggregates<'a>(image: &'a Image, topic: &'a TopicName) -> Vec<(&'a Pr
             match &spec.operator {
                 _ if spec.sql.after.as_ref().is_some_and(|after| !after.is_table) => (),
                 None => topics.extend(spec.sources.iter().map(|source| &source.topic)),
-                Some(OperatorSpec {
-                    kind:
-                        OperatorKind::Join { .. }
-                        | OperatorKind::Table(_)
-                        | OperatorKind::Rank(_)
-                        | OperatorKind::Over(_)
-                        | OperatorKind::Stateful(_),
-                    ..
-                }) => (),
-                Some(operator) => found.push((spec, operator)),
+                Some(operator) if traits_of(spec).is_some_and(|traits| traits.results == ResultMeaning::Aggregates) => {
+                    found.push((spec, operator));
+                }
+                Some(_) => (),
             }
         }
     }

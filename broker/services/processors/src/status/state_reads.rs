@@ -129,7 +129,7 @@ impl Processors {
             && call.tasks.iter().all(|task| definition.node_of(TaskId::Operator(*task)) == node);
         let operator_plan = OperatorPlan::new(&definition.image.spec, module_user(&self.engine, &definition.image))?;
         let mut operator_plan = operator_plan.filter(|_| is_here).ok_or_else(|| ProcessorError::busy(RESTORING))?;
-        if !operator_plan.is_aggregate() {
+        if !operator_plan.traits.has_entries {
             return Err(ProcessorError::Stateless(call.name));
         }
         let stores = self.stores(&definition).await?;

@@ -4,15 +4,16 @@
 //! A group is text, but the key of a table can be any bytes. Such a key is in hexadecimal, after a mark that no usual key has.
 
 use std::fmt::Write;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_extension::{CallBatch, JsonPointerError, JsonPointers, MalformedRecord};
-use levada_metadata::{OperatorKind, OperatorSpec};
 use levada_model::{Offset, Record, Timestamp};
 use levada_sql::OverPlan;
 use levada_streams::{TIME_MS_MAX, group_key};
 
 use super::outcome::{BatchOutcome, Flaw, FlawKind, InputRecord, Output, RowRole};
+use crate::kinds::traits::TimeUse;
 
 /// The key of the one group of an aggregate without `GROUP BY`.
 pub(crate) const ONE_GROUP: &str = "[]";
@@ -37,23 +38,11 @@ pub(super) enum Keying {
     Referrer,
 }
 
-/// What an operator does with the time of a row, and so with a row before 1970.
-#[derive(Clone, Copy, Default)]
-pub(super) enum TimeUse {
-    /// It finds windows or partners by it. The row is skipped.
-    #[default]
-    Windows,
-    /// It looks up the table's row of that time, which is the first row. The result keeps the time.
-    LookUp,
-    /// It needs none. The row gets the time 0, because a record cannot have an earlier one.
-    None,
-}
-
 /// The first step of an aggregate or a rank that subtracts. A change becomes its old row, then its new one, each with its group.
 pub(crate) enum Changes {
     /// With the indexes of the group's columns in the pointers.
     OfGroups(JsonPointers, Vec<usize>),
-    OfPartitions(Box<OverPlan>),
+    OfPartitions(Arc<OverPlan>),
 }
 
 impl Keying {
@@ -107,12 +96,6 @@ impl Keying {
 }
 
 impl TimeUse {
-    /// That of an aggregate. A built-in one or a module always needs the time.
-    pub(crate) fn of_aggregate(spec: &OperatorSpec) -> Self {
-        let is_sql = matches!(spec.kind, OperatorKind::Sql { .. } | OperatorKind::Rank(_));
-        if is_sql && spec.window.is_none() { Self::None } else { Self::Windows }
-    }
-
     /// Makes the time of a row fit the operator. Returns false if the row is skipped.
     pub(super) fn accept(self, time: &mut Timestamp) -> bool {
         match self {

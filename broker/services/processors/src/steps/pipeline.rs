@@ -27,8 +27,7 @@ use super::keys::{Changes, Keying};
 use super::outcome::{BatchOutcome, InputRecord, Output, Rejection, StepError};
 use super::scan::Scan;
 use super::slices::{BATCH_TIME, SliceSize, Slices, work_clock};
-pub(crate) use build::InvalidDocument;
-pub(crate) use build::{over_plan, read_part, steps_at};
+pub(crate) use build::steps_at;
 
 /// After this time, the steps of SQL give up on a batch of several records. It is then processed in parts.
 const SQL_BATCH_TIME_MAX: Duration = Duration::from_secs(1);

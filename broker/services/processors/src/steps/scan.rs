@@ -10,13 +10,14 @@ use bytes::Bytes;
 use levada_extension::{
     CallBatch, CallRecord, JsonFilter, JsonMap, JsonPointer, JsonPointerError, JsonPointers, MalformedRecord,
 };
-use levada_metadata::{KeyPointers, OperatorKind, OperatorSpec, ProcessorSpec, ProcessorStep};
+use levada_metadata::{KeyPointers, OperatorSpec, ProcessorSpec, ProcessorStep};
 use levada_model::{Counting, JsonTest, TimeReading, TimeUnit, Timestamp, TopicName, json, limits};
 use levada_streams::group_key;
 
-use super::keys::TimeUse;
 use super::outcome::{BatchOutcome, InputRecord, Output, Rejection, StepError};
 use super::regrouped;
+use crate::kinds::traits::{OperatorInput, TimeUse, Traits};
+use crate::kinds::traits_of;
 pub(crate) use flaws::describe_field;
 
 /// Consecutive built-in steps, up to one that changes the value. They name pointers by their indexes in `pointers`.
@@ -76,7 +77,8 @@ impl Scan {
         // In a window, the timestamp of a tombstone would be a time of another clock.
         let keeps_tombstones = spec.operator.is_none()
             && spec.steps.iter().any(|step| matches!(step, ProcessorStep::Rekey(key) if key.is_of_key()));
-        let mut scan = Self { keeps_tombstones, needs_json: spec.stateful().is_some(), ..Self::first() };
+        let needs_json = traits_of(spec).is_some_and(|traits| traits.input == OperatorInput::Event);
+        let mut scan = Self { keeps_tombstones, needs_json, ..Self::first() };
         if let Some((pointer, unit)) = spec.time_of(topic) {
             (scan.time, scan.time_unit) = (Some(scan.add(pointer)?), unit);
         }
@@ -108,18 +110,19 @@ impl Scan {
     pub(super) fn end_with_group(
         mut self,
         spec: &OperatorSpec,
+        traits: &Traits,
         group_by: Option<&KeyPointers>,
     ) -> Result<Self, JsonPointerError> {
         self.number = spec.kind.pointer().map(|pointer| self.add(pointer)).transpose()?;
-        self.time_use = TimeUse::of_aggregate(spec);
-        self.needs_json = matches!(spec.kind, OperatorKind::Stateful(_));
+        self.time_use = traits.time_use;
+        self.needs_json = traits.input == OperatorInput::Event;
         self.end = End::Group(group_by.map(|key| self.add_key(key)).transpose()?);
         Ok(self)
     }
 
     /// The scan of regrouped records, which have their group key.
-    pub(super) fn of_regrouped(spec: &OperatorSpec) -> Result<Self, JsonPointerError> {
-        Ok(Self { end: End::Regrouped, ..Self::first().end_with_group(spec, None)? })
+    pub(super) fn of_regrouped(spec: &OperatorSpec, traits: &Traits) -> Result<Self, JsonPointerError> {
+        Ok(Self { end: End::Regrouped, ..Self::first().end_with_group(spec, traits, None)? })
     }
 
     /// Whether it gets the stored records.

@@ -16,7 +16,8 @@ use super::task::commit_session::{CommitSession, Stored, latest_time, portion_le
 use super::task::source::Batch;
 use super::task::{Plan, Task, Turn, Work};
 use crate::definition::TaskId;
-use crate::document::{from_text, has_sink_time};
+use crate::document::has_sink_time;
+use crate::parts::from_text;
 use crate::registry::processors::Processors;
 use crate::state::positions::Position;
 use crate::steps::outcome::{Output, Rejection};

@@ -9,7 +9,11 @@ use levada_metadata::{Image, ProcessorSpec, StateLayout};
 use levada_model::{ProcessorName, TopicName};
 use levada_sql::plan::Declaration;
 
-use crate::document::{from_text, is_table, join_of};
+use crate::document::is_table;
+use crate::kinds::join::join_of;
+use crate::kinds::traits::StreamTime;
+use crate::kinds::traits_of;
+use crate::parts::from_text;
 
 /// Finds out for a running task when one of its sources becomes mixed.
 #[derive(Default)]
@@ -31,8 +35,7 @@ impl MixingWatch {
 
 /// Whether a document has stream time, and reads a stream that is mixed.
 pub(crate) fn has_mixed_source(image: &Image, spec: &ProcessorSpec) -> bool {
-    let has_windows = spec.operator.as_ref().is_some_and(|operator| operator.window.is_some());
-    if !has_windows && spec.stateful().is_none() && !spec.waits_for_writers() {
+    if traits_of(spec).is_none_or(|traits| traits.stream_time == StreamTime::Unused && !traits.has_rounds) {
         return false;
     }
     let mut readers = vec![spec];

@@ -1,5 +1,5 @@
-//! The task that gives one partition to an operator, which has windows, a join, a table or a stateful module: that of the source, or
-//! of the regrouped records. Not here: what the operator does (`levada_streams`), its commits (`change_log`), its start
+//! The task that gives one partition to an operator of any kind: a partition of the source, or of the regrouped records.
+//! Not here: what the operator does (`levada_streams`), its commits (`change_log`), its start
 //! (`restore`), its rows (`output`), and how its stream time advances without records (`clocks`).
 
 mod change_log;
@@ -32,6 +32,7 @@ use super::task::stage_rows::delete_before;
 use super::task::{Task, Turn, Work};
 use super::wall_clock::WallClock;
 use crate::definition::TaskId;
+use crate::kinds::traits::OperatorInput;
 use crate::operator::OperatorPlan;
 use crate::operator::aggregator::LoadedAggregator;
 use crate::registry::processors::Processors;
@@ -45,7 +46,7 @@ use crate::steps::slices::{BATCH_TIME, SliceSize, work_clock};
 use crate::task_error::Halt;
 use crate::types::ProcessorWaiting;
 use emitted_output::store_emitted;
-use output::{FailedWindows, OperatorOutput, describe_timer, describe_window, source_location};
+use output::{FailedWindows, OperatorOutput, describe_failed, source_location};
 use result_output::ResultOutput;
 
 /// The longest time until an idle task notices that its state file has failed in a query, or has garbage.
@@ -317,8 +318,7 @@ impl OperatorTask {
         let end = next_release.unwrap_or(batch.input.next);
         let first = batch.index_of(task.sources[0].position.next);
         let mut last = batch.index_of(end);
-        if self.operator_plan.is_sql() && (self.operator_plan.is_aggregate() || self.operator_plan.options.is_ordered())
-        {
+        if self.operator_plan.aggregator.has_expressions() {
             last = last.min(batch.index_of(batch.offset_of(first + self.sql_size.0 - 1).advance(1)));
         }
         let moment = Moment { time: processors.engine.now(), ..batch.input.batch.moment };
@@ -390,7 +390,7 @@ impl OperatorTask {
         let position = task.sources[0].position.next;
         let rows_max = self.rows_max.min(self.store.shared.node.memory.turn_windows_max());
         // A stateful module must not get the same random numbers for the next records of a batch, or for the next timers.
-        let moment = if operator_plan.is_stateful() { new_moment(processors) } else { moment };
+        let moment = if operator_plan.traits.input == OperatorInput::Event { new_moment(processors) } else { moment };
         let output = self.store.run(self.state().await, &aggregator, moment, move |state, calls| {
             let outputs = &outputs[range];
             let began = work_clock();
@@ -398,7 +398,7 @@ impl OperatorTask {
             let mut records = operator_plan.keyed(outputs, ahead_ms);
             operator_plan.limit_to_present(&mut records, calls.moment.time);
             let outcome = state.operator.process(calls, &records)?;
-            let results = operator_plan.is_sql().then(|| operator_plan.results(&outcome, calls));
+            let results = operator_plan.has_result_steps().then(|| operator_plan.results(&outcome, calls));
             let mut output = OperatorOutput::new(&plan, &operator_plan, calls, outputs, outcome);
             let used = &outputs[..output.outcome.used];
             let last = (calls.topic.clone(), calls.partition, position);
@@ -407,10 +407,11 @@ impl OperatorTask {
         });
         let module = self.operator_plan.module().cloned();
         // The work of SQL can be interrupted, and a job that waits for a module can be dropped.
-        let output = if self.operator_plan.is_sql() || module.is_some() {
-            task.plan.unless_too_slow(output).await?
-        } else {
-            output.await
+        let output = match self.operator_plan.traits.input {
+            OperatorInput::Number => output.await,
+            OperatorInput::Record | OperatorInput::Event | OperatorInput::Row => {
+                task.plan.unless_too_slow(output).await?
+            }
         };
         let (output, results, time) = match output.map_err(Halt::Backoff)? {
             Ok(output) => output,
@@ -426,7 +427,7 @@ impl OperatorTask {
             let retries = self.attempts < on_error.attempts;
             if retries || on_error.then == Then::Pause {
                 self.state().await.operator.undo();
-                let what = if self.operator_plan.is_stateful() { describe_timer(row) } else { describe_window(row) };
+                let what = describe_failed(self.operator_plan.traits.failing_unit, row);
                 let reason = format!("{what} failed: {error}");
                 let waiting = ProcessorWaiting { reason, offset: None, attempts: Some(self.attempts) };
                 return if retries { Ok(FoldOutcome::Retry(waiting)) } else { Err(Halt::failed(waiting.reason)) };

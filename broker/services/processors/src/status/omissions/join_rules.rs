@@ -1,20 +1,19 @@
 //! The stages of a persistent query whose join can give other rows than the same text that is run once. The stored documents show
 //! that, whichever release has planned them.
 
-use levada_api::{JoinKindWord, ProcessorJoin, RowKindWord};
-use levada_metadata::{Image, OperatorKind, ProcessorSpec};
+use levada_api::{JoinKindWord, RowKindWord};
+use levada_metadata::{Image, ProcessorSpec};
 
-use crate::document::from_text;
+use crate::kinds::join::{join_of, stream_table_of};
+use crate::kinds::traits::ResultMeaning;
+use crate::kinds::traits_of;
 
 /// The cause and the remedy.
 pub(super) fn join_doubt(image: &Image, spec: &ProcessorSpec) -> Option<&'static str> {
     if spec.sql.query.is_none() || !spec.sources.iter().any(|source| source.topic.is_internal()) {
         return None;
     }
-    let join = join_of(spec)?;
-    if (join.left.row.kind, join.right.row.kind) != (RowKindWord::Stream, RowKindWord::Table) {
-        return None;
-    }
+    let join = stream_table_of(spec)?;
     if join.left.topics().any(|topic| has_computed_rows(image, spec, topic)) {
         return Some(
             "it joins the rows of an aggregate, a rank or DISTINCT as a stream, so each gets the row that the table had at its time, \
@@ -30,8 +29,8 @@ pub(super) fn join_doubt(image: &Image, spec: &ProcessorSpec) -> Option<&'static
 /// Whether any rows that a stage reads from a topic are no records of a stream.
 fn has_computed_rows(image: &Image, reader: &ProcessorSpec, topic: &str) -> bool {
     let Some(stage) = earlier_stage(image, reader, topic) else { return false };
-    match (stage.operator.as_ref().map(|it| &it.kind), join_of(stage)) {
-        (Some(OperatorKind::Sql { .. } | OperatorKind::Rank(_)), _) => true,
+    match (traits_of(stage).map(|traits| traits.results), join_of(stage)) {
+        (Some(ResultMeaning::Aggregates | ResultMeaning::Ranks), _) => true,
         (_, Some(join)) if join.right.row.kind == RowKindWord::Table => {
             join.left.topics().any(|topic| has_computed_rows(image, stage, topic))
         }
@@ -50,11 +49,4 @@ fn has_outer_join(image: &Image, reader: &ProcessorSpec, topic: &str) -> bool {
 fn earlier_stage<'a>(image: &'a Image, reader: &ProcessorSpec, topic: &str) -> Option<&'a ProcessorSpec> {
     let stages = reader.sql.query.as_ref()?.stages.iter().filter_map(|name| image.processors.get(name));
     stages.map(|stage| &*stage.spec).find(|stage| stage.sink.as_str() == topic)
-}
-
-fn join_of(spec: &ProcessorSpec) -> Option<ProcessorJoin> {
-    match &spec.operator.as_ref()?.kind {
-        OperatorKind::Join { text, .. } => from_text(text),
-        _ => None,
-    }
 }

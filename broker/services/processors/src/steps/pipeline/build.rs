@@ -9,26 +9,17 @@ use levada_metadata::{
     FieldSource, KeyPointers, OperatorKind, OperatorSpec, ProcessorSpec, ProcessorStep, StateLayout,
 };
 use levada_model::TopicName;
-use levada_sql::{Columns, OverPlan, RowCall, RowChain, RowJoin, SqlError};
-use serde::de::DeserializeOwned;
-use thiserror::Error;
+use levada_sql::{Columns, OverPlan, RowCall, RowChain, RowJoin};
 
 use super::{Branch, ModuleStep, Pipeline, Stage};
-use crate::document::from_text;
-use crate::error::ProcessorError;
+use crate::kinds::plan::Grouping;
+use crate::kinds::traits::{ResultMeaning, TimeUse, Traits};
+use crate::kinds::{kind_of, traits_of};
+use crate::parts::{InvalidDocument, read_part};
 use crate::steps::decoding::Decoding;
 use crate::steps::inputs::{Handover, Keys};
-use crate::steps::keys::{Changes, Keying, TimeUse};
+use crate::steps::keys::{Changes, Keying};
 use crate::steps::scan::Scan;
-
-/// Why a document cannot run.
-#[derive(Debug, Error)]
-#[error("{detail}")]
-pub(crate) struct InvalidDocument {
-    /// A JSON pointer to the part.
-    pub(crate) pointer: String,
-    pub(crate) detail: String,
-}
 
 /// The steps so far. Either `scan` or `chain` takes the next ones.
 struct Builder {
@@ -46,27 +37,7 @@ impl Pipeline {
     /// # Errors
     /// When a pointer or an expression is invalid.
     pub(crate) fn new(spec: &ProcessorSpec, topic: &TopicName) -> Result<Self, InvalidDocument> {
-        let mut branches = Vec::new();
-        match spec.operator.as_ref().map(|it| &it.kind) {
-            Some(OperatorKind::Join { text, steps }) => {
-                let join: ProcessorJoin = read_part(text)?;
-                for (side, is_right, at) in [(&join.right, true, "/join/right"), (&join.left, false, "/join/left")] {
-                    let mut builders = Builder::of_inputs(spec, at, topic, &side.row)?;
-                    if side.inputs.is_empty() && side.topic == topic.as_str() {
-                        builders.push(Builder::of_row(Scan::first(), &side.row).map_err(|error| error.at(at))?);
-                    }
-                    for builder in builders {
-                        let branch = side_branch(builder, &join, is_right, &steps[usize::from(is_right)]);
-                        branches.push(branch.map_err(|error| error.at(at))?);
-                    }
-                }
-            }
-            _ => {
-                for builder in Builder::of_document(spec, topic)? {
-                    branches.push(builder.end_for_state(spec, topic)?);
-                }
-            }
-        }
+        let branches = branches(spec, topic)?;
         match branches.is_empty() {
             true => Err(InvalidDocument::new(format!("no input and no side of a join reads {topic}")).at("/sources")),
             false => Ok(Self { decoding: Decoding::new(spec, topic), ..Self::of_branches(branches) }),
@@ -86,8 +57,8 @@ impl Pipeline {
     ///
     /// # Errors
     /// When a pointer is invalid.
-    pub(crate) fn regrouped(spec: &OperatorSpec) -> Result<Self, InvalidDocument> {
-        let stages = vec![Stage::Scan(Scan::of_regrouped(spec)?)];
+    pub(crate) fn regrouped(spec: &OperatorSpec, traits: &Traits) -> Result<Self, InvalidDocument> {
+        let stages = vec![Stage::Scan(Scan::of_regrouped(spec, traits)?)];
         Ok(Self::of_branches(vec![Branch { stages, step_count: 0 }]))
     }
 
@@ -160,7 +131,7 @@ impl Builder {
     /// The same for a document without inputs.
     fn of_source(spec: &ProcessorSpec, topic: &TopicName) -> Result<Self, InvalidDocument> {
         let scan = Scan::of_source(spec, topic)?;
-        let is_table = matches!(spec.operator.as_ref().map(|it| &it.kind), Some(OperatorKind::Table(_)));
+        let is_table = traits_of(spec).is_some_and(|traits| traits.results == ResultMeaning::Changes);
         let begins_with_sql = matches!(spec.steps.first(), Some(ProcessorStep::Select(_) | ProcessorStep::Call { .. }));
         let builder = match &spec.sql.row {
             Some(row) => Self::of_row(scan, &read_part(row)?)?,
@@ -221,24 +192,15 @@ impl Builder {
         Ok(())
     }
 
-    fn end_for_state(self, spec: &ProcessorSpec, topic: &TopicName) -> Result<Branch, InvalidDocument> {
-        let Some(operator) = &spec.operator else { return self.end_with_sink(spec) };
-        match (&operator.kind, over_plan(&operator.kind)?) {
-            (_, Some(plan)) => self.end_with_partition(operator, plan),
-            (OperatorKind::Table(_), _) => self.end_with_key(spec),
-            _ => self.end_with_group(operator, spec.group_by_of(topic)),
-        }
-    }
-
-    fn end_with_partition(mut self, operator: &OperatorSpec, plan: OverPlan) -> Result<Branch, InvalidDocument> {
-        if plan.subtracts() {
-            return self
-                .end_with_changes(Changes::OfPartitions(Box::new(plan)))
-                .map_err(|error| error.at("/rank/subtract"));
-        }
+    fn end_with_partition(
+        mut self,
+        operator: &OperatorSpec,
+        traits: &Traits,
+        plan: &OverPlan,
+    ) -> Result<Branch, InvalidDocument> {
         let program = self.take_chain().into_partitions(plan.partition_names());
         let program = program.map_err(|error| InvalidDocument::from(error).at(operator.kind.field()))?;
-        self.stages.push(Stage::Keyed(Box::new(program), Keying::Group(TimeUse::of_aggregate(operator))));
+        self.stages.push(Stage::Keyed(Box::new(program), Keying::Group(traits.time_use)));
         Ok(self.end())
     }
 
@@ -266,31 +228,28 @@ impl Builder {
         Ok(self.end())
     }
 
-    fn end_with_group(
+    fn end_with_columns(
         mut self,
         operator: &OperatorSpec,
+        traits: &Traits,
         group_by: Option<&KeyPointers>,
     ) -> Result<Branch, InvalidDocument> {
-        let sql = match &operator.kind {
-            OperatorKind::Sql { text, .. } => Some(read_part::<levada_api::SqlAggregate>(text)?),
-            _ => None,
+        let Some(columns) = self.chain.as_ref().and_then(|chain| group_columns(group_by?, &chain.columns())) else {
+            return self.end_with_pointers(operator, traits, group_by);
         };
-        if sql.as_ref().is_some_and(|sql| sql.subtract) {
-            let changes = Changes::new(group_by.map_or(&[], KeyPointers::as_slice))?;
-            return self.end_with_changes(changes).map_err(|error| error.at("/aggregate/sql/subtract"));
-        }
-        let columns = sql.and(self.chain.as_ref()).and_then(|chain| group_columns(group_by?, &chain.columns()));
-        match columns {
-            Some(columns) => {
-                let program = self
-                    .take_chain()
-                    .into_groups(&columns)
-                    .map_err(|error| InvalidDocument::from(error).at("/group_by"))?;
-                let time = TimeUse::of_aggregate(operator);
-                self.stages.push(Stage::Keyed(Box::new(program), Keying::Group(time)));
-            }
-            None => self.scan = mem::take(self.scan()).end_with_group(operator, group_by)?,
-        }
+        let program =
+            self.take_chain().into_groups(&columns).map_err(|error| InvalidDocument::from(error).at("/group_by"))?;
+        self.stages.push(Stage::Keyed(Box::new(program), Keying::Group(traits.time_use)));
+        Ok(self.end())
+    }
+
+    fn end_with_pointers(
+        mut self,
+        operator: &OperatorSpec,
+        traits: &Traits,
+        group_by: Option<&KeyPointers>,
+    ) -> Result<Branch, InvalidDocument> {
+        self.scan = mem::take(self.scan()).end_with_group(operator, traits, group_by)?;
         Ok(self.end())
     }
 
@@ -326,55 +285,65 @@ impl Builder {
     }
 }
 
+/// One branch for each way in which a document reads a source.
+fn branches(spec: &ProcessorSpec, topic: &TopicName) -> Result<Vec<Branch>, InvalidDocument> {
+    let Some((operator, kind)) = spec.operator.as_ref().zip(kind_of(spec)) else {
+        return end_each(spec, topic, |builder| builder.end_with_sink(spec));
+    };
+    let traits = &kind.traits();
+    let group_by = spec.group_by_of(topic);
+    // An error in the steps is the earlier one.
+    match kind.grouping().map_err(|error| Builder::of_document(spec, topic).err().unwrap_or(error))? {
+        Grouping::Pointers => end_each(spec, topic, |builder| builder.end_with_pointers(operator, traits, group_by)),
+        Grouping::Columns => end_each(spec, topic, |builder| builder.end_with_columns(operator, traits, group_by)),
+        Grouping::ChangesOfGroups => end_each(spec, topic, |builder| {
+            let changes = Changes::new(group_by.map_or(&[], KeyPointers::as_slice))?;
+            builder.end_with_changes(changes).map_err(|error| error.at("/aggregate/sql/subtract"))
+        }),
+        Grouping::Partitions(plan) => {
+            end_each(spec, topic, |builder| builder.end_with_partition(operator, traits, &plan))
+        }
+        Grouping::ChangesOfPartitions(plan) => end_each(spec, topic, |builder| {
+            builder.end_with_changes(Changes::OfPartitions(plan.clone())).map_err(|error| error.at("/rank/subtract"))
+        }),
+        Grouping::Key => end_each(spec, topic, |builder| builder.end_with_key(spec)),
+        Grouping::Sides(join) => side_branches(spec, topic, &join),
+    }
+}
+
+/// The branches of a document without a join, which all end in the same way.
+fn end_each(
+    spec: &ProcessorSpec,
+    topic: &TopicName,
+    end: impl Fn(Builder) -> Result<Branch, InvalidDocument>,
+) -> Result<Vec<Branch>, InvalidDocument> {
+    Builder::of_document(spec, topic)?.into_iter().map(end).collect()
+}
+
 /// Whether the rows of the steps go only to a sink with a schema, at most through the state of a table.
 fn encodes_rows(spec: &ProcessorSpec) -> Result<bool, InvalidDocument> {
     let sink: Option<SinkRow> = spec.sql.sink_row.as_deref().map(read_part).transpose()?;
-    let passes_rows = spec.operator.as_ref().is_none_or(|it| matches!(it.kind, OperatorKind::Table(_)));
+    let passes_rows = traits_of(spec).is_none_or(|traits| traits.results == ResultMeaning::Changes);
     Ok(passes_rows && spec.sql.after.is_none() && sink.is_some_and(|sink| sink.value_schema.is_some()))
 }
 
-impl InvalidDocument {
-    fn new(detail: impl ToString) -> Self {
-        Self { pointer: String::new(), detail: detail.to_string() }
+fn side_branches(
+    spec: &ProcessorSpec,
+    topic: &TopicName,
+    join: &ProcessorJoin,
+) -> Result<Vec<Branch>, InvalidDocument> {
+    let mut branches = Vec::new();
+    for (side, is_right, at) in [(&join.right, true, "/join/right"), (&join.left, false, "/join/left")] {
+        let mut builders = Builder::of_inputs(spec, at, topic, &side.row)?;
+        if side.inputs.is_empty() && side.topic == topic.as_str() {
+            builders.push(Builder::of_row(Scan::first(), &side.row).map_err(|error| error.at(at))?);
+        }
+        for builder in builders {
+            let branch = side_branch(builder, join, is_right, spec.join_steps()[usize::from(is_right)]);
+            branches.push(branch.map_err(|error| error.at(at))?);
+        }
     }
-
-    /// The same within a part of the document.
-    pub(crate) fn at(self, pointer: &str) -> Self {
-        Self { pointer: format!("{pointer}{}", self.pointer), ..self }
-    }
-}
-
-impl From<JsonPointerError> for InvalidDocument {
-    fn from(error: JsonPointerError) -> Self {
-        Self::new(error)
-    }
-}
-
-impl From<SqlError> for InvalidDocument {
-    fn from(error: SqlError) -> Self {
-        Self::new(error.detail)
-    }
-}
-
-impl From<InvalidDocument> for ProcessorError {
-    fn from(error: InvalidDocument) -> Self {
-        Self::Document(vec![(error.pointer, error.detail)])
-    }
-}
-
-/// A part of a document, from the text in the metadata.
-pub(crate) fn read_part<T: DeserializeOwned>(text: &str) -> Result<T, InvalidDocument> {
-    from_text(text).ok_or_else(|| InvalidDocument::new("a newer version of the broker has stored it"))
-}
-
-/// The checked `rank` or `over` of a document; none for another kind of state.
-pub(crate) fn over_plan(spec: &OperatorKind) -> Result<Option<OverPlan>, InvalidDocument> {
-    let plan = match spec {
-        OperatorKind::Rank(text) => OverPlan::of_rank(&read_part(text)?),
-        OperatorKind::Over(text) => OverPlan::of_over(&read_part(text)?),
-        _ => return Ok(None),
-    };
-    plan.map(Some).map_err(|error| InvalidDocument::from(error).at(spec.field()))
+    Ok(branches)
 }
 
 fn side_branch(

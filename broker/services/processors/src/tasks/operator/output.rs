@@ -12,6 +12,7 @@ use levada_model::{Header, PartitionIndex, Record, Timestamp, dead_letter, limit
 use levada_streams::{Calls, GroupKey, LateRecord, Outcome, Row, sink_records};
 
 use super::result_output::ResultOutput;
+use crate::kinds::traits::FailingUnit;
 use crate::operator::OperatorPlan;
 use crate::registry::processors::Processors;
 use crate::steps::counts::Counts;
@@ -45,6 +46,7 @@ pub(super) struct OperatorOutput {
     /// One for each late record, if the document names a topic for them.
     late: Vec<(RecordLocation, ProduceRecord)>,
     pub(super) unused: Counts,
+    failing_unit: FailingUnit,
 }
 
 /// How the rows of an outcome become records.
@@ -131,9 +133,10 @@ impl OperatorOutput {
             })
         });
         Self {
-            sink: (!operator_plan.is_sql())
+            sink: (!operator_plan.has_result_steps())
                 .then(|| SinkRows::new(&outcome.rows, &plan.sink.state(), operator_plan.spec.sink_key, now)),
             late: late.collect(),
+            failing_unit: operator_plan.traits.failing_unit,
             unused: operator_plan.count_unused(outputs, &outcome, &|output| source_location(output, calls)),
             outcome,
         }
@@ -149,7 +152,7 @@ impl OperatorOutput {
         results: Option<ResultOutput>,
     ) -> Result<(), Halt> {
         let plan = task.plan.clone();
-        let Self { outcome, sink, late, unused } = self;
+        let Self { outcome, sink, late, unused, failing_unit } = self;
         let rows = &outcome.rows;
         let (locations, late): (Vec<_>, Vec<_>) = late.into_iter().unzip();
         let partitions = sink.as_ref().map_or(&[][..], |sink| &sink.partitions);
@@ -169,10 +172,11 @@ impl OperatorOutput {
         for (row, error) in &outcome.failed {
             let module = plan.spec.aggregator().map(|(module, _)| module.clone());
             let rejection = Rejection { module, attempts: plan.spec.on_error.attempts, ..Rejection::new(error) };
-            if plan.spec.stateful().is_some() {
-                task.reject_result(processors, &describe_timer(row), Some(timer_letter(row)), rejection).await?;
-            } else {
-                failed_windows.reject(task, processors, row, rejection).await?;
+            match failing_unit {
+                FailingUnit::Window => failed_windows.reject(task, processors, row, rejection).await?,
+                FailingUnit::Timer => {
+                    task.reject_result(processors, &describe_timer(row), Some(timer_letter(row)), rejection).await?;
+                }
             }
         }
         let Some(topic) = &plan.late else { return Ok(()) };
@@ -232,6 +236,14 @@ impl Task {
             partitions.extend(late.iter().filter_map(|it| Some(TopicPartition { topic, partition: it.partition? })));
         }
         self.session.add_partitions(processors, &Vec::from_iter(partitions)).await
+    }
+}
+
+/// Names the window or the timer that has failed, for a message.
+pub(crate) fn describe_failed(unit: FailingUnit, row: &Row) -> String {
+    match unit {
+        FailingUnit::Window => describe_window(row),
+        FailingUnit::Timer => describe_timer(row),
     }
 }
 

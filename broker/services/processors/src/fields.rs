@@ -1,5 +1,6 @@
-//! Converts single fields of a processor's document, and collects their errors.
+//! Converts and checks single fields of a processor's document, and collects their errors.
 
+use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 use levada_api::{FilterStep, JsonKey, MapStep, OnError, Pointers, RecordPartWord, ThenWord};
@@ -10,36 +11,52 @@ use levada_model::{ModuleRef, TopicName};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::sql::to_text;
+use crate::parts::to_text;
 
-/// The errors of a document: JSON pointers with details.
+/// JSON pointers into a document, each with what is wrong there.
+pub(crate) type WrongFields = Vec<(String, String)>;
+
+/// Whether a rule is broken, the field, and the rule.
+type Rule = (bool, &'static str, &'static str);
+
+/// Collects the errors of a document.
 #[derive(Default)]
-pub(super) struct Errors(pub(super) Vec<(String, String)>);
+pub(crate) struct Errors(pub(crate) WrongFields);
 
 impl Errors {
-    pub(super) fn push(&mut self, pointer: impl Into<String>, detail: impl ToString) {
+    pub(crate) fn push(&mut self, pointer: impl Into<String>, detail: impl ToString) {
         self.0.push((pointer.into(), detail.to_string()));
     }
 
     /// The value; or none, and the error is added.
-    pub(super) fn value_of<T>(&mut self, pointer: &str, result: Result<T, impl ToString>) -> Option<T> {
+    pub(crate) fn value_of<T>(&mut self, pointer: &str, result: Result<T, impl ToString>) -> Option<T> {
         result.map_err(|error| self.push(pointer, error)).ok()
     }
 
-    pub(super) fn parse<T: FromStr<Err: ToString>>(&mut self, pointer: &str, text: &str) -> Option<T> {
+    pub(crate) fn parse<T: FromStr<Err: ToString>>(&mut self, pointer: &str, text: &str) -> Option<T> {
         self.value_of(pointer, text.parse())
     }
 
-    pub(super) fn topic(&mut self, pointer: &str, name: &str) -> Option<TopicName> {
+    pub(crate) fn topic(&mut self, pointer: &str, name: &str) -> Option<TopicName> {
         self.value_of(pointer, TopicName::new(name))
     }
 
-    pub(super) fn module(&mut self, pointer: &str, name: &str) -> Option<ModuleRef> {
+    pub(crate) fn module(&mut self, pointer: &str, name: &str) -> Option<ModuleRef> {
         self.value_of(pointer, ModuleRef::new(name))
     }
 
+    /// Checks the name of a source or an output. The name of a source is its topic by default, so all follow the rule for topics.
+    pub(crate) fn check_name(&mut self, pointer: &str, name: &str) {
+        if TopicName::new(name).is_err() {
+            self.push(
+                pointer,
+                "expected a name as for a topic: 1 to 249 characters of A-Z, a-z, 0-9, '.', '_' and '-'",
+            );
+        }
+    }
+
     /// The steps of a list, without those that have an error.
-    pub(super) fn steps(&mut self, pointer: &str, steps: &[levada_api::ProcessorStep]) -> Vec<ProcessorStep> {
+    pub(crate) fn steps(&mut self, pointer: &str, steps: &[levada_api::ProcessorStep]) -> Vec<ProcessorStep> {
         let steps = steps.iter().enumerate();
         steps.filter_map(|(index, step)| self.step(&format!("{pointer}/{index}"), step.clone())).collect()
     }
@@ -86,7 +103,7 @@ impl Errors {
         json_pointer.map(|_| ProcessorStep::Filter { pointer: filter.json, tests })
     }
 
-    pub(super) fn on_error(&mut self, on_error: Option<OnError>) -> levada_metadata::OnError {
+    pub(crate) fn on_error(&mut self, on_error: Option<OnError>) -> levada_metadata::OnError {
         let Some(OnError { attempts, then, topic }) = on_error else {
             return levada_metadata::OnError { attempts: PROCESSOR_ATTEMPTS_DEFAULT, then: Then::DeadLetter(None) };
         };
@@ -103,7 +120,7 @@ impl Errors {
     }
 }
 
-pub(super) fn key_pointers(key: JsonKey) -> KeyPointers {
+pub(crate) fn key_pointers(key: JsonKey) -> KeyPointers {
     let pointers = match key.json {
         Pointers::One(pointer) => KeyPointers::One(pointer),
         Pointers::Several(pointers) => KeyPointers::Several(pointers),
@@ -112,8 +129,26 @@ pub(super) fn key_pointers(key: JsonKey) -> KeyPointers {
 }
 
 /// The config of a module as JSON text; an empty object if it is absent.
-pub(super) fn config_text(config: Option<&RawValue>) -> String {
+pub(crate) fn config_text(config: Option<&RawValue>) -> String {
     config.map_or("{}", RawValue::get).to_owned()
+}
+
+/// The choice that is present, if exactly one is.
+pub(crate) fn only<T, const N: usize>(choices: [Option<T>; N]) -> Option<T> {
+    let mut present = choices.into_iter().flatten();
+    let first = present.next();
+    if present.next().is_none() { first } else { None }
+}
+
+pub(crate) fn check_ms(at: &str, ms: u64, allowed: RangeInclusive<u64>, wrong: &mut WrongFields) {
+    if !allowed.contains(&ms) {
+        wrong.push((at.to_owned(), format!("invalid value {ms}: expected {} to {}", allowed.start(), allowed.end())));
+    }
+}
+
+pub(crate) fn check_rules(rules: &[Rule], wrong: &mut WrongFields) {
+    let broken = rules.iter().filter(|(is_broken, ..)| *is_broken);
+    wrong.extend(broken.map(|(_, at, rule)| ((*at).to_owned(), (*rule).to_owned())));
 }
 
 fn map(MapStep { pick, copy, set }: MapStep) -> ProcessorStep {

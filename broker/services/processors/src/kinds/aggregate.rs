@@ -1,0 +1,132 @@
+//! The field `aggregate`, and what its three kinds share: a built-in aggregate (`built_in`), a module (`module`) and the aggregates
+//! of SQL (`sql_aggregate`).
+
+use levada_api::{ProcessorAggregate, ProcessorDocument, SqlAggregate};
+use levada_metadata::{EmitSpec, OperatorKind, OperatorSpec, SinkKey, WindowShape};
+use levada_sql::Columns;
+use levada_streams::{Emit, OperatorOptions, WindowOptions, Windows};
+
+use super::fixed_parts::{FixedPart, fixed_inputs, fixed_time};
+use super::plan::{Companions, Compiled, Function, KindField, ResultForm};
+use super::traits::{FailingUnit, OperatorInput, ResultMeaning, Routing, StreamTime, TimeUse, Traits, Wording};
+use crate::fields::{Errors, WrongFields, check_rules, config_text, only};
+use crate::parts::to_text;
+
+impl KindField for ProcessorAggregate {
+    fn pointer(&self) -> &'static str {
+        "/aggregate"
+    }
+
+    fn companions(&self) -> Companions {
+        Companions { groups: true, time: true, after: self.sql.is_some() }
+    }
+
+    fn convert(&self, _: &ProcessorDocument, errors: &mut Errors) -> Option<OperatorKind> {
+        let read = self.clone();
+        if read.config.is_some() && read.module.is_none() {
+            errors.push("/aggregate/config", "only a module has a config");
+        }
+        let module = match &read.module {
+            Some(module) => Some(errors.module("/aggregate/module", module)?),
+            None => None,
+        };
+        let kind = only([
+            read.count.map(|_| OperatorKind::Count),
+            read.sum.map(|field| OperatorKind::Sum(field.json)),
+            read.min.map(|field| OperatorKind::Min(field.json)),
+            read.max.map(|field| OperatorKind::Max(field.json)),
+            read.avg.map(|field| OperatorKind::Avg(field.json)),
+            read.sql.map(|sql| convert_sql(&sql, errors)),
+            module.map(|module| OperatorKind::Module { module, config: config_text(read.config.as_deref()) }),
+        ]);
+        errors.value_of("/aggregate", kind.ok_or("expected exactly one of count, sum, min, max, avg, sql and module"))
+    }
+
+    fn fixed_parts(&self, document: &ProcessorDocument) -> Vec<FixedPart> {
+        let mut parts = Vec::new();
+        if let Some(sql) = &self.sql {
+            // The version of the module may change.
+            let module = sql.module.as_ref().map(|call| [&call.arguments, &call.returns, &call.column]);
+            parts.extend([
+                ("/aggregate/sql/calls", sql.calls.clone()),
+                ("/aggregate/sql/module", to_text(&module)),
+                ("/aggregate/sql/input", sql.input.clone()),
+                ("/aggregate/sql/subtract", sql.subtract.to_string()),
+            ]);
+        }
+        parts.extend(fixed_inputs(document));
+        parts.extend(fixed_time(document));
+        parts
+    }
+}
+
+/// The windows of a document. Other kinds than aggregates have none.
+pub(crate) fn window_options(operator: &OperatorSpec) -> WindowOptions {
+    WindowOptions {
+        windows: operator.window.map_or(Windows::None, |window| windows(window.shape)),
+        grace_ms: operator.window.map_or(0, |window| window.grace_ms.cast_signed()),
+        offset_ms: operator.window.map_or(0, |window| window.offset_ms.cast_signed()),
+        emit: if operator.emit == EmitSpec::Final { Emit::Final } else { Emit::Changes },
+    }
+}
+
+/// The traits of an aggregate that gets this input.
+pub(super) fn aggregate_traits(operator: &OperatorSpec, input: OperatorInput) -> Traits {
+    Traits {
+        input,
+        time_use: TimeUse::Windows,
+        routing: Routing::ByGroup,
+        stream_time: match (operator.window, operator.emit) {
+            (None, _) => StreamTime::Unused,
+            (Some(_), EmitSpec::Changes) => StreamTime::Closes,
+            (Some(_), EmitSpec::Final) => StreamTime::GivesRows,
+        },
+        has_rounds: false,
+        results: ResultMeaning::Aggregates,
+        has_entries: true,
+        collects_history: false,
+        failing_unit: FailingUnit::Window,
+        wording: Wording::WINDOWS,
+    }
+}
+
+/// Rejects the fields that an aggregate without a window cannot have.
+pub(super) fn check_aggregate(operator: &OperatorSpec, wrong: &mut WrongFields) {
+    if operator.window.is_none() {
+        let rule = "it needs a window: a running aggregate never closes";
+        let rules = [
+            (operator.emit == EmitSpec::Final, "/emit", rule),
+            (operator.idle_ms.is_some(), "/idle_ms", rule),
+            (operator.late.is_some(), "/late", rule),
+        ];
+        check_rules(&rules, wrong);
+    }
+}
+
+/// An aggregate whose results have one value, and no columns.
+pub(super) fn compile_values(operator: &OperatorSpec, function: Function) -> Compiled<'static> {
+    Compiled {
+        options: OperatorOptions::Windows(window_options(operator)),
+        function,
+        form: ResultForm::Window { has_plain_key: operator.sink_key == SinkKey::Group },
+        columns: Some(Columns::open()),
+        steps: &[],
+    }
+}
+
+fn convert_sql(sql: &SqlAggregate, errors: &mut Errors) -> OperatorKind {
+    let module = sql.module.as_ref().and_then(|call| {
+        Some((errors.module("/aggregate/sql/module/module", &call.module)?, config_text(call.config.as_deref())))
+    });
+    OperatorKind::Sql { text: to_text(sql), module }
+}
+
+fn windows(shape: WindowShape) -> Windows {
+    match shape {
+        WindowShape::Tumbling { size_ms: size_ms @ advance_ms } | WindowShape::Hopping { size_ms, advance_ms } => {
+            Windows::Hopping { size_ms: size_ms.cast_signed(), advance_ms: advance_ms.cast_signed() }
+        }
+        WindowShape::Sliding { difference_ms } => Windows::Sliding { difference_ms: difference_ms.cast_signed() },
+        WindowShape::Session { gap_ms } => Windows::Session { gap_ms: gap_ms.cast_signed() },
+    }
+}

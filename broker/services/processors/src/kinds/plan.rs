@@ -1,0 +1,123 @@
+//! What the file of a kind implements, and the plans that it returns.
+
+use std::sync::Arc;
+
+use levada_api::{ProcessorDocument, ProcessorJoin};
+use levada_extension::{NativeAggregator, TopicAliases};
+use levada_metadata::{OperatorKind, ProcessorStep};
+use levada_sql::{AggregatePlan, Columns, OverPlan};
+use levada_streams::{OperatorOptions, TIME_MS_MAX};
+
+use super::fixed_parts::FixedPart;
+use super::traits::Traits;
+use crate::fields::{Errors, WrongFields};
+use crate::parts::InvalidDocument;
+
+/// The field of a public document that names an operator.
+pub(crate) trait KindField {
+    /// The JSON pointer to the field.
+    fn pointer(&self) -> &'static str;
+
+    fn companions(&self) -> Companions;
+
+    /// The form that the metadata store; none if an error was added.
+    fn convert(&self, document: &ProcessorDocument, errors: &mut Errors) -> Option<OperatorKind>;
+
+    /// What the state depends on, besides the fields that the metadata compare themselves. The list is stored, so its order must stay.
+    fn fixed_parts(&self, document: &ProcessorDocument) -> Vec<FixedPart>;
+}
+
+/// The operator of a stored document.
+pub(crate) trait Kind {
+    /// Compiles nothing, so it is quick.
+    fn traits(&self) -> Traits;
+
+    /// Checks the values of its fields, and that they fit together. Its expressions are checked by compiling them.
+    fn check(&self, wrong: &mut WrongFields);
+
+    /// How the steps before the operator end.
+    fn grouping(&self) -> Result<Grouping, InvalidDocument>;
+
+    fn compile(&self) -> Result<Compiled<'_>, InvalidDocument>;
+
+    /// Whether its results are wrong for an input that has several updates of one value.
+    fn adds_records(&self) -> bool {
+        false
+    }
+}
+
+/// The other fields that a document may have beside the field of its operator.
+#[derive(Clone, Copy)]
+pub(crate) struct Companions {
+    /// `group_by`, `window`, `emit`, the sink's `key`, and the names and groups of the sources.
+    pub(crate) groups: bool,
+    /// `idle_ms` and `late`.
+    pub(crate) time: bool,
+    pub(crate) after: bool,
+}
+
+/// How the outputs of the steps get their group.
+pub(crate) enum Grouping {
+    /// By the pointers of `group_by`, or else by the record's key.
+    Pointers,
+    /// By the columns that these pointers name. If one of them names no column, as [`Pointers`](Self::Pointers).
+    Columns,
+    /// The records are the changes of a table. The old and the new row each get their group by these pointers.
+    ChangesOfGroups,
+    /// By the columns of `PARTITION BY`.
+    Partitions(Arc<OverPlan>),
+    /// The records are the changes of a table. The old and the new row each get their partition.
+    ChangesOfPartitions(Arc<OverPlan>),
+    /// By the key of a table's row.
+    Key,
+    /// Each side of the join has its own steps and its own key.
+    Sides(Box<ProcessorJoin>),
+}
+
+/// An operator whose expressions are compiled.
+pub(crate) struct Compiled<'a> {
+    pub(crate) options: OperatorOptions,
+    pub(crate) function: Function,
+    pub(crate) form: ResultForm,
+    /// The columns of its results; none: those that the steps before it give.
+    pub(crate) columns: Option<Columns>,
+    /// The steps that its results pass before those of `after`.
+    pub(crate) steps: &'a [ProcessorStep],
+}
+
+/// What an operator calls for its records.
+pub(crate) enum Function {
+    None,
+    BuiltIn {
+        aggregator: NativeAggregator,
+        /// Whether its exact form replaces it when all nodes can read those accumulators.
+        prefers_exact: bool,
+    },
+    /// The document's module of the world `aggregator`.
+    Module,
+    /// The document's module of the world `stateful`.
+    Stateful(TopicAliases),
+    /// The aggregates of SQL, which may call the document's module.
+    Aggregates(AggregatePlan),
+    /// A rank or `OVER`.
+    Over(Arc<OverPlan>),
+}
+
+/// What a result is.
+pub(crate) enum ResultForm {
+    /// A window's key and bounds, with its value. With `has_plain_key`, the key is that of the group.
+    Window {
+        has_plain_key: bool,
+    },
+    /// The same key, and only the value.
+    Row {
+        has_plain_key: bool,
+    },
+    Join,
+    Table,
+}
+
+/// A length of time for the options of an operator.
+pub(super) fn length_ms(ms: u64) -> i64 {
+    ms.min(TIME_MS_MAX.cast_unsigned()).cast_signed()
+}

@@ -1,0 +1,83 @@
+//! The aggregates of an SQL query: over a stream, with or without windows, or over the changes of a table.
+
+use levada_api::{ProcessorRow, RowKindWord};
+use levada_metadata::{OperatorSpec, ProcessorSpec, SinkKey};
+use levada_sql::syntax::functions_without_distinct;
+use levada_sql::{AggregatePlan, Columns};
+use levada_streams::OperatorOptions;
+
+use super::aggregate::{aggregate_traits, check_aggregate, window_options};
+use super::plan::{Compiled, Function, Grouping, Kind, ResultForm};
+use super::traits::{OperatorInput, Routing, TimeUse, Traits};
+use crate::fields::{WrongFields, check_rules};
+use crate::parts::{InvalidDocument, from_text, read_part};
+
+/// The aggregates whose value changes if a row comes twice, and the words by which their families begin.
+const ADDING_FUNCTIONS: [&str; 6] = ["SUM", "AVG", "COUNT", "COUNT_IF", "MEDIAN", "HISTOGRAM"];
+const ADDING_FAMILIES: [&str; 6] = ["STDDEV", "VAR", "COVAR", "CORR", "PERCENTILE", "QUANTILE"];
+
+pub(super) struct SqlAggregate<'a> {
+    pub(super) spec: &'a ProcessorSpec,
+    pub(super) operator: &'a OperatorSpec,
+    pub(super) text: &'a str,
+}
+
+impl Kind for SqlAggregate<'_> {
+    fn traits(&self) -> Traits {
+        let has_windows = self.operator.window.is_some();
+        Traits {
+            time_use: if has_windows { TimeUse::Windows } else { TimeUse::None },
+            routing: if self.subtracts() { Routing::Regrouped } else { Routing::ByGroup },
+            has_rounds: has_windows,
+            collects_history: !has_windows,
+            ..aggregate_traits(self.operator, OperatorInput::Row)
+        }
+    }
+
+    fn check(&self, wrong: &mut WrongFields) {
+        check_aggregate(self.operator, wrong);
+        let is_broken = self.subtracts() && self.operator.window.is_some();
+        check_rules(&[(is_broken, "/window", "an aggregate over a table has no windows")], wrong);
+    }
+
+    fn grouping(&self) -> Result<Grouping, InvalidDocument> {
+        Ok(if self.read()?.subtract { Grouping::ChangesOfGroups } else { Grouping::Columns })
+    }
+
+    fn compile(&self) -> Result<Compiled<'_>, InvalidDocument> {
+        let sql = self.read()?;
+        let plan = AggregatePlan::of_document(&sql, self.operator.window.is_some());
+        let plan = plan.map_err(|error| InvalidDocument::from(error).at("/aggregate/sql"))?;
+        let windows = window_options(self.operator);
+        Ok(Compiled {
+            options: if sql.subtract { OperatorOptions::Subtracting } else { OperatorOptions::Query(windows) },
+            form: ResultForm::Row { has_plain_key: self.operator.sink_key == SinkKey::Group },
+            columns: Some(Columns::of_aggregate(plan.columns())),
+            function: Function::Aggregates(plan),
+            steps: &[],
+        })
+    }
+
+    /// The other functions of SQL may be made for updates.
+    fn adds_records(&self) -> bool {
+        let row = self.spec.sql.row.as_deref().and_then(from_text::<ProcessorRow>);
+        let calls = self.read().map(|sql| sql.calls).unwrap_or_default();
+        row.is_none_or(|row| row.kind == RowKindWord::Stream)
+            && functions_without_distinct(&calls).iter().any(|name| is_adding(name))
+    }
+}
+
+impl SqlAggregate<'_> {
+    fn read(&self) -> Result<levada_api::SqlAggregate, InvalidDocument> {
+        read_part(self.text)
+    }
+
+    fn subtracts(&self) -> bool {
+        self.read().is_ok_and(|sql| sql.subtract)
+    }
+}
+
+fn is_adding(function: &str) -> bool {
+    let function = function.trim_start_matches("APPROX_");
+    ADDING_FUNCTIONS.contains(&function) || ADDING_FAMILIES.iter().any(|start| function.starts_with(start))
+}
