@@ -106,15 +106,17 @@ pub use write::produce::{
 };
 
 // For a service above the engine: the two ends of its seam, and the types and functions that go with them.
+pub use levada_access_control::Access;
 pub use levada_module_registry::{
     Emits, Extension, FromModule, LogTrace, ModuleUser, TimeSlice, Trial, config_error, host_error, in_parts, judge,
 };
 pub use levada_node_context::{ANSWER_WAIT_MAX, ExpectedCommit};
 pub use levada_reads::Sections;
-pub use levada_running_coordinators::{highest_reset_epoch, split_reset_epoch, with_reset_epoch};
+pub use levada_running_coordinators::{Queues, Transactions, highest_reset_epoch, split_reset_epoch, with_reset_epoch};
 pub use levada_topic_catalog::{AcceptedAppend, PartitionHandle, Topic, TopicState, leader_deadline, refresh_marks};
 pub use restore::{NewDirectory, NewDirectoryError, NewLog, RestoredLogs};
 pub use services::handle::{CommandError, EngineHandle, PreparedSchemas};
 pub use services::service::{BackupStep, HeldProcessors, Service};
+pub use topics::TopicChanges;
 pub use write::dead_letters::{DeadLetterError, Origin, RecordLocation};
 pub use write::produce::choose_partitions;

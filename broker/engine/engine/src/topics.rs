@@ -8,11 +8,13 @@ use std::time::Duration;
 use levada_engine_errors::{ClusterError, ModuleError, OpenError, TopicError};
 use levada_membership::{Change, MetadataError};
 use levada_metadata::{Command, Image, ModuleSetting, Refusal};
-use levada_model::{ConfigError, ConfigKey, NodeId, Principal, TopicConfig, TopicId, TopicName, limits};
+use levada_model::{
+    ConfigError, ConfigKey, NodeId, Operation, Principal, Resource, TopicConfig, TopicId, TopicName, limits,
+};
 use levada_module_registry::CheckedSettings;
 use levada_node_context::{CatchUp, Context};
 use levada_partition::{FenceError, WriteFailure};
-use levada_threads::{random_id, run_blocking, run_to_completion};
+use levada_threads::{boxed, random_id, run_blocking, run_to_completion};
 use levada_topic_catalog::{Topic, TopicState};
 use serde_json::Value;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
@@ -41,7 +43,7 @@ const PARTITIONS_AT_ONCE: usize = 128;
 const OTHER_NODES_WAIT: Duration = Duration::from_secs(2);
 
 /// Changes topics, and orders all changes of the metadata.
-pub(crate) struct TopicChanges {
+pub struct TopicChanges {
     context: Arc<Context>,
     reconciler: Reconciler,
     /// Locked for reading by each change of topics, modules and processors until it is complete, and for writing by work
@@ -306,8 +308,9 @@ impl TopicChanges {
         }
     }
 
-    /// Checks whether a topic could be created now.
-    pub(crate) async fn check_new_topic(&self, who: &Principal, new: CreateTopic) -> Result<(), TopicError> {
+    /// Checks whether a topic could be created now, but not whether `who` may create it.
+    #[boxed]
+    pub async fn check_new_topic(&self, who: &Principal, new: CreateTopic) -> Result<(), TopicError> {
         self.context.catch_up().await?;
         let CreateTopic { name, partitions, mut config } = new;
         self.context.add_default_tier(&name, &mut config);
@@ -357,6 +360,24 @@ impl TopicChanges {
             }
             _ => Ok(None),
         }
+    }
+
+    /// Deletes a topic for a client that may do so, and waits until the other nodes know it. With `if_version`, the topic must have
+    /// this id and version.
+    #[boxed]
+    pub async fn delete_for(
+        self: &Arc<Self>,
+        who: &Principal,
+        name: &TopicName,
+        if_version: Option<(TopicId, u64)>,
+    ) -> Result<(), TopicError> {
+        self.context.authorize(who, Operation::Delete, Resource::Topic(name))?;
+        if name.is_internal() {
+            return Err(TopicError::Internal(name.clone()));
+        }
+        self.delete_topic(who, name, if_version).await?;
+        self.wait_for_other_nodes().await;
+        Ok(())
     }
 
     /// Deletes a topic with all its records, even if the caller stops waiting.

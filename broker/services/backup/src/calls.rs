@@ -108,7 +108,7 @@ impl BackupService {
         tokio::select! {
             biased;
             verified = verified => verified,
-            denied = self.engine.until_denied(who, check) => Err(denied.into()),
+            denied = self.engine.access().until_denied(who, check) => Err(denied.into()),
         }
     }
 
@@ -175,7 +175,7 @@ impl BackupService {
     }
 
     fn authorize(&self, who: &Principal) -> Result<(), BackupError> {
-        Ok(self.engine.authorize(who, Operation::Alter, Resource::Cluster)?)
+        Ok(self.engine.access().authorize(who, Operation::Alter, Resource::Cluster)?)
     }
 
     async fn used_store(&self, who: &Principal) -> Result<Store, BackupError> {

@@ -70,12 +70,12 @@ impl BackupService {
     ) -> Result<RestoredTopic, RestoreTopicError> {
         let engine = &self.engine;
         let check = &|| check_access(&self.engine, who, &request);
-        check().map_err(|denied| BackupError::Denied(engine.reject(denied)))?;
+        check().map_err(|denied| BackupError::Denied(engine.access().reject(denied)))?;
         let preparing = async { (self.restoring.lock().await, prepare(engine, &request).await) };
         let (turn, prepared) = tokio::select! {
             biased;
             prepared = preparing => prepared,
-            denied = engine.until_denied(who, check) => return Err(BackupError::Denied(denied).into()),
+            denied = engine.access().until_denied(who, check) => return Err(BackupError::Denied(denied).into()),
         };
         let Prepared { spec, logs, mut report } = prepared?;
         let id = spec.id;

@@ -63,7 +63,7 @@ impl QueryService {
         let found = tokio::select! {
             biased;
             found = found => found?,
-            denied = self.engine.until_denied(who, check) => return Err(QueryCause::from(self.engine.reject(denied)).into()),
+            denied = self.engine.access().until_denied(who, check) => return Err(QueryCause::from(self.engine.access().reject(denied)).into()),
         };
         // The waits can be long, and no result outlives the permission.
         self.engine.readable_topic(who, topic.name()).await.map_err(QueryCause::from)?;
@@ -98,7 +98,7 @@ impl QueryService {
     }
 
     async fn run_script(self: &Arc<Self>, script: &mut Script, is_read_only: bool) -> Result<SqlLines, QueryCause> {
-        self.engine.check_login(&script.who)?;
+        self.engine.access().check_login(&script.who)?;
         if self.engine.is_closing() {
             return Err(FetchError::Closing.into());
         }

@@ -69,7 +69,7 @@ pub(crate) fn plan(
         Ok(plan) => Ok(Planned { used_names: catalog.used_names.take(), image: image.clone(), plan }),
         Err(error) => {
             if let Some(hidden) = catalog.hidden.get().filter(|hidden| !catalog.has_in_another_case(hidden)) {
-                engine.authorize(who, Operation::Describe, Resource::Topic(hidden))?;
+                engine.access().authorize(who, Operation::Describe, Resource::Topic(hidden))?;
             }
             Err(error.into())
         }

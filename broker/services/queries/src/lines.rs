@@ -154,17 +154,18 @@ impl Permissions {
 
     /// Returns when a permission is lost.
     pub(crate) async fn until_denied(&self) -> QueryCause {
-        self.engine.until_denied(&self.who, &|| self.check()).await.into()
+        self.engine.access().until_denied(&self.who, &|| self.check()).await.into()
     }
 
     /// The error that ends the query. A rejection goes to the audit topic.
     pub(crate) fn error(&self, cause: QueryCause) -> QueryError {
-        let cause = if let QueryCause::Denied(denied) = cause { self.engine.reject(denied).into() } else { cause };
+        let cause =
+            if let QueryCause::Denied(denied) = cause { self.engine.access().reject(denied).into() } else { cause };
         QueryError { cause, position: None, is_partial: self.is_partial }
     }
 
     fn chunk_bytes(&self) -> usize {
-        self.engine.meter(&self.who).limit_read(CHUNK_BYTES)
+        self.engine.access().meter(&self.who).limit_read(CHUNK_BYTES)
     }
 }
 

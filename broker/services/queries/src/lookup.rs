@@ -79,7 +79,7 @@ async fn read(
         filter: None,
         form: ReadForm::Records,
     };
-    let fetched = match service.engine.fetch(topic, place.partition, request).await {
+    let fetched = match service.engine.fetch_from(topic, place.partition, request).await {
         Err(FetchError::BelowStart { .. } | FetchError::NoPartition { .. }) => return Ok(None),
         fetched => fetched?,
     };

@@ -59,7 +59,7 @@ pub(crate) async fn start(
     let specs = plan.stages.iter().map(|stage| to_spec(&stage.document, String::new()));
     let specs = specs.collect::<Result<Vec<_>, _>>().map_err(ProcessorError::Document)?;
     let permissions = Arc::new(permissions(service, script, &plan, &specs));
-    permissions.check().map_err(|denied| service.engine.reject(denied))?;
+    permissions.check().map_err(|denied| service.engine.access().reject(denied))?;
     tokio::select! {
         biased;
         lines = start_task(service, script, (plan, specs), slips, permissions.clone()) => lines,

@@ -98,7 +98,7 @@ impl Attempt<'_> {
     }
 
     fn authorize(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
-        self.service.engine.authorize(self.who, operation, resource)
+        self.service.engine.access().authorize(self.who, operation, resource)
     }
 
     /// Checks the limits for a declaration as JSON text, and returns the form in which it is stored: with its owner as the first

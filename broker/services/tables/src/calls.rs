@@ -76,7 +76,7 @@ impl TableService {
     #[boxed]
     pub async fn find_table(&self, who: &Principal, name: &TopicName) -> Result<TopicId, CatalogError> {
         let engine = &self.engine;
-        engine.authorize(who, Operation::Read, Resource::Topic(name))?;
+        engine.access().authorize(who, Operation::Read, Resource::Topic(name))?;
         if topic_with_table(&engine.image(), name).is_none() {
             engine.catch_up().await?;
         }

@@ -36,7 +36,7 @@ impl WebhookService {
         document: PutWebhook,
     ) -> Result<(Webhook, bool), WebhookError> {
         let engine = &self.senders.engine;
-        engine.authorize(who, Operation::Alter, Resource::Group(queue))?;
+        engine.access().authorize(who, Operation::Alter, Resource::Group(queue))?;
         engine.catch_up().await.map_err(ProcessorError::from)?;
         if engine.image().nodes.first_below(RELEASE_4_LEVEL).is_some() {
             return Err(QueueError::OlderNode.into());
@@ -52,7 +52,7 @@ impl WebhookService {
                     format!("the version of node {node} cannot send your Content-Type or User-Agent; upgrade it first");
                 return Err(WebhookError::Document(vec![("/headers".to_owned(), reason)]));
             }
-            check_reads(queue, &webhook, &|operation, resource| engine.authorize(who, operation, resource))?;
+            check_reads(queue, &webhook, &|operation, resource| engine.access().authorize(who, operation, resource))?;
             check_owner(engine, queue, &webhook)
                 .map_err(|reason| WebhookError::Document(vec![(String::new(), reason)]))?;
             check_url(&self.senders.allowed, &url).map_err(WebhookError::AddressNotAllowed)?;
@@ -83,7 +83,7 @@ impl WebhookService {
     #[boxed]
     pub async fn webhook(&self, who: &Principal, queue: &GroupName) -> Result<Webhook, WebhookError> {
         let engine = &self.senders.engine;
-        engine.authorize(who, Operation::Describe, Resource::Group(queue))?;
+        engine.access().authorize(who, Operation::Describe, Resource::Group(queue))?;
         // Without a quorum, it shows what this node knows.
         let _ = engine.catch_up().await;
         let stored = self.stored(who, queue).await?;
@@ -107,7 +107,7 @@ impl WebhookService {
     #[boxed]
     pub async fn delete_webhook(&self, who: &Principal, queue: &GroupName) -> Result<(), WebhookError> {
         let engine = &self.senders.engine;
-        engine.authorize(who, Operation::Alter, Resource::Group(queue))?;
+        engine.access().authorize(who, Operation::Alter, Resource::Group(queue))?;
         engine.catch_up().await.map_err(ProcessorError::from)?;
         self.stored(who, queue).await?;
         let command = Command::DeleteWebhook { queue: queue.clone() };
@@ -121,13 +121,13 @@ impl WebhookService {
             return Ok(webhook.clone());
         }
         // The queue itself may be missing.
-        engine.describe_queue(who, queue).await?;
+        engine.queues().describe(who, queue).await?;
         Err(WebhookError::NotFound(queue.clone()))
     }
 
     /// It asks as the broker, because a description leaves out the topics that its caller may not see.
     async fn topic_of(&self, queue: &GroupName) -> Result<TopicName, QueueError> {
-        let topic = self.senders.engine.describe_queue(&Principal::broker(), queue).await?.topic;
+        let topic = self.senders.engine.queues().describe(&Principal::broker(), queue).await?.topic;
         topic.and_then(|topic| TopicName::new(&topic).ok()).ok_or_else(|| {
             QueueError::Conflict(format!("only Kafka clients use queue {queue}; give it a topic with a PUT first"))
         })

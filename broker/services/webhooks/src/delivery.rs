@@ -157,7 +157,7 @@ impl DeliveryContext {
         self.note_outcome(lane, &outcome);
         if matches!(outcome, Outcome::Failed(Failure { kind: FailureKind::Gone, .. })) {
             // If this fails, the next 410 tries again.
-            let _ = self.engine.pause_queue(&Principal::broker(), &self.queue, true).await;
+            let _ = self.engine.queues().pause(&Principal::broker(), &self.queue, true).await;
         }
         outcome
     }
@@ -247,7 +247,7 @@ impl DeliveryContext {
 
     /// It reads the limit each time, because the settings of a queue change without a notification.
     async fn is_last_delivery(&self, receipt: QueueReceipt) -> bool {
-        let Ok(queue) = self.engine.describe_queue(&Principal::broker(), &self.queue).await else { return false };
+        let Ok(queue) = self.engine.queues().describe(&Principal::broker(), &self.queue).await else { return false };
         let limit = queue.config.get("share.delivery.count.limit").and_then(Value::as_u64);
         limit.is_some_and(|limit| u64::from(receipt.delivery_count) >= limit)
     }
@@ -272,7 +272,7 @@ impl DeliveryContext {
         let bytes = output.record.size_bytes();
         let (headers, body) =
             run_for(&self.webhook.owner, CpuWork::Parse, bytes, move || form.fill(&id, partition, &output, now)).await;
-        self.engine.meter(&self.engine.owner(&self.webhook.owner)).charge(Quota::BytesOut, body.len());
+        self.engine.access().meter(&self.engine.owner(&self.webhook.owner)).charge(Quota::BytesOut, body.len());
         let reply = self.endpoint.post(headers, body).await;
         let failure = Failure::of_reply(reply, self.engine.now());
         let mut status = self.status.lock();
@@ -301,7 +301,7 @@ pub(crate) async fn acknowledge(engine: &EngineHandle, queue: &GroupName, reques
     let deadline = Instant::now() + Duration::from_millis(LOCK_MS);
     let mut backoff = ACKNOWLEDGE_BACKOFF;
     loop {
-        match engine.acknowledge(&Principal::broker(), queue, request.clone()).await {
+        match engine.queues().acknowledge(&Principal::broker(), queue, request.clone()).await {
             Err(QueueError::Group(_)) if Instant::now() < deadline => sleep(backoff.next_wait()).await,
             result => return result.is_ok(),
         }

@@ -104,7 +104,7 @@ impl Intake {
 
     /// A lane without deliveries never lacks memory, so that no webhook stops another one.
     fn shortage(&self, context: &DeliveryContext) -> Option<Shortage> {
-        let meter = context.engine.meter(&context.engine.owner(&context.webhook.owner));
+        let meter = context.engine.access().meter(&context.engine.owner(&context.webhook.owner));
         if let Err(exceeded) = meter.check(Quota::BytesOut) {
             return Some(Shortage::Quota(Instant::now() + exceeded.pause()));
         }
@@ -131,7 +131,7 @@ impl Intake {
         } else {
             QueueScope::Topic
         };
-        let receiving = Box::pin(async move { engine.receive(&owner, &queue, scope, request).await });
+        let receiving = Box::pin(async move { engine.queues().receive_in(&owner, &queue, scope, request).await });
         let received = self.receiving.insert(receiving).await;
         self.receiving = None;
         for ReceivedPart { topic_id: topic, mut fetched, receipts, leader_epochs, .. } in received?.parts {

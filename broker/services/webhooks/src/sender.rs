@@ -107,7 +107,7 @@ impl Sender<'_> {
 
     async fn run_until_stop(&mut self) -> Result<Infallible, Stop> {
         check_owner(&self.node.engine, self.queue, &self.webhook).map_err(Stop::Error)?;
-        let queue = self.node.engine.describe_queue(&Principal::broker(), self.queue).await?;
+        let queue = self.node.engine.queues().describe(&Principal::broker(), self.queue).await?;
         // The queue was deleted while the webhook was created, and another one has its name.
         if queue.topic.as_deref() != Some(self.webhook.topic.as_str()) {
             return Err(Stop::Error(format!("the queue no longer reads {}; delete the webhook", self.webhook.topic)));

@@ -79,7 +79,7 @@ impl WebhookService {
     fn start(&self, runtime: &Handle, queue: &GroupName, webhook: &Arc<WebhookImage>) -> Task {
         let (wanted, mut changes) = watch::channel(Some(webhook.clone()));
         let status = Arc::new(SharedStatus::new(self.senders.engine.clone()));
-        self.senders.engine.add_own_worker(queue, Arc::<SharedStatus>::downgrade(&status));
+        self.senders.engine.queues().add_own_worker(queue, Arc::<SharedStatus>::downgrade(&status));
         let senders = self.senders.clone();
         let tasks = self.tasks.clone();
         let queue = queue.clone();

@@ -180,11 +180,7 @@ impl Engine {
         name: &TopicName,
         if_version: Option<(TopicId, u64)>,
     ) -> Result<(), TopicError> {
-        self.authorize(who, Operation::Delete, Resource::Topic(name))?;
-        refuse_internal(name)?;
-        self.parts.topics.delete_topic(who, name, if_version).await?;
-        self.parts.topics.wait_for_other_nodes().await;
-        Ok(())
+        self.parts.topics.delete_for(who, name, if_version).await
     }
 
     /// Deletes the records before these offsets.

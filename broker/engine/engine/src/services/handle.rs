@@ -13,13 +13,12 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use levada_access_control::{AccessCheck, Meter};
+use levada_access_control::Access;
 use levada_log::Storage;
 use levada_model::{ClusterError, Denied, NodeId, Operation, Principal, Resource, Timestamp};
 use levada_node_context::{Context, DiskReport};
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 use levada_running_coordinators::{Groups, Queues, Transactions};
-use levada_threads::boxed;
 
 use super::service::Service;
 use crate::background::tier::Uploader;
@@ -117,12 +116,13 @@ impl EngineHandle {
 
 /// Permissions.
 impl EngineHandle {
-    /// Checks an attempt to do an operation. A rejection goes to the audit topic.
-    pub fn authorize(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
-        self.context.authorize(who, operation, resource)
+    /// The logins, permissions and quotas of this node.
+    #[must_use]
+    pub fn access(&self) -> &Access {
+        &self.context.access
     }
 
-    /// The same for creating a resource, or changing it if it exists.
+    /// Checks an attempt to create a resource, or to change it if it exists. A rejection goes to the audit topic.
     pub fn authorize_put(&self, who: &Principal, resource: Resource<'_>, exists: bool) -> Result<(), Denied> {
         self.context.authorize_put(who, resource, exists)
     }
@@ -130,29 +130,6 @@ impl EngineHandle {
     /// Checks an operation that nobody has attempted, for example to select what a list shows.
     pub fn check_access(&self, who: &Principal, operation: Operation, resource: Resource<'_>) -> Result<(), Denied> {
         self.context.access.check(who, operation, resource)
-    }
-
-    /// Checks that the client has a valid login, if it needs one.
-    pub fn check_login(&self, who: &Principal) -> Result<(), Denied> {
-        self.context.access.check_login(who)
-    }
-
-    /// Repeats a check whenever the permissions of `who` may have changed, and returns its first rejection.
-    #[boxed]
-    pub async fn until_denied(&self, who: &Principal, check: AccessCheck<'_>) -> Denied {
-        self.context.access.until_denied(who, check).await
-    }
-
-    /// The quotas of a principal at this node.
-    #[must_use]
-    pub fn meter(&self, who: &Principal) -> Meter {
-        self.context.access.meter(who)
-    }
-
-    /// Notes a rejection for the audit topic, and returns it.
-    #[must_use]
-    pub fn reject(&self, denied: Denied) -> Denied {
-        self.context.access.reject(denied)
     }
 
     /// The principal that acts for a stored owner. What `anonymous` owns belongs to the operator while a login is needed.

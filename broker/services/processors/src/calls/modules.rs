@@ -20,7 +20,7 @@ impl ProcessorService {
         from: u64,
         lines_max: usize,
     ) -> Result<LogPage, ModuleError> {
-        self.engine.authorize(who, Operation::Read, Resource::Module(&module.name))?;
+        self.engine.access().authorize(who, Operation::Read, Resource::Module(&module.name))?;
         let name = LogName::Module(self.load_version(module).await?);
         Ok(self.reports.log(who, name, from, lines_max).await?)
     }
@@ -28,7 +28,7 @@ impl ProcessorService {
     /// The statistics of a version (none: the active one) since it was loaded, on all nodes that answer.
     #[boxed]
     pub async fn module_stats(&self, who: &Principal, module: &ModuleRef) -> Result<ModuleStats, ModuleError> {
-        self.engine.authorize(who, Operation::Describe, Resource::Module(&module.name))?;
+        self.engine.access().authorize(who, Operation::Describe, Resource::Module(&module.name))?;
         Ok(self.reports.module_stats(self.load_version(module).await?).await)
     }
 
@@ -40,9 +40,9 @@ impl ProcessorService {
         name: &ModuleName,
         request: DryRun,
     ) -> Result<DryRunReport, ModuleError> {
-        self.engine.authorize(who, Operation::Read, Resource::Module(name))?;
+        self.engine.access().authorize(who, Operation::Read, Resource::Module(name))?;
         if let DryRunInput::Topic { topic, .. } = &request.input {
-            self.engine.authorize(who, Operation::Read, Resource::Topic(topic))?;
+            self.engine.access().authorize(who, Operation::Read, Resource::Topic(topic))?;
         }
         dry_run_module(&self.engine, &self.dry_runs, who, name, request).await
     }

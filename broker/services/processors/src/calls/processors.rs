@@ -43,7 +43,7 @@ impl ProcessorService {
         name: &ProcessorName,
         spec: ProcessorSpec,
     ) -> Result<(ProcessorInfo, bool), ProcessorError> {
-        self.engine.check_login(who)?;
+        self.engine.access().check_login(who)?;
         self.engine.catch_up().await?;
         authorize_put(&self.engine, who, (name, self.processors.image(name).ok().as_deref()), &spec)?;
         if self.engine.is_closing() {
@@ -151,7 +151,7 @@ impl ProcessorService {
         is_wanted: &(dyn Fn(&ProcessorName) -> bool + Sync),
     ) -> Result<(Vec<ProcessorInfo>, bool), ProcessorError> {
         let engine = &self.engine;
-        engine.check_login(who)?;
+        engine.access().check_login(who)?;
         if engine.is_closing() {
             return Err(ProcessorError::Closing);
         }
@@ -209,7 +209,7 @@ impl ProcessorService {
         name: &ProcessorName,
         owner: &str,
     ) -> Result<ProcessorInfo, ProcessorError> {
-        self.engine.authorize(who, Operation::Alter, Resource::Cluster)?;
+        self.engine.access().authorize(who, Operation::Alter, Resource::Cluster)?;
         self.engine.catch_up().await?;
         self.processors.image(name)?;
         let owner = find_owner(&self.engine.image(), owner);
@@ -268,7 +268,7 @@ impl ProcessorService {
     ) -> Result<LogPage, ProcessorError> {
         self.authorize_processor(who, Operation::Read, name).await?;
         for module in self.processors.image(name)?.spec.modules() {
-            self.engine.authorize(who, Operation::Read, Resource::Module(&module.name))?;
+            self.engine.access().authorize(who, Operation::Read, Resource::Module(&module.name))?;
         }
         Ok(self.reports.log(who, LogName::Processor(name.clone()), from, lines_max).await?)
     }
@@ -285,7 +285,7 @@ impl ProcessorService {
         until: Option<Timestamp>,
         compare_with: Option<CompareWith>,
     ) -> Result<ProcessorDryRun, ProcessorError> {
-        self.engine.check_login(who)?;
+        self.engine.access().check_login(who)?;
         self.authorize_inputs(who, &spec)?;
         if self.engine.is_closing() {
             return Err(ProcessorError::Closing);
@@ -338,14 +338,14 @@ impl ProcessorService {
     }
 
     fn authorize_inputs(&self, who: &Principal, spec: &ProcessorSpec) -> Result<(), Denied> {
-        check_inputs(spec, &|operation, resource| self.engine.authorize(who, operation, resource))
+        check_inputs(spec, &|operation, resource| self.engine.access().authorize(who, operation, resource))
     }
 
     /// The state is made of the records of the sources.
     async fn authorize_state(&self, who: &Principal, name: &ProcessorName) -> Result<(), ProcessorError> {
         self.authorize_processor(who, Operation::Read, name).await?;
         let image = self.processors.image(name)?;
-        Ok(check_sources(&image.spec, &|operation, resource| self.engine.authorize(who, operation, resource))?)
+        Ok(check_sources(&image.spec, &|operation, resource| self.engine.access().authorize(who, operation, resource))?)
     }
 
     /// Adds the omissions to a description, and removes what `who` may not know: reasons and warnings may quote records.
@@ -379,7 +379,7 @@ impl ProcessorService {
         operation: Operation,
         name: &ProcessorName,
     ) -> Result<(), ProcessorError> {
-        self.engine.authorize(who, operation, Resource::Processor(name))?;
+        self.engine.access().authorize(who, operation, Resource::Processor(name))?;
         if self.engine.is_closing() {
             return Err(ProcessorError::Closing);
         }
@@ -389,7 +389,7 @@ impl ProcessorService {
         }
         if is_change {
             for stage in self.engine.image().stages(name) {
-                self.engine.authorize(who, operation, Resource::Processor(&stage))?;
+                self.engine.access().authorize(who, operation, Resource::Processor(&stage))?;
             }
         }
         Ok(())

@@ -88,7 +88,7 @@ impl Processors {
             authorize_put(&self.engine, who, (name, known.processors.get(name).map(|old| &**old)), spec)?;
         }
         for name in &change.deleted {
-            self.engine.authorize(who, Operation::Delete, Resource::Processor(name))?;
+            self.engine.access().authorize(who, Operation::Delete, Resource::Processor(name))?;
         }
         Ok(())
     }

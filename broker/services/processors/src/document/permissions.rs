@@ -33,7 +33,7 @@ pub(crate) fn authorize_put(
     spec: &ProcessorSpec,
 ) -> Result<(), ProcessorError> {
     engine.authorize_put(who, Resource::Processor(name), old.is_some())?;
-    check_all(spec, &|operation, resource| engine.authorize(who, operation, resource))?;
+    check_all(spec, &|operation, resource| engine.access().authorize(who, operation, resource))?;
     let owner = old.map_or_else(|| who.without_login(), |old| engine.owner(&old.owner));
     if let Err(reason) = present_owner(engine, &owner) {
         return Err(ProcessorError::Document(vec![(String::new(), reason)]));
@@ -43,7 +43,7 @@ pub(crate) fn authorize_put(
     };
     // The caller has the permission, and its name alone has not.
     let cause = if owner == *who { DenialCause::GroupOfJwt } else { denied.cause };
-    Err(engine.reject(Denied { cause, ..denied }).into())
+    Err(engine.access().reject(Denied { cause, ..denied }).into())
 }
 
 /// Why a processor may not run now, if it may not.

@@ -56,7 +56,7 @@ impl History {
                 filter: None,
                 form: ReadForm::Records,
             };
-            let fetched = engine.fetch(&self.topic, self.partition, request).await?;
+            let fetched = engine.fetch_from(&self.topic, self.partition, request).await?;
             let Input { batch, next, .. } = Input::new(who, self.topic.name(), fetched, until, DRY_RUN_MOMENT).await;
             if next == self.next {
                 break;

@@ -161,7 +161,7 @@ async fn read_stored(
                 form: ReadForm::Records,
             };
             let topic = engine.readable_topic(who, name).await?;
-            let mut fetched = engine.fetch(&topic, partition, request).await?;
+            let mut fetched = engine.fetch_from(&topic, partition, request).await?;
             if from == StartPosition::Offset(fetched.next_offset) {
                 break;
             }

@@ -259,7 +259,7 @@ impl Processors {
         }
         // The group may have the marker of a transaction before the sink has it, above all after a restart.
         for id in ids {
-            let ended = timeout(MARKERS_WAIT_MAX, self.engine.wait_for_markers(&id)).await;
+            let ended = timeout(MARKERS_WAIT_MAX, self.engine.transactions().wait_for_markers(&id)).await;
             ended
                 .map_err(|_| ProcessorError::busy("its last commit cannot be read yet"))?
                 .map_err(ProcessorError::busy)?;

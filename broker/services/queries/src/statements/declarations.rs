@@ -103,7 +103,7 @@ impl Attempt<'_> {
         let answer = self.apply(change, done).await?;
         // After the tasks have ended, so that none of them fails.
         if let Some(topic) = topic.filter(|_| answer.is_some()) {
-            match self.service.engine.delete_topic(self.who, &topic).await {
+            match self.service.engine.topics().delete_for(self.who, &topic, None).await {
                 Ok(()) | Err(TopicError::NotFound(_)) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -172,7 +172,7 @@ impl Attempt<'_> {
         let settings = settings.chain(new.replicas.map(|count| ("replication.factor", count.into())));
         let config = settings.map(|(setting, value)| (setting.to_owned(), value)).collect();
         let topic = CreateTopic { name: name.clone(), partitions: new.partitions, config };
-        self.service.engine.check_new_topic(self.who, topic.clone()).await?;
+        self.service.engine.topics().check_new_topic(self.who, topic.clone()).await?;
         Ok(Some(topic))
     }
 }

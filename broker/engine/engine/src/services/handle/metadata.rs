@@ -9,7 +9,7 @@ use levada_api::FailedUpload;
 use levada_engine_errors::TopicError;
 use levada_membership::{Change, MetadataError};
 use levada_metadata::{Command, Image, Refusal, StoreImage, TierRow};
-use levada_model::{ClusterError, NodeId, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
+use levada_model::{ClusterError, NodeId, PartitionIndex, Principal, TopicId};
 use levada_node_context::EngineStore;
 use levada_partition::FenceError;
 use levada_threads::boxed;
@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use super::EngineHandle;
 use crate::background::tier::{Repair, RepairError, UploadMark};
 use crate::services::service::{BackupStep, HeldProcessors};
-use crate::topics::CreateTopic;
+use crate::topics::TopicChanges;
 
 /// Why a command of a service was not applied.
 #[derive(Debug, Error)]
@@ -44,6 +44,12 @@ impl EngineHandle {
     #[must_use]
     pub fn image(&self) -> Arc<Image> {
         self.context.metadata.image()
+    }
+
+    /// The changes of topics.
+    #[must_use]
+    pub fn topics(&self) -> &Arc<TopicChanges> {
+        &self.topics
     }
 
     /// Waits until the image and the topics have every change that any node had completed before the call.
@@ -95,24 +101,6 @@ impl EngineHandle {
             self.topics.wait_for_other_nodes().await;
         }
         Ok(change)
-    }
-
-    /// Checks whether a topic could be created now, as part of a command.
-    #[boxed]
-    pub async fn check_new_topic(&self, who: &Principal, new: CreateTopic) -> Result<(), TopicError> {
-        self.topics.check_new_topic(who, new).await
-    }
-
-    /// Deletes a topic with all its records, if `who` may.
-    #[boxed]
-    pub async fn delete_topic(&self, who: &Principal, name: &TopicName) -> Result<(), TopicError> {
-        self.authorize(who, Operation::Delete, Resource::Topic(name))?;
-        if name.is_internal() {
-            return Err(TopicError::Internal(name.clone()));
-        }
-        self.topics.delete_topic(who, name, None).await?;
-        self.topics.wait_for_other_nodes().await;
-        Ok(())
     }
 }
 

@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use levada_access::{Owner, Quota, QuotaExceeded};
-use levada_coordinator::{Committed, Producer, TransactionHandle, TransactionOutcome};
+use levada_coordinator::{Committed, Producer, TransactionHandle};
 use levada_engine_errors::{FetchError, ProduceError, TransactionError};
 use levada_extension::TopicPartition;
 use levada_metadata::StartPosition;
 use levada_model::{
     GroupName, Offset, Operation, PartitionIndex, Principal, ProcessorName, Record, Resource, TopicId, TopicName,
-    TransactionalId,
 };
 use levada_node_context::ExpectedCommit;
 use levada_partition::{Isolation, PartitionKey};
 use levada_reads::{FetchRequest, Fetched, PartitionReader, fetch};
+use levada_running_coordinators::Transactions;
 use levada_schema_registry::Schemas;
 use levada_threads::boxed;
 use levada_topic_catalog::{PartitionHandle, Topic};
@@ -54,7 +54,7 @@ impl EngineHandle {
     /// The topic, if `who` may read it; also if another node has just created it.
     #[boxed]
     pub async fn readable_topic(&self, who: &Principal, name: &TopicName) -> Result<Arc<Topic>, FetchError> {
-        self.authorize(who, Operation::Read, Resource::Topic(name))?;
+        self.context.authorize(who, Operation::Read, Resource::Topic(name))?;
         self.context.topic_to_read(name).await
     }
 
@@ -86,9 +86,9 @@ impl EngineHandle {
         self.reader(topic, partition).read(from, max_records, max_bytes).await
     }
 
-    /// Reads a partition as a client does.
+    /// Reads a partition of this topic as a client does, but without permissions and quotas.
     #[boxed]
-    pub async fn fetch(
+    pub async fn fetch_from(
         &self,
         topic: &Topic,
         partition: PartitionIndex,
@@ -107,7 +107,7 @@ impl EngineHandle {
     /// Produces to this topic, and not to a later one of its name. Does not wait until the records are stored. After an error,
     /// nothing was stored.
     #[boxed]
-    pub async fn produce(
+    pub async fn produce_to(
         &self,
         owner: &Owner,
         topic: &Arc<Topic>,
@@ -149,7 +149,7 @@ impl EngineHandle {
         topic: &TopicName,
         request: ProduceRequest,
     ) -> Result<Produced, ProduceError> {
-        self.authorize(who, Operation::Write, Resource::Topic(topic))?;
+        self.context.authorize(who, Operation::Write, Resource::Topic(topic))?;
         Ok(self.writer.begin(who, topic, request).await?.produced().await)
     }
 
@@ -172,26 +172,10 @@ impl EngineHandle {
         self.context.counters.dead_letters.add(count);
     }
 
-    /// Starts a producer. Earlier producers with this id are fenced, and their open transaction is aborted before this returns.
-    #[boxed]
-    pub async fn start_producer(&self, id: &TransactionalId, timeout_ms: u64) -> Result<Producer, TransactionError> {
-        self.transactions.start_producer(id, timeout_ms).await
-    }
-
-    /// Begins a transaction. Repeated while the transaction is open, it returns the same one.
-    #[boxed]
-    pub async fn begin_transaction(&self, producer: Producer) -> Result<TransactionHandle, TransactionError> {
-        self.transactions.begin(producer).await
-    }
-
-    /// Adds partitions to a transaction, durably. It must come before a [`PartitionHandle::push`] in the transaction.
-    #[boxed]
-    pub async fn add_partitions(
-        &self,
-        transaction: TransactionHandle,
-        partitions: &[TopicPartition],
-    ) -> Result<(), TransactionError> {
-        self.transactions.add_partitions(transaction, partitions).await
+    /// The transactions. A partition must be added to a transaction before a [`PartitionHandle::push`] in it.
+    #[must_use]
+    pub fn transactions(&self) -> &Transactions {
+        &self.transactions
     }
 
     /// Adds the positions of a group to a transaction, which commits them.
@@ -211,21 +195,5 @@ impl EngineHandle {
     #[must_use]
     pub fn expect_commit(&self, producer: Producer) -> Option<ExpectedCommit> {
         self.context.is_alone().then(|| self.context.expected_commits.expect(producer.id))
-    }
-
-    /// Ends a transaction. Returns when the outcome can be read, with the producer for the next transaction.
-    #[boxed]
-    pub async fn end_transaction(
-        &self,
-        transaction: TransactionHandle,
-        outcome: TransactionOutcome,
-    ) -> Result<Producer, TransactionError> {
-        self.transactions.end(transaction, outcome).await
-    }
-
-    /// Waits until the last transaction of an id can be read, if its outcome is decided.
-    #[boxed]
-    pub async fn wait_for_markers(&self, id: &TransactionalId) -> Result<(), TransactionError> {
-        self.transactions.wait_for_markers(id).await
     }
 }

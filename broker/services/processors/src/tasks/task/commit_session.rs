@@ -70,7 +70,10 @@ enum PendingWrite {
 impl Processors {
     /// Aborts the open transaction of a task, wherever it runs. It can store nothing more before it starts again.
     pub(crate) async fn fence(&self, name: &ProcessorName, task: TaskId) -> Result<Producer, TransactionError> {
-        self.engine.start_producer(&task.transactional_id(name), limits::PROCESSOR_TRANSACTION_TIMEOUT_MS).await
+        self.engine
+            .transactions()
+            .start_producer(&task.transactional_id(name), limits::PROCESSOR_TRANSACTION_TIMEOUT_MS)
+            .await
     }
 }
 
@@ -115,7 +118,7 @@ impl CommitSession {
         partitions: &[TopicPartition],
     ) -> Result<(), Halt> {
         let Some(transaction) = self.begin(processors).await? else { return Ok(()) };
-        Ok(processors.engine.add_partitions(transaction, partitions).await?)
+        Ok(processors.engine.transactions().add_partitions(transaction, partitions).await?)
     }
 
     /// The transaction for outputs and dead letters; none without `exactly-once`.
@@ -144,7 +147,7 @@ impl CommitSession {
         // A transaction usually stores its positions next, without a wait for these records.
         let waits_for_next = matches!(once, Idempotence::Transaction { .. });
         let request = ProduceRequest { records, once, encoding, waits_for_next, ..ProduceRequest::default() };
-        let accepted = match processors.engine.produce(owner, topic, request).await {
+        let accepted = match processors.engine.produce_to(owner, topic, request).await {
             Err(ProduceError::Records(wrong))
                 if wrong
                     .iter()
@@ -225,7 +228,7 @@ impl CommitSession {
     /// Commits a prepared transaction. Returns when it can be read. After an error, the outcome is not known.
     pub(crate) async fn commit(&mut self, processors: &Processors) -> Result<(), Halt> {
         if let Some(transaction) = self.transaction {
-            self.producer = Some(processors.engine.end_transaction(transaction, TransactionOutcome::Commit).await?);
+            self.producer = Some(processors.engine.transactions().end(transaction, TransactionOutcome::Commit).await?);
             self.transaction = None;
         }
         self.ticket.iter_mut().for_each(Ticket::end_work);
@@ -235,7 +238,7 @@ impl CommitSession {
     /// Aborts uncommitted work at once, so that readers do not wait for its timeout. If this fails, the next task does it.
     pub(crate) async fn abort(self, processors: &Processors) {
         if let Some(transaction) = self.transaction
-            && let Err(error) = processors.engine.end_transaction(transaction, TransactionOutcome::Abort).await
+            && let Err(error) = processors.engine.transactions().end(transaction, TransactionOutcome::Abort).await
         {
             tracing::debug!(%transaction, %error, "a transaction of a processor is aborted later");
         }
@@ -251,7 +254,7 @@ impl CommitSession {
     async fn begin(&mut self, processors: &Processors) -> Result<Option<TransactionHandle>, Halt> {
         self.begin_work().await;
         if let (None, Some(producer)) = (self.transaction, self.producer) {
-            self.transaction = Some(processors.engine.begin_transaction(producer).await?);
+            self.transaction = Some(processors.engine.transactions().begin(producer).await?);
         }
         Ok(self.transaction)
     }
