@@ -27,7 +27,7 @@ pub use engine::{CloseError, OpenError};
 pub use groups::{GroupCommitted, GroupError};
 pub use levada_model::{ClusterCause, ClusterError};
 pub use modules::ModuleError;
-pub use queues::{QueueError, RefusedReceipt, SharePartitionError};
+pub use queues::{QueueError, SharePartitionError};
 pub use records::{
     ColdReadError, FetchError, FilteredAt, KafkaProduceError, KafkaReadError, ProduceError, QueryError, RecordFault,
     StoreError,

@@ -1,19 +1,11 @@
 //! Why calls on queues are refused.
 
+use levada_api::RefusedReceipt;
 use levada_coordinator::KafkaMemberError;
-use levada_model::{ClusterError, ConfigError, Denied, GroupName, QueueReceipt, TopicName};
+use levada_model::{ClusterError, ConfigError, Denied, GroupName, TopicName};
 use thiserror::Error;
 
 use crate::{FetchError, GroupError};
-
-/// A receipt whose acknowledgement had no effect.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RefusedReceipt {
-    /// The receipt.
-    pub receipt: QueueReceipt,
-    /// Why it was refused.
-    pub reason: String,
-}
 
 /// Why a call on a queue was refused; nothing was changed unless the variant says so.
 #[derive(Debug, Error)]

@@ -62,8 +62,8 @@ pub use levada_coordinator::{
 pub use levada_engine_errors::{
     AccessError, AdminError, CloseError, ClusterCause, ClusterError, ColdReadError, FetchError, FilteredAt,
     GroupCommitted, GroupError, KafkaProduceError, KafkaReadError, ModuleError, OpenError, ProduceError, QueueError,
-    RecordFault, RedriveError, RedriveFailure, RefusedReceipt, RegistryError, SharePartitionError, StoreError,
-    TopicError, TransactionError,
+    RecordFault, RedriveError, RedriveFailure, RegistryError, SharePartitionError, StoreError, TopicError,
+    TransactionError,
 };
 pub use levada_extension::TopicPartition;
 pub use levada_membership::{ClusterOptions, NodeFailure, RecoveredCluster, RecoveryLosses};

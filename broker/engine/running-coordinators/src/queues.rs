@@ -16,8 +16,9 @@ mod workers;
 use std::sync::{Arc, Weak};
 
 use levada_access_control::PlacesByKey;
+use levada_api::RefusedReceipt;
 use levada_coordinator::{QueueRefusal, QueueScope, QueueView};
-use levada_engine_errors::{GroupError, QueueError, RefusedReceipt};
+use levada_engine_errors::{GroupError, QueueError};
 use levada_model::{Denied, GroupName, LockId, Operation, Principal, Resource, TopicName};
 use levada_node_context::Context;
 use levada_reads::RecentBatches;
@@ -142,9 +143,9 @@ pub fn queue_result<T>(queue: &GroupName, reply: Result<QueueResult<T>, GroupErr
         QueueRefusal::ConsumerGroup => QueueError::ConsumerGroup(queue.clone()),
         QueueRefusal::Active(members) => GroupError::Active(members).into(),
         QueueRefusal::Member(error) => error.into(),
-        QueueRefusal::Receipt(receipt, reason) => {
-            QueueError::LockLost { refused: vec![RefusedReceipt { receipt, reason: reason.to_string() }] }
-        }
+        QueueRefusal::Receipt(receipt, reason) => QueueError::LockLost {
+            refused: vec![RefusedReceipt { receipt: receipt.to_string(), reason: reason.to_string() }],
+        },
         QueueRefusal::OwnDeadLetters(_) | QueueRefusal::TooManyTopics(_) => QueueError::Invalid(refusal.to_string()),
         QueueRefusal::TooManyQueues(_) | QueueRefusal::MemoryFull => QueueError::Full(refusal.to_string()),
         // A topic was created during the call.

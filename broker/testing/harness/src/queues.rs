@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use levada_api::Queue;
+use levada_api::{Queue, RefusedReceipt};
 use levada_engine::{
     Acknowledge, Engine, ExecuteRecord, ExecuteRequest, Executed, GroupStart, PutQueue, QueueError, Receive, Received,
-    RefusedReceipt, TransactionAccept, TransactionError,
+    TransactionAccept, TransactionError,
 };
 use levada_model::{GroupName, Principal, QueueReceipt};
 

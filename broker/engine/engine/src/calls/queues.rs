@@ -1,8 +1,8 @@
 //! Queues: the calls of workers and operators. Their permissions depend on the topics of the queue, so `queues` checks them.
 
-use levada_api::Queue;
+use levada_api::{Queue, RefusedReceipt};
 use levada_coordinator::Start;
-use levada_engine_errors::{QueueError, RefusedReceipt};
+use levada_engine_errors::QueueError;
 use levada_model::{GroupName, LockId, Principal};
 use levada_running_coordinators::{Acknowledge, PutQueue, Receive, Received};
 use levada_threads::boxed;

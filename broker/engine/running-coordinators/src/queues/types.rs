@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use levada_api::RefusedReceipt;
 use levada_coordinator::{Generation, RangeAcknowledgements, ShareMember, Start};
-use levada_engine_errors::{RefusedReceipt, SharePartitionError};
+use levada_engine_errors::SharePartitionError;
 use levada_extension::TopicPartition;
 use levada_model::{HeldBytes, LeaderEpoch, LockId, Offset, QueueReceipt, TopicId, TopicName};
 use levada_reads::Fetched;

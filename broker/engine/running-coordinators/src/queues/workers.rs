@@ -3,8 +3,9 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use levada_api::RefusedReceipt;
 use levada_coordinator::{Acknowledgement, LockRefusal, QueueReceive, QueueScope};
-use levada_engine_errors::{QueueError, RefusedReceipt};
+use levada_engine_errors::QueueError;
 use levada_model::{Denied, GroupName, LockId, Operation, Principal, QueueReceipt, Resource, TopicName, limits};
 use levada_partition::Isolation;
 use levada_reads::{Content, PartitionReader, RangeForm, Span};
@@ -159,7 +160,10 @@ impl Queues {
 }
 
 fn refused(receipts: Vec<(QueueReceipt, LockRefusal)>) -> Vec<RefusedReceipt> {
-    receipts.into_iter().map(|(receipt, reason)| RefusedReceipt { receipt, reason: reason.to_string() }).collect()
+    receipts
+        .into_iter()
+        .map(|(receipt, reason)| RefusedReceipt { receipt: receipt.to_string(), reason: reason.to_string() })
+        .collect()
 }
 
 fn check_lock_ms(lock_ms: Option<u64>) -> Result<(), QueueError> {

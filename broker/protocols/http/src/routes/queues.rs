@@ -8,7 +8,7 @@ mod conversion;
 mod webhook;
 mod work;
 
-pub(crate) use conversion::{acknowledgement, lock_ms, receipts, refused_receipts};
+pub(crate) use conversion::{acknowledgement, lock_ms, receipts};
 
 use utoipa::IntoParams;
 

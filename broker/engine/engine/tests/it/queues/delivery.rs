@@ -60,7 +60,7 @@ fn an_accept_counts_until_the_next_delivery_but_release_and_extend_need_the_lock
         let new = expect(&worker, "b:2").await;
         assert_lock_lost(worker.acknowledge(rejecting(&old[1..])).await);
         let refused = worker.acknowledge(accepting(&old)).await.expect("the first accept is repeated");
-        assert_eq!(refused.iter().map(|it| it.receipt).collect::<Vec<_>>(), [old[1].receipt]);
+        assert_eq!(refused.iter().map(|it| it.receipt.clone()).collect::<Vec<_>>(), [old[1].receipt.to_string()]);
         assert_eq!(worker.describe().await.locked, 1);
 
         worker.accept(&new).await;
@@ -115,7 +115,7 @@ fn a_receive_stores_its_accepts_before_it_waits() {
         let request = Receive { accept: receipts(&old), ..receiving(10, Duration::ZERO) };
         let received = worker.engine.receive(&me(), &worker.queue, request).await.expect("a refusal is no error");
         assert_eq!((received.parts.len(), received.refused.len()), (0, 1));
-        assert_eq!(received.refused[0].receipt, old[0].receipt);
+        assert_eq!(received.refused[0].receipt, old[0].receipt.to_string());
 
         let request = Receive { accept: receipts(&new), ..receiving(10, 60 * SECOND) };
         assert!(timeout(SECOND / 2, worker.try_receive(request)).await.is_err());

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use levada_api::{Acknowledge, Problem, Receive, RefusedReceipt, echo};
+use levada_api::{Acknowledge, Problem, Receive, echo};
 use levada_model::QueueReceipt;
 use levada_model::limits::{
     QUEUE_DELAY_MS_MAX, QUEUE_LOCK_MS, QUEUE_RECEIPTS_MAX, READ_BYTES_DEFAULT, READ_BYTES_MAX, READ_WAIT_MS_MAX,
@@ -64,11 +64,6 @@ pub(crate) fn receipts(pointer: &str, texts: &[String]) -> Result<Vec<QueueRecei
 /// Checks the field `lock_ms`.
 pub(crate) fn lock_ms(value: Option<u64>) -> Result<Option<u64>, Problem> {
     within("/lock_ms", value, QUEUE_LOCK_MS)
-}
-
-/// The refused receipts of a response.
-pub(crate) fn refused_receipts(refused: Vec<levada_engine::RefusedReceipt>) -> Vec<RefusedReceipt> {
-    refused.into_iter().map(|it| RefusedReceipt { receipt: it.receipt.to_string(), reason: it.reason }).collect()
 }
 
 fn size(pointer: &str, value: Option<u64>, most: usize) -> Result<Option<usize>, Problem> {

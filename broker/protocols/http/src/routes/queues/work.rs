@@ -5,7 +5,7 @@ use levada_api::{Acknowledge, Acknowledged, Effect, Receive, ReceivedRecords};
 use levada_engine::QueueError;
 
 use super::QueueParams;
-use super::conversion::{acknowledgement, receipt_lists, receive_request, refused_receipts};
+use super::conversion::{acknowledgement, receipt_lists, receive_request};
 use crate::problems::queues::problem_with_receipts;
 use crate::request::{JsonBody, NoParams, OptionalJsonBody, QueuePath};
 use crate::response::{Json, ProblemResponse};
@@ -44,7 +44,7 @@ pub(super) async fn receive(
         if has_accepts && may_be_late { problem.effect(Effect::Possible) } else { problem }
     })?;
     let records = PieceWriter::of_received(received.parts, form);
-    Ok(throttle.count_response(received_json(records, &refused_receipts(received.refused))?))
+    Ok(throttle.count_response(received_json(records, &received.refused)?))
 }
 
 /// Acknowledge received records
@@ -69,5 +69,5 @@ pub(super) async fn acknowledge(
 ) -> Result<Json<Acknowledged>, ProblemResponse> {
     let refused = engine.acknowledge(&who, &name, acknowledgement(&body)?).await;
     let refused = refused.map_err(|error| problem_with_receipts(error, &receipt_lists(&body)))?;
-    Ok(Json(Acknowledged { refused: refused_receipts(refused) }))
+    Ok(Json(Acknowledged { refused }))
 }

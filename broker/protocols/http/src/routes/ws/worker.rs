@@ -22,7 +22,7 @@ use super::frame_queue::error_frame;
 use super::socket::Outgoing;
 use crate::problems::queues::problem;
 use crate::problems::{denied, fetch, group_name, invalid_field};
-use crate::routes::queues::{lock_ms, refused_receipts};
+use crate::routes::queues::lock_ms;
 use crate::routes::read::{PieceWriter, new_piece};
 use crate::routes::throttle::{Throttle, pause};
 
@@ -169,7 +169,7 @@ impl Worker {
         self.acknowledging.push_back(Box::pin(async move {
             match calls.engine.acknowledge(&calls.who, &calls.queue, request).await {
                 Ok(refused) | Err(QueueError::LockLost { refused }) => {
-                    ServerFrame::Acknowledged { id, refused: refused_receipts(refused) }.to_json().into()
+                    ServerFrame::Acknowledged { id, refused }.to_json().into()
                 }
                 Err(error) => error_frame(id, problem(error)),
             }
