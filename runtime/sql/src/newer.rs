@@ -1,4 +1,4 @@
-//! Finds out whether a document has SQL that older nodes cannot compile. *Newer* SQL needs feature level 12, and the *newest* SQL
+//! Finds out whether a document has SQL that older nodes cannot compile. *Newer* SQL needs feature level 14, and the *newest* SQL
 //! needs level 15.
 //!
 //! Such SQL shows in many places: in the parser, in the choice of a function, and in the conversion of an operand. Each of them
@@ -12,7 +12,7 @@ thread_local! {
     static HAS_NEWEST: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs `compile`, and says whether it has met SQL of level 12.
+/// Runs `compile`, and says whether it has met SQL of level 14.
 pub fn with_newer_sql<R>(compile: impl FnOnce() -> R) -> (R, bool) {
     with_note(&HAS_NEWER, compile)
 }

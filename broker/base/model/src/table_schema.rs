@@ -103,7 +103,7 @@ impl TableSchema {
         Self::parse(schema).or_else(|error| Self::parse_plain(schema).ok_or(error))
     }
 
-    /// The columns that nodes below feature level 9 find: only the schema's own properties, with their own types. None if it has
+    /// The columns that nodes below feature level 14 find: only the schema's own properties, with their own types. None if it has
     /// no such properties, or they reject it.
     pub fn parse_plain(schema: &Value) -> Option<Self> {
         let properties =

@@ -43,12 +43,12 @@ pub(crate) struct Request {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Marks {
     pub(crate) log_start: Offset,
-    /// Nodes below feature level 7 do not report it.
+    /// Nodes below feature level 8 do not report it.
     #[serde(default)]
     pub(crate) local_start: Offset,
     pub(crate) last_stable: Offset,
     pub(crate) high_watermark: Offset,
-    /// Nodes below feature level 6 do not report it.
+    /// Nodes below feature level 8 do not report it.
     #[serde(default)]
     pub(crate) dropped_end: Offset,
     pub(crate) size_bytes: u64,
@@ -118,7 +118,7 @@ pub(crate) enum Answer {
     Repeats(Vec<Repeat>),
     Producers(Vec<ProducerState>),
     Truncated(Result<Offset, PartitionError>),
-    /// The answer of a log that begins at this offset, after records that only the store has. From feature level 7 on.
+    /// The answer of a log that begins at this offset, after records that only the store has. From feature level 8 on.
     Local(Offset, Box<Answer>),
 }
 

@@ -66,13 +66,13 @@ impl TableConfig {
         value_of(set, Self::ENABLE) == true
     }
 
-    /// The same with the columns that nodes below feature level 9 find in these settings.
+    /// The same with the columns that nodes below feature level 14 find in these settings.
     #[must_use]
     pub fn plain(self, set: &BTreeMap<String, Value>) -> Self {
         Self { schema: TableSchema::parse_plain(&value_of(set, SCHEMA)).unwrap_or_default(), ..self }
     }
 
-    /// Whether a change of settings gives columns that nodes below feature level 9 do not find.
+    /// Whether a change of settings gives columns that nodes below feature level 14 do not find.
     #[must_use]
     pub fn needs_forms_level(old: Option<&BTreeMap<String, Value>>, new: &BTreeMap<String, Value>) -> bool {
         new_schema(old, new).is_some_and(|schema| {
