@@ -46,8 +46,8 @@ pub use newer::with_newer_sql;
 pub use once::{OnceOperation, OnceRow, OnceRun, OnceStep};
 pub use over::{OverPlan, OverRows};
 pub use rows::{
-    Columns, GroupRow, GroupRows, RowCall, RowChain, RowJoin, RowOutcome, RowOutput, RowProgram, RowRejection,
-    keeps_places, read_columns, source_rows,
+    Columns, GroupRow, GroupRows, Route, RouteValue, RoutedRecord, RoutingColumn, RoutingTerm, RowCall, RowChain,
+    RowJoin, RowOutcome, RowOutput, RowProgram, RowRejection, keeps_places, read_columns, source_rows,
 };
 pub use types::Type;
 pub use value::{Failure, Members, Value};

@@ -12,6 +12,7 @@ mod group_rows;
 mod joins;
 mod outcome;
 mod program;
+mod routing;
 mod run;
 
 use std::sync::LazyLock;
@@ -33,6 +34,7 @@ pub use joins::RowJoin;
 pub(crate) use joins::bind_key;
 pub use outcome::{RowOutcome, RowOutput, RowRejection};
 pub use program::RowProgram;
+pub use routing::{Route, RouteValue, RoutedRecord, RoutingColumn, RoutingTerm};
 
 /// Each row with which a document reads a topic, with the steps after it.
 #[must_use]

@@ -37,7 +37,7 @@ pub struct Round {
 pub struct PartitionSet {
     context: Arc<Context>,
     /// The memory for the reads of its principal.
-    memory: ByteBudget,
+    pub(crate) memory: ByteBudget,
     isolation: Isolation,
     topics: BTreeMap<TopicId, SeenTopic>,
     positions: BTreeMap<PartitionKey, Offset>,

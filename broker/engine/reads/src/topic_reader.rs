@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use levada_engine_errors::FetchError;
 use levada_metadata::StartPosition;
-use levada_model::{Denied, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
+use levada_model::{ByteBudget, Denied, Offset, Operation, PartitionIndex, Principal, Resource, TopicId, TopicName};
 use levada_node_context::Context;
 use levada_partition::Isolation;
 use levada_threads::boxed;
@@ -152,6 +152,12 @@ impl TopicReader {
     #[must_use]
     pub fn positions(&self) -> Positions {
         self.0.positions().pop().expect("it has one topic")
+    }
+}
+
+impl From<TopicReader> for TopicsReader {
+    fn from(reader: TopicReader) -> Self {
+        reader.0
     }
 }
 
@@ -356,6 +362,12 @@ impl TopicsReader {
     #[must_use]
     pub fn lag(&self) -> u64 {
         self.set.lag()
+    }
+
+    /// The memory for the reads of its principal, for records that the client gets in another way.
+    #[must_use]
+    pub fn memory(&self) -> &ByteBudget {
+        &self.set.memory
     }
 
     /// The number of records that the filter has dropped, each counted once.

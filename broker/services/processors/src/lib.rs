@@ -65,6 +65,7 @@ pub use service::ProcessorService;
 pub use stats::ProcessorStats;
 pub use status::omissions::Freshness;
 pub use status::writers::WriterLag;
+pub use steps::routes::RouteReader;
 pub use steps::slices::Slices;
 pub use steps::stored_records::{ReadSize, StoredRecords};
 pub use stored_queries::{has_wrong_rows, stored_meanings};

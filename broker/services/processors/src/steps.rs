@@ -11,6 +11,7 @@ pub(crate) mod keys;
 pub(crate) mod outcome;
 pub(crate) mod pipeline;
 pub(crate) mod regrouped;
+pub(crate) mod routes;
 pub(crate) mod scan;
 pub(crate) mod slices;
 pub(crate) mod stored_records;

@@ -33,6 +33,12 @@ impl Decoding {
         (!topic.is_internal()).then(|| Self { topic: topic.clone(), decoded, wanted, keeps_stored: false })
     }
 
+    /// For a topic that is read only as this row.
+    pub(super) fn of_row(topic: &TopicName, row: &ProcessorRow) -> Self {
+        let decoded = row.format.reads_stored().map(|is_stored| !is_stored);
+        Self { topic: topic.clone(), decoded, wanted: Some(Arc::new(wanted_by_row(row))), keeps_stored: false }
+    }
+
     /// Lets the outputs keep the stored bytes that a task may write.
     pub(super) fn keep_for_task(&mut self, spec: &ProcessorSpec) {
         // The readers of rows expect the declared formats.
@@ -125,7 +131,7 @@ fn note_stored(stored: &CallBatch, decoded: &CallBatch, outputs: &mut [Output]) 
     Ok(())
 }
 
-fn without_faults(section: CallSection, faults: &[(Offset, SchemaFault)]) -> Result<CallSection, MalformedRecord> {
+pub(super) fn without_faults(section: CallSection, faults: &[(Offset, SchemaFault)]) -> Result<CallSection, MalformedRecord> {
     if faults.is_empty() {
         return Ok(section);
     }

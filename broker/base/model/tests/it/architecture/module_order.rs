@@ -155,6 +155,7 @@ const ORDERS: &[Order] = &[
             "outcome",
             "counts",
             "decoding",
+            "routes",
             "input",
             "slices",
             "stored_records",

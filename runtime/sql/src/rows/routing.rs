@@ -1,0 +1,221 @@
+//! The term of a `WHERE` by which records are routed: `column = value` or `column IN (…)`. Many queries that differ only in their
+//! values then share one computation of the column. Not here: the tables that find queries or rows by a value (`levada_queries`).
+//!
+//! A route only excludes. So values that `=` accepts must have one [`RouteValue`], and others may.
+
+use std::fmt;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+
+use levada_api::{ProcessorDocument, ProcessorRow, ProcessorStep};
+use levada_extension::CallBatch;
+use levada_model::Offset;
+
+use super::chain::RowChain;
+use super::program::{GroupEnd, KeyEnd, RowProgram, ValueEnd};
+use super::source_rows;
+use crate::binder::bind;
+use crate::conversion::Conversion;
+use crate::expression::{Arguments, Bound, Node};
+use crate::syntax::{Expr, ExprKind, Operator, parse_expression};
+use crate::types::Type;
+use crate::value::{Failure, Value};
+
+/// A condition that each row must meet: a column has one of some values.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RoutingTerm {
+    /// The column.
+    pub column: RoutingColumn,
+    /// Sorted, each once. NULL equals nothing, and so is left out.
+    pub values: Vec<RouteValue>,
+}
+
+/// A column of a source, with the conversion that `=` applies to it. So `user = 7` and `user = 'ann'` have different ones.
+#[derive(Clone)]
+pub struct RoutingColumn(Arc<CompiledColumn>);
+
+struct CompiledColumn {
+    row: ProcessorRow,
+    text: String,
+    conversion: Option<Conversion>,
+    /// Gives each row the [text](key_text) of its value as its group.
+    program: RowProgram,
+}
+
+/// The hash of a value. It is the same within one process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct RouteValue(pub u64);
+
+/// The queries that must see a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// Those whose term has this value.
+    Value(RouteValue),
+    /// None, because the column is NULL, or the record deletes a row.
+    Nobody,
+    /// All, because the column cannot be computed. The record gives them a warning, and no row.
+    All,
+}
+
+/// A record with its route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RoutedRecord {
+    /// Its offset.
+    pub offset: Offset,
+    /// Its route.
+    pub route: Route,
+    /// The hash of the key of the row that it replaces. None in a stream, and with [`Route::All`].
+    pub key: Option<u64>,
+}
+
+impl RoutingTerm {
+    /// The first such term in the first condition on a topic. None if the document reads the topic in several ways.
+    #[must_use]
+    pub fn of(document: &ProcessorDocument, topic: &str) -> Option<Self> {
+        let [(row, [ProcessorStep::Select(step), ..])] = source_rows(document, topic)[..] else { return None };
+        Self::in_condition(&parse_expression(step.condition.as_deref()?).ok()?, row)
+    }
+
+    fn in_condition(condition: &Expr, row: &ProcessorRow) -> Option<Self> {
+        let column = match &condition.kind {
+            ExprKind::And(terms) => return terms.iter().find_map(|term| Self::in_condition(term, row)),
+            ExprKind::Binary { operator: Operator::Equal, left, .. } if is_column(left) => left,
+            ExprKind::Binary { operator: Operator::Equal, right, .. } if is_column(right) => right,
+            ExprKind::In { value, is_negated: false, .. } if is_column(value) => value,
+            _ => return None,
+        };
+        let (conversion, constants) = compared_with(bind(condition, &mut RowChain::of_source(row).ok()?).ok()?)?;
+        // JSON and nested values are equal by rules of their own.
+        if constants.iter().any(|it| matches!(it, Value::Json(_) | Value::Array(_) | Value::Map(_) | Value::Struct(_)))
+        {
+            return None;
+        }
+        let mut values: Vec<_> = constants.into_iter().filter(|it| !it.is_null()).map(RouteValue::of).collect();
+        values.sort_unstable();
+        values.dedup();
+        Some(Self { column: RoutingColumn::new(row, column, conversion)?, values })
+    }
+}
+
+impl RoutingColumn {
+    fn new(row: &ProcessorRow, column: &Expr, conversion: Option<Conversion>) -> Option<Self> {
+        let mut chain = RowChain::of_source(row).ok()?;
+        let mut bound = bind(column, &mut chain).ok()?;
+        if let Some(conversion) = conversion.clone() {
+            bound = Bound::new(Type::Null, Node::Convert(bound.into(), conversion), "");
+        }
+        let text = Bound::new(Type::String, Node::Call(Box::new(key_text), vec![bound]), "");
+        let group = GroupEnd::Slots(chain.compute(vec![text]));
+        let program = chain.into_program(KeyEnd::Unchanged, ValueEnd::Arguments(0..0), group);
+        Some(Self(Arc::new(CompiledColumn { row: row.clone(), text: column.to_string(), conversion, program })))
+    }
+
+    /// How the records of its source are read.
+    #[must_use]
+    pub fn row(&self) -> &ProcessorRow {
+        &self.0.row
+    }
+
+    /// The routes of decoded records of one partition, in their order. A record that is missing there has [`Route::All`]. None if the
+    /// batch is malformed or too large; its parts may succeed.
+    #[must_use]
+    pub fn routes(&self, batch: &CallBatch) -> Option<Vec<RoutedRecord>> {
+        let program = &self.0.program;
+        let outcome = program.run(batch).ok().filter(|outcome| !outcome.is_too_large)?;
+        let routes = outcome.outputs.iter().map(|output| {
+            let offset = output.offset;
+            let route = match &output.group {
+                Some(text) => Route::Value(RouteValue(hash(text))),
+                None if outcome.faults.iter().any(|fault| fault.offsets.binary_search(&offset).is_ok()) => Route::All,
+                None => Route::Nobody,
+            };
+            let has_key = program.reader.is_table && route != Route::All;
+            RoutedRecord { offset, route, key: if has_key { output.record.key.as_deref().map(hash) } else { None } }
+        });
+        Some(routes.collect())
+    }
+}
+
+impl PartialEq for RoutingColumn {
+    fn eq(&self, Self(other): &Self) -> bool {
+        self.0.text == other.text && self.0.conversion == other.conversion && self.0.row == other.row
+    }
+}
+
+impl Eq for RoutingColumn {}
+
+impl Hash for RoutingColumn {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.text.hash(state);
+    }
+}
+
+impl fmt::Display for RoutingColumn {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(&self.0.text)
+    }
+}
+
+impl fmt::Debug for RoutingColumn {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(&self.0.text)
+    }
+}
+
+impl RouteValue {
+    fn of(value: Value<'_>) -> Self {
+        let mut text = Vec::new();
+        value.write_key(&mut text);
+        Self(hash(&text))
+    }
+}
+
+/// Whether it is a column, or a field of one.
+fn is_column(expr: &Expr) -> bool {
+    match &expr.kind {
+        ExprKind::Column { .. } => true,
+        ExprKind::Field { value, .. } => is_column(value),
+        _ => false,
+    }
+}
+
+/// For `=` or `IN` on a column: the conversion of the column, and the constants with which its result is compared. They come from
+/// the bound condition, so that they are what the query itself uses.
+fn compared_with(condition: Bound) -> Option<(Option<Conversion>, Vec<Value<'static>>)> {
+    match condition.into_node() {
+        Node::InSet(column, constants) => Some((conversion_of(*column), constants)),
+        Node::Tests { value, mut tests, .. } => match value.constant() {
+            Some(constant) => {
+                let test = tests.pop()?;
+                let constant = match &test.conversion {
+                    Some(conversion) => conversion.apply(constant.clone()).ok()?,
+                    None => constant.clone(),
+                };
+                Some((conversion_of(test.other), vec![constant]))
+            }
+            None => {
+                let conversion = tests.first()?.conversion.clone();
+                let constants = tests.iter().map(|test| test.other.constant().cloned()).collect::<Option<_>>()?;
+                tests.iter().all(|test| test.conversion == conversion).then_some((conversion, constants))
+            }
+        },
+        _ => None,
+    }
+}
+
+fn conversion_of(column: Bound) -> Option<Conversion> {
+    if let Node::Convert(_, conversion) = column.into_node() { Some(conversion) } else { None }
+}
+
+/// Equal values have one text, whatever their types are: `7`, `7.0` and `7e0`.
+fn key_text<'a>(arguments: &mut Arguments<'a, '_>) -> Result<Value<'a>, Failure> {
+    let mut text = Vec::new();
+    arguments.some(0)?.write_key(&mut text);
+    Ok(Value::String(String::from_utf8(text).expect("JSON is UTF-8").into()))
+}
+
+fn hash(bytes: &[u8]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(bytes);
+    hasher.finish()
+}
