@@ -5,6 +5,7 @@
 
 mod calls;
 mod columns;
+mod equalities;
 mod expressions;
 mod foreign;
 mod groups;

@@ -18,6 +18,9 @@ pub struct AuditEntry {
     pub time: Timestamp,
     /// The name of the principal; none if a login has failed.
     pub principal: Option<String>,
+    /// The subject of its ticket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subject: Option<String>,
     /// The id of its token or session.
     pub credential: Option<CredentialId>,
     /// The address of the client.
@@ -61,6 +64,7 @@ impl AuditEntry {
         Self {
             time,
             principal: Some(who.as_str().to_owned()),
+            subject: who.subject().map(ToString::to_string),
             credential: who.read_login(|login| login.credential),
             address: who.source().address,
             action: action.to_owned(),

@@ -82,6 +82,9 @@ pub enum LoginError {
     /// A connection tried to continue as another principal.
     #[error("the credential belongs to another principal than this connection; open a new connection")]
     OtherPrincipal,
+    /// A connection tried to continue with the ticket of another subject.
+    #[error("the credential has another subject than the ticket of this connection; open a new connection")]
+    OtherSubject,
 }
 
 impl ExternalIdentity {

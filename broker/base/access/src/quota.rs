@@ -44,6 +44,9 @@ pub struct QuotaExceeded {
     pub limit: NonZeroU64,
     /// The time after which a request passes again.
     pub wait: Duration,
+    /// Whether `limit` is only the share of one subject of tickets.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_of_subject: bool,
 }
 
 /// The balances of one principal.
@@ -99,6 +102,18 @@ impl Quotas {
         *self == Self::default()
     }
 
+    /// The [share](share_of) of each limit that one subject of the principal's tickets may use.
+    #[must_use]
+    pub fn of_subject(self) -> Self {
+        Self(self.0.map(|limit| NonZeroU64::new(share_of(as_size(limit?)) as u64)))
+    }
+
+    /// What [`of_subject`](Self::of_subject) leaves of each limit, and at least 1.
+    #[must_use]
+    pub fn reserve(self) -> Self {
+        Self(self.0.map(|limit| Some(reserve_of(limit?).unwrap_or(NonZeroU64::MIN))))
+    }
+
     /// These limits, and those of `defaults` where there is none.
     pub(crate) fn or(self, defaults: Self) -> Self {
         Self(Quota::ALL.map(|quota| self.get(quota).or(defaults.get(quota))))
@@ -120,7 +135,8 @@ impl QuotaExceeded {
 
 impl fmt::Display for QuotaExceeded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the principal has reached its quota of {} {} at this node; ", self.limit, self.quota.as_str())?;
+        let whose = if self.is_of_subject { "subject of the ticket" } else { "principal" };
+        write!(f, "the {whose} has reached its quota of {} {} at this node; ", self.limit, self.quota.as_str())?;
         match self.quota {
             Quota::Connections => f.write_str("close a connection"),
             _ => write!(f, "retry after {} ms", self.wait.as_millis()),
@@ -134,7 +150,8 @@ impl Balances {
     /// # Errors
     /// When it is not.
     pub fn check(&mut self, quota: Quota, limit: NonZeroU64, now: Tick) -> Result<(), QuotaExceeded> {
-        self.each[quota as usize].wait(limit, now).map_or(Ok(()), |wait| Err(QuotaExceeded { quota, limit, wait }))
+        let wait = self.each[quota as usize].wait(limit, now);
+        wait.map_or(Ok(()), |wait| Err(QuotaExceeded { quota, limit, wait, is_of_subject: false }))
     }
 
     /// Subtracts from a balance, which may become negative.
@@ -202,6 +219,13 @@ impl Balance {
 
 /// The reserve of a quota, if a request of this size fits it.
 fn reserve_for(limit: NonZeroU64, bytes: usize) -> Option<NonZeroU64> {
-    let limit = usize::try_from(limit.get()).unwrap_or(usize::MAX);
-    NonZeroU64::new((limit - share_of(limit)) as u64).filter(|reserve| bytes as u64 <= reserve.get())
+    reserve_of(limit).filter(|reserve| bytes as u64 <= reserve.get())
+}
+
+fn reserve_of(limit: NonZeroU64) -> Option<NonZeroU64> {
+    NonZeroU64::new((as_size(limit) - share_of(as_size(limit))) as u64)
+}
+
+fn as_size(limit: NonZeroU64) -> usize {
+    usize::try_from(limit.get()).unwrap_or(usize::MAX)
 }

@@ -1,5 +1,5 @@
-//! Tickets: short-lived credentials for a web page, which read some topics. They are signed and not stored, so a ticket costs no
-//! change of the metadata. The form is `lvt_CLAIMS.SIGNATURE`: JSON and its HMAC-SHA-256, both in Base64 for URLs.
+//! Tickets: short-lived credentials for a web page, which name what the page may do. They are signed and not stored, so a ticket costs
+//! no change of the metadata. The form is `lvt_CLAIMS.SIGNATURE`: JSON and its HMAC-SHA-256, both in Base64 for URLs.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use levada_model::{CredentialId, Login, base64_bytes};
 use serde::{Deserialize, Serialize};
 
-use crate::Secret;
+use crate::{QuerySecret, Secret};
 
 const PREFIX: &str = "lvt_";
 
@@ -19,7 +19,7 @@ const PREFIX: &str = "lvt_";
 pub struct Ticket {
     /// The name of the principal that made it.
     pub principal: String,
-    /// The login of that principal, with the topics and the end of the ticket.
+    /// The login of that principal, with the end of the ticket and all that it allows.
     pub login: Login,
     /// The operator token that made it. Only its node knows that one.
     pub operator_token: Option<CredentialId>,
@@ -58,6 +58,16 @@ impl TicketKey {
         let (claims, signature) = text.strip_prefix(PREFIX)?.split_once('.')?;
         hmac::verify(&self.hmac(), claims.as_bytes(), &BASE64_URL_SAFE_NO_PAD.decode(signature).ok()?).ok()?;
         serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(claims).ok()?).ok()
+    }
+
+    /// The keys of a principal's query with these parameters, each as JSON text.
+    pub fn query_secret<'a>(
+        &self,
+        principal: &'a str,
+        sql: &'a str,
+        params: impl Iterator<Item = &'a str>,
+    ) -> QuerySecret {
+        QuerySecret::derive(&self.0, &mut [principal, sql].into_iter().chain(params))
     }
 
     fn hmac(&self) -> hmac::Key {

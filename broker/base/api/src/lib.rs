@@ -37,6 +37,7 @@ mod settings;
 mod sql;
 mod store;
 pub mod strict;
+mod ticket;
 mod time;
 mod topics;
 mod traffic;
@@ -61,8 +62,8 @@ pub use groups::{
     ReadGroup, RefusedCommit, RejectRecords, ResetCause, SetGroupOffset, SetGroupOffsets, SetGroupOffsetsResult,
 };
 pub use login::{
-    CreateSession, CreateTicket, CreateToken, CreatedTicket, CreatedToken, LoginCode, LoginInfo, LoginWarning,
-    LoginWarningCode, RotateToken, SecretText, Token, TokenList, Whoami,
+    CreateSession, CreateToken, CreatedToken, LoginCode, LoginInfo, LoginWarning, LoginWarningCode, RotateToken,
+    SecretText, Token, TokenList, Whoami,
 };
 pub use modules::{
     AlterModule, DryRunDifference, DryRunFault, DryRunGroup, DryRunMember, DryRunModule, DryRunOutput, DryRunSide,
@@ -110,13 +111,14 @@ pub use samples::{
 pub use schema_dry_run::{DryRunSchema, SchemaBreak, SchemaBreakKind, SchemaDryRun};
 pub use settings::{TopicSetting, TopicSettingList};
 pub use sql::{
-    RunningQuery, RunningQueryList, SqlChunk, SqlColumn, SqlColumns, SqlDone, SqlKind, SqlLine, SqlLineFields,
-    SqlLineType, SqlRequest, SqlResult,
+    HolderLine, RunningQuery, RunningQueryList, SqlChunk, SqlColumn, SqlColumns, SqlDone, SqlKind, SqlLine,
+    SqlLineFields, SqlLineType, SqlRequest, SqlResult,
 };
 pub use store::{
     Backup, BackupList, BadObject, BehindPartition, FailedUpload, IcebergTable, ObjectKind, RestoreTopic,
     RestoredOffsets, RestoredTopic, SavedOffset, Store, StoreCheck, StoreState, StoreTotals, StoredBackup, Tier,
 };
+pub use ticket::{CreateTicket, CreateTicketQuery, CreateTicketWrite, CreatedTicket, NamedQuery};
 pub use time::{read_time, timestamp_note};
 pub use topics::{
     AlterTopic, CompactedPartition, CompactedTopic, Compaction, CompactionError, CreateTopic, LostOffsets, Partition,

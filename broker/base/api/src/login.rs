@@ -1,4 +1,4 @@
-//! The login: sessions, tokens and tickets. Not here: principals, grants and quotas (`access`).
+//! The login: sessions and tokens. Not here: tickets (`ticket`), and principals, grants and quotas (`access`).
 
 use std::fmt;
 
@@ -174,27 +174,4 @@ pub struct TokenList {
     /// The `cursor` of the next page; null on the last page.
     #[schema(required = true)]
     pub next_cursor: Option<String>,
-}
-
-/// A ticket to create.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(example = json!({"topics": ["orders"]}))]
-pub struct CreateTicket {
-    /// The 1 to 20 topics that it reads.
-    pub topics: Vec<String>,
-    /// How long it is valid; 10 minutes if it is absent, at most a day.
-    #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 86400000)]
-    pub lifetime_ms: Option<u64>,
-}
-
-/// A new ticket.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct CreatedTicket {
-    /// The value for `?ticket=`.
-    #[schema(value_type = String)]
-    pub ticket: SecretText,
-    /// When it ends.
-    pub expires_at: i64,
 }

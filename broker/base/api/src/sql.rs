@@ -3,11 +3,13 @@
 //! Not here: the language (`levada_sql`), and the parts of a processor's document that SQL adds (`processors`).
 
 mod chunk;
+mod holder_line;
 mod line;
 mod request;
 mod running;
 
 pub use chunk::SqlChunk;
+pub use holder_line::HolderLine;
 pub use line::{SqlColumn, SqlColumns, SqlDone, SqlKind, SqlLine, SqlLineFields, SqlLineType, SqlResult};
 pub use request::SqlRequest;
 pub use running::{RunningQuery, RunningQueryList};

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
-use crate::{Principal, leaves_reserve, share_of};
+use crate::{Principal, leaves_reserve, share_of, share_of_subject};
 
 /// A user may exceed the limit while the others together use less than this part (1/N) of it.
 const LITTLE_PART: usize = 4;
@@ -20,6 +20,8 @@ pub struct ByteBudget {
     owner: Principal,
     /// The bytes of all users of one principal, if the reserve applies to it.
     of_principal: Option<Arc<AtomicUsize>>,
+    /// The same for one subject of its tickets.
+    of_subject: Option<Arc<AtomicUsize>>,
 }
 
 #[derive(Debug, Default)]
@@ -29,7 +31,24 @@ struct Total {
     beyond_shares: AtomicUsize,
     bytes_max: usize,
     free_bytes: usize,
-    principals: RwLock<HashMap<Box<str>, Arc<AtomicUsize>>>,
+    accounts: RwLock<HashMap<Box<str>, Arc<AtomicUsize>>>,
+}
+
+impl Total {
+    /// The bytes of a principal, or of a subject.
+    fn account(&self, name: &str) -> Arc<AtomicUsize> {
+        if let Some(known) = self.accounts.read().unwrap_or_else(PoisonError::into_inner).get(name) {
+            return known.clone();
+        }
+        let mut accounts = self.accounts.write().unwrap_or_else(PoisonError::into_inner);
+        if accounts.len() == accounts.capacity() {
+            accounts.retain(|_, used| Arc::strong_count(used) > 1);
+            // Otherwise each new account could repeat this scan.
+            let count = accounts.len();
+            accounts.reserve(count);
+        }
+        accounts.entry(name.into()).or_default().clone()
+    }
 }
 
 impl Default for ByteBudget {
@@ -44,24 +63,15 @@ impl ByteBudget {
     #[must_use]
     pub fn new(bytes_max: usize, free_bytes: usize) -> Self {
         let total = Arc::new(Total { bytes_max, free_bytes, ..Total::default() });
-        Self { total, owner: Principal::broker(), of_principal: None }
+        Self { total, owner: Principal::broker(), of_principal: None, of_subject: None }
     }
 
     /// The same budget for the users of one principal. Together they leave the [reserve](share_of) to the others.
     #[must_use]
     pub fn of(&self, who: &Principal) -> Self {
-        let of_principal = leaves_reserve(who).then(|| {
-            if let Some(known) = self.total.principals.read().unwrap_or_else(PoisonError::into_inner).get(who.as_str())
-            {
-                return known.clone();
-            }
-            let mut principals = self.total.principals.write().unwrap_or_else(PoisonError::into_inner);
-            if principals.len() == principals.capacity() {
-                principals.retain(|_, used| Arc::strong_count(used) > 1);
-            }
-            principals.entry(who.as_str().into()).or_default().clone()
-        });
-        Self { total: self.total.clone(), owner: who.clone(), of_principal }
+        let of_principal = leaves_reserve(who).then(|| self.total.account(who.as_str()));
+        let of_subject = who.subject().is_some().then(|| self.total.account(who.account()));
+        Self { total: self.total.clone(), owner: who.clone(), of_principal, of_subject }
     }
 
     /// The principal whose memory this is. The work on that memory is its work too.
@@ -112,8 +122,16 @@ impl ByteBudget {
         self.total.used.load(Ordering::Relaxed)
     }
 
-    /// What the users of the principal have and may have, while all users have `used`. Without a principal, the same for all users.
+    /// What the users of the owner have and may have, while all users have `used`.
     fn own_and_allowed(&self, used: usize) -> (usize, usize) {
+        let (of_principal, allowed) = self.principal_and_allowed(used);
+        let Some(own) = &self.of_subject else { return (of_principal, allowed) };
+        let own = own.load(Ordering::Relaxed);
+        (own, share_of_subject(allowed, of_principal, own))
+    }
+
+    /// The same for the principal with all its subjects. Without a principal, the same for all users.
+    fn principal_and_allowed(&self, used: usize) -> (usize, usize) {
         let Total { beyond_shares, bytes_max, .. } = &*self.total;
         let counted = used.saturating_sub(beyond_shares.load(Ordering::Relaxed));
         let Some(own) = &self.of_principal else { return (counted, *bytes_max) };
@@ -131,6 +149,9 @@ impl ByteBudget {
 
     /// `change` wraps around if it is negative.
     fn count_for_principal(&self, change: usize) {
+        if let Some(own) = &self.of_subject {
+            own.fetch_add(change, Ordering::Relaxed);
+        }
         if let Some(own) = &self.of_principal {
             let before = own.fetch_add(change, Ordering::Relaxed);
             let [before, after] =

@@ -35,6 +35,7 @@ mod shared_map;
 mod split_mix;
 mod table_schema;
 mod text;
+mod ticket;
 mod time;
 mod transaction;
 pub mod varint;
@@ -69,7 +70,7 @@ pub use rare_warning::RareWarning;
 pub use rate::{Rate, RateMeter};
 pub use receipt::{QueueReceipt, ReceiptError};
 pub use record::{Header, Record};
-pub use reserve::{ShareUse, ShareUsed, check_share, leaves_reserve, share_of};
+pub use reserve::{ShareUse, ShareUsed, check_share, leaves_reserve, share_of, share_of_subject};
 pub use scalar::{IntegerError, Number, parse_base64, parse_boolean, parse_integer};
 pub use schema::{
     Compatibility, CompatibilityPolicy, DecodedSchemas, RecordPart, RegistryMode, RequiredSchemas, SchemaChoice,
@@ -79,6 +80,7 @@ pub use shared_map::{SharedEntries, SharedMap};
 pub use split_mix::SplitMix;
 pub use table_schema::{ColumnType, SchemaError, TableColumn, TableSchema};
 pub use text::{BYTE_ORDER_MARK, Unmarked, is_blank};
+pub use ticket::{TicketQuery, TicketRights, TicketSubject, TicketWrite};
 pub use time::{
     Counting, ExactTime, TimeCause, TimeDoubt, TimeError, TimeReading, TimeUnit, parse_date, parse_date_ns, span_text,
 };

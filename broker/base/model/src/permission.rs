@@ -94,6 +94,8 @@ pub enum DenialCause {
     Reserved,
     /// The client has a ticket for something else.
     Ticket,
+    /// A ticket may write to the topic, but not this request. Only the node that receives the request has this cause.
+    TicketWrite,
     /// Another principal has joined the group as this member.
     OtherMember,
     /// The client has not logged in.
@@ -216,7 +218,11 @@ impl fmt::Display for Denied {
                 "name a topic of your own WITH (DEAD_LETTER_TOPIC='…'), or set ON_ERROR to 'skip' or 'pause'"
             }
             DenialCause::Reserved => "the broker's own topics need the permission to alter the cluster",
-            DenialCause::Ticket => "a ticket only reads its own topics",
+            DenialCause::Ticket => "a ticket only reads its own topics, and runs the queries and writes that it names",
+            DenialCause::TicketWrite => {
+                "a ticket writes only values: send no other key or header than the ticket has, and no partition, timestamp, \
+                 schema, producer, transaction or expected offset"
+            }
             DenialCause::OtherMember => "the member belongs to another principal",
         };
         write!(f, "{principal} may not {} {}; {remedy}", operation.as_str(), kind.with_name(resource))

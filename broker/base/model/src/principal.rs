@@ -9,7 +9,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::{Timestamp, TopicName};
+use crate::{TicketQuery, TicketRights, TicketSubject, TicketWrite, Timestamp, TopicName};
 
 const ANONYMOUS: &str = "anonymous";
 const BROKER: &str = "broker";
@@ -26,6 +26,10 @@ struct Identity {
     name: Box<str>,
     login: RwLock<Login>,
     source: RequestSource,
+    /// That of the first login. A renewal keeps it.
+    subject: Option<TicketSubject>,
+    /// If this is the holder of a ticket with a subject: who runs the ticket's queries and writes.
+    maker: Option<Principal>,
 }
 
 /// What a principal's credential adds to its name. The default is the name alone, as the owner of a processor has it.
@@ -37,8 +41,14 @@ pub struct Login {
     pub expires: Option<Timestamp>,
     /// The groups that a JWT names, each as `group:NAME`.
     pub groups: Vec<String>,
-    /// The topics of a ticket. It may read them, and do nothing else.
+    /// The topics of a ticket. It may read them, and every other check denies it. Each ticket has this list, even if it is empty.
     pub ticket_topics: Option<Vec<TopicName>>,
+    /// The name of a ticket's subject. Each ticket with rights has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ticket_subject: Option<Arc<str>>,
+    /// The queries and writes of a ticket. Calls between nodes do not carry them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ticket_rights: Option<Arc<TicketRights>>,
 }
 
 /// Where a request comes from, for the audit topic.
@@ -68,6 +78,13 @@ enum SerializedPrincipal {
     LoggedIn { name: String, login: Login },
 }
 
+impl Login {
+    /// The login of a ticket's maker: all permissions of its credential, until the ticket ends.
+    fn of_maker(&self) -> Self {
+        Self { ticket_topics: None, ticket_rights: None, ..self.clone() }
+    }
+}
+
 impl Principal {
     /// The names that no stored principal can have.
     pub const RESERVED_NAMES: [&str; 3] = [ANONYMOUS, BROKER, OPERATOR];
@@ -75,7 +92,10 @@ impl Principal {
     /// A principal that has logged in.
     #[must_use]
     pub fn new(name: &str, login: Login, source: RequestSource) -> Self {
-        Self(Arc::new(Identity { name: name.into(), login: RwLock::new(login), source }))
+        let subject = login.ticket_subject.as_deref().map(|subject| TicketSubject::new(name, subject));
+        let is_holder = subject.is_some() && login.ticket_topics.is_some();
+        let maker = is_holder.then(|| Self::new(name, login.of_maker(), source.clone()));
+        Self(Arc::new(Identity { name: name.into(), login: RwLock::new(login), source, subject, maker }))
     }
 
     /// The principal with this stored name.
@@ -102,10 +122,43 @@ impl Principal {
         Self::named(OPERATOR)
     }
 
-    /// The name. Logs contain it, and idempotency keys belong to it.
+    /// The name. Logs contain it.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0.name
+    }
+
+    /// The subject of its ticket.
+    #[must_use]
+    pub fn subject(&self) -> Option<&TicketSubject> {
+        self.0.subject.as_ref()
+    }
+
+    /// A text that differs for each principal, and for each subject of its tickets. Idempotency keys belong to it.
+    #[must_use]
+    pub fn account(&self) -> &str {
+        self.subject().map_or(self.as_str(), TicketSubject::account)
+    }
+
+    /// Whether it is a ticket's maker, from [`ticket_query`](Self::ticket_query) or [`ticket_write`](Self::ticket_write). What it
+    /// reads is more than its client may see.
+    #[must_use]
+    pub fn acts_for_ticket(&self) -> bool {
+        self.0.subject.is_some() && self.0.maker.is_none()
+    }
+
+    /// The query of this name in its ticket, and the principal that runs that query.
+    #[must_use]
+    pub fn ticket_query(&self, name: &str) -> Option<(&Self, Arc<TicketQuery>)> {
+        let maker = self.0.maker.as_ref()?;
+        self.read_login(|login| Some((maker, login.ticket_rights.as_ref()?.queries.get(name)?.clone())))
+    }
+
+    /// What its ticket may write to this topic, and the principal that writes it.
+    #[must_use]
+    pub fn ticket_write(&self, topic: &TopicName) -> Option<(&Self, Arc<TicketWrite>)> {
+        let maker = self.0.maker.as_ref()?;
+        self.read_login(|login| Some((maker, login.ticket_rights.as_ref()?.writes.get(topic)?.clone())))
     }
 
     /// Whether the client has not logged in.
@@ -125,8 +178,11 @@ impl Principal {
         read(&self.0.login.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Replaces the login of this principal and of all its clones.
+    /// Replaces the login of this principal, of all its clones, and of its ticket's maker.
     pub fn renew(&self, login: Login) {
+        if let Some(maker) = &self.0.maker {
+            maker.renew(login.of_maker());
+        }
         *self.0.login.write().unwrap_or_else(PoisonError::into_inner) = login;
     }
 
@@ -181,7 +237,7 @@ impl From<SerializedPrincipal> for Principal {
 impl From<Principal> for SerializedPrincipal {
     fn from(principal: Principal) -> Self {
         let name = principal.as_str().to_owned();
-        let login = principal.read_login(Login::clone);
+        let login = Login { ticket_rights: None, ..principal.read_login(Login::clone) };
         if login == Login::default() { Self::Name(name) } else { Self::LoggedIn { name, login } }
     }
 }

@@ -4,6 +4,8 @@
 //! queue of another principal never delays it. Then the work waits for a turn, which is a core. It offers its turn to others at its
 //! [steps](levada_model::give_way), and it ends there if its caller is gone.
 //!
+//! A subject of tickets has one job at a time, so the subjects of a principal take turns for its places.
+//!
 //! The places of modules are the threads of their host, so their jobs [only take turns](Turns::run_here).
 //!
 //! Not here: which work is heavy (`cpu_work`), and the sums of the turns (`work_time`).
@@ -15,7 +17,7 @@ use std::sync::{Arc, Weak};
 use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
-use levada_model::{Principal, in_background, run_while};
+use levada_model::{Principal, TicketSubject, in_background, run_while};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 
@@ -49,6 +51,8 @@ struct Cores {
     /// For the further work of all principals.
     shared_places: Arc<Semaphore>,
     accounts: Mutex<HashMap<Principal, Weak<Account>>>,
+    /// The one place of each subject that has work.
+    subjects: Mutex<HashMap<TicketSubject, Weak<Semaphore>>>,
     queue: Mutex<Queue>,
     /// The number of turns that have begun.
     round: AtomicU64,
@@ -97,6 +101,7 @@ impl Turns {
             own_places: Arc::new(Semaphore::new(own_places)),
             shared_places: Arc::new(Semaphore::new(shared_places)),
             accounts: Mutex::default(),
+            subjects: Mutex::default(),
             queue: Mutex::default(),
             round: AtomicU64::new(0),
         }))
@@ -118,7 +123,12 @@ impl Turns {
     #[boxed]
     async fn run_any(&self, who: &Principal, work: Box<dyn FnOnce() -> AnyResult + Send>) -> AnyResult {
         let bill = WorkBill::current();
-        let account = self.0.account_of(&bill.as_ref().map_or_else(|| who.clone(), |bill| bill.payer_for(who)));
+        let payer = bill.as_ref().map_or_else(|| who.clone(), |bill| bill.payer_for(who));
+        let place_of_subject = match payer.subject() {
+            Some(subject) => Some(self.0.place_of(subject).acquire_owned().await),
+            None => None,
+        };
+        let account = self.0.account_of(&payer);
         let kept = self.0.own_places.clone().acquire_owned();
         let shared = self.0.shared_places.clone().acquire_owned();
         let place = account.own_place.take_or(kept, shared).await;
@@ -129,7 +139,7 @@ impl Turns {
         let is_background = self.0.kind == WorkKind::Query;
         let done = run_blocking(move || {
             // Held until the work has ended, even if its caller is gone.
-            let _place = place;
+            let _places = (place, place_of_subject);
             if !queued.may_continue() {
                 return None;
             }
@@ -145,6 +155,22 @@ impl Turns {
 }
 
 impl Cores {
+    fn place_of(&self, subject: &TicketSubject) -> Arc<Semaphore> {
+        let mut subjects = self.subjects.lock();
+        if let Some(place) = subjects.get(subject).and_then(Weak::upgrade) {
+            return place;
+        }
+        if subjects.len() == subjects.capacity() {
+            subjects.retain(|_, place| place.strong_count() > 0);
+            // Otherwise each new subject could repeat this scan.
+            let count = subjects.len();
+            subjects.reserve(count);
+        }
+        let place = Arc::new(Semaphore::new(1));
+        subjects.insert(subject.clone(), Arc::downgrade(&place));
+        place
+    }
+
     fn account_of(&self, who: &Principal) -> Arc<Account> {
         let mut accounts = self.accounts.lock();
         if let Some(account) = accounts.get(who).and_then(Weak::upgrade) {
@@ -267,7 +293,7 @@ mod tests {
     use std::sync::atomic::AtomicBool;
     use std::sync::mpsc;
 
-    use levada_model::give_way;
+    use levada_model::{Login, RequestSource, give_way};
     use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
     use tokio::task::JoinSet;
 
@@ -275,9 +301,8 @@ mod tests {
     use crate::work_times;
 
     /// Work that reports its start. Its end closes the channel.
-    fn run_endless(callers: &mut JoinSet<()>, turns: &Turns, name: &str, began: &UnboundedSender<()>) {
+    fn run_endless(callers: &mut JoinSet<()>, turns: &Turns, who: Principal, began: &UnboundedSender<()>) {
         let turns = turns.clone();
-        let who = Principal::named(name);
         let began = began.clone();
         let work = move || {
             began.send(()).expect("the test listens");
@@ -294,7 +319,7 @@ mod tests {
         let (began, mut begun) = unbounded_channel();
         let mut callers = JoinSet::new();
         for name in ["a", "b", "c", "d"] {
-            (0..20).for_each(|_| run_endless(&mut callers, &turns, name, &began));
+            (0..20).for_each(|_| run_endless(&mut callers, &turns, Principal::named(name), &began));
         }
         for _ in 0..4 + 3 {
             begun.recv().await.expect("the own places and the shared ones are used");
@@ -303,6 +328,24 @@ mod tests {
         assert!(begun.is_empty(), "more work has begun than there are places");
         drop((callers, began));
         while begun.recv().await.is_some() {}
+    }
+
+    #[tokio::test]
+    async fn endless_work_of_one_subject_lets_another_subject_of_the_same_principal_pass() {
+        let turns = Turns::new(WorkKind::Schema, 1);
+        let (began, mut begun) = unbounded_channel();
+        let mut callers = JoinSet::new();
+        let [greedy, modest] = ["greedy", "modest"].map(|subject| {
+            Principal::new(
+                "shop",
+                Login { ticket_subject: Some(subject.into()), ..Login::default() },
+                RequestSource::default(),
+            )
+        });
+        (0..20).for_each(|_| run_endless(&mut callers, &turns, greedy.clone(), &began));
+        begun.recv().await.expect("its first job begins");
+        turns.run(&modest, || ()).await;
+        assert!(begun.is_empty(), "a subject has two jobs at a time");
     }
 
     #[tokio::test]
@@ -319,7 +362,7 @@ mod tests {
         };
         callers.spawn(async move { own.run(&Principal::named("stuck"), stuck).await });
         begun.recv().await.expect("it begins");
-        run_endless(&mut callers, &turns, "stuck", &began);
+        run_endless(&mut callers, &turns, Principal::named("stuck"), &began);
         turns.run(&Principal::named("other"), || ()).await;
         assert!(begun.is_empty(), "one principal has two turns on one core");
 

@@ -1,5 +1,5 @@
 //! A number of places that principals share, such as those of running queries. Each principal leaves the [reserve](levada_model::share_of) to the
-//! others, and waiting principals take turns.
+//! others, and so does each subject of its tickets. Waiting calls of different principals and subjects take turns.
 //!
 //! Not here: shared memory (`levada_model::ByteBudget`).
 
@@ -7,7 +7,9 @@ use std::collections::{HashMap, VecDeque};
 use std::hash::Hash;
 use std::sync::Arc;
 
-use levada_model::{Principal, ShareUse, ShareUsed, check_share};
+use levada_model::{
+    Principal, ShareUse, ShareUsed, TicketSubject, check_share, leaves_reserve, share_of, share_of_subject,
+};
 use levada_threads::boxed;
 use parking_lot::Mutex;
 use thiserror::Error;
@@ -44,6 +46,14 @@ pub enum NoPlace {
     /// The free ones are for other principals.
     #[error(transparent)]
     Reserved(#[from] ShareUsed),
+    /// The free ones are for other subjects of the principal's tickets.
+    #[error("the subject {subject} has its share of the {what}, and the rest is in use or reserved for others")]
+    SubjectShare {
+        /// The subject.
+        subject: TicketSubject,
+        /// What the places are for.
+        what: &'static str,
+    },
 }
 
 struct Shared {
@@ -56,6 +66,7 @@ struct Shared {
 struct State {
     taken: usize,
     taken_by: HashMap<Principal, usize>,
+    taken_by_subject: HashMap<TicketSubject, usize>,
     /// The principal whose turn is next comes first. Each waits because no place is free, or because it has its whole share.
     waiting: VecDeque<(Principal, VecDeque<oneshot::Sender<Place>>)>,
 }
@@ -91,7 +102,7 @@ impl Places {
         let mut state = self.0.state.lock();
         self.take_in(&mut state, who).map_err(|_| {
             let (sender, receiver) = oneshot::channel();
-            match state.waiting.iter_mut().find(|(waiting, _)| waiting == who) {
+            match state.waiting.iter_mut().find(|(waiting, _)| waiting.account() == who.account()) {
                 Some((_, calls)) => {
                     if calls.len() == calls.capacity() {
                         calls.retain(|call| !call.is_closed());
@@ -111,6 +122,15 @@ impl Places {
         }
         let own = state.taken_by.get(who).copied().unwrap_or(0);
         check_share(who, what, limit, ShareUse { all: state.taken, own, new: 1 })?;
+        if let Some(subject) = who.subject() {
+            let left = limit - (state.taken - own);
+            let allowed = if leaves_reserve(who) { share_of(left) } else { left };
+            let of_subject = state.taken_by_subject.get(subject).copied().unwrap_or(0);
+            if of_subject >= share_of_subject(allowed, own, of_subject) {
+                return Err(NoPlace::SubjectShare { subject: subject.clone(), what });
+            }
+            state.taken_by_subject.insert(subject.clone(), of_subject + 1);
+        }
         state.taken += 1;
         state.taken_by.insert(who.clone(), own + 1);
         Ok(Place { places: self.clone(), who: who.clone() })
@@ -166,10 +186,9 @@ impl Drop for Place {
     fn drop(&mut self) {
         let mut state = self.places.0.state.lock();
         state.taken -= 1;
-        let own = state.taken_by.get_mut(&self.who).expect("it has this place");
-        *own -= 1;
-        if *own == 0 {
-            state.taken_by.remove(&self.who);
+        count_down(&mut state.taken_by, &self.who);
+        if let Some(subject) = self.who.subject() {
+            count_down(&mut state.taken_by_subject, subject);
         }
         let turns: Vec<_> = std::iter::from_fn(|| self.places.next_turn(&mut state)).collect();
         drop(state);
@@ -180,11 +199,35 @@ impl Drop for Place {
     }
 }
 
+fn count_down<K: Eq + Hash>(counts: &mut HashMap<K, usize>, key: &K) {
+    let count = counts.get_mut(key).expect("it has a place");
+    *count -= 1;
+    if *count == 0 {
+        counts.remove(key);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
+    use levada_model::{Login, RequestSource};
 
     use super::*;
+
+    #[test]
+    fn the_subjects_of_a_principal_divide_its_share_and_leave_the_reserve_of_other_principals() {
+        for (principal, expected) in [("shop", [562, 141, 35]), ("anonymous", [750, 187, 47])] {
+            let places = Places::new(1_000, "places");
+            let taken = ["a", "b", "c"].map(|subject| {
+                let login = Login { ticket_subject: Some(subject.into()), ..Login::default() };
+                let who = Principal::new(principal, login, RequestSource::default());
+                std::iter::from_fn(|| places.try_take(&who).ok()).collect::<Vec<_>>()
+            });
+            assert_eq!(taken.each_ref().map(Vec::len), expected, "{principal}");
+            drop(taken);
+            assert!(places.0.state.lock().taken_by_subject.is_empty());
+        }
+    }
 
     #[test]
     fn a_principal_leaves_the_reserve_and_its_long_queue_delays_another_by_one_turn() {

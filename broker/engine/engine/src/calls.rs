@@ -23,9 +23,11 @@ mod records;
 mod redrive;
 mod registry;
 mod replicas;
+mod tickets;
 mod topics;
 mod transactions;
 
 pub use access::OwnAccess;
 pub use credentials::{Issued, NewToken, TokenInfo};
 pub use registry::{FoundSchema, SettingsChange, Versions};
+pub use tickets::TicketScope;

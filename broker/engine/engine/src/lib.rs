@@ -41,14 +41,14 @@ mod tests;
 
 pub use background::compaction::{CompactedPartition, CompactedTopic, CompactionFailure, PartitionCompaction};
 pub use background::tier::{Repair, RepairError, UploadMark};
-pub use calls::{FoundSchema, Issued, NewToken, OwnAccess, SettingsChange, TokenInfo, Versions};
+pub use calls::{FoundSchema, Issued, NewToken, OwnAccess, SettingsChange, TicketScope, TokenInfo, Versions};
 pub use cluster::{
     ClusterDescription, Election, ElectionOutcome, NodeDescription, PartitionReplicas, RebalanceDescription,
 };
 pub use engine::{Activity, Engine, EngineOptions, Health, Stats, TopicStats};
 pub use levada_access_control::{
     AccessCheck, AccessOptions, CountedConnection, LoginMode, Meter, NoPlace, Place, Places, Presented, RecentLogin,
-    new_operator_token,
+    new_operator_token, random,
 };
 pub use levada_converter::{Input, Message, Schema, SchemaKey, Shape, Strictness, Wanted};
 pub use levada_coordinator::{

@@ -42,7 +42,7 @@ pub(crate) enum AccessCommand {
     Whoami,
     /// Print a link that logs a browser in to the dashboard, once.
     LoginLink,
-    /// Create a ticket, with which a web page reads some topics for a short time.
+    /// Create a ticket, with which a web page reads topics, runs queries or writes values for a short time.
     Ticket(token::TicketCommand),
     /// Show who has changed what, and who was rejected.
     Audit(audit::AuditCommand),

@@ -47,7 +47,7 @@ impl Client {
         self.send(self.request(Method::DELETE, &["v1", TOKENS, id])?).await.map(drop)
     }
 
-    /// Creates a ticket, with which a web page reads some topics for a short time.
+    /// Creates a ticket, with which a web page reads some topics, runs some queries or writes some values for a short time.
     pub async fn create_ticket(&self, ticket: &CreateTicket) -> Result<CreatedTicket, ClientError> {
         self.send_for_json(self.request(Method::POST, &["v1", "tickets"])?.json(ticket)).await
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use levada_api::{DryRunSchema, SchemaDryRun, SqlChunk, SqlRequest};
 use levada_engine::{FetchError, Fetched};
-use levada_model::{Operation, Principal, Resource, Subject, TopicName};
+use levada_model::{DenialCause, Denied, Operation, Principal, Resource, Subject, TopicName};
 use levada_replication::RELEASE_4_LEVEL;
 use levada_sql::limits::SQL_WAIT_MS_MAX;
 use levada_sql::plan::{Plan, Settings, topics_to_sample};
@@ -99,14 +99,22 @@ impl QueryService {
 
     async fn run_script(self: &Arc<Self>, script: &mut Script, is_read_only: bool) -> Result<SqlLines, QueryCause> {
         self.engine.access().check_login(&script.who)?;
+        // A ticket without topics runs only its named queries.
+        if script.who.read_login(|login| login.ticket_topics.as_ref().is_some_and(Vec::is_empty)) {
+            let denied = Denied::new(&script.who, Operation::Read, Resource::Cluster, DenialCause::Ticket);
+            return Err(self.engine.access().reject(denied).into());
+        }
         if self.engine.is_closing() {
             return Err(FetchError::Closing.into());
         }
         let request = script.request.clone();
-        let statements =
+        let mut statements =
             run_for(&script.who, CpuWork::Unpack, request.sql.len(), move || parse_statements(&request.sql)).await?;
         check_order(&statements, is_read_only)?;
         check_fields(&script.request, &statements)?;
+        if script.who.acts_for_ticket() {
+            statements.iter_mut().for_each(Statement::put_equalities_first);
+        }
         for statement in statements.into_iter().map(Arc::new) {
             // A statement is planned again if the metadata change under it.
             loop {
@@ -128,7 +136,11 @@ impl QueryService {
     }
 
     /// Plans with all that any node has declared before the call. The plan comes with the warnings about the statement's text.
-    async fn plan(&self, script: &Script, statement: &Arc<Statement>) -> Result<(Planned, Vec<String>), QueryCause> {
+    pub(crate) async fn plan(
+        &self,
+        script: &Script,
+        statement: &Arc<Statement>,
+    ) -> Result<(Planned, Vec<String>), QueryCause> {
         self.engine.catch_up().await?;
         let fields = self.sampled_fields(&script.who, statement).await;
         let engine = self.engine.clone();
@@ -149,6 +161,10 @@ impl QueryService {
                 Some(start) => catalog::plan(&engine, &who, &statement, &Settings { start: Some(start), ..settings })?,
                 None => planned,
             };
+            // The holder of a ticket would take a warning about the text for missing records.
+            if who.acts_for_ticket() {
+                return Ok((planned, Vec::new()));
+            }
             let warnings = [&statement.warnings, &statement.slips(), planned.plan.warnings()].concat();
             Ok((planned, warnings))
         };

@@ -9,6 +9,7 @@ mod calls;
 mod catalog;
 mod dry_run;
 mod error;
+mod holder;
 mod key_index;
 mod lines;
 mod lookup;
@@ -24,5 +25,6 @@ mod statements;
 mod versions;
 
 pub use error::{QueryCause, QueryError};
+pub use holder::{HolderError, HolderLines};
 pub use lines::SqlLines;
 pub use service::{QueryService, QueryStats};

@@ -112,6 +112,7 @@ fn logins() -> impl Strategy<Value = Login> {
         expires: expires.map(Timestamp),
         groups: groups.into_iter().map(str::to_owned).collect(),
         ticket_topics: topics.map(|names| names.into_iter().map(topic).collect()),
+        ..Login::default()
     })
 }
 

@@ -108,6 +108,12 @@ impl SqlChunk {
         self.text
     }
 
+    /// Adds a line whose JSON is these parts together.
+    pub(super) fn push_parts(&mut self, line_type: SqlLineType, parts: &[&[u8]]) {
+        parts.iter().for_each(|part| self.text.extend_from_slice(part));
+        self.end_line(line_type);
+    }
+
     fn end_line(&mut self, line_type: SqlLineType) {
         self.ends.push((line_type, self.text.len()));
         self.text.push(b'\n');

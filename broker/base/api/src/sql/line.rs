@@ -174,7 +174,7 @@ pub struct SqlLineFields {
     /// `row`: an object with a member for each column.
     #[schema(value_type = Option<Value>, nullable = false)]
     row: Option<Box<RawValue>>,
-    /// `progress`, `end`: number of records that were read.
+    /// `progress`, `end`: number of records that were read. The queries of a ticket lack `read`, `lag` and `skipped`.
     #[schema(nullable = false)]
     read: Option<u64>,
     /// `progress`: number of offsets that are still to be read.
@@ -227,14 +227,15 @@ impl TryFrom<SqlLineFields> for SqlLine {
             SqlLineType::Row => Self::Row { key: line.key, row: line.row.ok_or(MISSING)? },
             SqlLineType::Delete => Self::Delete { key: line.key.ok_or(MISSING)? },
             SqlLineType::CaughtUp => Self::CaughtUp,
+            // The holder of a ticket gets no counts of records.
             SqlLineType::Progress => {
-                Self::Progress { read: line.read.ok_or(MISSING)?, lag: line.lag.ok_or(MISSING)?, cursor: line.cursor }
+                Self::Progress { read: line.read.unwrap_or(0), lag: line.lag.unwrap_or(0), cursor: line.cursor }
             }
             SqlLineType::Warning => Self::Warning { detail: line.detail.ok_or(MISSING)? },
             SqlLineType::End => Self::End {
                 rows: line.rows.ok_or(MISSING)?,
-                read: line.read.ok_or(MISSING)?,
-                skipped: line.skipped.ok_or(MISSING)?,
+                read: line.read.unwrap_or(0),
+                skipped: line.skipped.unwrap_or(0),
             },
             SqlLineType::Problem => Self::Problem { problem: line.problem.ok_or(MISSING)? },
         })

@@ -20,7 +20,7 @@ use super::FrameId;
 use crate::problem::echo;
 use crate::record_query::IsolationWord;
 use crate::strict::{self, Object, Whole, pointer_token, without_place};
-use crate::{Acknowledge, ErrorCode, GroupPlace, JoinGroup, Problem, SqlRequest};
+use crate::{Acknowledge, ErrorCode, GroupPlace, JoinGroup, NamedQuery, Problem, SqlRequest};
 
 /// Reads a frame.
 ///
@@ -40,7 +40,7 @@ pub fn read_frame(frame: &Bytes) -> Result<ClientFrame, BadFrame> {
 }
 
 /// The names of all members of all frames.
-const NAMES: [&str; 36] = [
+const NAMES: [&str; 37] = [
     "assignor",
     "assignor_config",
     "session_timeout_ms",
@@ -65,6 +65,7 @@ const NAMES: [&str; 36] = [
     "acks",
     "token",
     "sql",
+    "name",
     "params",
     "idle_ms",
     "wait_ms",
@@ -115,6 +116,8 @@ impl<'f> Members<'f> {
                 self.kind = "subscribe";
                 if let Some(sql) = self.take("sql")? {
                     self.query(sql)?
+                } else if let Some(name) = self.take("name")? {
+                    self.named_query(name)?
                 } else if let Some(queue) = self.take("queue")? {
                     self.queue(queue)?
                 } else {
@@ -198,6 +201,18 @@ impl<'f> Members<'f> {
             cursor: self.take("cursor")?,
         };
         Ok(ClientFrame::Query(self.need("id")?, Box::new(request)))
+    }
+
+    fn named_query(&mut self, name: String) -> Result<ClientFrame, Problem> {
+        self.kind = "named query's subscribe";
+        let request = NamedQuery {
+            name,
+            params: self.take("params")?.unwrap_or_default(),
+            wait_ms: self.take_whole("wait_ms")?,
+            interval_ms: self.take_whole("interval_ms")?,
+            cursor: self.take("cursor")?,
+        };
+        Ok(ClientFrame::NamedQuery(self.need("id")?, Box::new(request)))
     }
 
     fn queue(&mut self, queue: String) -> Result<ClientFrame, Problem> {

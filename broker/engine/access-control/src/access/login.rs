@@ -6,7 +6,7 @@ use levada_access::{
     Credential, ExternalIdentity, LoginError, ScramKeys, ScramMechanism, Secret, SecretKind, Ticket, Verifier,
 };
 use levada_model::limits::{CREDENTIAL_BYTES_MAX, LOGIN_CODE_LIFETIME_MS, LOGIN_CODES_MAX};
-use levada_model::{CredentialId, Login, Principal, RequestSource, Timestamp};
+use levada_model::{CredentialId, Login, Principal, RequestSource, TicketSubject, Timestamp};
 
 use super::{Access, new_token};
 
@@ -61,7 +61,11 @@ impl Access {
             return Err(LoginError::OtherPrincipal);
         }
         let old = who.read_login(Login::clone);
-        let login = new.read_login(Login::clone);
+        // Each ticket without a subject has one of its own, and the connection keeps the first.
+        if chosen_subject(who) != chosen_subject(new) {
+            return Err(LoginError::OtherSubject);
+        }
+        let login = Login { ticket_subject: old.ticket_subject.clone(), ..new.read_login(Login::clone) };
         let has_same_permissions = (&old.groups, &old.ticket_topics) == (&login.groups, &login.ticket_topics);
         let [old_left, new_left] = [who, new].map(|who| self.time_left(who).unwrap_or(std::time::Duration::MAX));
         who.renew(login);
@@ -179,7 +183,7 @@ impl Access {
         match code.as_deref() {
             Some(Credential { principal, expires, verifier: Verifier::Session { parent, groups, .. }, .. }) => {
                 let login =
-                    Login { credential: *parent, expires: *expires, groups: groups.clone(), ticket_topics: None };
+                    Login { credential: *parent, expires: *expires, groups: groups.clone(), ..Login::default() };
                 Ok((principal.clone(), login))
             }
             _ => Err(LoginError::UnknownCode),
@@ -205,6 +209,11 @@ impl Access {
             Some((id, self.credential(id).filter(|found| found.principal == user)?))
         })
     }
+}
+
+/// The subject that the maker of a ticket has named; empty if the ticket is its own subject.
+fn chosen_subject(who: &Principal) -> Option<&str> {
+    who.subject().map(TicketSubject::name).map(|name| if TicketSubject::is_own_name(name) { "" } else { name })
 }
 
 fn external(identity: &ExternalIdentity) -> Found {

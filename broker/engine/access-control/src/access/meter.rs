@@ -1,12 +1,15 @@
 //! Counts what each principal uses at this node against its quotas. A principal without a quota is not counted.
+//!
+//! A subject of tickets counts for its principal, and also against its own share of the quotas. While one subject has put the principal
+//! into debt, the other subjects may use the reserve of the quota.
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use levada_access::{Balances, Owner, Quota, QuotaExceeded, Quotas};
-use levada_model::{Clock, Principal, Tick};
+use levada_model::{Clock, Principal, Tick, share_of_subject};
 use parking_lot::Mutex;
 
 use super::Access;
@@ -16,23 +19,37 @@ const CONNECTION_RETRY: Duration = Duration::from_secs(1);
 
 /// The quotas of one principal at the time when the meter was created. Long-lived work gets a new one for each step.
 #[derive(Clone, Default)]
-pub struct Meter(Option<(Quotas, Arc<Usage>)>);
+pub struct Meter {
+    /// None without a quota.
+    principal: Option<Account>,
+    /// None unless the client also has a ticket with a subject.
+    subject: Option<Account>,
+}
+
+/// What a principal or a subject uses, and may use.
+#[derive(Clone)]
+struct Account {
+    quotas: Quotas,
+    usage: Arc<Usage>,
+}
 
 /// Counts as a connection of a principal until it is dropped.
-pub struct CountedConnection(Option<Arc<Usage>>);
+pub struct CountedConnection(Vec<Arc<Usage>>);
 
-/// What one principal uses.
+/// What one principal or subject uses.
 pub(super) struct Usage {
     clock: Arc<dyn Clock>,
     balances: Mutex<(Balances, Quotas)>,
-    connections: AtomicU64,
+    /// For the subjects that pass while the principal's balance is used up.
+    reserve: Mutex<Balances>,
+    connections: AtomicUsize,
 }
 
 impl Meter {
     /// Whether the principal has a quota.
     #[must_use]
     pub fn is_counting(&self) -> bool {
-        self.0.is_some()
+        self.principal.is_some()
     }
 
     /// Checks that a request may pass.
@@ -40,7 +57,12 @@ impl Meter {
     /// # Errors
     /// When the balance of this quota is used up.
     pub fn check(&self, quota: Quota) -> Result<(), QuotaExceeded> {
-        self.with_balances(quota, |balances, limit, now| balances.check(quota, limit, now)).unwrap_or(Ok(()))
+        let Some(principal) = &self.principal else { return Ok(()) };
+        let Some(subject) = &self.subject else { return principal.check(quota) };
+        subject.check(quota).map_err(|exceeded| QuotaExceeded { is_of_subject: true, ..exceeded })?;
+        let Err(exceeded) = principal.check(quota) else { return Ok(()) };
+        let reserve = principal.with_reserve(quota, |reserve, limit, now| reserve.check(quota, limit, now));
+        reserve.unwrap_or(Ok(())).map_err(|reserve| QuotaExceeded { wait: reserve.wait.min(exceeded.wait), ..exceeded })
     }
 
     /// Checks that a request may pass, and counts it.
@@ -68,7 +90,7 @@ impl Meter {
     /// The bytes that one read may return: at most those of one second. A larger debt would stop the principal's other readers.
     #[must_use]
     pub fn limit_read(&self, max_bytes: usize) -> usize {
-        let limit = self.0.as_ref().and_then(|(quotas, _)| quotas.get(Quota::BytesOut));
+        let limit = self.subject.as_ref().or(self.principal.as_ref()).and_then(|it| it.quotas.get(Quota::BytesOut));
         limit.and_then(|limit| usize::try_from(limit.get()).ok()).map_or(max_bytes, |limit| limit.min(max_bytes))
     }
 
@@ -85,34 +107,81 @@ impl Meter {
     /// Counts a connection.
     ///
     /// # Errors
-    /// When the principal has as many as its quota allows.
+    /// When the principal has as many as its quota allows, or the subject has its share of them.
     pub fn connect(&self) -> Result<CountedConnection, QuotaExceeded> {
-        let Some((quotas, usage)) = &self.0 else { return Ok(CountedConnection(None)) };
-        let open = usage.connections.fetch_add(1, Ordering::Relaxed);
-        let counted = CountedConnection(Some(usage.clone()));
-        match quotas.get(Quota::Connections) {
-            Some(limit) if open >= limit.get() => {
-                Err(QuotaExceeded { quota: Quota::Connections, limit, wait: CONNECTION_RETRY })
-            }
-            _ => Ok(counted),
+        let mut counted = CountedConnection(Vec::new());
+        let Some(principal) = &self.principal else { return Ok(counted) };
+        let open = counted.add(principal);
+        let own = self.subject.as_ref().map(|subject| counted.add(subject));
+        let Some(limit) = principal.quotas.get(Quota::Connections) else { return Ok(counted) };
+        let exceeded = QuotaExceeded { quota: Quota::Connections, limit, wait: CONNECTION_RETRY, is_of_subject: false };
+        let allowed = usize::try_from(limit.get()).unwrap_or(usize::MAX);
+        if open >= allowed {
+            return Err(exceeded);
         }
+        if let Some(own) = own
+            && own >= share_of_subject(allowed, open, own)
+        {
+            return Err(QuotaExceeded {
+                limit: NonZeroU64::new(own as u64).unwrap_or(limit),
+                is_of_subject: true,
+                ..exceeded
+            });
+        }
+        Ok(counted)
     }
 
     fn subtract(&self, quota: Quota, amount: f64) {
-        self.with_balances(quota, |balances, limit, now| balances.charge(quota, limit, amount, now));
+        let Some(principal) = &self.principal else { return };
+        if let Some(subject) = &self.subject {
+            // The reserve pays only for what it has let pass. A subject in debt has passed earlier, and its bytes still arrive.
+            if principal.check(quota).is_err() && subject.check(quota).is_ok() {
+                principal.with_reserve(quota, |reserve, limit, now| reserve.charge(quota, limit, amount, now));
+            }
+            subject.charge(quota, amount);
+        }
+        principal.charge(quota, amount);
     }
 
     /// None if the principal does not have this quota.
     fn with_balances<T>(&self, quota: Quota, apply: impl FnOnce(&mut Balances, NonZeroU64, Tick) -> T) -> Option<T> {
-        let (quotas, usage) = self.0.as_ref()?;
-        let limit = quotas.get(quota)?;
-        Some(apply(&mut usage.balances.lock().0, limit, usage.clock.tick()))
+        self.principal.as_ref()?.with_balances(quota, apply)
+    }
+}
+
+impl Account {
+    fn check(&self, quota: Quota) -> Result<(), QuotaExceeded> {
+        self.with_balances(quota, |balances, limit, now| balances.check(quota, limit, now)).unwrap_or(Ok(()))
+    }
+
+    fn charge(&self, quota: Quota, amount: f64) {
+        self.with_balances(quota, |balances, limit, now| balances.charge(quota, limit, amount, now));
+    }
+
+    /// None without this quota.
+    fn with_balances<T>(&self, quota: Quota, apply: impl FnOnce(&mut Balances, NonZeroU64, Tick) -> T) -> Option<T> {
+        let limit = self.quotas.get(quota)?;
+        Some(apply(&mut self.usage.balances.lock().0, limit, self.usage.clock.tick()))
+    }
+
+    /// The same for the reserve of the quota.
+    fn with_reserve<T>(&self, quota: Quota, apply: impl FnOnce(&mut Balances, NonZeroU64, Tick) -> T) -> Option<T> {
+        let limit = self.quotas.reserve().get(quota)?;
+        Some(apply(&mut self.usage.reserve.lock(), limit, self.usage.clock.tick()))
+    }
+}
+
+impl CountedConnection {
+    /// Returns the number of the account's other connections.
+    fn add(&mut self, account: &Account) -> usize {
+        self.0.push(account.usage.clone());
+        account.usage.connections.fetch_add(1, Ordering::Relaxed)
     }
 }
 
 impl Drop for CountedConnection {
     fn drop(&mut self) {
-        if let Some(usage) = &self.0 {
+        for usage in &self.0 {
             usage.connections.fetch_sub(1, Ordering::Relaxed);
         }
     }
@@ -121,7 +190,12 @@ impl Drop for CountedConnection {
 impl Access {
     /// The quotas of a principal at this node.
     pub fn meter(&self, who: &Principal) -> Meter {
-        self.meter_in(who.as_str(), self.metadata.image().access.quotas_of(who))
+        let quotas = self.metadata.image().access.quotas_of(who);
+        if quotas.is_empty() {
+            return Meter::default();
+        }
+        let subject = who.subject().is_some().then(|| self.account(who.account(), quotas.of_subject()));
+        Meter { principal: Some(self.account(who.as_str(), quotas)), subject }
     }
 
     /// The owner's quota of incoming bytes, for what the broker writes for the owner. Its balance is a second one, so that a
@@ -129,23 +203,25 @@ impl Access {
     pub fn write_meter(&self, owner: &Owner) -> Meter {
         let quotas = self.metadata.image().access.quotas_of(owner.principal());
         if quotas.get(Quota::BytesIn).is_none() {
-            return Meter(None);
+            return Meter::default();
         }
         // No name has a control character.
-        self.meter_in(&format!("\n{}", owner.principal()), quotas)
+        Meter { principal: Some(self.account(&format!("\n{}", owner.principal()), quotas)), subject: None }
     }
 
-    fn meter_in(&self, account: &str, quotas: Quotas) -> Meter {
-        if quotas.is_empty() {
-            return Meter(None);
-        }
+    fn account(&self, account: &str, quotas: Quotas) -> Account {
         let mut all = self.usage.lock();
         let usage = all.get(account).cloned().unwrap_or_else(|| {
-            let usage = Usage { clock: self.clock.clone(), balances: Mutex::default(), connections: AtomicU64::new(0) };
+            let usage = Usage {
+                clock: self.clock.clone(),
+                balances: Mutex::default(),
+                reserve: Mutex::default(),
+                connections: AtomicUsize::new(0),
+            };
             all.entry(account.into()).or_insert(Arc::new(usage)).clone()
         });
         usage.balances.lock().1 = quotas;
-        Meter(Some((quotas, usage)))
+        Account { quotas, usage }
     }
 
     pub(super) fn forget_idle_usage(&self) {

@@ -80,6 +80,7 @@ impl Tally {
         for entry in entries {
             let key = self.hasher.hash_one((
                 &entry.principal,
+                &entry.subject,
                 entry.credential,
                 entry.address,
                 &entry.action,
@@ -102,7 +103,16 @@ impl Tally {
         } else {
             let action = kind.action_of_others().to_owned();
             let resource = "others, too many to list".to_owned();
-            AuditEntry { principal: None, credential: None, address: None, action, resource, request_id: None, ..new() }
+            AuditEntry {
+                principal: None,
+                subject: None,
+                credential: None,
+                address: None,
+                action,
+                resource,
+                request_id: None,
+                ..new()
+            }
         };
         entries.push(entry);
         if entries.len() == 1 {
@@ -151,7 +161,7 @@ impl Access {
 
     fn note(&self, kind: TallyKind, who: &Principal, what: impl Hash, new: &dyn Fn() -> AuditEntry) {
         if self.needs_login() {
-            let key = (who.as_str(), who.read_login(|login| login.credential), who.source().address, what);
+            let key = (who.account(), who.read_login(|login| login.credential), who.source().address, what);
             self.tally.add(kind, self.tally.hasher.hash_one(key), 1, new);
         }
     }

@@ -1,19 +1,14 @@
-//! Tokens, sessions, one-time links and tickets. A principal may manage its own tokens; those of others need the permission to
-//! alter the cluster.
+//! Tokens, sessions and one-time links. A principal may manage its own tokens; those of others need the permission to alter the
+//! cluster.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use levada_access::{
-    AccessChange, AccessRefusal, Credential, Secret, SecretKind, Subject, Ticket, TicketKey, Verifier,
-};
-use levada_access_control::{new_token, random};
+use levada_access::{AccessChange, AccessRefusal, Credential, Secret, SecretKind, Subject, Verifier};
+use levada_access_control::new_token;
 use levada_engine_errors::AccessError;
-use levada_model::limits::{
-    JSON_INTEGER_MAX, SESSION_LIFETIME_MS, TICKET_LIFETIME_MS_MAX, TICKET_TOPICS_MAX, TOKEN_DESCRIPTION_CHARS_MAX,
-    TOKENS_MAX,
-};
-use levada_model::{CredentialId, Denied, Login, Operation, Principal, Resource, Timestamp, TopicName};
+use levada_model::limits::{JSON_INTEGER_MAX, SESSION_LIFETIME_MS, TOKEN_DESCRIPTION_CHARS_MAX, TOKENS_MAX};
+use levada_model::{CredentialId, Denied, Login, Operation, Principal, Timestamp};
 use levada_threads::{boxed, run_blocking};
 
 use crate::engine::Engine;
@@ -176,39 +171,6 @@ impl Engine {
         Ok(Issued { secret, expires })
     }
 
-    /// Creates a ticket that reads these topics at any node, as long as the caller may. It ends with the caller's credential at
-    /// the latest.
-    ///
-    /// # Errors
-    /// When the caller may not read a topic, has a ticket itself, or exceeds a limit.
-    #[boxed]
-    pub async fn create_ticket(
-        &self,
-        who: &Principal,
-        topics: Vec<TopicName>,
-        lifetime_ms: u64,
-    ) -> Result<Issued, AccessError> {
-        let context = &self.parts.context;
-        self.check_own_login(who, Operation::Create)?;
-        if !(1..=TICKET_TOPICS_MAX).contains(&topics.len()) || !(1..=TICKET_LIFETIME_MS_MAX).contains(&lifetime_ms) {
-            let rule = format!("1 to {TICKET_TOPICS_MAX} topics, and a lifetime of 1 to {TICKET_LIFETIME_MS_MAX} ms");
-            return Err(AccessError::invalid(format!("a ticket has {rule}")));
-        }
-        topics.iter().try_for_each(|topic| context.authorize(who, Operation::Read, Resource::Topic(topic)))?;
-        let mut image = context.access.image();
-        if image.settings.ticket_key.is_none() {
-            image = self.propose_access(who, vec![AccessChange::InitTicketKey(TicketKey::new(random()))]).await?;
-        }
-        let login = who.read_login(Login::clone);
-        let expires = self.end_within_login(&login, lifetime_ms);
-        let ticket = Ticket {
-            principal: who.to_string(),
-            login: Login { expires: Some(expires), ticket_topics: Some(topics), ..login },
-            operator_token: context.access.operator_token_of(who),
-        };
-        Ok(Issued { secret: image.settings.ticket_key.as_ref().expect("it is never removed").sign(&ticket), expires })
-    }
-
     /// As `check_own_login`, also on a broker that needs no login.
     fn check_logged_in(&self, who: &Principal) -> Result<(), Denied> {
         self.reject_anonymous(who, Operation::Create)?;
@@ -280,7 +242,7 @@ impl Engine {
         self.parts.context.access.after(ms).min(Timestamp(JSON_INTEGER_MAX.cast_signed()))
     }
 
-    fn end_within_login(&self, login: &Login, lifetime_ms: u64) -> Timestamp {
+    pub(super) fn end_within_login(&self, login: &Login, lifetime_ms: u64) -> Timestamp {
         let end = self.end_after(lifetime_ms);
         self.parts.context.access.image().expiry(login).map_or(end, |own| own.min(end))
     }

@@ -33,6 +33,11 @@ impl Engine {
         topic: &TopicName,
         choice: Option<&SchemaChoice>,
     ) -> Result<Option<(Arc<Schema>, WireFormat)>, ProduceError> {
+        // The holder of a ticket may not choose a schema.
+        let who = match who.ticket_write(topic) {
+            Some((maker, _)) if choice.is_none() => maker,
+            _ => who,
+        };
         let wire = self.wire_format(who, topic).await?;
         let found = self.parts.context.catalog.get(topic);
         let is_required = found.is_some_and(|found| found.state().config.schema_required.has(RecordPart::Value));

@@ -30,8 +30,9 @@ impl Engine {
         &self,
         who: &Principal,
         topic: &TopicName,
-        request: ProduceRequest,
+        mut request: ProduceRequest,
     ) -> Result<Produced, ProduceError> {
+        let who = self.apply_ticket(who, topic, &mut request)?;
         self.authorize_produce(who, topic, transaction_of(&request)).await?;
         Ok(self.parts.writer.begin(who, topic, request).await?.produced().await)
     }
@@ -46,8 +47,9 @@ impl Engine {
         &self,
         who: &Principal,
         topic: &TopicName,
-        request: ProduceRequest,
+        mut request: ProduceRequest,
     ) -> Result<Accepted, ProduceError> {
+        let who = self.apply_ticket(who, topic, &mut request)?;
         self.authorize_produce(who, topic, transaction_of(&request)).await?;
         self.parts.writer.begin(who, topic, request).await
     }

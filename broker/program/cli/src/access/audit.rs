@@ -33,6 +33,7 @@ pub(crate) struct AuditCommand {
 struct Entry {
     time: i64,
     principal: Option<String>,
+    subject: Option<String>,
     credential: Option<String>,
     address: Option<String>,
     action: String,
@@ -69,7 +70,7 @@ pub(super) async fn run(command: AuditCommand, client: &Client, mut printer: Pri
 
 /// The value of a record of the audit topic, for people.
 pub(crate) fn entry_line(value: &[u8]) -> String {
-    let Ok(Entry { time, principal, credential, address, action, resource, outcome, count }) =
+    let Ok(Entry { time, principal, subject, credential, address, action, resource, outcome, count }) =
         serde_json::from_slice(value)
     else {
         return String::from_utf8_lossy(value).into_owned();
@@ -78,6 +79,7 @@ pub(crate) fn entry_line(value: &[u8]) -> String {
     let mut line = format!("{}  {outcome:<6}  {who}: {action} {resource}", time_text(time)).trim_end().to_owned();
     let details = [
         (count > 1).then(|| format!("{count} times")),
+        subject.map(|subject| format!("for {subject}")),
         address.map(|address| format!("from {address}")),
         credential.map(|id| format!("with {id}")),
     ];

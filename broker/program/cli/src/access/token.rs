@@ -1,7 +1,9 @@
 //! `levada token` and `levada ticket`. As text, standard output gets only the new secret, so that a shell can take it.
 
+use std::collections::BTreeMap;
+
 use clap::{Args, Subcommand};
-use levada_api::{CreateTicket, CreateToken, CreatedToken, RotateToken, Token};
+use levada_api::{CreateTicket, CreateTicketQuery, CreateTicketWrite, CreateToken, CreatedToken, RotateToken, Token};
 use levada_client::Client;
 use levada_model::CredentialId;
 use serde_json::json;
@@ -54,10 +56,24 @@ pub(crate) enum TokenCommand {
 pub(crate) struct Lifetime(Option<u64>);
 
 #[derive(Debug, Args)]
+#[command(after_help = r#"Examples:
+  levada ticket earthquakes
+  levada ticket --subject customer-7 --query 'orders=SELECT * FROM orders WHERE customer = 7 EMIT CHANGES'
+  levada ticket --subject customer-7 --write 'clicks={"key":"customer-7"}'"#)]
 pub(crate) struct TicketCommand {
-    /// The topics that the ticket reads.
-    #[arg(required = true, value_name = "TOPIC")]
+    /// The topics of which the ticket reads all records.
+    #[arg(required_unless_present_any = ["query", "write"], value_name = "TOPIC")]
     topics: Vec<String>,
+    /// The user of the page, who gets an own share of the limits.
+    #[arg(long, value_name = "NAME")]
+    subject: Option<String>,
+    /// A query that the page may run by its name: a SELECT, or JSON with `sql`, `params`, `page_params`, `from` and `idle_ms`. Repeat it
+    /// for more.
+    #[arg(long, value_name = "NAME=QUERY", value_parser = ticket_query)]
+    query: Vec<(String, CreateTicketQuery)>,
+    /// A topic to which the page may write values, and after `=` JSON with their `key` and `headers`. Repeat it for more.
+    #[arg(long, value_name = "TOPIC[=JSON]", value_parser = ticket_write)]
+    write: Vec<(String, CreateTicketWrite)>,
     /// How long it is valid, such as `30s`; at most a day. [default: 10 minutes]
     #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     lifetime: Option<u64>,
@@ -110,13 +126,53 @@ pub(super) async fn run(command: TokenCommand, client: &Client, printer: &mut Pr
 }
 
 pub(super) async fn ticket(command: TicketCommand, client: &Client, printer: &mut Printer) -> anyhow::Result<()> {
-    let request = CreateTicket { topics: command.topics, lifetime_ms: command.lifetime };
+    let TicketCommand { topics, subject, query, write, lifetime } = command;
+    let queries = by_name("--query", query)?;
+    let writes = by_name("--write", write)?;
+    let request = CreateTicket { topics, subject, queries, writes, lifetime_ms: lifetime };
     let created = client.create_ticket(&request).await?;
     printer.result(&created, &created.ticket.0)?;
-    let topics = request.topics.join(", ");
+    let allowed = [
+        ("reads", request.topics),
+        ("runs", request.queries.into_keys().collect()),
+        ("writes", request.writes.into_keys().collect()),
+    ];
+    let allowed = allowed
+        .iter()
+        .filter(|(_, names)| !names.is_empty())
+        .map(|(verb, names)| format!("{verb} {}", names.join(", ")));
+    let allowed = allowed.collect::<Vec<_>>().join(" and ");
     let end = time_text(created.expires_at);
-    explain(printer, format!("with ?ticket= in its URL, a page reads {topics} until {end}"));
+    explain(printer, format!("with ?ticket= in its URL, a page {allowed} until {end}"));
     Ok(())
+}
+
+fn ticket_query(text: &str) -> Result<(String, CreateTicketQuery), String> {
+    let (name, query) =
+        text.split_once('=').ok_or("expected a name, = and the query, like 'all=SELECT * FROM orders'")?;
+    let query = if query.starts_with('{') {
+        serde_json::from_str(query).map_err(|error| error.to_string())?
+    } else {
+        CreateTicketQuery { sql: query.to_owned(), ..CreateTicketQuery::default() }
+    };
+    Ok((name.to_owned(), query))
+}
+
+fn ticket_write(text: &str) -> Result<(String, CreateTicketWrite), String> {
+    let (topic, write) = text.split_once('=').unwrap_or((text, "{}"));
+    let write = serde_json::from_str(write)
+        .map_err(|error| format!(r#"{error}; expected JSON like {{"key":"customer-7"}}"#))?;
+    Ok((topic.to_owned(), write))
+}
+
+fn by_name<T>(flag: &str, all: Vec<(String, T)>) -> Result<BTreeMap<String, T>, Usage> {
+    let mut named = BTreeMap::new();
+    for (name, value) in all {
+        if named.insert(name.clone(), value).is_some() {
+            return Err(Usage(format!("{flag} names {name} twice; remove one")));
+        }
+    }
+    Ok(named)
 }
 
 fn print_created(created: &CreatedToken, printer: &mut Printer) -> std::io::Result<()> {

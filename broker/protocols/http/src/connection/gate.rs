@@ -89,8 +89,8 @@ impl Client {
     /// Counts the connection once, for the principal's quota and among the `places` of the node, and each request.
     fn count(&self, who: &Principal, meter: &Meter, places: &Places) -> Result<(), Problem> {
         let mut counted = self.counted.lock();
-        counted.take_if(|(place, _)| place.who() != who);
-        if !leaves_reserve(who) && !meter.is_counting() {
+        counted.take_if(|(place, _)| place.who().account() != who.account());
+        if !leaves_reserve(who) && who.subject().is_none() && !meter.is_counting() {
             return Ok(());
         }
         let (_, for_quota) = match &mut *counted {
@@ -165,10 +165,12 @@ impl Gate {
             let engine = engine?;
             let (who, meter) = self.log_in(engine, parts, sent, client, id, needs_login || has_ticket)?;
             if has_ticket && !matches!(parts.method, Method::GET | Method::HEAD) {
-                return Err(Problem::new(
-                    ErrorCode::Denied,
-                    "a ticket only reads its own topics, with GET; use a token",
-                ));
+                if who.subject().is_none() || !is_post_of_page(parts) {
+                    let detail = "a ticket only reads its own topics, with GET, and runs the queries and writes that it names; use a token";
+                    return Err(Problem::new(ErrorCode::Denied, detail));
+                }
+                // A page's tracing library adds it by itself, and a ticket stores no header of its holder.
+                parts.headers.remove("traceparent");
             }
             client.count(&who, &meter, &self.connections)?;
             if meter.is_counting() {
@@ -253,6 +255,13 @@ impl Gate {
         parts.headers.get(header::COOKIE)?;
         Cookie::of_session(engine, self.site.is_secure(client.is_tls)).find(&parts.headers)
     }
+}
+
+/// Whether the request may run a named query, or write values.
+fn is_post_of_page(parts: &Parts) -> bool {
+    let path = parts.uri.path();
+    let of_topic = path.strip_prefix("/v1/topics/").and_then(|rest| rest.split_once('/'));
+    parts.method == Method::POST && (path == "/v1/sql" || matches!(of_topic, Some((_, "values" | "records"))))
 }
 
 #[cfg(test)]

@@ -79,7 +79,7 @@ impl HttpService {
         }));
         let methods = [Method::GET, Method::HEAD, Method::POST, Method::PUT, Method::PATCH, Method::DELETE];
         let cors = cors_layer(allowed, &methods).layer(inner.clone());
-        Self { state, routes, cors, ticket_cors: cors_layer(AllowOrigin::any(), &methods[..2]).layer(inner) }
+        Self { state, routes, cors, ticket_cors: cors_layer(AllowOrigin::any(), &methods[..3]).layer(inner) }
     }
 
     /// Responds to one request.

@@ -1,7 +1,7 @@
 //! Errors of statements, queries and look-ups.
 
-use levada_api::{Effect, ErrorCode, Problem};
-use levada_queries::{QueryCause, QueryError};
+use levada_api::{Effect, ErrorCode, Problem, echo};
+use levada_queries::{HolderError, QueryCause, QueryError};
 use levada_sql::SqlErrorKind;
 
 use super::{denied, fetch, invalid_field, modules, processors, produce, registry};
@@ -37,6 +37,24 @@ pub(crate) fn problem(error: QueryError, fields: FieldsIn) -> Problem {
         problem = problem.in_sql(at.line.into(), at.column.into(), at.length.into());
     }
     if error.is_partial { problem.effect(Effect::Partial) } else { problem }
+}
+
+/// The same for the holder of a ticket.
+pub(crate) fn for_holder(error: HolderError, fields: FieldsIn) -> Problem {
+    match error {
+        HolderError::NoQuery(name) => Problem::new(
+            ErrorCode::Denied,
+            format!("this needs a ticket with the query {}; get one from POST /v1/tickets", echo(&name)),
+        ),
+        HolderError::Shown(error) => problem(error, fields),
+        HolderError::Hidden(error) => {
+            let Problem { code, retryable, members, .. } = problem(error, fields);
+            let remedy = if retryable { "try again" } else { "to see why, run the query with a token" };
+            let hidden =
+                Problem { retryable, ..Problem::new(code, format!("the query of the ticket has failed; {remedy}")) };
+            hidden.with(|m| m.retry_after_ms = members.retry_after_ms)
+        }
+    }
 }
 
 fn code(kind: SqlErrorKind) -> ErrorCode {

@@ -8,6 +8,7 @@ mod oidc;
 mod principals;
 mod quotas;
 mod sessions;
+mod tickets;
 mod tokens;
 
 use crate::openapi::{ApiRouter, operation};
@@ -22,7 +23,7 @@ pub(super) fn routes() -> ApiRouter {
         .route(operation!(tokens::create))
         .route(operation!(tokens::list))
         .route(operation!(tokens::rotate))
-        .route(operation!(tokens::create_ticket))
+        .route(operation!(tickets::create_ticket))
         .route(operation!(principals::list))
         .route(operation!(principals::describe))
         .route(operation!(principals::alter))

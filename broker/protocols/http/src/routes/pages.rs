@@ -29,6 +29,8 @@ const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; st
 const INDEX: &str = "/index.html";
 /// The addresses of the dashboard's screens. All get the index, whose script reads the address.
 const SCREENS: [&str; 3] = ["/ui", "/ui/", "/ui/{*screen}"];
+/// The modules for users' pages. They are public, so a page of any origin may import them.
+const CLIENT: &str = "/client/";
 /// The names of the files in this folder contain a hash of their content, so they never change.
 const HASHED: &str = "/assets/";
 
@@ -43,7 +45,8 @@ pub(super) fn routes(dashboard: WebFiles) -> Router<AppState> {
     let mut router = Router::new();
     for &(path, content) in files(dashboard) {
         let file = Arc::new(WebFile { path, content, encoding: OnceCell::new() });
-        let handler = get(move |headers: HeaderMap| async move { file.respond(&headers).await });
+        let any_origin = path.starts_with(CLIENT).then_some([(header::ACCESS_CONTROL_ALLOW_ORIGIN, "*")]);
+        let handler = get(move |headers: HeaderMap| async move { (any_origin, file.respond(&headers).await) });
         let screens = SCREENS.into_iter().filter(|_| path == INDEX);
         for route in screens.chain(paths_of(path)) {
             router = router.route(route, handler.clone());

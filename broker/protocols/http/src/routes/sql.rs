@@ -11,15 +11,14 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode};
 use levada_access::Quota;
 use levada_api::media::{JSON, SQL};
-use levada_api::{ErrorCode, Problem, ReaderKind, SqlLineFields, SqlRequest, SqlResult};
+use levada_api::{ErrorCode, NamedQuery, Problem, ReaderKind, SqlLineFields, SqlRequest, SqlResult};
 use levada_input_formats::{Door, decode_document};
 use levada_model::{HeldBytes, Principal};
-use levada_queries::SqlLines;
 use levada_sql::limits::{SQL_WAIT_MS, SQL_WAIT_MS_MAX};
 use levada_threads::{CpuWork, run_for};
 use utoipa::IntoParams;
 
-pub(super) use output::QueryOutput;
+pub(super) use output::{QueryLines, QueryOutput, QueryRequest};
 use response::{END_ID, Framing};
 
 use crate::backend::Backend;
@@ -72,6 +71,8 @@ struct FieldParams {
 /// `Accept: text/event-stream`, they are events as for `GET /v1/sql`.
 ///
 /// The body may also be the text alone, as `application/sql`. The other fields are then query parameters, as for `GET /v1/sql`.
+///
+/// The holder of a ticket runs one of its named queries with the JSON fields `name`, `params`, `cursor`, `wait_ms` and `interval_ms`.
 #[utoipa::path(post, path = "/v1/sql", operation_id = "run_sql", tag = "SQL",
     request_body(content((SqlRequest = "application/json"), (String = "application/sql"))),
     responses(
@@ -103,13 +104,25 @@ async fn run_sql(
     // An `INSERT` has its records in the text.
     let request = Throttle::admit(&backend.engine, &who, Quota::BytesIn)?.count_request(request);
     Throttle::admit(&backend.engine, &who, Quota::BytesOut)?;
+    if who.subject().is_some() {
+        if is_text {
+            return Err(Problem::new(
+                ErrorCode::Denied,
+                "with POST, a ticket runs only its named queries: send JSON with a name",
+            )
+            .into());
+        }
+        let (request, _held) = read_json(request, &state, |body| levada_api::strict::from_json(body)).await?;
+        let lines = QueryLines::start(&backend.queries, &who, QueryRequest::Named(request), FieldsIn::Json).await?;
+        return Ok(respond(&state, &backend, &who, &headers, framing, lines));
+    }
     let (request, _held) = match fields {
         Some(fields) => read_text(request, &state).await.map(|(sql, held)| (SqlRequest { sql, ..fields }, held))?,
         None => read_json(request, &state, |body| levada_api::strict::from_json(body)).await?,
     };
     let fields = if is_text { FieldsIn::Url } else { FieldsIn::Json };
     let lines = backend.queries.run(&who, request).await.map_err(|error| problem(error, fields))?;
-    Ok(respond(&state, &backend, &who, &headers, framing, lines))
+    Ok(respond(&state, &backend, &who, &headers, framing, QueryLines::Own(lines.into())))
 }
 
 /// Run a query
@@ -117,12 +130,16 @@ async fn run_sql(
 /// It takes one `SELECT`, and never changes anything. So a web page can send it with `EventSource`, and with a ticket for its topics.
 /// The lines are those of `POST /v1/sql`.
 ///
+/// With `name`, it runs that query of the request's ticket. `params` then has only the values that the ticket leaves to the page, and the
+/// lines say nothing about other rows: they lack `read`, `lag` and `skipped`, and warnings and most errors have a fixed text.
+///
 /// With `Accept: text/event-stream`, each line is an event without a name. The other events are `heartbeat`, and `problem`, which is
 /// the last. A `progress` has its cursor as `id`. `Last-Event-ID` continues there, and wins over `from` and `cursor`. Without a cursor
 /// the query begins again, and `resumed` of `columns` is false. The `end`, and a `problem` that is not `retryable`, have the id `end`.
 #[utoipa::path(get, path = "/v1/sql", operation_id = "run_query", tag = "SQL",
     params(
-        ("sql" = String, Query, description = "The query"),
+        ("sql" = Option<String>, Query, description = "The query. It is required, unless there is a `name`"),
+        ("name" = Option<String>, Query, description = "The name of a query in the ticket. Not with `sql`, `from` or `idle_ms`"),
         FieldParams,
         ("Last-Event-ID" = Option<String>, Header, description = "Event streams only: the `id` of the last received event"),
     ),
@@ -145,18 +162,34 @@ async fn run_query(
     headers: HeaderMap,
 ) -> Result<Response, ProblemResponse> {
     let sql = params.text("sql");
+    let name = params.text("name");
     let mut request = read_fields(&mut params)?;
     params.finish()?;
     let framing = Framing::accepted(&headers)?;
-    request.sql =
-        sql.ok_or_else(|| Problem::new(ErrorCode::InvalidParameter, "the query parameter sql is required"))?;
+    if name.is_some() && (sql.is_some() || request.from.is_some() || request.idle_ms.is_some()) {
+        return Err(Problem::new(
+            ErrorCode::InvalidParameter,
+            "the ticket sets sql, from and idle_ms of a named query: leave them out",
+        )
+        .into());
+    }
     match last_event_id(&headers).filter(|_| framing == Framing::Events) {
         Some(END_ID) => return Ok(StatusCode::NO_CONTENT.into_response()),
         Some(cursor) => (request.from, request.cursor) = (None, Some(cursor.to_owned())),
         None => {}
     }
+    let request = match (sql, name) {
+        (Some(sql), _) => QueryRequest::Own(SqlRequest { sql, ..request }),
+        (None, Some(name)) => {
+            let SqlRequest { params, wait_ms, interval_ms, cursor, .. } = request;
+            QueryRequest::Named(NamedQuery { name, params, wait_ms, interval_ms, cursor })
+        }
+        (None, None) => {
+            return Err(Problem::new(ErrorCode::InvalidParameter, "the query parameter sql is required").into());
+        }
+    };
     Throttle::admit(&backend.engine, &who, Quota::BytesOut)?;
-    let lines = backend.queries.query(&who, request).await.map_err(|error| problem(error, FieldsIn::Url))?;
+    let lines = QueryLines::start(&backend.queries, &who, request, FieldsIn::Url).await?;
     Ok(respond(&state, &backend, &who, &headers, framing, lines))
 }
 
@@ -166,7 +199,7 @@ fn respond(
     who: &Principal,
     headers: &HeaderMap,
     framing: Framing,
-    lines: SqlLines,
+    lines: QueryLines,
 ) -> Response {
     let throttle = Throttle::new(&backend.engine, who);
     let mut output = QueryOutput::new(lines, throttle.clone()).admitted();

@@ -144,7 +144,8 @@ async fn a_failed_login_gets_the_reason_and_closes_the_connection() {
     let [(_, valid), (_, expired), (id, revoked)] =
         [broker.token("a", None).await, broker.token("a", Some(1)).await, broker.token("a", None).await];
     broker.engine.revoke_token(&Principal::operator(), id).await.expect("it exists");
-    let ticket = broker.engine.create_ticket(&Principal::named("a"), vec![name("t")], 1_000).await.expect("a ticket");
+    let ticket =
+        broker.engine.create_ticket(&Principal::named("a"), vec![name("t")].into(), 1_000).await.expect("a ticket");
     broker.clock.advance(1);
     for (mechanism, message, reason) in [
         ("OAUTHBEARER", bearer_message(&expired), "has expired"),

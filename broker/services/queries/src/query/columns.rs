@@ -16,6 +16,11 @@ pub(super) async fn describe(
     who: &Principal,
     plan: &QueryPlan,
 ) -> Result<(Vec<SqlColumn>, Vec<String>), FetchError> {
+    let mut columns: Vec<_> = plan.columns.iter().map(|it| column(it.name.clone(), &it.sql_type, it.is_key)).collect();
+    // The last records may be those of other users.
+    if who.acts_for_ticket() {
+        return Ok((columns, Vec::new()));
+    }
     let mut fields = vec![Vec::new(); plan.sources.len()];
     let mut warnings = Vec::new();
     for (index, source) in plan.sources.iter().enumerate() {
@@ -27,7 +32,6 @@ pub(super) async fn describe(
         warnings.extend(found);
     }
     warnings.extend(versions::check_query(service, who, &plan.stages, &plan.sources).await);
-    let mut columns: Vec<_> = plan.columns.iter().map(|it| column(it.name.clone(), &it.sql_type, it.is_key)).collect();
     for open in plan.open_fields.iter().rev() {
         let names = open.source.iter().flat_map(|source| &fields[*source]).map(|name| format!("{}{name}", open.prefix));
         let new = names.filter(|name| plan.columns.iter().all(|named| named.name != *name));

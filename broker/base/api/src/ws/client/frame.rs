@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use crate::FrameId;
 use crate::record_query::{AcksWord, IsolationWord};
-use crate::{Acknowledge, GroupPlace, JoinGroup, Problem, SqlRequest};
+use crate::{Acknowledge, GroupPlace, JoinGroup, NamedQuery, Problem, SqlRequest};
 
 /// A frame of a client.
 #[derive(Clone, Debug, PartialEq)]
@@ -16,6 +16,8 @@ pub enum ClientFrame {
     Subscribe(Box<Subscribe>),
     /// Begins a subscription of a query.
     Query(FrameId, Box<SqlRequest>),
+    /// Begins a subscription of a query that the socket's ticket names.
+    NamedQuery(FrameId, Box<NamedQuery>),
     /// Begins a subscription of a queue.
     Queue(FrameId, StreamQueue),
     /// Acknowledges records of a subscription's queue.

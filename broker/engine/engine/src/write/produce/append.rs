@@ -122,7 +122,8 @@ impl AppendedRequest {
                         Some(times) => times[i],
                         None => stored_time(result, self.timestamps[index], self.now),
                     };
-                    placed(partition.index(), result, i, timestamp)
+                    // Offsets would tell the holder of a ticket how much others write.
+                    placed(partition.index(), if self.who.acts_for_ticket() { None } else { result }, i, timestamp)
                 }));
             }
         }
@@ -193,7 +194,7 @@ pub(crate) fn keyed_producer(
     digest: [u8; 32],
 ) -> (ProducerId, ProducerEpoch, Sequence) {
     let mut hash = Sha256::new();
-    for part in [who.as_str().as_bytes(), topic.id().0.as_bytes(), key] {
+    for part in [who.account().as_bytes(), topic.id().0.as_bytes(), key] {
         hash.update((part.len() as u64).to_be_bytes());
         hash.update(part);
     }

@@ -93,7 +93,7 @@ pub struct BatchesRequest {
 pub struct Placed {
     /// Its partition.
     pub partition: PartitionIndex,
-    /// Its offset; none with [`Acks::None`].
+    /// Its offset; none with [`Acks::None`], and for the holder of a ticket.
     pub offset: Option<Offset>,
     /// Its stored timestamp.
     pub timestamp: Timestamp,

@@ -32,7 +32,8 @@ fn a_token_and_its_ticket_work_at_once_at_every_node_and_end_at_once() {
         grant(&cluster.node(1), "a", "read topic t").await;
         let (info, secret) = token(&cluster.node(2), "a", None).await;
         let logins = [1, 2, 3].map(|node| log_in(&cluster.node(node), &secret).expect("a login"));
-        let ticket = cluster.node(3).create_ticket(&logins[2], vec![name("t")], 60_000).await.expect("a ticket").secret;
+        let ticket =
+            cluster.node(3).create_ticket(&logins[2], vec![name("t")].into(), 60_000).await.expect("a ticket").secret;
         let node = cluster.node(1);
         let who = log_in(&cluster.node(1), &ticket).expect("a login");
         let poll = tokio::spawn(async move {

@@ -1,14 +1,14 @@
-//! Tokens: create, list, rotate and revoke them. And tickets, which web pages get in their place.
+//! Tokens: create, list, rotate and revoke them.
 
 use http::StatusCode;
 use levada_access::Secret;
-use levada_api::{CreateTicket, CreateToken, CreatedTicket, CreatedToken, RotateToken, SecretText, Token, TokenList};
+use levada_api::{CreateToken, CreatedToken, RotateToken, SecretText, Token, TokenList};
 use levada_engine::{NewToken, TokenInfo};
-use levada_model::limits::{ROTATION_GRACE_MS, TICKET_LIFETIME_MS, TOKEN_LIFETIME_MS};
-use levada_model::{CredentialId, TopicName};
+use levada_model::CredentialId;
+use levada_model::limits::{ROTATION_GRACE_MS, TOKEN_LIFETIME_MS};
 
 use super::conversion::{groups, subject, subject_parameter};
-use crate::problems::{invalid_field, topic_name};
+use crate::problems::invalid_field;
 use crate::request::{JsonBody, NoParams, Page, PageParams, Params, TokenPath, cut_page};
 use crate::response::{Json, ProblemResponse};
 use crate::state::{Caller, OpenEngine};
@@ -101,30 +101,6 @@ pub(super) async fn revoke(
 ) -> Result<StatusCode, ProblemResponse> {
     engine.revoke_token(&who, id).await?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-/// Create a ticket for a web page
-///
-/// A page of any origin sends it as `?ticket=`, with `fetch`, `EventSource` or a WebSocket. It reads only these topics, at any node,
-/// and only while the caller may. It ends with the caller's credential at the latest.
-#[utoipa::path(post, path = "/v1/tickets", operation_id = "create_ticket", tag = "Access", request_body = CreateTicket,
-    responses(
-        (status = 201, description = "The ticket", body = CreatedTicket),
-        (status = 422, description = "`invalid-field`"),
-    ))]
-pub(super) async fn create_ticket(
-    OpenEngine(engine): OpenEngine,
-    Caller(who): Caller,
-    _: NoParams,
-    JsonBody(request): JsonBody<CreateTicket>,
-) -> Result<(StatusCode, Json<CreatedTicket>), ProblemResponse> {
-    let topics = request.topics.iter().enumerate().map(|(index, name)| {
-        TopicName::new(name).map_err(|error| topic_name(&error).at(format!("/topics/{index}"), error.to_string()))
-    });
-    let topics = topics.collect::<Result<_, _>>()?;
-    let ticket = engine.create_ticket(&who, topics, request.lifetime_ms.unwrap_or(TICKET_LIFETIME_MS)).await?;
-    let ticket = CreatedTicket { ticket: SecretText(ticket.secret.expose().to_owned()), expires_at: ticket.expires.0 };
-    Ok((StatusCode::CREATED, Json(ticket)))
 }
 
 fn token(TokenInfo { id, principal, description, created_at, expires }: TokenInfo) -> Token {

@@ -96,6 +96,9 @@ pub(super) async fn produce_records(
         Some(JSON) => produce_json(target, &state, params, request).await,
         // `navigator.sendBeacon` gives each string this type. The rules for heads have checked the page's origin.
         Some(TEXT) if request.headers().contains_key(ORIGIN) => produce_json(target, &state, params, request).await,
+        Some(NDJSON) if target.who.subject().is_some() => {
+            Err(Problem::new(ErrorCode::Denied, format!("a ticket writes no stream; {}", target.values_hint())).into())
+        }
         Some(NDJSON) => ndjson::produce(target, &state, params, request).await,
         Some(RECORD_BATCH) => produce_batches(target, &state, params, request).await,
         _ => {

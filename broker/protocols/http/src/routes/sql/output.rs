@@ -1,26 +1,44 @@
 //! The lines of a running query, as fast as the client's quota allows. Not here: how they are sent.
 
-use levada_access::{Quota, QuotaExceeded};
-use levada_api::{Problem, ReaderKind, SqlChunk};
-use levada_model::{Principal, Timestamp};
-use levada_queries::SqlLines;
+use std::sync::Arc;
 
-use crate::problems::sql::{FieldsIn, problem};
+use levada_access::{Quota, QuotaExceeded};
+use levada_api::{NamedQuery, Problem, ReaderKind, SqlChunk, SqlRequest};
+use levada_model::{Principal, Timestamp, TopicName};
+use levada_queries::{HolderLines, QueryService, SqlLines};
+
+use crate::problems::sql::{FieldsIn, for_holder, problem};
 use crate::readers::{LiveReader, Registration};
 use crate::routes::throttle::{Throttle, pause};
 use crate::state::AppState;
 
 /// The output of statements. Dropping it ends their query.
 pub(crate) struct QueryOutput {
-    lines: SqlLines,
+    lines: QueryLines,
     throttle: Throttle,
     /// Whether the next chunk passes without a check of the quota.
     is_admitted: bool,
     registration: Option<Registration>,
 }
 
+/// A query that a client asks for.
+pub(in crate::routes) enum QueryRequest {
+    /// With its text.
+    Own(SqlRequest),
+    /// By its name in the client's ticket.
+    Named(NamedQuery),
+}
+
+/// The lines for a client.
+pub(in crate::routes) enum QueryLines {
+    /// Of statements that the client has sent.
+    Own(Box<SqlLines>),
+    /// Of a query that its ticket names.
+    Named(Box<HolderLines>),
+}
+
 impl QueryOutput {
-    pub(in crate::routes) fn new(lines: SqlLines, throttle: Throttle) -> Self {
+    pub(in crate::routes) fn new(lines: QueryLines, throttle: Throttle) -> Self {
         Self { lines, throttle, is_admitted: false, registration: None }
     }
 
@@ -30,7 +48,16 @@ impl QueryOutput {
     }
 
     pub(super) fn is_push(&self) -> bool {
-        self.lines.is_push()
+        match &self.lines {
+            QueryLines::Own(lines) => lines.is_push(),
+            QueryLines::Named(lines) => lines.is_push(),
+        }
+    }
+
+    /// Checks that the renewed ticket of `who` still allows the query.
+    pub(in crate::routes) fn check_ticket(&self, who: &Principal) -> Result<(), Problem> {
+        let QueryLines::Named(lines) = &self.lines else { return Ok(()) };
+        lines.check_ticket(who).map_err(|error| for_holder(error, FieldsIn::Json))
     }
 
     /// Lists the query among the readers of its topics.
@@ -67,18 +94,55 @@ impl QueryOutput {
                 problem = self.failure() => return Err(problem),
             }
         }
-        let chunk = self.lines.next().await.transpose().map_err(|error| problem(error, FieldsIn::Json))?;
+        let chunk = match &mut self.lines {
+            QueryLines::Own(lines) => lines.next().await.transpose().map_err(|error| problem(error, FieldsIn::Json))?,
+            QueryLines::Named(lines) => {
+                lines.next().await.transpose().map_err(|error| for_holder(error, FieldsIn::Json))?
+            }
+        };
         self.is_admitted = false;
         Ok(chunk)
     }
 
     /// Returns if the query fails while its lines are not taken, for example because a permission is lost.
     pub(crate) async fn failure(&mut self) -> Problem {
-        problem(self.lines.failure().await, FieldsIn::Json)
+        match &mut self.lines {
+            QueryLines::Own(lines) => problem(lines.failure().await, FieldsIn::Json),
+            QueryLines::Named(lines) => for_holder(lines.failure().await, FieldsIn::Json),
+        }
     }
 
     /// The quota for which the next lines wait.
     pub(super) fn paused_by(&self) -> Option<QuotaExceeded> {
         self.throttle.check(Quota::BytesOut).err().filter(|_| !self.is_admitted)
+    }
+}
+
+impl QueryLines {
+    /// Starts a query that changes nothing.
+    ///
+    /// # Errors
+    /// Why it does not start.
+    pub(in crate::routes) async fn start(
+        queries: &Arc<QueryService>,
+        who: &Principal,
+        request: QueryRequest,
+        fields: FieldsIn,
+    ) -> Result<Self, Problem> {
+        Ok(match request {
+            QueryRequest::Own(request) => {
+                Self::Own(queries.query(who, request).await.map_err(|error| problem(error, fields))?.into())
+            }
+            QueryRequest::Named(request) => {
+                Self::Named(queries.run_named(who, request).await.map_err(|error| for_holder(error, fields))?.into())
+            }
+        })
+    }
+
+    fn topics(&self) -> &[TopicName] {
+        match self {
+            Self::Own(lines) => lines.topics(),
+            Self::Named(lines) => lines.topics(),
+        }
     }
 }

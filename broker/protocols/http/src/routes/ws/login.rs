@@ -7,7 +7,7 @@ use levada_access::LoginError;
 use levada_engine::{Engine, Presented};
 use levada_model::limits::LOGIN_NOTICE_MS;
 use levada_model::{Denied, Principal};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
 /// How long before the end of its login the client is notified. For a login of less than twice this time it is half of that
@@ -27,14 +27,22 @@ pub(super) struct LoginWatch {
     engine: Engine,
     who: Principal,
     next: BoxFuture<'static, LoginEvent>,
+    renewals: watch::Sender<()>,
 }
 
 impl LoginWatch {
     pub(super) fn new(engine: &Engine, who: &Principal) -> Self {
-        let notice = engine.login_time_left(who).map_or(NOTICE, |left| NOTICE.min(left / 2));
-        let engine = engine.clone();
-        let who = who.clone();
-        Self { next: Box::pin(next_event(engine.clone(), who.clone(), Some(notice))), engine, who }
+        Self {
+            engine: engine.clone(),
+            who: who.clone(),
+            next: first_event(engine, who),
+            renewals: watch::Sender::new(()),
+        }
+    }
+
+    /// Notifies of each later renewal. A new ticket may lack a query of the old one.
+    pub(super) fn renewals(&self) -> watch::Receiver<()> {
+        self.renewals.subscribe()
     }
 
     /// Waits for the next event. The future may be dropped, and the function called again, at any time.
@@ -47,13 +55,19 @@ impl LoginWatch {
     /// Lets the socket and all its subscriptions continue with another credential. Returns the time until that ends.
     ///
     /// # Errors
-    /// When the credential is not valid, or belongs to another principal. The login stays as it is.
+    /// When the credential is not valid, or belongs to another principal or subject. The login stays as it is.
     pub(super) fn renew(&mut self, credential: &str) -> Result<Option<Duration>, LoginError> {
         let new = self.engine.authenticate(Presented::Bearer(credential), self.who.source().clone())?;
         self.engine.renew_login(&self.who, &new)?;
-        *self = Self::new(&self.engine, &self.who);
+        self.next = first_event(&self.engine, &self.who);
+        self.renewals.send_replace(());
         Ok(self.engine.login_time_left(&self.who))
     }
+}
+
+fn first_event(engine: &Engine, who: &Principal) -> BoxFuture<'static, LoginEvent> {
+    let notice = engine.login_time_left(who).map_or(NOTICE, |left| NOTICE.min(left / 2));
+    Box::pin(next_event(engine.clone(), who.clone(), Some(notice)))
 }
 
 /// Without `notice`, the client was already notified.

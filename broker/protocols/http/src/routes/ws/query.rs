@@ -1,7 +1,8 @@
 //! A subscription of a query: a task that sends its lines to the session, and its rows only while there is credit.
 
-use levada_api::{FrameId, Problem, ReaderKind, ServerFrame, SqlChunk, SqlLineType, SqlRequest};
+use levada_api::{FrameId, Problem, ReaderKind, ServerFrame, SqlChunk, SqlLineType};
 use levada_model::Principal;
+use tokio::sync::watch;
 
 use super::channels::{Channels, Command, no_queue};
 use super::credit::CreditBalance;
@@ -10,8 +11,8 @@ use super::socket::Outgoing;
 use crate::backend::Backend;
 use crate::problems::access::quota_exceeded;
 use crate::problems::invalid_field;
-use crate::problems::sql::{FieldsIn, problem};
-use crate::routes::sql::QueryOutput;
+use crate::problems::sql::FieldsIn;
+use crate::routes::sql::{QueryLines, QueryOutput, QueryRequest};
 use crate::state::AppState;
 
 /// The frames that a query sends next.
@@ -30,10 +31,11 @@ pub(super) async fn serve(
     state: AppState,
     who: Principal,
     client: String,
-    request: SqlRequest,
+    request: QueryRequest,
+    renewals: watch::Receiver<()>,
     mut channels: Channels,
 ) {
-    let last = run(&state, &who, client, request, &mut channels).await;
+    let last = run(&state, &who, client, request, renewals, &mut channels).await;
     channels.end(last).await;
 }
 
@@ -42,7 +44,8 @@ async fn run(
     state: &AppState,
     who: &Principal,
     client: String,
-    request: SqlRequest,
+    request: QueryRequest,
+    mut renewals: watch::Receiver<()>,
     channels: &mut Channels,
 ) -> Option<Vec<Outgoing>> {
     let Backend { engine, queries, .. } = state.opened_backend().await;
@@ -52,7 +55,7 @@ async fn run(
         return Some(queue.fail(quota_exceeded(&exceeded)));
     }
     // The start may wait for writers, and the session must not wait for it with its commands.
-    let mut starting = std::pin::pin!(queries.query(who, request));
+    let mut starting = std::pin::pin!(QueryLines::start(queries, who, request, FieldsIn::Json));
     let started = loop {
         tokio::select! {
             started = &mut starting => break started,
@@ -63,12 +66,15 @@ async fn run(
     };
     let mut output = match started {
         Ok(lines) => QueryOutput::new(lines, channels.throttle.clone()),
-        Err(error) => return Some(queue.fail(problem(error, FieldsIn::Json))),
+        Err(problem) => return Some(queue.fail(problem)),
     };
     output.register(state, who, ReaderKind::Websocket, client, engine.now());
     loop {
         tokio::select! {
             biased;
+            Ok(()) = renewals.changed() => if let Err(problem) = output.check_ticket(who) {
+                return Some(queue.fail(problem));
+            },
             next = next_chunk(&mut output, queue.is_empty()) => match next {
                 Ok(chunk) => (queue.chunk, queue.next) = (chunk, 0),
                 Err(problem) => return Some(queue.fail(problem)),

@@ -11,8 +11,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 use levada_api::{
-    Authenticate, BadFrame, ClientFrame, ErrorCode, FrameId, Problem, ServerFrame, SqlRequest, Subscribe, WsLimits,
-    read_frame,
+    Authenticate, BadFrame, ClientFrame, ErrorCode, FrameId, Problem, ServerFrame, Subscribe, WsLimits, read_frame,
 };
 use levada_engine::Engine;
 use levada_model::limits::{
@@ -35,6 +34,7 @@ use crate::problems;
 use crate::problems::access::login_failed;
 use crate::request::running_now;
 use crate::routes::queues::acknowledgement;
+use crate::routes::sql::QueryRequest;
 use crate::routes::throttle::Throttle;
 use crate::state::{AppState, WsTimes};
 
@@ -353,7 +353,8 @@ impl Session {
             }
             ClientFrame::Authenticate(authenticate) => return self.authenticate(authenticate),
             ClientFrame::Subscribe(subscribe) => return self.subscribe(*subscribe),
-            ClientFrame::Query(id, request) => return self.query(id, *request),
+            ClientFrame::Query(id, request) => return self.query(id, QueryRequest::Own(*request)),
+            ClientFrame::NamedQuery(id, request) => return self.query(id, QueryRequest::Named(*request)),
             ClientFrame::Queue(id, subscribe) => {
                 let channels = self.open_channels(id)?;
                 self.tasks.spawn(worker::serve(self.engine.clone(), self.who.clone(), subscribe, channels));
@@ -388,13 +389,14 @@ impl Session {
         Ok(())
     }
 
-    fn query(&mut self, id: FrameId, request: SqlRequest) -> Result<(), Box<BadFrame>> {
+    fn query(&mut self, id: FrameId, request: QueryRequest) -> Result<(), Box<BadFrame>> {
         let channels = self.open_channels(id)?;
         self.tasks.spawn(query::serve(
             self.state.clone(),
             self.who.clone(),
             self.client.to_string(),
             request,
+            self.login.renewals(),
             channels,
         ));
         Ok(())

@@ -320,7 +320,7 @@ fn cluster() -> Vec<Row> {
         "" => w.create_session(who).await;
         "" => w.end_session(who).await;
         "" => w.create_login_code(who);
-        "read topic t, read topic in" => w.create_ticket(who, vec![name("t"), name("in")], 1_000).await;
+        "read topic t, read topic in" => w.create_ticket(who, vec![name("t"), name("in")].into(), 1_000).await;
     }
 }
 

@@ -1,0 +1,92 @@
+//! What a ticket names besides topics: its subject, its queries and its writes. Not here: its signature (`levada_access`).
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::TopicName;
+
+/// Begins the subject that the broker gives to a ticket without one.
+const OWN_PREFIX: char = '#';
+
+/// The user of a web page, for whom a ticket was made. Subjects of different principals differ, even if their names are equal.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct TicketSubject(Arc<str>);
+
+/// What the holder of a ticket may do with the permissions of the ticket's maker.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct TicketRights {
+    /// By their names.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub queries: BTreeMap<String, Arc<TicketQuery>>,
+    /// By their topics.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub writes: BTreeMap<TopicName, Arc<TicketWrite>>,
+}
+
+/// A query that the holder of a ticket may run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct TicketQuery {
+    /// One `SELECT`.
+    pub sql: String,
+    /// The JSON text for each `?`; none if the holder gives it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub params: Vec<Option<String>>,
+    /// Where the query begins to read streams.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// After this time without records, stream time follows the clock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub idle_ms: Option<u64>,
+}
+
+/// What all records have that the holder of a ticket writes to one topic.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct TicketWrite {
+    /// None: they have no key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// All their headers.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, String>,
+}
+
+impl TicketSubject {
+    pub(crate) fn new(principal: &str, name: &str) -> Self {
+        // No name has a control character.
+        Self(format!("{principal}\n{name}").into())
+    }
+
+    /// The name for a ticket that is its own subject.
+    #[must_use]
+    pub fn own_name(random: u64) -> String {
+        format!("{OWN_PREFIX}{random:016x}")
+    }
+
+    /// Whether a name has the form of [`own_name`](Self::own_name), which no maker of a ticket may choose.
+    #[must_use]
+    pub fn is_own_name(name: &str) -> bool {
+        name.starts_with(OWN_PREFIX)
+    }
+
+    /// The name in the ticket.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.0.split_once('\n').map_or("", |(_, name)| name)
+    }
+
+    pub(crate) fn account(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for TicketSubject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}

@@ -1,0 +1,104 @@
+//! The named queries of tickets. Such a query runs like any other, as the ticket's maker, and its holder gets only [`HolderLines`].
+//!
+//! Not here: how a ticket is made (`levada_engine`).
+
+mod cursor;
+mod error;
+mod lines;
+
+use std::sync::Arc;
+
+use levada_api::{NamedQuery, SqlChunk, SqlRequest};
+use levada_model::{DenialCause, Denied, Operation, Principal, Resource, TicketQuery, TopicName};
+use levada_processors::{ProcessorError, to_spec};
+use levada_sql::SqlError;
+use levada_sql::plan::{Plan, QueryPlan};
+use levada_sql::syntax::parse_statements;
+use levada_threads::boxed;
+use serde_json::value::RawValue;
+
+use crate::error::{QueryCause, QueryError};
+use crate::script::{Script, check_fields};
+use crate::service::QueryService;
+pub use error::HolderError;
+pub use lines::HolderLines;
+
+impl QueryService {
+    /// Plans the query of a new ticket, with `NULL` for the values of the page, and checks that `who` may run it.
+    ///
+    /// # Errors
+    /// See [`QueryCause`].
+    #[boxed]
+    pub async fn check_ticket_query(&self, who: &Principal, query: &TicketQuery) -> Result<(), QueryError> {
+        self.plan_ticket_query(who, query).await.map_err(|cause| QueryError::in_text(cause, &query.sql, false))
+    }
+
+    /// Runs a query that the ticket of `who` names.
+    ///
+    /// # Errors
+    /// See [`HolderError`].
+    #[boxed]
+    pub async fn run_named(self: &Arc<Self>, who: &Principal, request: NamedQuery) -> Result<HolderLines, HolderError> {
+        let NamedQuery { name, params, wait_ms, interval_ms, cursor } = request;
+        let Some((maker, query)) = who.ticket_query(&name) else {
+            self.engine.access().reject(Denied::new(who, Operation::Read, Resource::Cluster, DenialCause::Ticket));
+            return Err(HolderError::NoQuery(name));
+        };
+        let expected = query.params.iter().filter(|value| value.is_none()).count();
+        if params.len() != expected {
+            let reason = format!("it has {} values, and the ticket leaves {expected} to the page", params.len());
+            return Err(HolderError::shown(QueryCause::Field { field: "params", reason }));
+        }
+        let mut request = SqlRequest { wait_ms, interval_ms, ..request_of(&query, params) };
+        let image = self.engine.image();
+        let key = image.access.settings.ticket_key.as_ref().expect("the key of tickets is never removed");
+        let secret = key.query_secret(who.as_str(), &request.sql, request.params.iter().map(|value| value.get()));
+        if let Some(cursor) = cursor {
+            request.cursor = Some(cursor::open(&secret, &cursor).ok_or_else(HolderError::invalid_cursor)?);
+            request.from = None;
+        }
+        let lines = self.query(maker, request).await.map_err(|error| HolderError::of_query(error, &query.sql))?;
+        Ok(HolderLines::new(lines, name, query, secret))
+    }
+
+    async fn plan_ticket_query(&self, who: &Principal, query: &TicketQuery) -> Result<(), QueryCause> {
+        let request = Arc::new(request_of(query, Vec::new()));
+        let mut statements = parse_statements(&request.sql)?;
+        if statements.len() != 1 || !statements[0].is_query() {
+            let span = statements.iter().rfind(|it| !it.is_query()).or(statements.last()).map(|it| it.span);
+            return Err(SqlError::invalid(span.unwrap_or_default(), "a query of a ticket is exactly one SELECT").into());
+        }
+        check_fields(&request, &statements)?;
+        let script = Script { who: who.clone(), request, lines: SqlChunk::default(), is_partial: false, start: None };
+        let (planned, _) = self.plan(&script, &Arc::new(statements.remove(0))).await?;
+        if let Plan::Query(plan) = planned.plan { self.authorize_plan(who, &plan) } else { Ok(()) }
+    }
+
+    fn authorize_plan(&self, who: &Principal, plan: &QueryPlan) -> Result<(), QueryCause> {
+        for topic in plan.sources.iter().filter_map(|source| TopicName::new(&source.topic).ok()) {
+            self.engine.access().authorize(who, Operation::Read, Resource::Topic(&topic))?;
+        }
+        for stage in &plan.stages {
+            let spec = to_spec(&stage.document, String::new()).map_err(ProcessorError::Document)?;
+            for module in spec.modules() {
+                self.engine.access().authorize(who, Operation::Read, Resource::Module(&module.name))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The request with the ticket's values, and those of the page in the gaps. A missing one is `NULL`.
+fn request_of(query: &TicketQuery, of_page: Vec<Box<RawValue>>) -> SqlRequest {
+    let mut of_page = of_page.into_iter();
+    let params = query.params.iter().map(|value| match value {
+        Some(text) => RawValue::from_string(text.clone()).expect("the broker has signed only JSON"),
+        None => of_page.next().unwrap_or_default(),
+    });
+    SqlRequest {
+        params: params.collect(),
+        from: query.from.clone(),
+        idle_ms: query.idle_ms,
+        ..SqlRequest::new(&query.sql)
+    }
+}

@@ -1,0 +1,130 @@
+//! The only way from the lines of a named query to the holder of the ticket. Each line is written again as a [`HolderLine`], or dropped.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_access::QuerySecret;
+use levada_api::{HolderLine, SqlChunk, SqlLine};
+use levada_model::{Principal, TicketQuery, TopicName};
+use tokio::time::{Instant, timeout_at};
+
+use super::cursor::HolderCursors;
+use super::error::HolderError;
+use crate::lines::SqlLines;
+
+/// Without other lines, `progress` comes at this interval. The query's own lines would show when others write.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(9);
+
+/// The lines of a named query. Dropping it ends the query.
+pub struct HolderLines {
+    lines: SqlLines,
+    name: String,
+    query: Arc<TicketQuery>,
+    secret: QuerySecret,
+    cursors: HolderCursors,
+    /// Whether the rows have the columns of their key, so that the key is no secret.
+    shows_keys: bool,
+    has_warned: bool,
+    progress_at: Instant,
+}
+
+impl HolderLines {
+    pub(super) fn new(lines: SqlLines, name: String, query: Arc<TicketQuery>, secret: QuerySecret) -> Self {
+        let cursors = HolderCursors::new();
+        let progress_at = Instant::now() + PROGRESS_INTERVAL;
+        Self { lines, name, query, secret, cursors, shows_keys: false, has_warned: false, progress_at }
+    }
+
+    /// As [`SqlLines::next`].
+    pub async fn next(&mut self) -> Option<Result<SqlChunk, HolderError>> {
+        let mut shown = SqlChunk::default();
+        while shown.is_empty() {
+            match timeout_at(self.progress_at, self.lines.next()).await {
+                Ok(Some(Ok(chunk))) => self.rewrite(&chunk, &mut shown),
+                Ok(Some(Err(error))) => return Some(Err(HolderError::of_query(error, &self.query.sql))),
+                Ok(None) => return None,
+                Err(_) => self.write_progress(&mut shown),
+            }
+        }
+        Some(Ok(shown))
+    }
+
+    /// As [`SqlLines::failure`].
+    pub async fn failure(&mut self) -> HolderError {
+        HolderError::of_query(self.lines.failure().await, &self.query.sql)
+    }
+
+    /// Checks that the ticket of `who` still has this query, after a renewal.
+    ///
+    /// # Errors
+    /// When the name is missing, or means another query.
+    pub fn check_ticket(&self, who: &Principal) -> Result<(), HolderError> {
+        match who.ticket_query(&self.name) {
+            Some((_, query)) if query == self.query => Ok(()),
+            _ => Err(HolderError::NoQuery(self.name.clone())),
+        }
+    }
+
+    /// Whether they are those of a push query.
+    #[must_use]
+    pub fn is_push(&self) -> bool {
+        self.lines.is_push()
+    }
+
+    /// The topics that the query reads.
+    #[must_use]
+    pub fn topics(&self) -> &[TopicName] {
+        self.lines.topics()
+    }
+
+    fn rewrite(&mut self, chunk: &SqlChunk, shown: &mut SqlChunk) {
+        let mut hasher = None;
+        for (_, line) in chunk.iter() {
+            match HolderLine::of_change(line) {
+                Some(change @ (HolderLine::Row { key: Some(key), .. } | HolderLine::Delete { key }))
+                    if !self.shows_keys =>
+                {
+                    let hash = hasher.get_or_insert_with(|| self.secret.key_hasher())(key);
+                    match change {
+                        HolderLine::Row { row, .. } => HolderLine::Row { key: Some(hash.as_bytes()), row }.write(shown),
+                        _ => HolderLine::Delete { key: hash.as_bytes() }.write(shown),
+                    }
+                }
+                Some(change) => change.write(shown),
+                None => self.rewrite_other(serde_json::from_slice(line).expect("a chunk has only valid lines"), shown),
+            }
+        }
+    }
+
+    /// A line that is no change of the rows.
+    fn rewrite_other(&mut self, line: SqlLine, shown: &mut SqlChunk) {
+        match line {
+            SqlLine::Columns(columns) => {
+                // A column is a key only if the query selects all parts of the key.
+                self.shows_keys = columns.columns.iter().any(|column| column.key);
+                HolderLine::Columns(&columns).write(shown);
+            }
+            SqlLine::CaughtUp => HolderLine::CaughtUp.write(shown),
+            SqlLine::Progress { cursor, .. } => {
+                self.cursors.position = cursor;
+                if !shown.is_empty() || self.progress_at <= Instant::now() {
+                    self.write_progress(shown);
+                }
+            }
+            SqlLine::Warning { .. } if self.has_warned => {}
+            SqlLine::Warning { .. } => {
+                self.has_warned = true;
+                HolderLine::Incomplete.write(shown);
+            }
+            SqlLine::End { rows, .. } => HolderLine::End { rows }.write(shown),
+            SqlLine::Done(_) | SqlLine::Problem { .. } | SqlLine::Row { .. } | SqlLine::Delete { .. } => {
+                unreachable!("a SELECT has no such line, or it is a change")
+            }
+        }
+    }
+
+    fn write_progress(&mut self, shown: &mut SqlChunk) {
+        HolderLine::Progress { cursor: self.cursors.seal(&self.secret).as_deref() }.write(shown);
+        self.progress_at = Instant::now() + PROGRESS_INTERVAL;
+    }
+}
