@@ -1,5 +1,6 @@
 //! Tests of the operators: worked examples, random runs against a naive model, and single rules.
 
+mod clock;
 mod entries;
 mod examples;
 mod join_model;
