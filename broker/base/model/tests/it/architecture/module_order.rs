@@ -245,10 +245,10 @@ const ORDERS: &[Order] = &[
         folder: "runtime/streams/src",
         parent: &[],
         modules: &[
-            "delayed_ends",
             "inline",
             "pairs",
             "types",
+            "clock",
             "options",
             "text",
             "calls",
