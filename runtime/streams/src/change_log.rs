@@ -14,7 +14,7 @@ use thiserror::Error;
 
 use crate::file::FileError;
 use crate::inline::GroupKey;
-use crate::options::OperatorOptions;
+use crate::options::{OperatorOptions, STORE_MAX};
 use crate::state::Progress;
 use crate::store::{
     Change, SetChange, Store, changes_in, flag, is_set_change, put_change, put_set_change, put_sized, take_change,
@@ -23,12 +23,6 @@ use crate::store::{
 use sweep::Sweep;
 
 const FORMAT: u8 = 1;
-/// The store of a block: the kind of operator that wrote it.
-const WINDOW_STORE: u16 = 0;
-const JOIN_STORE: u16 = 1;
-const TABLE_STORE: u16 = 2;
-const KEYED_STORE: u16 = 3;
-const ORDERED_STORE: u16 = 4;
 const BLOCK_HEAD_BYTES: usize = 12;
 /// The flags of a block.
 const FIRST_BLOCK: u8 = 1;
@@ -124,7 +118,7 @@ impl CommitReader {
         let flags = block.try_get_u8()?;
         let store = block.try_get_u16_le()?;
         let number = block.try_get_u64_le()?;
-        if format != FORMAT || store > ORDERED_STORE || number == u64::MAX {
+        if format != FORMAT || store > STORE_MAX || number == u64::MAX {
             return Err(RestoreError::Malformed);
         }
         if flags & FIRST_BLOCK != 0 {
@@ -153,13 +147,7 @@ impl From<bytes::TryGetError> for RestoreError {
 
 impl ChangeLog {
     pub(crate) fn empty(options: &OperatorOptions) -> Self {
-        let store = match options {
-            OperatorOptions::Join(_) => JOIN_STORE,
-            OperatorOptions::Table { .. } => TABLE_STORE,
-            OperatorOptions::Stateful { .. } => KEYED_STORE,
-            OperatorOptions::Rank | OperatorOptions::Over { .. } => ORDERED_STORE,
-            _ => WINDOW_STORE,
-        };
+        let store = options.store();
         let extent = LogExtent { store, first_block: None, needed_from: 0, next_block: 0, bytes: 0 };
         Self { slack_bytes: STATE_LOG_SLACK_BYTES, extent, sweep: None }
     }

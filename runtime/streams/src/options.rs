@@ -4,6 +4,9 @@ use levada_model::Timestamp;
 
 use crate::types::{Emit, KeyedRecord, Role, SkipCause, TIMER_BASE, WindowOptions, Windows};
 
+/// The highest [store](OperatorOptions::store).
+pub(crate) const STORE_MAX: u16 = 4;
+
 /// What an operator does with its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OperatorOptions {
@@ -131,6 +134,17 @@ impl OperatorOptions {
             Self::Join(_) | Self::Table { .. } => Machine::Joiner,
             Self::Rank | Self::Over { .. } => Machine::Sequencer,
             Self::Stateful { .. } => Machine::Keyed,
+        }
+    }
+
+    /// The number in each block of its change log that says which kind of operator wrote the block.
+    pub(crate) fn store(&self) -> u16 {
+        match self {
+            Self::Windows(_) | Self::Query(_) | Self::Subtracting => 0,
+            Self::Join(_) => 1,
+            Self::Table { .. } => 2,
+            Self::Stateful { .. } => 3,
+            Self::Rank | Self::Over { .. } => 4,
         }
     }
 
