@@ -129,6 +129,27 @@ mod tests {
         json!({"left": side, "right": side, "before_ms": 1, "after_ms": 1, "grace_ms": 1})
     }
 
+    /// A stored document and the same one, converted again, must be equal.
+    #[test]
+    fn the_fixed_parts_of_each_kind_keep_their_stored_order() {
+        let sql = "/aggregate/sql/calls /aggregate/sql/module /aggregate/sql/input /aggregate/sql/subtract /inputs /row/timestamp";
+        for (field, operator, expected) in [
+            ("aggregate", json!({"count": {}}), "/inputs /row/timestamp"),
+            ("aggregate", json!({"sql": {"input": "", "calls": ""}}), sql),
+            ("table", json!({"old_rows": true}), "/inputs /table /row/columns /steps /row/timestamp"),
+            ("rank", json!({"input": "", "call": "", "limit": 1}), "/inputs /rank"),
+            ("over", json!({"input": "", "calls": ""}), "/inputs /over /row/timestamp"),
+            ("stateful", json!({"module": "m"}), "/inputs /row/timestamp"),
+        ] {
+            let document = json!({
+                "sources": [{"topic": "a"}], "inputs": [{"topic": "a"}], "row": {"timestamp": "t"}, field: operator,
+                "sink": {"topic": "b"},
+            });
+            let fixed = convert(&document.to_string()).expect(field).sql.fixed;
+            assert_eq!(Vec::from_iter(fixed.into_iter().map(|(pointer, _)| pointer)).join(" "), expected);
+        }
+    }
+
     #[test]
     fn a_document_is_converted_for_the_metadata() {
         let text = r#"{"sources":[{"topic":"a","start":"tail:5"}],"timestamp":{"json":"/at"},

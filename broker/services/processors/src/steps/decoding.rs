@@ -13,6 +13,8 @@ use levada_sql::syntax::{ColumnRole, parse_columns};
 
 use super::outcome::{BatchOutcome, InputRecord, Output, Rejection, StepError};
 use crate::document::{reads_stored, rows_of};
+use crate::kinds::traits::OperatorInput;
+use crate::kinds::traits_of;
 
 /// What the steps of a source do with keys and values that have a schema.
 pub(super) struct Decoding {
@@ -43,7 +45,8 @@ impl Decoding {
     pub(super) fn keep_for_task(&mut self, spec: &ProcessorSpec) {
         // The readers of rows expect the declared formats.
         let forwards = !spec.has_state() && spec.sql.sink_row.is_none() && spec.sql.query.is_none();
-        self.keeps_stored = forwards || spec.stateful().is_some() || spec.late_topic().is_some();
+        let has_events = traits_of(spec).is_some_and(|traits| traits.input == OperatorInput::Event);
+        self.keeps_stored = forwards || has_events || spec.late_topic().is_some();
     }
 
     /// None if the source has no schemas now.
@@ -131,7 +134,10 @@ fn note_stored(stored: &CallBatch, decoded: &CallBatch, outputs: &mut [Output]) 
     Ok(())
 }
 
-pub(super) fn without_faults(section: CallSection, faults: &[(Offset, SchemaFault)]) -> Result<CallSection, MalformedRecord> {
+pub(super) fn without_faults(
+    section: CallSection,
+    faults: &[(Offset, SchemaFault)],
+) -> Result<CallSection, MalformedRecord> {
     if faults.is_empty() {
         return Ok(section);
     }
