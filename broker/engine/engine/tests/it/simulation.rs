@@ -110,7 +110,7 @@ async fn consume_until_failure(
 }
 
 /// Crates whose code runs in a simulation.
-const SIMULATED: [&str; 15] = [
+const SIMULATED: [&str; 18] = [
     "base/extension",
     "base/threads",
     "cluster/membership",
@@ -123,6 +123,9 @@ const SIMULATED: [&str; 15] = [
     "engine/engine",
     "engine/engine-errors",
     "engine/module-registry",
+    "engine/node-context",
+    "engine/reads",
+    "engine/running-coordinators",
     "engine/topic-catalog",
     "services/processors",
     "storage/log",
