@@ -16,6 +16,9 @@ const TOLERANCE_MAX: u64 = 100;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(60));
 /// The longest backoff before a new record, while the earlier records may have caused their failures.
 const PROBE_WAIT_MAX: Duration = Duration::from_secs(5);
+/// The same for the first probes. So many are likely to find a run of good records among hundreds of bad ones.
+const EARLY_PROBE_WAIT_MAX: Duration = Duration::from_secs(1);
+const EARLY_PROBES: u64 = 40;
 /// The same for an endpoint that is up.
 const DECLINED_WAIT_MAX: Duration = Duration::from_millis(250);
 pub(crate) const RETRY_AFTER_MAX: Duration = Duration::from_secs(60 * 60);
@@ -157,8 +160,12 @@ impl Pace {
         self.doubts_records = finding != Finding::Unreachable;
         new.failures_in_a_row += 1;
         if new.failures_in_a_row >= self.tolerance && new.running == 0 {
+            let probes = new.failures_in_a_row - self.tolerance;
             let wait_max = match finding {
                 Finding::Declined => DECLINED_WAIT_MAX,
+                // The records have caused such a run of failures a short time ago.
+                Finding::Doubtful if self.tolerance > TOLERANCE_MIN && probes < self.tolerance => DECLINED_WAIT_MAX,
+                Finding::Doubtful if probes < EARLY_PROBES => EARLY_PROBE_WAIT_MAX,
                 Finding::Doubtful => PROBE_WAIT_MAX,
                 _ => Duration::MAX,
             };

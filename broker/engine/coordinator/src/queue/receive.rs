@@ -192,10 +192,10 @@ impl Queue {
         let Some(newest) = self.runs.last_untried(partition, Offset(u64::MAX)) else { return };
         // The id of a lock is random.
         let chance = filling.lock.0;
-        let target = if has_news || chance.is_multiple_of(2) {
+        let target = if has_news || chance.is_multiple_of(4) {
             newest
         } else {
-            oldest.start.advance(chance / 2 % (newest.0 - oldest.start.0 + 1))
+            oldest.start.advance(chance / 4 % (newest.0 - oldest.start.0 + 1))
         };
         if let Some(offset) = self.runs.last_untried(partition, target)
             && self.free_locks(partition) > 0

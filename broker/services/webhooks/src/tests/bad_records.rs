@@ -48,6 +48,14 @@ fn a_run_of_bad_records_delays_the_good_ones_only_for_seconds() {
 }
 
 #[test]
+fn good_records_between_hundreds_that_look_like_a_stopped_server_come_within_a_minute() {
+    for code in [429, 500] {
+        let time = time_of_good_records(&[0, 5, 200, 25, 200], &status(code), &[]);
+        assert!(time < 60 * SECOND, "{code}: {time:?}");
+    }
+}
+
+#[test]
 fn retry_after_with_a_refusal_delays_only_its_record() {
     simulate(1, async {
         let (_cluster, node, receiver) = start(1, &[]).await;

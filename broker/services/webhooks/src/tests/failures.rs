@@ -32,8 +32,8 @@ fn a_record_that_fails_returns_after_the_backoff_of_its_queue_and_then_is_dead()
 #[test]
 fn a_stopped_endpoint_gets_single_requests_with_a_backoff_and_causes_no_dead_letters() {
     let refused = Reply::NotConnected("refused".to_owned());
-    // After a status, a new record is tried every five seconds, and a failed one at last every minute.
-    for (reply, requests) in [(refused, 16..=16), (status(429), 40..=55), (status(503), 40..=55)] {
+    // After a status, a new record is tried every second, later every five, and a failed one at last every minute.
+    for (reply, requests) in [(refused, 16..=16), (status(429), 68..=88), (status(503), 68..=88)] {
         simulate(1, async {
             let (_cluster, node, receiver) = start(1, &[(LIMIT, json!(1)), (BACKOFF, json!(0))]).await;
             receiver.always(reply);
