@@ -8,7 +8,7 @@ mod redrive;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use levada_api::Topic;
+use levada_api::{ErrorCode, Topic};
 use levada_client::{Client, ClientError, Record};
 use levada_model::dead_letter::{DeadLetter, SUFFIX};
 use serde::Serialize;
@@ -110,7 +110,11 @@ struct Newest {
 async fn list(client: &Client, mut printer: Printer) -> anyhow::Result<ExitCode> {
     let mut topics = Vec::new();
     for topic in client.topics().await?.into_iter().filter(|topic| !topic.internal) {
-        topics.extend(read_topic(client, topic).await?);
+        match read_topic(client, topic).await {
+            // The principal may see the topic, but not read it.
+            Err(error) if error.problem().is_some_and(|problem| problem.code == ErrorCode::Denied) => (),
+            found => topics.extend(found?),
+        }
     }
     let text = match printer.format() {
         Format::Text if !topics.is_empty() => list_text(&topics),

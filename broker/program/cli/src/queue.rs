@@ -10,7 +10,7 @@ use anyhow::bail;
 use clap::{ArgGroup, Args, Subcommand};
 use levada_api::{ErrorCode, GroupStart, PutQueue, Queue};
 use levada_client::Client;
-use levada_model::QueueConfig;
+use levada_model::{Principal, QueueConfig};
 use serde_json::{Value, json};
 
 use crate::failure::Usage;
@@ -192,7 +192,10 @@ fn describe(queue: &Queue, printer: &mut Printer) -> anyhow::Result<()> {
     }
     let setting = QueueConfig::DEAD_LETTER_TOPIC;
     if let Some(owner) = &queue.owner {
-        text += &format!("\ndead letters are stored for the owner {}", one_line(owner.as_bytes()));
+        // Without logins, all clients are this one principal.
+        if !Principal::named(owner).is_anonymous() {
+            text += &format!("\ndead letters are stored for the owner {}", one_line(owner.as_bytes()));
+        }
     } else if queue.config.get(setting).is_some_and(|topic| topic != "") {
         text += &format!("\nthe queue has no owner for its dead letters; to become the owner, set {setting} again");
     }
