@@ -139,6 +139,10 @@ impl Image {
                 Ok(Applied::Done)
             }
             Command::ChangeTiers(entries) => Ok(self.change_tiers(entries)),
+            Command::OwnTable { name, owner } => {
+                self.own_table(name, owner);
+                Ok(Applied::Done)
+            }
             Command::CommitTable { topic, version, commit } => Ok(self.commit_table(*topic, *version, commit)),
             Command::ChangeStore(change) => self.change_store(change),
             Command::RestoreTopic(spec) => self.restore_topic(spec),

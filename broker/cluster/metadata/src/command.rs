@@ -284,6 +284,13 @@ pub enum Command {
         /// What the row has from now on.
         commit: TableCommit,
     },
+    /// Names the user for whom a topic's table is written. Does nothing if the topic has no table.
+    OwnTable {
+        /// The topic.
+        name: TopicName,
+        /// The user who has turned the table on.
+        owner: Principal,
+    },
     /// Changes the identity, the owner or the backups of the object store.
     ChangeStore(StoreChange),
     /// Creates a topic with the records of a backup, and spreads its replicas.

@@ -112,7 +112,7 @@ impl Command {
             | Self::RollBackModule { cause: Rollback::Failure { by: ModuleUse::Webhook(_), .. }, .. } => {
                 WEBHOOKS_FORMAT
             }
-            Self::LimitModule { .. } => LEVEL_15_FORMAT,
+            Self::LimitModule { .. } | Self::OwnTable { .. } => LEVEL_15_FORMAT,
             Self::ChangeRegistry(change) if change.needs_level_15() => LEVEL_15_FORMAT,
             Self::ChangeRegistry(_) => SCHEMAS_FORMAT,
             Self::Declare { declaration: Some(text), .. } if has_schemas(text) => SCHEMAS_FORMAT,

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use levada_model::{LeaderEpoch, Offset, PartitionIndex, TableConfig, TierConfig, TopicId};
+use levada_model::{LeaderEpoch, Offset, PartitionIndex, Principal, TableConfig, TierConfig, TopicId, TopicName};
 use levada_replication::{StoredRange, TierMarks};
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +24,9 @@ pub struct StoredTopic {
     pub has_table: bool,
     /// The table.
     pub table: Arc<TableRow>,
+    /// The user who has last turned the table on. None if that was done without logins, or below feature level 15.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub table_owner: Option<Principal>,
 }
 
 /// The objects of one partition.
@@ -190,6 +193,12 @@ impl Image {
         self.stored.get(&topic).filter(|stored| stored.has_table).map(|stored| &stored.table)
     }
 
+    /// The user for whom a topic's table is written, if it has one.
+    #[must_use]
+    pub fn table_owner(&self, topic: TopicId) -> Option<&Principal> {
+        self.stored.get(&topic)?.table_owner.as_ref()
+    }
+
     /// What the replicas of a partition must know of its tier. `topic` is one of this image.
     #[must_use]
     pub fn tier_marks(&self, topic: &TopicImage, partition: PartitionIndex) -> TierMarks {
@@ -271,6 +280,13 @@ impl Image {
             }
         }
         Applied::Rows { changed }
+    }
+
+    pub(crate) fn own_table(&mut self, name: &TopicName, owner: &Principal) {
+        let topic = self.topics.get(name).map(|topic| topic.id);
+        if let Some(stored) = topic.and_then(|id| self.stored.get_mut(&id)).filter(|stored| stored.has_table) {
+            Arc::make_mut(stored).table_owner = Some(owner.clone());
+        }
     }
 
     pub(crate) fn commit_table(&mut self, topic: TopicId, version: u64, commit: &TableCommit) -> Applied {

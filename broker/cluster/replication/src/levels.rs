@@ -36,6 +36,7 @@ pub const RELEASE_4_LEVEL: u32 = 14;
 /// - the setting `wire.format`, schemas with all syntax that Confluent accepts, and the configs `normalize` and `validates`;
 /// - a module's time limits, and calls for logs and statistics by a module's name;
 /// - the owner of a queue, a queue's new records apart from its retries, and a webhook's `Content-Type`;
+/// - the owner of a table, and of a search by time at another node;
 /// - the epoch from which an unclean election uses offsets again;
 /// - tickets with a subject, queries or writes.
 pub const RELEASE_5_LEVEL: u32 = 15;

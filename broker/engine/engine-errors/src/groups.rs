@@ -1,5 +1,6 @@
 //! Why calls on consumer groups are refused.
 
+use levada_access::QuotaExceeded;
 use levada_extension::ModuleConfigError;
 use levada_log::StorageError;
 use levada_model::{
@@ -111,6 +112,10 @@ pub enum GroupError {
         /// Why not.
         reason: String,
     },
+    /// The principal has used its quota of incoming bytes, for which its dead letters count.
+    #[error(transparent)]
+    #[serde(skip)]
+    Quota(#[from] QuotaExceeded),
     /// The topic of the dead letters accepts none for the moment; try again.
     #[error("the dead letters of {topic} cannot be stored now: {reason}")]
     #[serde(skip)]

@@ -1,17 +1,17 @@
-//! What the audit topic says about each command. Not here: how the entries reach the topic (`audit_topic`).
+//! What a command stores about its principal: its entries for the audit topic, and the owner of a table. Not here: how the entries reach the topic (`audit_topic`).
 
 use std::sync::Arc;
 
 use levada_access::{AccessChange, AccessImage, AuditEntry, Credential, TrustChange, Verifier};
 use levada_metadata::{Command, Image, RebalanceChange, RegistryChange, Rollback, StoreChange};
-use levada_model::{Compatibility, CredentialId, Principal, RegistryMode};
-use levada_replication::{RELEASE_3_LEVEL, ReplicaChange, RowChange};
+use levada_model::{Compatibility, CredentialId, Principal, RegistryMode, TableConfig};
+use levada_replication::{RELEASE_3_LEVEL, RELEASE_5_LEVEL, ReplicaChange, RowChange};
 
 use crate::context::Context;
 
 impl Context {
     /// The command with its entries for the audit topic, if clients have to log in, or will have to afterwards. Of the broker's own
-    /// commands, only a rollback has one.
+    /// commands, only a rollback has one. If the command turns a table on, `who` becomes the owner of that table.
     pub fn audited(&self, who: &Principal, command: Command) -> Command {
         let image = self.metadata.image();
         let turns_login_on =
@@ -26,8 +26,20 @@ impl Context {
         let now = self.access.now();
         let entries =
             actions.into_iter().map(|(action, resource)| Arc::new(AuditEntry::new(who, action, resource, now)));
+        let has_owners = image.nodes.feature_level() >= RELEASE_5_LEVEL;
+        let command = if has_owners { with_table_owner(who, command) } else { command };
         Command::Audited { entries: entries.collect(), command: Box::new(command) }
     }
+}
+
+fn with_table_owner(who: &Principal, command: Command) -> Command {
+    let name = match command {
+        Command::All(all) => return Command::All(all.into_iter().map(|it| with_table_owner(who, it)).collect()),
+        Command::CreateTopic { ref name, ref config, .. } if TableConfig::is_on(config) => name.clone(),
+        Command::AlterTopic { ref name, ref config, .. } if config.contains_key(TableConfig::ENABLE) => name.clone(),
+        _ => return command,
+    };
+    Command::All(vec![command, Command::OwnTable { name, owner: who.without_login() }])
 }
 
 /// What a command does, and to what.

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use levada_engine_errors::FetchError;
 use levada_metadata::StartPosition;
-use levada_model::{Backoff, ByteBudget, Offset, PartitionIndex, Timestamp};
+use levada_model::{Backoff, ByteBudget, Offset, PartitionIndex, Principal, Timestamp};
 use levada_node_context::Context;
 use levada_partition::Isolation;
 use levada_threads::boxed;
@@ -116,7 +116,7 @@ pub async fn fetch(
     let reader = PartitionReader::new(context, topic, &partition, request.isolation).with_memory(memory);
     let reader = reader.with_mapping(request.form == ReadForm::Mapped);
     let as_stored = request.form != ReadForm::Records;
-    let mut from = reader.resolve(request.from).await?;
+    let mut from = reader.resolve(memory.owner(), request.from).await?;
     // A requested offset must exist; a position that the broker found moves with the log start.
     let mut is_exact = matches!(request.from, StartPosition::Offset(_));
     let filter = request.filter.as_ref();
@@ -175,13 +175,13 @@ pub async fn fetch(
 
 /// The offsets of a time, in every available partition.
 #[boxed]
-pub async fn offsets_for_time(topic: &Topic, time: Timestamp) -> Result<Vec<TimeOffset>, FetchError> {
+pub async fn offsets_for_time(who: &Principal, topic: &Topic, time: Timestamp) -> Result<Vec<TimeOffset>, FetchError> {
     let state = topic.state_full();
     refresh_marks(state.partitions()).await?;
     let mut offsets = Vec::with_capacity(state.partitions.len());
     for partition in state.partitions().filter(|partition| partition.is_available()) {
         let end = partition.last_stable_offset();
-        let found = offset_for_time(partition, time, end, Isolation::ReadCommitted).await?;
+        let found = offset_for_time(who, partition, time, end, Isolation::ReadCommitted).await?;
         offsets.push(TimeOffset {
             partition: partition.index(),
             offset: found.map_or(end, |(offset, _)| offset),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use levada_engine_errors::{FetchError, KafkaReadError};
-use levada_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName};
+use levada_model::{LeaderEpoch, Offset, PartitionIndex, Principal, Timestamp, TopicName};
 use levada_node_context::Context;
 use levada_partition::Isolation;
 use levada_threads::boxed;
@@ -79,6 +79,7 @@ impl LeaderPartition {
     #[boxed]
     pub async fn find_offset(
         &self,
+        who: &Principal,
         query: OffsetQuery,
         isolation: Isolation,
     ) -> Result<Option<FoundOffset>, FetchError> {
@@ -92,8 +93,8 @@ impl LeaderPartition {
             }
             OffsetQuery::EarliestNotStored => (self.partition.stored_end(), None),
             OffsetQuery::Latest => (Some(bound), None),
-            OffsetQuery::Time(time) => offset_for_time(&self.partition, time, bound, isolation).await?.unzip(),
-            OffsetQuery::LargestTimestamp => self.largest_timestamp(bound, isolation).await?.unzip(),
+            OffsetQuery::Time(time) => offset_for_time(who, &self.partition, time, bound, isolation).await?.unzip(),
+            OffsetQuery::LargestTimestamp => self.largest_timestamp(who, bound, isolation).await?.unzip(),
         };
         let Some(offset) = offset else { return Ok(None) };
         Ok(Some(FoundOffset { offset, timestamp, leader_epoch: self.epoch_at(offset).await }))
@@ -130,6 +131,7 @@ impl LeaderPartition {
     /// of a record that was aborted or removed.
     async fn largest_timestamp(
         &self,
+        who: &Principal,
         bound: Offset,
         isolation: Isolation,
     ) -> Result<Option<(Offset, Timestamp)>, FetchError> {
@@ -138,7 +140,7 @@ impl LeaderPartition {
         let mut best = None;
         while low < high {
             let middle = i64::midpoint(low, high);
-            match offset_for_time(&self.partition, Timestamp(middle), bound, isolation).await? {
+            match offset_for_time(who, &self.partition, Timestamp(middle), bound, isolation).await? {
                 Some((offset, time)) => (low, best) = (time.0.saturating_add(1), Some((offset, time))),
                 None => high = middle,
             }

@@ -36,6 +36,9 @@ pub struct ReadOutline {
     pub spans_max: usize,
     /// What the outline says about the records.
     pub form: OutlineForm,
+    /// Whose work it is. Nodes below `RELEASE_5_LEVEL` neither send nor read it.
+    #[serde(default = "Principal::broker")]
+    pub owner: Principal,
 }
 
 impl PeerCall for ReadOutline {
@@ -82,7 +85,8 @@ impl ReadOutline {
         let work = work.fold(0, usize::saturating_add);
         // Retention may pass `from` during the read. The receive of such records finds that they are lost.
         let log_start = partition.log_start().min(self.from);
-        let (spans, to) = run_for(&Principal::broker(), CpuWork::Unpack, work, move || self.spans_of(chunk)).await;
+        let owner = self.owner.clone();
+        let (spans, to) = run_for(&owner, CpuWork::Unpack, work, move || self.spans_of(chunk)).await;
         Ok(Outline { log_start, to, leader_epoch, spans })
     }
 
@@ -210,7 +214,14 @@ mod tests {
     fn a_full_outline_ends_before_the_batches_that_it_has_not_read() {
         let partition = TopicPartition { topic: TopicId(Uuid::nil()), partition: PartitionIndex(0) };
         let form = OutlineForm { reads_committed: false, has_keys: true, delay_header: None };
-        let read = ReadOutline { partition, from: Offset(0), max_bytes: usize::MAX, spans_max: 1, form };
+        let read = ReadOutline {
+            partition,
+            from: Offset(0),
+            max_bytes: usize::MAX,
+            spans_max: 1,
+            form,
+            owner: Principal::operator(),
+        };
         let batches = (0..3).map(damaged_at_its_end).collect();
         let (spans, to) = read.spans_of(ReadChunk { batches, ..ReadChunk::empty_at(Offset(3)) });
         assert_eq!((spans.len(), to), (1, Offset(1)));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use levada_engine_errors::{FetchError, QueryError};
 use levada_log::{ReadChunk, ReadError, RecordRef};
 use levada_metadata::StartPosition;
-use levada_model::{ByteBudget, Compression, HeldBytes, Offset, Timestamp, limits};
+use levada_model::{ByteBudget, Compression, HeldBytes, Offset, Principal, Timestamp, limits};
 use levada_node_context::Context;
 use levada_partition::Isolation;
 use levada_threads::boxed;
@@ -54,18 +54,18 @@ impl<'a> PartitionReader<'a> {
         Self { may_map, ..self }
     }
 
-    /// The offset of a start position, in the log as it is now. A requested offset is returned as it is.
+    /// The offset of a start position, in the log as it is now. A requested offset is returned as it is. A search is work of `who`.
     #[boxed]
-    pub async fn resolve(&self, from: StartPosition) -> Result<Offset, FetchError> {
+    pub async fn resolve(&self, who: &Principal, from: StartPosition) -> Result<Offset, FetchError> {
         if !matches!(from, StartPosition::Offset(_)) || !self.partition.is_available() {
             self.partition.refresh().await?;
         }
-        self.resolve_refreshed(from).await
+        self.resolve_refreshed(who, from).await
     }
 
     /// As [`resolve`](Self::resolve), for a caller that has just refreshed the marks.
     #[boxed]
-    pub async fn resolve_refreshed(&self, from: StartPosition) -> Result<Offset, FetchError> {
+    pub async fn resolve_refreshed(&self, who: &Principal, from: StartPosition) -> Result<Offset, FetchError> {
         self.partition.check_available()?;
         let end = self.partition.bound(self.isolation);
         let log_start = self.partition.log_start();
@@ -75,7 +75,7 @@ impl<'a> PartitionReader<'a> {
             StartPosition::Latest => end,
             StartPosition::Tail(count) => self.offset_of_last(count, end).await?,
             StartPosition::Time(time) => {
-                let found = offset_for_time(self.partition, time, end, self.isolation).await?;
+                let found = offset_for_time(who, self.partition, time, end, self.isolation).await?;
                 found.map_or(end, |(offset, _)| offset)
             }
         })
@@ -275,10 +275,11 @@ fn needed_bytes(chunk: &ReadChunk) -> usize {
 
 /// The first record of a time or later below `bound`, which must be the bound of the isolation.
 pub(super) async fn offset_for_time(
+    who: &Principal,
     partition: &Arc<PartitionHandle>,
     time: Timestamp,
     bound: Offset,
     isolation: Isolation,
 ) -> Result<Option<(Offset, Timestamp)>, FetchError> {
-    partition.offset_for_time(time, bound, isolation).await.map_err(|error| error.in_partition(partition.index()))
+    partition.offset_for_time(who, time, bound, isolation).await.map_err(|error| error.in_partition(partition.index()))
 }

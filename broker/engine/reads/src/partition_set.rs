@@ -134,7 +134,7 @@ impl PartitionSet {
         from: StartPosition,
     ) -> Result<(PartitionIndex, Offset), FetchError> {
         let reader = PartitionReader::new(&self.context, topic, partition, self.isolation).with_memory(&self.memory);
-        Ok((partition.index(), reader.resolve_refreshed(from).await?))
+        Ok((partition.index(), reader.resolve_refreshed(self.memory.owner(), from).await?))
     }
 
     /// Adds a topic without partitions.

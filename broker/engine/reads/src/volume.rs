@@ -7,7 +7,7 @@ use futures_util::future::try_join_all;
 use levada_api::TopicVolume;
 use levada_engine_errors::FetchError;
 use levada_log::Batch;
-use levada_model::{ByteBudget, Offset, Timestamp, limits};
+use levada_model::{ByteBudget, Offset, Principal, Timestamp, limits};
 use levada_node_context::Context;
 use levada_partition::Isolation;
 use levada_threads::{CpuWork, boxed, run_for};
@@ -47,7 +47,8 @@ pub async fn volume(
     let partitions: Vec<_> = topic.state().partitions().filter(|partition| partition.is_available()).cloned().collect();
     let mut firsts = Vec::new();
     for some in partitions.chunks(PARTITIONS_AT_ONCE) {
-        let found = try_join_all(some.iter().map(|partition| first_since(partition, request.from))).await?;
+        let found =
+            try_join_all(some.iter().map(|partition| first_since(memory.owner(), partition, request.from))).await?;
         firsts.extend(some.iter().zip(found).filter_map(|(partition, first)| Some((partition, first?))));
     }
     let to = request.to.unwrap_or(Timestamp(now.0 + 1));
@@ -73,12 +74,16 @@ pub async fn volume(
 }
 
 /// The first record of a time or later; without a time, the first of all.
-async fn first_since(partition: &Arc<PartitionHandle>, time: Option<Timestamp>) -> Result<Option<Found>, FetchError> {
+async fn first_since(
+    who: &Principal,
+    partition: &Arc<PartitionHandle>,
+    time: Option<Timestamp>,
+) -> Result<Option<Found>, FetchError> {
     let end = partition.last_stable_offset();
     if end <= partition.log_start() {
         return Ok(None);
     }
-    offset_for_time(partition, time.unwrap_or(Timestamp(0)), end, Isolation::ReadCommitted).await
+    offset_for_time(who, partition, time.unwrap_or(Timestamp(0)), end, Isolation::ReadCommitted).await
 }
 
 /// Completes the tally of a partition, by passes and searches in turn.
@@ -105,7 +110,8 @@ async fn count_partition(reader: PartitionReader<'_>, mut tally: Tally) -> Resul
         }
         let next = match tally.bucket_end() {
             Some(time) if passed < tally.end => {
-                offset_for_time(reader.partition, time, tally.end, Isolation::ReadCommitted).await?
+                offset_for_time(reader.memory.owner(), reader.partition, time, tally.end, Isolation::ReadCommitted)
+                    .await?
             }
             Some(_) => None,
             None => break,

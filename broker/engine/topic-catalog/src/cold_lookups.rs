@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use levada_engine_errors::{ColdReadError, FetchError, QueryError};
 use levada_log::{AbortedBatches, ReadError};
-use levada_model::{LeaderEpoch, Offset, Timestamp, limits};
+use levada_model::{LeaderEpoch, Offset, Principal, Timestamp, limits};
 use levada_object_store::{Entry, StoreError};
 use levada_partition::Isolation;
+use levada_replication::RELEASE_5_LEVEL;
 use levada_threads::boxed;
 use tokio::time::{Instant, timeout_at};
 
@@ -21,19 +22,22 @@ const EPOCH_WAIT: Duration = Duration::from_millis(500);
 const STEP_BYTES: u64 = 16 << 10;
 
 impl PartitionHandle {
-    /// The first record of a time or later below `bound`, which must be a bound of the isolation.
+    /// The first record of a time or later below `bound`, which must be a bound of the isolation. The search is work of `who`.
     #[boxed]
     pub async fn offset_for_time(
         &self,
+        who: &Principal,
         time: Timestamp,
         bound: Offset,
         isolation: Isolation,
     ) -> Result<Option<(Offset, Timestamp)>, QueryError> {
-        let (answer, cold_end) = self.ask(LogQuery::OffsetForTime(time, bound, isolation)).await?.split();
+        let owner =
+            (self.routes.metadata.image().nodes.feature_level() >= RELEASE_5_LEVEL).then(|| who.without_login());
+        let (answer, cold_end) = self.ask(LogQuery::OffsetForTime(time, bound, isolation, owner)).await?.split();
         if let Some(end) = cold_end.map(|end| end.min(bound))
             && let Some(Objects { tier, manifest, start, .. }) = self.objects_below(end).await?
         {
-            let search = tier.offset_for_time(&manifest, time, start..end, isolation == Isolation::ReadCommitted);
+            let search = tier.offset_for_time(who, &manifest, time, start..end, isolation == Isolation::ReadCommitted);
             if let Some(found) = self.ask_store(search).await? {
                 return Ok(Some(found));
             }

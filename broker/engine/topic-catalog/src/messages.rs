@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use levada_engine_errors::{ClusterError, QueryError};
 use levada_log::{AbortedTransaction, AppendNumbers, BatchBuf, BatchError, Damage, ProducerState, SequenceCheck};
-use levada_model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId};
+use levada_model::{LeaderEpoch, Offset, PartitionIndex, Principal, Timestamp, TopicId};
 use levada_partition::{
     Acks, AppendResults, Isolation, NewAppend, Partition, PartitionError, PartitionUnavailable, Repeat,
 };
@@ -89,8 +89,19 @@ pub(crate) enum Query {
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum LogQuery {
-    OffsetForTime(Timestamp, Offset, Isolation),
-    OffsetOfLast { count: u64, end: Offset, isolation: Isolation, max_bytes: u64 },
+    /// With the owner of the search, from `RELEASE_5_LEVEL` on.
+    OffsetForTime(
+        Timestamp,
+        Offset,
+        Isolation,
+        #[serde(default, skip_serializing_if = "Option::is_none")] Option<Principal>,
+    ),
+    OffsetOfLast {
+        count: u64,
+        end: Offset,
+        isolation: Isolation,
+        max_bytes: u64,
+    },
     EpochAt(Offset),
     EndOfEpoch(LeaderEpoch),
     EndOfBatch(Offset),
@@ -182,9 +193,9 @@ impl Query {
     pub(crate) fn needs(&self) -> Option<(Isolation, Offset)> {
         match *self {
             Self::Read { bound, isolation, .. } => Some((isolation, bound)),
-            Self::Log(LogQuery::OffsetForTime(_, end, isolation) | LogQuery::OffsetOfLast { end, isolation, .. }) => {
-                Some((isolation, end))
-            }
+            Self::Log(
+                LogQuery::OffsetForTime(_, end, isolation, _) | LogQuery::OffsetOfLast { end, isolation, .. },
+            ) => Some((isolation, end)),
             Self::Log(LogQuery::EpochAt(offset)) => {
                 Some((Isolation::ReadUncommitted, Offset(offset.0.saturating_add(1))))
             }

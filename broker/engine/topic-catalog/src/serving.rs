@@ -204,9 +204,9 @@ impl PartitionHandle {
             }
             LogQuery::TruncateFront(before) => Ok(Box::pin(self.truncate_replica(replica, before)).await?),
             // It unpacks a batch, which may be much larger than its stored bytes.
-            LogQuery::OffsetForTime(..) => {
-                run_for(&Principal::broker(), CpuWork::Unpack, usize::MAX, move || this.search_log(&replica, &query))
-                    .await
+            LogQuery::OffsetForTime(.., ref owner) => {
+                let who = owner.clone().unwrap_or_else(Principal::broker);
+                run_for(&who, CpuWork::Unpack, usize::MAX, move || this.search_log(&replica, &query)).await
             }
             _ if query.searches_all() => run_blocking(move || this.search_log(&replica, &query)).await,
             _ => run_blocking(move || this.query_blocking(&replica, query)).await,
@@ -229,7 +229,7 @@ impl PartitionHandle {
 
     fn query_blocking(self: &Arc<Self>, replica: &Arc<Partition>, query: LogQuery) -> Result<Answer, QueryError> {
         let answer = match query {
-            LogQuery::OffsetForTime(time, bound, isolation) => {
+            LogQuery::OffsetForTime(time, bound, isolation, _) => {
                 let bound = bound.min(replica.bound(isolation));
                 let found = match isolation {
                     Isolation::ReadCommitted => replica.reader().committed_offset_for_time(time, bound)?,

@@ -71,7 +71,7 @@ impl BackupService {
         let engine = &self.engine;
         let check = &|| check_access(&self.engine, who, &request);
         check().map_err(|denied| BackupError::Denied(engine.access().reject(denied)))?;
-        let preparing = async { (self.restoring.lock().await, prepare(engine, &request).await) };
+        let preparing = async { (self.restoring.lock().await, prepare(engine, who, &request).await) };
         let (turn, prepared) = tokio::select! {
             biased;
             prepared = preparing => prepared,
@@ -100,7 +100,11 @@ fn check_access(engine: &EngineHandle, who: &Principal, request: &RestoreTopic) 
 }
 
 #[boxed]
-async fn prepare(engine: &EngineHandle, request: &RestoreTopic) -> Result<Prepared, RestoreTopicError> {
+async fn prepare(
+    engine: &EngineHandle,
+    who: &Principal,
+    request: &RestoreTopic,
+) -> Result<Prepared, RestoreTopicError> {
     let store = check_request(engine, request).await?;
     let ownership = check_owner(engine, &store).await?;
     let source = Source::find(&store, &ownership, request).await?;
@@ -110,7 +114,7 @@ async fn prepare(engine: &EngineHandle, request: &RestoreTopic) -> Result<Prepar
     if request.keeps_expired {
         topic.config.insert("retention.ms".to_owned(), (-1).into());
     }
-    let warnings = engine.fit_restored_settings(&mut topic.config).await?;
+    let warnings = engine.fit_restored_settings(who, &mut topic.config).await?;
     engine.check_restored_size(&request.name, source.local_bytes())?;
     if !request.skips_damaged {
         check_objects(&store, &source).await?;

@@ -8,7 +8,7 @@ use levada_log::RecordRef;
 use levada_metadata::{Guarantee, OnError, ProcessorSpec, ProcessorStep, SourceSpec, SqlSpec, StartPosition, Then};
 use levada_model::limits::{MODULE_OUTPUT_BYTES_MAX, PROCESSOR_ATTEMPTS_DEFAULT, PROCESSOR_COMMIT_INTERVAL_MS_DEFAULT};
 use levada_model::{ModuleRef, PartitionIndex, Principal, TopicName};
-use levada_threads::{boxed, run_blocking};
+use levada_threads::{CpuWork, boxed, run_for};
 
 use crate::changes::check::check_steps;
 use crate::error::ProcessorError;
@@ -61,7 +61,8 @@ impl RecordSteps {
     ) -> Result<Self, String> {
         let spec = spec_of(&topic, steps);
         let has_modules = spec.modules().next().is_some();
-        let pipeline = run_blocking(move || Pipeline::new(&spec, &spec.sources[0].topic)).await;
+        let pipeline =
+            run_for(user.who(), CpuWork::Parse, usize::MAX, move || Pipeline::new(&spec, &spec.sources[0].topic)).await;
         let pipeline = Arc::new(pipeline.map_err(|error| format!("{}: {error}", error.pointer))?);
         Ok(Self { engine, user, topic, pipeline, has_modules })
     }

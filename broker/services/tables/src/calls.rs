@@ -95,7 +95,7 @@ impl TableService {
             let image = engine.image();
             let topic = topic_with_table(&image, name).filter(|topic| topic.id == id);
             let topic = topic.ok_or_else(|| CatalogError::NotFound(name.clone()))?;
-            if let Some(table) = self.load(&image, id).await? {
+            if let Some(table) = self.load(who, &image, id).await? {
                 return Ok(table);
             }
             let changed = engine.wait_for_image(|newer| newer.table(id) != image.table(id));
@@ -125,14 +125,12 @@ impl TableService {
     }
 
     /// None until the table has a commit at this location. An engine would look for the files of an earlier one in the old store.
-    async fn load(&self, image: &Image, topic: TopicId) -> Result<Option<LoadedTable>, StoreError> {
+    async fn load(&self, who: &Principal, image: &Image, topic: TopicId) -> Result<Option<LoadedTable>, StoreError> {
         let Some((folder, path)) = self.metadata_file(image, topic) else { return Ok(None) };
         let key = folder.key(&path);
         let metadata = folder.store.get(&key).await?;
         let content = metadata.clone();
-        match run_for(&Principal::broker(), CpuWork::Parse, metadata.len(), move || Table::location_in(&path, &content))
-            .await
-        {
+        match run_for(who, CpuWork::Parse, metadata.len(), move || Table::location_in(&path, &content)).await {
             Ok(location) if location != folder.location() => Ok(None),
             Ok(_) => Ok(Some(LoadedTable { metadata_location: folder.store.url_of(&key), metadata })),
             Err(TableError::Damaged { cause, .. }) => Err(folder.store.damaged(&key, cause)),

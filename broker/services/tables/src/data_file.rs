@@ -6,7 +6,7 @@ use futures_util::future::join;
 use levada_engine::{Decoder, Fetched};
 use levada_iceberg::{DataWriter, RecordPlace, Table, TableError};
 use levada_log::Batch;
-use levada_model::{Offset, PartitionIndex, Record, RecordPart, give_way};
+use levada_model::{Offset, PartitionIndex, Principal, Record, RecordPart, give_way};
 
 use crate::files::compute;
 use crate::memory::{Memory, Reservation};
@@ -58,11 +58,11 @@ impl DataFile {
     }
 
     /// Adds records until the reads end or the file is full. The next read runs while the one before is written.
-    pub(crate) async fn fill(mut self, reads: &mut Reads<'_>) -> Result<Self, TableError> {
+    pub(crate) async fn fill(mut self, who: &Principal, reads: &mut Reads<'_>) -> Result<Self, TableError> {
         let mut next = reads.next().await;
         while let Some(fetched) = next.take().filter(|_| self.full_in.is_none()) {
             let added;
-            (added, next) = join(compute(move || self.add(&fetched).map(|()| self)), reads.next()).await;
+            (added, next) = join(compute(who, move || self.add(&fetched).map(|()| self)), reads.next()).await;
             self = added?;
         }
         Ok(self)

@@ -26,6 +26,8 @@ const TRIES_MAX: u32 = 3;
 pub(crate) struct Folder {
     pub(crate) store: Store,
     directory: String,
+    /// For whom the table is written.
+    pub(crate) owner: Principal,
 }
 
 /// The path of the metadata file of a commit.
@@ -39,8 +41,8 @@ pub(crate) fn metadata_name(path: &str) -> &str {
 }
 
 /// Runs computing apart from the threads of requests, and so that they can pass it.
-pub(crate) async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    run_for(&Principal::broker(), CpuWork::Parse, usize::MAX, || in_background(work)).await
+pub(crate) async fn compute<T: Send + 'static>(who: &Principal, work: impl FnOnce() -> T + Send + 'static) -> T {
+    run_for(who, CpuWork::Parse, usize::MAX, || in_background(work)).await
 }
 
 /// The keys of all objects that a row reaches through any of its snapshots, with their sizes if they are known. A file that names
@@ -86,7 +88,7 @@ pub async fn reached(
 pub async fn check_file(store: &Store, key: &str) -> Result<Vec<(String, Option<u64>)>, StoreError> {
     let content = with_retries(&|| Box::pin(store.get(key))).await?;
     let path = key.to_owned();
-    compute(move || references(&path, &content)).await.map_err(|error| match error {
+    compute(&Principal::broker(), move || references(&path, &content)).await.map_err(|error| match error {
         TableError::Damaged { cause, .. } => store.damaged(key, cause),
         other => store.damaged(key, other),
     })
@@ -127,11 +129,15 @@ pub async fn without_objects(
 impl Folder {
     /// None while the cluster has no store.
     pub(crate) fn find(engine: &EngineHandle, image: &Image, topic: TopicId) -> Option<Self> {
-        Some(Self::new(engine.store()?.root.store(image.store.as_ref()?.id), topic))
+        let folder = Self::new(engine.store()?.root.store(image.store.as_ref()?.id), topic);
+        Some(match image.table_owner(topic) {
+            Some(owner) => Self { owner: owner.clone(), ..folder },
+            None => folder,
+        })
     }
 
     fn new(store: Store, topic: TopicId) -> Self {
-        Self { store, directory: names::table_directory(topic) }
+        Self { store, directory: names::table_directory(topic), owner: Principal::broker() }
     }
 
     /// The absolute URL of the table.
@@ -166,7 +172,7 @@ impl Folder {
             let location = self.location();
             let path = metadata_path(commit);
             let known = files.clone();
-            match compute(move || Table::open_earlier(&location, &path, &known, dropped)).await {
+            match compute(&self.owner, move || Table::open_earlier(&location, &path, &known, dropped)).await {
                 Err(TableError::Missing(paths)) => files.append(&mut self.get_all(&paths).await?),
                 opened => return Ok(opened?),
             }

@@ -214,7 +214,7 @@ impl Task {
     }
 
     /// Gives the table the columns of the setting, and those of the subject if it follows one.
-    async fn set_columns(&mut self, Turn { config, .. }: &Turn, table: &mut Table) {
+    async fn set_columns(&mut self, Turn { config, folder, .. }: &Turn, table: &mut Table) {
         // An older node can take the task over. It knows no column of dates, and would misread the numbers of Connect's types.
         let has_older_node = self.engine.image().nodes.feature_level() < RELEASE_5_LEVEL;
         if !config.follows_subject {
@@ -232,7 +232,8 @@ impl Task {
                 let schemas = self.engine.schemas().clone();
                 let name = self.name.clone();
                 let config = config.clone();
-                compute(move || schemas.table_columns(&registry, &name, &config.schema, has_older_node)).await
+                compute(&folder.owner, move || schemas.table_columns(&registry, &name, &config.schema, has_older_node))
+                    .await
             }
         };
         table.keep_columns();
@@ -268,7 +269,8 @@ impl Task {
         let wanted = Wanted::Fields(table.columns().map(|column| (column.name, wanted_by(column.kind))).collect());
         let decoder = decoder.map(|decoder| decoder.with_wanted(Some(Arc::new(wanted))));
         let file = DataFile::begin(&table, positions, decoder, &self.memory, reads.offsets()).await;
-        let DataFile { writer, positions, memory: _memory, full_in, .. } = file.fill(&mut reads).await?;
+        let DataFile { writer, positions, memory: _memory, full_in, .. } =
+            file.fill(&turn.folder.owner, &mut reads).await?;
         self.read_error = reads.end().err().map(|error| error.to_string());
         let offsets = positions.moved_since(&before);
         let commit = if writer.rows() > 0 || table.needs_commit(expired_before) {
@@ -306,7 +308,7 @@ impl Task {
         }
         let version = turn.row.version;
         let rows = change.data.as_ref().map_or(0, DataWriter::rows);
-        let commit = compute(move || table.commit(change, &mut || names::stem(version))).await?;
+        let commit = compute(&turn.folder.owner, move || table.commit(change, &mut || names::stem(version))).await?;
         turn.folder.put_all(&commit.files).await?;
         let merge_error = merge_error.or(commit.merge_error.map(|error| error.to_string()));
         self.merge_error = merge_error.map(|error| format!("small files cannot be merged: {error}"));

@@ -73,5 +73,5 @@ pub(super) fn persist(write: &WriteTransaction, old: &Image, new: &Image) -> Res
 }
 
 fn without_tiers(stored: &StoredTopic) -> StoredTopic {
-    StoredTopic { tiers: Vec::new(), table: stored.table.clone(), ..*stored }
+    StoredTopic { tiers: Vec::new(), table: stored.table.clone(), table_owner: stored.table_owner.clone(), ..*stored }
 }

@@ -174,6 +174,11 @@ impl Naive {
                 assert_eq!(applied, Some(Applied::Rows { changed: self.store.change_tiers(entries, before) }));
                 true
             }
+            Command::OwnTable { name, owner } => {
+                let with_table = after.topics.get(name).filter(|topic| after.table(topic.id).is_some());
+                assert!(with_table.is_none_or(|topic| after.table_owner(topic.id) == Some(owner)));
+                true
+            }
             Command::CommitTable { topic, version, commit } => {
                 let changed = self.store.commit_table(*topic, *version, commit, before);
                 assert_eq!(applied, Some(Applied::Rows { changed }));

@@ -83,8 +83,15 @@ impl Group {
         *ctx.next_token += 1;
         self.rebalance.last = Some(ctx.now.tick);
         self.timers.set(&Timer::Assignor, Some(after(ctx.now.tick, limits::ASSIGN_MS_MAX)));
-        let task =
-            AssignTask { group: self.name.clone(), token, assignor: Arc::clone(&assignor), input: input.clone() };
+        let voter = self.members.iter().find(|(_, member)| member.assignor == assignor);
+        let principal = voter.and_then(|(_, member)| member.principal.clone());
+        let task = AssignTask {
+            group: self.name.clone(),
+            token,
+            assignor: Arc::clone(&assignor),
+            principal,
+            input: input.clone(),
+        };
         ctx.assign.push(task);
         self.rebalance.task = Some(Task { token, assignor, input, outdated: false });
     }

@@ -175,6 +175,7 @@ impl Queue {
             spans_max: if is_wanted { kept_max - known_spans } else { 0 },
             is_exhausted: known_spans == 0,
             form: form_of(self.config()),
+            creator: self.head.creator.clone(),
         })
     }
 }

@@ -166,6 +166,8 @@ pub struct OutlineRequest {
     pub is_exhausted: bool,
     /// What the outline must have.
     pub form: OutlineForm,
+    /// The principal that has created the queue. Reading the outline is its work.
+    pub creator: Arc<str>,
 }
 
 /// What the settings of a queue need of an outline.

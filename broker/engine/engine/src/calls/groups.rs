@@ -157,7 +157,7 @@ impl Engine {
     /// Describes a group, without the topics that `who` may not see.
     #[boxed]
     pub async fn describe_group(&self, who: &Principal, group: &GroupName) -> Result<GroupDescription, GroupError> {
-        self.authorize(who, Operation::Describe, Resource::Group(group))?;
+        self.authorize_description(who, group)?;
         let (view, last_fetches) = self.parts.groups.view(group).await?;
         let GroupView { state, generation, assignor, fallback, mut members, mut offsets, .. } = view;
         offsets.retain(|(at, _)| self.sees_topic_id(who, at.topic));
@@ -217,10 +217,20 @@ impl Engine {
     /// The committed offsets of a group, by topic and partition, without those of topics that are deleted or that `who` may not see.
     #[boxed]
     pub async fn group_offsets(&self, who: &Principal, group: &GroupName) -> Result<Vec<CommittedOffset>, GroupError> {
-        self.authorize(who, Operation::Describe, Resource::Group(group))?;
+        self.authorize_description(who, group)?;
         let mut offsets = self.parts.groups.offsets(group).await?;
         offsets.retain(|offset| self.sees_topic(who, &offset.topic));
         Ok(offsets)
+    }
+
+    /// No grant on a topic's prefix matches the group of its redrives, so the readers of the topic may describe that group too.
+    fn authorize_description(&self, who: &Principal, group: &GroupName) -> Result<(), GroupError> {
+        let prefix = dead_letter::redrive_group("");
+        let redriven = group.as_str().strip_prefix(&prefix).and_then(|name| TopicName::new(name).ok());
+        if redriven.is_some_and(|topic| self.allows(who, Operation::Read, Resource::Topic(&topic))) {
+            return Ok(());
+        }
+        Ok(self.authorize(who, Operation::Describe, Resource::Group(group))?)
     }
 
     /// Commits offsets of a group without members, durably, all in one batch. With `dry_run`, only returns them.
@@ -235,7 +245,7 @@ impl Engine {
         self.authorize(who, Operation::Read, Resource::Group(group))?;
         self.parts.context.authorize_topics(who, Operation::Read, offsets.iter().map(|commit| &commit.topic))?;
         refuse_internal(group)?;
-        let committed = self.parts.groups.commit_offsets(group, offsets, dry_run).await?;
+        let committed = self.parts.groups.commit_offsets(who, group, offsets, dry_run).await?;
         if !dry_run {
             self.parts.context.access.audit(TallyKind::FrequentChange, who, "set offsets of group", group.as_str());
         }

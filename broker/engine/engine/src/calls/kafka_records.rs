@@ -53,7 +53,7 @@ impl Engine {
         isolation: Isolation,
     ) -> Result<Option<FoundOffset>, KafkaReadError> {
         self.authorize(who, Operation::Read, Resource::Topic(&address.topic)).map_err(FetchError::from)?;
-        Ok(LeaderPartition::find(&self.parts.context, address)?.find_offset(query, isolation).await?)
+        Ok(LeaderPartition::find(&self.parts.context, address)?.find_offset(who, query, isolation).await?)
     }
 
     /// The newest leader epoch up to `epoch`, and the offset after its records; none if `epoch` has not begun.

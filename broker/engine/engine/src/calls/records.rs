@@ -173,7 +173,7 @@ impl Engine {
         time: Timestamp,
     ) -> Result<Vec<TimeOffset>, FetchError> {
         self.authorize(who, Operation::Read, Resource::Topic(topic))?;
-        self.parts.context.read_topic(topic, |topic| async move { offsets_for_time(&topic, time).await }).await
+        self.parts.context.read_topic(topic, |topic| async move { offsets_for_time(who, &topic, time).await }).await
     }
 
     /// The number of offsets of a topic in equal periods of time.

@@ -115,7 +115,7 @@ impl<'a> Run<'a> {
             offset: committed.get(&described.partition).copied().map_or(start, StartPosition::Offset),
         });
         // A dry run of a commit finds the offsets, and fails if the progress could not be committed later.
-        let starts = self.engine.parts.groups.commit_offsets(&self.group, starts.collect(), true).await?;
+        let starts = self.engine.parts.groups.commit_offsets(self.who, &self.group, starts.collect(), true).await?;
         let ranges = starts.iter().zip(&self.topic.partitions).map(|(start, described)| RedriveRange {
             partition: start.partition.0,
             from: start.committed.0,
@@ -162,7 +162,8 @@ impl<'a> Run<'a> {
                 partition: PartitionIndex(range.partition),
                 offset: StartPosition::Offset(Offset(range.from)),
             });
-            let committed = self.engine.parts.groups.commit_offsets(&self.group, progress.collect(), false).await;
+            let committed =
+                self.engine.parts.groups.commit_offsets(self.who, &self.group, progress.collect(), false).await;
             let has_sent = self.report.results.iter().any(|result| result.outcome == RedriveOutcome::Sent);
             committed.map_err(if has_sent { RedriveError::Uncommitted } else { RedriveError::Group })?;
         }

@@ -49,7 +49,11 @@ impl Drop for RestoredLogs {
 impl EngineHandle {
     /// Changes the settings of a topic in a backup so that this cluster accepts them. Returns a warning for each change.
     #[boxed]
-    pub async fn fit_restored_settings(&self, set: &mut BTreeMap<String, Value>) -> Result<Vec<String>, TopicError> {
+    pub async fn fit_restored_settings(
+        &self,
+        who: &Principal,
+        set: &mut BTreeMap<String, Value>,
+    ) -> Result<Vec<String>, TopicError> {
         self.context.check_shared_store("a restored topic")?;
         let mut warnings = Vec::new();
         let nodes = self.image().nodes.members().count();
@@ -58,7 +62,7 @@ impl EngineHandle {
             *factor = nodes.into();
         }
         loop {
-            match self.context.modules.check_topic_settings(&Principal::broker(), &TopicConfig::new(set)?).await {
+            match self.context.modules.check_topic_settings(who, &TopicConfig::new(set)?).await {
                 Err(TopicError::Module { setting, error }) if is_unusable(&error) => {
                     set.remove(setting);
                     set.remove(&format!("{setting}.config"));

@@ -90,7 +90,8 @@ impl DeadLetters {
         Self { context: topics.context().clone(), topics, groups, transactions, writer }
     }
 
-    /// Copies records that a member cannot process to dead letters. Returns where they are, in order.
+    /// Copies records that a member cannot process to dead letters. Returns where they are, in order. The letters count as bytes that
+    /// `who` sends.
     ///
     /// # Errors
     /// See [`GroupError`]; [`GroupError::InPart`] if some were stored before the error.
@@ -101,6 +102,8 @@ impl DeadLetters {
         member: &MemberId,
         reject: RejectRecords,
     ) -> Result<Vec<RecordLocation>, GroupError> {
+        let meter = self.context.access.meter(who);
+        meter.check(Quota::BytesIn)?;
         let owned_partitions = self.groups.owned_partitions(group, member).await?;
         let mut sources = BTreeMap::new();
         let mut refused = Vec::new();
@@ -132,6 +135,7 @@ impl DeadLetters {
                 .map_err(|error| target_error(&topic, error))?;
             targets.insert(topic, target);
         }
+        meter.charge(Quota::BytesIn, letters.iter().map(|letter| letter.record.size_bytes()).sum());
         self.store_letters(&targets, letters).await
     }
 

@@ -107,16 +107,17 @@ pub(super) async fn check(
     Ok(Some((module.clone(), digest)))
 }
 
-/// Runs the assignor for which the members voted.
+/// Runs the assignor for which the members voted, as the work of one of them.
 pub(super) async fn assign(
     modules: &Arc<Modules>,
+    who: &Principal,
     vote: &str,
     input: AssignorInput,
 ) -> Result<Assignment, AssignorError> {
     let (name, config) = AssignorName::of_vote(vote);
     if let Some(module) = ModuleRef::in_setting(name) {
         let extension = Arc::new(Extension::<dyn Assignor>::new(module, config.unwrap_or(NO_CONFIG)));
-        let user = modules.user(&Principal::broker(), input.topics.iter().map(|topic| topic.name.clone()).collect());
+        let user = modules.user(who, input.topics.iter().map(|topic| topic.name.clone()).collect());
         let assigned = extension.call(&user, ModuleWork::Process, move |assignor, _| Ok(assignor.assign(&input))).await;
         return assigned.unwrap_or_else(|fault| Err(AssignorError { reason: fault.to_string() }));
     }
@@ -125,5 +126,5 @@ pub(super) async fn assign(
     };
     let partitions: usize = input.topics.iter().map(|topic| topic.partitions.len()).sum();
     let bytes = (input.members.len() + partitions) * ITEM_BYTES;
-    run_for(&Principal::broker(), CpuWork::Check, bytes, move || assignor.assign(&input)).await
+    run_for(who, CpuWork::Check, bytes, move || assignor.assign(&input)).await
 }

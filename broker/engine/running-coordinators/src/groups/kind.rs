@@ -9,7 +9,7 @@ use levada_coordinator::{
 };
 use levada_engine_errors::GroupError;
 use levada_log::{CoordinatorEpoch, Marker};
-use levada_model::{ByteBudget, GroupName, LeaderEpoch, MemberId, PartitionIndex, Tick, TopicName, limits};
+use levada_model::{ByteBudget, GroupName, LeaderEpoch, MemberId, PartitionIndex, Principal, Tick, TopicName, limits};
 use levada_module_registry::Modules;
 use levada_threads::WatchedValue;
 use levada_topic_catalog::Catalog;
@@ -152,7 +152,8 @@ fn transactional_entry(append: TransactionalAppend) -> Entry {
 
 /// Computes an assignment in a task, and gives it to the machine, unless that was unloaded meanwhile.
 fn start_assignment(shard: &ShardContext<'_, GroupKind>, task: AssignTask) {
-    let AssignTask { group, token, assignor, input } = task;
+    let AssignTask { group, token, assignor, principal, input } = task;
+    let who = principal.as_deref().map_or_else(Principal::anonymous, Principal::named);
     let committed = shard.machine().committed(&group).unwrap_or_default();
     let context = shard.set().context();
     let partitions = committed.iter().filter_map(|(at, _)| context.partition_at(*at)).collect();
@@ -164,7 +165,7 @@ fn start_assignment(shard: &ShardContext<'_, GroupKind>, task: AssignTask) {
         let Some(input) = catalog.upgrade().map(|it| assignors::with_lags(input, &committed, &it.topics())) else {
             return;
         };
-        let assignment = assignors::assign(&modules, &assignor, input).await;
+        let assignment = assignors::assign(&modules, &who, &assignor, input).await;
         machine.step(|machine, now, _| machine.assigned(now, &group, token, assignment)).await;
     });
 }

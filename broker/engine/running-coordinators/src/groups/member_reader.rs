@@ -30,6 +30,7 @@ use super::types::{GroupCursor, GroupPart, GroupPosition, OffsetReset};
 /// Reads the partitions of a member.
 pub(super) struct MemberReader {
     context: Arc<Context>,
+    who: Principal,
     /// The partitions that are read.
     set: PartitionSet,
     /// All partitions that the member holds.
@@ -49,7 +50,7 @@ impl MemberReader {
         let positions = cursor.into_iter().flat_map(|cursor| cursor.positions);
         let cursor = positions.map(|p| ((p.topic, p.partition), (p.epoch, p.next))).collect();
         let set = PartitionSet::new(context.clone(), who, Isolation::ReadCommitted).cutting_batches();
-        Self { context, set, held: BTreeMap::new(), cursor, resets: Vec::new() }
+        Self { context, who: who.clone(), set, held: BTreeMap::new(), cursor, resets: Vec::new() }
     }
 
     /// Adds the new partitions of the member, and removes those that it lost or must give up.
@@ -215,7 +216,7 @@ impl MemberReader {
             PartitionStart::Time { time, end } => (StartPosition::Time(time), Some(end)),
         };
         let reader = PartitionReader::new(&self.context, topic, partition, Isolation::ReadCommitted);
-        let offset = reader.resolve_refreshed(from).await.map_err(read_error)?;
+        let offset = reader.resolve_refreshed(&self.who, from).await.map_err(read_error)?;
         Ok(end.map_or(offset, |end| offset.min(end)))
     }
 

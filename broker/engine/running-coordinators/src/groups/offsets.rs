@@ -10,7 +10,7 @@ use levada_coordinator::Committed;
 use levada_engine_errors::{FetchError, GroupError};
 use levada_extension::TopicPartition;
 use levada_metadata::StartPosition;
-use levada_model::{GroupName, Offset, Timestamp, TopicName};
+use levada_model::{GroupName, Offset, Principal, Timestamp, TopicName};
 use levada_node_context::Context;
 use levada_partition::Isolation;
 use levada_reads::PartitionReader;
@@ -48,6 +48,7 @@ impl Groups {
     #[boxed]
     pub async fn commit_offsets(
         &self,
+        who: &Principal,
         group: &GroupName,
         offsets: Vec<OffsetCommit>,
         dry_run: bool,
@@ -66,7 +67,7 @@ impl Groups {
         let mut committed = Vec::with_capacity(offsets.len());
         let mut wrong = Vec::new();
         for (index, commit) in offsets.into_iter().enumerate() {
-            match self.resolve(commit).await? {
+            match self.resolve(who, commit).await? {
                 Ok((topic, partition, offset)) => {
                     committed.push(committed_offset(topic.name().clone(), &partition, offset, now));
                     let at = TopicPartition { topic: topic.id(), partition: partition.index() };
@@ -175,14 +176,18 @@ impl Groups {
     }
 
     /// The partition and the offset of a commit, or what is wrong with it.
-    async fn resolve(&self, commit: OffsetCommit) -> Result<Result<ResolvedOffset, String>, GroupError> {
+    async fn resolve(
+        &self,
+        who: &Principal,
+        commit: OffsetCommit,
+    ) -> Result<Result<ResolvedOffset, String>, GroupError> {
         let OffsetCommit { topic: name, partition: index, offset } = commit;
         let Some(topic) = self.context.catalog.get(&name) else { return Ok(Err(format!("there is no topic {name}"))) };
         let partition = topic.state().partition(index).cloned();
         let Some(partition) = partition else { return Ok(Err(format!("topic {name} has no partition {index}"))) };
         let isolation = Isolation::ReadCommitted;
         let reader = PartitionReader::new(&self.context, &topic, &partition, isolation);
-        Ok(match (reader.resolve_refreshed(offset).await, partition.high_watermark()) {
+        Ok(match (reader.resolve_refreshed(who, offset).await, partition.high_watermark()) {
             (Err(FetchError::Cluster(error)), _) => return Err(error.into()),
             (Err(FetchError::Store(error)), _) => return Err(error.into()),
             (Err(error), _) => Err(error.to_string()),

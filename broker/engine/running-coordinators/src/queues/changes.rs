@@ -38,7 +38,7 @@ impl Queues {
         let existing = self.find(queue).await?;
         self.context.authorize_put(who, resource, existing.is_some())?;
         existing.map_or(Ok(()), |view| self.authorize_topics_of(who, &view))?;
-        let start = self.find_start(&topic, start).await?.ok_or(QueueError::TopicNotFound(topic))?;
+        let start = self.find_start(who, &topic, start).await?.ok_or(QueueError::TopicNotFound(topic))?;
         let new = NewQueue { owner, ..new_queue(who) };
         let put = self.ensure_route(queue).await?.put_queue(queue.clone(), new, config, start).await;
         let is_new = queue_result(queue, put)?;
@@ -90,7 +90,7 @@ impl Queues {
         self.authorize_topics_of(who, &view)?;
         let mut starts = Vec::new();
         for topic in topics_of(&view).collect::<BTreeSet<_>>() {
-            starts.extend(self.find_start(topic, start).await?);
+            starts.extend(self.find_start(who, topic, start).await?);
         }
         queue_result(queue, self.route(queue).await?.reset_queue(queue.clone(), None, starts).await)?;
         self.changed(who, queue, "reset queue").await
@@ -114,7 +114,12 @@ impl Queues {
     }
 
     /// The offsets of a start, in each partition; none if the topic does not exist.
-    pub(super) async fn find_start(&self, name: &TopicName, start: Start) -> Result<Option<QueueStart>, FetchError> {
+    pub(super) async fn find_start(
+        &self,
+        who: &Principal,
+        name: &TopicName,
+        start: Start,
+    ) -> Result<Option<QueueStart>, FetchError> {
         // This node may know an earlier topic of the name, or only some of the partitions.
         self.context.catch_up().await?;
         let Some(topic) = self.context.catalog.get(name) else { return Ok(None) };
@@ -129,7 +134,7 @@ impl Queues {
         for partition in state.partitions() {
             let reader = PartitionReader::new(&self.context, &topic, partition, Isolation::ReadCommitted);
             let at = TopicPartition { topic: topic.id(), partition: partition.index() };
-            offsets.push((at, reader.resolve_refreshed(position).await?, partition.leader_epoch()));
+            offsets.push((at, reader.resolve_refreshed(who, position).await?, partition.leader_epoch()));
         }
         Ok(Some(QueueStart { topic: name.clone(), offsets }))
     }

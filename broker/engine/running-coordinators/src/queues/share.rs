@@ -42,7 +42,7 @@ impl Queues {
             };
             let mut starts = Vec::new();
             for topic in topics {
-                starts.extend(self.find_start(topic, start).await?);
+                starts.extend(self.find_start(who, topic, start).await?);
             }
             reply = route.share_heartbeat(queue.clone(), new_queue(who), heartbeat, starts).await;
         }

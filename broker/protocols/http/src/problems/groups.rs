@@ -54,6 +54,7 @@ fn problem(error: GroupError, pointer: impl Fn(usize) -> String) -> Problem {
         }
         GroupError::InconsistentProtocol => Problem::new(ErrorCode::InconsistentProtocol, detail),
         GroupError::DeadLetters { .. } => Problem::new(ErrorCode::NoDeadLetters, detail),
+        GroupError::Quota(error) => super::access::quota_exceeded(&error),
         GroupError::DeadLettersBusy { .. } => Problem::new(ErrorCode::Overloaded, detail),
         GroupError::NotEnoughReplicas { .. } => Problem::new(ErrorCode::NotEnoughReplicas, detail),
         GroupError::RejectTooLarge { .. } => invalid_field("/records", detail),

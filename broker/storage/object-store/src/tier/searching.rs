@@ -29,6 +29,7 @@ impl Tier {
     #[boxed]
     pub async fn offset_for_time(
         &self,
+        who: &Principal,
         manifest: &str,
         time: Timestamp,
         within: Range<Offset>,
@@ -41,7 +42,7 @@ impl Tier {
             from = entry.end;
             let object = self.load_object(entry).await?;
             for block in search.blocks_of(&object) {
-                if let Some(found) = self.search_block(&object, block, search.clone()).await? {
+                if let Some(found) = self.search_block(who, &object, block, search.clone()).await? {
                     return Ok(Some(found));
                 }
             }
@@ -83,12 +84,18 @@ impl Tier {
     }
 
     #[boxed]
-    async fn search_block(&self, object: &Object, block: usize, search: Search) -> Result<Option<Stamp>, StoreError> {
+    async fn search_block(
+        &self,
+        who: &Principal,
+        object: &Object,
+        block: usize,
+        search: Search,
+    ) -> Result<Option<Stamp>, StoreError> {
         let batches = self.load_block(object, block).await?;
         let footer = &object.footer;
         let aborted = if search.is_committed { footer.aborted_in(footer.offsets_of(block)) } else { Vec::new() };
         let work = move || in_background(|| search.find_in(&batches, &aborted));
-        Ok(run_for(&Principal::broker(), CpuWork::Unpack, object.block_bytes(block), work).await)
+        Ok(run_for(who, CpuWork::Unpack, object.block_bytes(block), work).await)
     }
 }
 

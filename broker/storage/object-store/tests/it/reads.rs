@@ -1,7 +1,7 @@
 //! Reads and searches, compared with a walk through all batches.
 
 use levada_log::{AbortedTransaction, Batch, CoordinatorEpoch, Damage, LogReader, Marker, NewBatch, TransactionEnd};
-use levada_model::{Compression, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use levada_model::{Compression, LeaderEpoch, Offset, Principal, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use levada_object_store::{Call, SimStore};
 
 use crate::partition::{MIB, NO_BOUND, Partition, path_of, replay, tier_of};
@@ -85,7 +85,10 @@ async fn a_search_by_time_finds_the_first_record_that_counts() {
         for within in [(0, 19), (1, 15), (4, 12), (14, 19), (6, 6)].map(|(from, to)| Offset(from)..Offset(to)) {
             for time in (0..27).map(Timestamp) {
                 let expected = stamps.iter().find(|(offset, timestamp)| within.contains(offset) && *timestamp >= time);
-                let found = partition.tier.offset_for_time(&manifest, time, within.clone(), is_committed).await;
+                let found = partition
+                    .tier
+                    .offset_for_time(&Principal::operator(), &manifest, time, within.clone(), is_committed)
+                    .await;
                 assert_eq!(found, Ok(expected.copied()), "{time} in {within:?}, {is_committed}");
             }
         }
@@ -121,7 +124,8 @@ async fn reads_and_searches_pass_through_pages() {
     }
     let manifest = partition.publish().await;
     let tier = tier_of(&double.root());
-    let found = tier.offset_for_time(&manifest, Timestamp(600), Offset(0)..NO_BOUND, true).await;
+    let found =
+        tier.offset_for_time(&Principal::operator(), &manifest, Timestamp(600), Offset(0)..NO_BOUND, true).await;
     assert_eq!((found, double.calls(Call::Get)), (Ok(Some((Offset(600), Timestamp(600)))), 4));
     assert_eq!(tier.end_of_epoch(&manifest, LeaderEpoch(0)).await, Ok(Some((LeaderEpoch(0), Offset(512)))));
     for from in [500, 1010] {

@@ -69,7 +69,7 @@ impl EngineHandle {
         if let StartPosition::Offset(offset) = start {
             self.context.learn_offset(partition, offset).await?;
         }
-        let offset = self.reader(topic, partition).resolve(start).await?;
+        let offset = self.reader(topic, partition).resolve(&Principal::broker(), start).await?;
         Ok(offset.min(partition.high_watermark()).max(partition.log_start()))
     }
 

@@ -149,8 +149,9 @@ impl GroupCoordinator {
             Err(error) => return Ok(Some(Obstacle::Failed(index, error.into()))),
         }
         let isolation = isolation_of(&form);
-        let read =
-            ReadOutline { partition: request.partition, from, max_bytes, spans_max: request.spans_max as usize, form };
+        let spans_max = request.spans_max as usize;
+        let owner = Principal::named(&request.creator);
+        let read = ReadOutline { partition: request.partition, from, max_bytes, spans_max, form, owner };
         let outline = match partition.unless_stalled(from, isolation, read.run(self.context(), partition)).await {
             Some(Ok(outline)) => outline,
             Some(Err(error)) => return Ok(Some(Obstacle::Failed(index, error))),
