@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use levada_api::{ProcessorDocument, ProcessorRow, ProcessorStep};
 use levada_extension::CallBatch;
-use levada_model::Offset;
+use levada_model::{Offset, Timestamp};
 
 use super::chain::RowChain;
 use super::program::{GroupEnd, KeyEnd, RowProgram, ValueEnd};
@@ -17,6 +17,7 @@ use super::source_rows;
 use crate::binder::bind;
 use crate::conversion::Conversion;
 use crate::expression::{Arguments, Bound, Node};
+use crate::faults::Faults;
 use crate::syntax::{Expr, ExprKind, Operator, parse_expression};
 use crate::types::Type;
 use crate::value::{Failure, Value};
@@ -188,7 +189,7 @@ fn compared_with(condition: Bound) -> Option<(Option<Conversion>, Vec<Value<'sta
             Some(constant) => {
                 let test = tests.pop()?;
                 let constant = match &test.conversion {
-                    Some(conversion) => conversion.apply(constant.clone()).ok()?,
+                    Some(conversion) => conversion.run("", constant, &mut Faults::new(Timestamp(0))),
                     None => constant.clone(),
                 };
                 Some((conversion_of(test.other), vec![constant]))
