@@ -112,21 +112,6 @@ impl OperatorPlan {
         self.aggregator.load(engine, digest, &self.user).await
     }
 
-    /// Whether it is no join, no table, no rank and no `OVER`.
-    pub(crate) fn is_aggregate(&self) -> bool {
-        self.traits.has_entries
-    }
-
-    /// Whether its results are those of SQL, and not those of a built-in aggregate or a module.
-    pub(crate) fn is_sql(&self) -> bool {
-        self.traits.input == OperatorInput::Row
-    }
-
-    /// Whether it is a stateful module. Its results are [emitted](emitted) records, and no rows.
-    pub(crate) fn is_stateful(&self) -> bool {
-        self.traits.input == OperatorInput::Event
-    }
-
     /// Whether its stream time is that of the wall clock, when all stored records are read.
     pub(crate) fn has_wall_clock(&self) -> bool {
         self.traits.stream_time == StreamTime::WallClock

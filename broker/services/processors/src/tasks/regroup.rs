@@ -185,7 +185,7 @@ impl RegroupTask {
     /// Writes the earliest records of the batches, and moves the positions. Returns whether a record waits for the next round.
     async fn write_earliest(&mut self, task: &mut Task, processors: &Processors) -> Result<bool, Halt> {
         let mut queues: Vec<_> = self.batches.values().map(|batch| self.queue(task, batch)).collect();
-        let names_versions = self.operator_plan.is_aggregate();
+        let names_versions = self.operator_plan.traits.has_entries;
         let origins: Vec<_> = self.batches.values().map(|it| QueueOrigin::new(task, it, names_versions)).collect();
         let bytes = queues.iter().map(|queue| size_of_val(&queue.outputs[queue.next..])).sum();
         let mut named = std::mem::take(&mut self.named);

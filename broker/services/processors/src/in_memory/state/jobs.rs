@@ -4,10 +4,7 @@ use bytes::Bytes;
 use levada_extension::{Aggregator, CallBatch, ModuleCallError, Moment};
 use levada_model::{Offset, PartitionIndex, Timestamp, limits};
 use levada_sql::Faults;
-use levada_streams::{
-    Calls, JoinOptions, JoinShape, Operator, OperatorOptions, Outcome, ProcessError, Search, StateEntry, StateQuery,
-    next_seed,
-};
+use levada_streams::{Calls, Operator, Outcome, ProcessError, Search, StateEntry, StateQuery, next_seed};
 use tokio::time::Instant;
 
 use super::results::rejection;
@@ -16,6 +13,7 @@ use crate::error::ProcessorError;
 use crate::in_memory::groups::Groups;
 use crate::in_memory::tally::Tally;
 use crate::in_memory::types::{RunError, RunMode};
+use crate::kinds::traits::{OperatorInput, Routing};
 use crate::steps::outcome::{BatchOutcome, Output};
 use crate::steps::regrouped::partition_of;
 use crate::steps::slices::SLICE;
@@ -83,7 +81,7 @@ impl State {
 
     fn owes_one_row(&self) -> bool {
         matches!(self.mode, RunMode::Bounded { has_one_row: true, .. })
-            && self.operator_plan.is_aggregate()
+            && self.operator_plan.aggregator.aggregates().is_some()
             && !self.clock.is_history()
             && self.merged.before + self.merged.used as u64 == 0
     }
@@ -104,9 +102,10 @@ impl State {
     fn process(&mut self, mut calls: Calls<'_>, rows_max: usize, tally: &mut Tally) -> Result<Outcome, RunError> {
         let merged = &self.merged;
         let is_bounded = self.is_bounded();
+        let input = self.operator_plan.traits.input;
         let (count, rows_max) = match tally.trace {
             // With several timers in a call, their order would depend on the CPU time of the module.
-            Some(_) if self.operator_plan.is_stateful() => (1, 1),
+            Some(_) if input == OperatorInput::Event => (1, 1),
             Some(_) => (1, limits::WINDOWS_PER_RECORD_MAX),
             None => (self.size.0, rows_max),
         };
@@ -119,7 +118,7 @@ impl State {
             record.advances_to = *advances_to;
             record.is_held = is_held;
             // A module that is no function of SQL may read where its record is stored.
-            record.offset = if self.operator_plan.is_sql() { record.offset } else { place.offset };
+            record.offset = if input == OperatorInput::Row { record.offset } else { place.offset };
         }
         if let RunMode::DryRun { present, .. } = self.mode {
             self.operator_plan.limit_to_present(&mut records, present);
@@ -133,7 +132,7 @@ impl State {
         // The operator has no change log that an older node could read.
         operator.allow_entries();
         // A module that sets its timers by its own clock must see the time of the history.
-        if self.operator_plan.is_stateful() {
+        if input == OperatorInput::Event {
             let times = records.iter().map(|record| record.advances_to).chain(operator.stream_time());
             calls.moment.time = times.fold(calls.moment.time, Timestamp::max);
             // Each event has its own call, so with one seed all would get the same random numbers.
@@ -171,10 +170,7 @@ impl State {
     }
 
     fn task_of(&self, output: &Output) -> PartitionIndex {
-        let has_one_task = matches!(
-            self.operator_plan.options,
-            OperatorOptions::Join(JoinOptions { shape: JoinShape::ForeignKey { .. }, .. })
-        );
+        let has_one_task = self.operator_plan.traits.routing == Routing::OneTask;
         match self.mode {
             RunMode::DryRun { tasks, .. } if !has_one_task => partition_of(&output.group, tasks),
             _ => PartitionIndex(0),

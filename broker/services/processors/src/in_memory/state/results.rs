@@ -11,11 +11,12 @@ use levada_streams::{Calls, Outcome, Row};
 use super::{Results, State};
 use crate::in_memory::tally::{Cause, Subject, Tally};
 use crate::in_memory::types::RunError;
+use crate::kinds::traits::FailingUnit;
 use crate::operator::OperatorPlan;
 use crate::operator::emitted::complete_record;
 use crate::steps::keys::ONE_GROUP;
 use crate::steps::outcome::Rejection;
-use crate::tasks::operator::output::{describe_timer, describe_window};
+use crate::tasks::operator::output::describe_failed;
 
 impl State {
     /// The row of an aggregate without `GROUP BY` that has had no record. The result of a module is NULL there.
@@ -70,8 +71,9 @@ impl State {
             batch.sections.push(section);
         }
         for (row, error) in &outcome.failed {
-            let timer = self.operator_plan.is_stateful().then_some(row.timestamp);
-            let subject = if timer.is_some() { describe_timer(row) } else { describe_window(row) };
+            let unit = self.operator_plan.traits.failing_unit;
+            let timer = (unit == FailingUnit::Timer).then_some(row.timestamp);
+            let subject = describe_failed(unit, row);
             let rejection = rejection(&self.operator_plan, error, format!("{subject} failed: {error}"));
             tally.reject_of_key(last, Some(&row.key), timer, &rejection)?;
         }

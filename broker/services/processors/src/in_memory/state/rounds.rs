@@ -2,7 +2,7 @@
 //! here: when a held time is released ([`StreamClock`](levada_streams::StreamClock)).
 
 use levada_model::Timestamp;
-use levada_streams::{JoinOptions, JoinShape, OperatorOptions, PendingRows, ReleasedTime, Windows};
+use levada_streams::{PendingRows, ReleasedTime};
 use tokio::time::Instant;
 
 use super::State;
@@ -49,13 +49,7 @@ impl State {
 
     /// Whether a new operator keeps its rows until the round ends.
     pub(super) fn is_bounded(&self) -> bool {
-        let can_continue = match self.operator_plan.options {
-            OperatorOptions::Query(options) => options.windows == Windows::None,
-            OperatorOptions::Join(JoinOptions { shape, .. }) => {
-                matches!(shape, JoinShape::Tables | JoinShape::ForeignKey { .. })
-            }
-            options => options == OperatorOptions::Subtracting,
-        };
+        let can_continue = self.operator_plan.traits.collects_history;
         self.clock.is_history()
             && (matches!(self.mode, RunMode::Bounded { .. }) || (self.mode == RunMode::Push && can_continue))
     }

@@ -248,7 +248,7 @@ pub(crate) fn describe_failed(unit: FailingUnit, row: &Row) -> String {
 }
 
 /// Names the window of a row in a message.
-pub(crate) fn describe_window(row: &Row) -> String {
+fn describe_window(row: &Row) -> String {
     match row.window {
         Some(GroupWindow { start, end }) => format!("the window {} to {} of key {:?}", start.0, end.0, row.key),
         None => format!("the aggregate of key {:?}", row.key),
@@ -256,7 +256,7 @@ pub(crate) fn describe_window(row: &Row) -> String {
 }
 
 /// Names a timer that has failed in a message.
-pub(crate) fn describe_timer(row: &Row) -> String {
+fn describe_timer(row: &Row) -> String {
     format!("the timer at {} of key {:?}", row.timestamp.0, excerpt(&row.key))
 }
 

@@ -70,10 +70,7 @@ impl RegroupTask {
                 self.release_time(task, processors).await?;
             }
             if let Some(lag) = self.writer_check.stopped_writer() {
-                return Err(Halt::Backoff(match self.operator_plan.is_stateful() {
-                    true => format!("{lag}, so the timers of this processor wait"),
-                    false => format!("{lag}, so the windows of this processor stay open"),
-                }));
+                return Err(Halt::Backoff(format!("{lag}, so {}", self.operator_plan.traits.wording.stopped_writer)));
             }
         }
         let next_step = self.clock.holds_any().then_some(HOLD_STEP);
