@@ -489,8 +489,10 @@ pub const WS_INFLIGHT_PRODUCES_MAX: usize = 64;
 pub const WS_INFLIGHT_BYTES_MAX: usize = 16 << 20;
 /// Most bytes of responses that a WebSocket has not read; then the broker stops reading.
 pub const WS_ANSWER_BYTES_MAX: usize = 8 << 20;
-/// Most memory of the broker for the JSON of recent records, which all subscriptions of a topic share.
-pub const WS_SHARED_TEXT_BYTES_MAX: usize = 16 << 20;
+/// Most memory of a node for the recent records, and their JSON, that event streams, subscriptions and push queries share.
+pub const FEED_BYTES_MAX: usize = 32 << 20;
+/// Most different columns by which a node routes the records of one topic. A push query with a further one examines all records.
+pub const FEED_COLUMNS_MAX: usize = 16;
 /// Longest time from the first to the last byte of a WebSocket message.
 pub const WS_MESSAGE_TIMEOUT_MS: u64 = 120_000;
 /// Most characters of a frame's `id` on a WebSocket.

@@ -1,214 +1,130 @@
-//! The JSON of the records of recent batches, written once for all subscriptions of a topic.
+//! The JSON of a [feed's](levada_queries::Feeds) reads. The first viewer that needs a form writes it, and all others send that text.
 //!
-//! A subscription finds a text only by a batch that it has read itself. So permissions, isolation, retention and the check for
-//! damage work as without this cache, and it needs no notification of any change. Not here: frames and credit (`routes`).
+//! Not here: which reads a viewer gets (`routes::read::fed_reader`), and frames and credit (`routes::ws`).
 
-use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use levada_api::{Rendering, ValueForm};
-use levada_engine::{Decoder, Fetched};
-use levada_log::{Batch, BatchHeader};
-use levada_model::limits::{READ_RECORDS_MAX, WS_SHARED_TEXT_BYTES_MAX};
-use levada_model::{HeldBytes, Offset, PartitionIndex, TopicId, TopicName};
+use levada_engine::{Fetched, Positions};
+use levada_model::limits::READ_RECORDS_MAX;
+use levada_model::{HeldBytes, Offset, PartitionIndex, TopicName};
 use levada_threads::{CpuWork, run_for, run_schema_work};
-use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 
 use crate::record_writer::RecordWriter;
 
-/// Most text of one read. The subscription writes a larger one itself, a frame at a time.
-const READ_TEXT_BYTES_MAX: usize = 4 << 20;
+/// Most text of one read. Each viewer writes a larger one itself, a piece at a time.
+pub(crate) const READ_TEXT_BYTES_MAX: usize = 4 << 20;
 /// The usual text of a record besides its topic, key, value and headers.
 const RECORD_TEXT_BYTES: usize = 128;
-/// The memory of a batch's text besides its records: its allocations, and its entries in the cache.
-const TEXT_OVERHEAD_BYTES: usize = 512;
 
-/// The cache of the whole server; clones are the same one.
-#[derive(Clone, Default)]
-pub(crate) struct RecordTexts(Arc<Mutex<Cache>>);
-
-/// The use of the cache for one topic by one subscription.
-pub(crate) struct TopicTexts {
-    all: RecordTexts,
-    name: TopicName,
-    form: ValueForm,
-    audience: Audience,
-}
-
-/// The rest of a read without gaps, as text.
-pub(crate) struct TextRead {
-    pub(crate) partition: PartitionIndex,
-    /// Each with the indexes of the records that are left, one at least.
-    texts: VecDeque<(Arc<BatchText>, Range<usize>)>,
-    position: Offset,
-    next_offset: Offset,
-    /// The texts count as memory for reads, because the cache may drop them.
-    memory: Option<Arc<HeldBytes>>,
-}
-
-/// The objects of some records of a batch, with commas between them.
-pub(crate) struct TextSlice {
-    batch: Arc<BatchText>,
-    range: Range<usize>,
-    /// The text counts as memory for reads until it is sent.
-    _memory: Option<Arc<HeldBytes>>,
-}
-
-/// The subscriptions that get the same text: their topic, and the number of their form.
-type Audience = (TopicId, u8);
-/// With the batch's first offset.
-type Key = (Audience, PartitionIndex, Offset);
-
+/// The texts of one read, for each [`ValueForm`]. A cell has none if the text is too large, or a batch is broken.
 #[derive(Default)]
-struct Cache {
-    subscriptions: HashMap<Audience, usize>,
-    texts: HashMap<Key, Arc<BatchText>>,
-    /// The keys of `texts`, the oldest first.
-    order: VecDeque<Key>,
-    bytes: usize,
+pub(crate) struct ReadTexts {
+    pub(crate) objects: [OnceCell<Option<Arc<RecordObjects>>>; 3],
+    pub(crate) events: [OnceCell<Option<Events>>; 3],
 }
 
-/// The objects of all records of a batch, each with a comma after it.
-struct BatchText {
-    /// A compaction or an unclean election can put another batch at the same offset.
-    header: BatchHeader,
-    /// A change of the schemas can give the same batch another text.
-    decoder: Option<Decoder>,
+/// The objects of all records of a read, each with a comma after it.
+pub(crate) struct RecordObjects {
     text: Box<[u8]>,
     /// The offset of each record, and where its object ends.
     records: Box<[(Offset, usize)]>,
 }
 
-impl RecordTexts {
-    /// Counts a subscription of the topic until the result is dropped.
-    pub(crate) fn join(&self, id: TopicId, name: TopicName, form: ValueForm) -> Arc<TopicTexts> {
-        let audience = (id, form as u8);
-        *self.0.lock().subscriptions.entry(audience).or_default() += 1;
-        Arc::new(TopicTexts { all: self.clone(), name, form, audience })
+/// The events of all records of a read. Their ids are cursors, so they fit only the streams that have the same positions.
+pub(crate) struct Events {
+    pub(crate) before: Positions,
+    pub(crate) text: Bytes,
+}
+
+/// The objects that a subscription has not taken yet.
+pub(crate) struct TextRead {
+    pub(crate) partition: PartitionIndex,
+    objects: Arc<RecordObjects>,
+    /// The indexes of the records that are left.
+    left: Range<usize>,
+    position: Offset,
+    next_offset: Offset,
+    /// The text counts as memory for reads, because the feed may drop it.
+    memory: Arc<HeldBytes>,
+}
+
+/// The objects of some records, with commas between them.
+pub(crate) struct TextSlice {
+    objects: Arc<RecordObjects>,
+    range: Range<usize>,
+    /// The text counts as memory for reads until it is sent.
+    _memory: Arc<HeldBytes>,
+}
+
+/// Runs work that writes the records of a read, on another thread if they are many.
+pub(crate) async fn run_writing<T: Send + 'static>(
+    fetched: &Fetched,
+    write: impl FnOnce(Fetched) -> T + Clone + Send + 'static,
+) -> T {
+    let bytes = fetched.unpacking_bytes().min(READ_TEXT_BYTES_MAX);
+    let own = fetched.clone();
+    match fetched.decoder {
+        Some(_) => run_schema_work(&fetched.owner(), bytes, move || write(own)).await,
+        None => run_for(&fetched.owner(), CpuWork::Parse, bytes, move || write(own)).await,
     }
 }
 
-impl TopicTexts {
-    /// The records of a read as text. None if no other subscription could use it, if the read has gaps, a filter or a broken batch,
-    /// or if the text is too large.
-    pub(crate) async fn read(self: &Arc<Self>, fetched: &Fetched) -> Option<TextRead> {
-        if !fetched.gaps.is_empty() || fetched.filtered.is_some() || self.all.0.lock().subscriptions[&self.audience] < 2
-        {
-            return None;
-        }
-        let partition = fetched.partition;
-        let from = fetched.from;
-        let next_offset = fetched.next_offset;
-        let batches = fetched.batches.iter().filter(|batch| !batch.header().is_control());
-        let decoder = fetched.decoder.as_deref();
-        let texts = match batches.clone().map(|batch| self.find(partition, batch, decoder)).collect() {
-            Some(texts) => texts,
-            None => {
-                let this = Arc::clone(self);
-                let batches = batches.cloned().collect::<Vec<_>>();
-                let work_bytes = fetched.unpacking_bytes().min(READ_TEXT_BYTES_MAX);
-                let decoder = decoder.cloned();
-                let is_decoded = decoder.is_some();
-                let write = move || this.find_or_write(partition, &batches, decoder.as_ref());
-                if is_decoded {
-                    run_schema_work(&fetched.owner(), work_bytes, write).await?
-                } else {
-                    run_for(&fetched.owner(), CpuWork::Parse, work_bytes, write).await?
-                }
-            }
-        };
-        let bytes = texts.iter().map(|text| text.memory_bytes()).sum();
-        let mut memory = fetched.held.as_ref().map(|held| held.join());
-        if bytes > READ_TEXT_BYTES_MAX || memory.as_mut().is_some_and(|memory| !memory.set(bytes)) {
-            return None;
-        }
-        let texts = texts.into_iter().filter_map(|text| {
-            let wanted = text.count_below(from)..text.count_below(next_offset);
-            (!wanted.is_empty()).then_some((text, wanted))
-        });
-        let texts: VecDeque<_> = texts.collect();
-        let position = if texts.is_empty() { next_offset } else { from };
-        Some(TextRead { partition, texts, position, next_offset, memory: memory.map(Arc::new) })
-    }
-
-    fn find(&self, partition: PartitionIndex, batch: &Batch, decoder: Option<&Decoder>) -> Option<Arc<BatchText>> {
-        let cache = self.all.0.lock();
-        let text = cache.texts.get(&(self.audience, partition, batch.header().base_offset))?;
-        let is_same = text.decoder.as_ref().map_or(decoder.is_none(), |own| decoder.is_some_and(|it| it.is_same(own)));
-        (is_same && text.header == *batch.header()).then(|| Arc::clone(text))
-    }
-
-    fn find_or_write(
-        &self,
-        partition: PartitionIndex,
-        batches: &[Batch],
-        decoder: Option<&Decoder>,
-    ) -> Option<Vec<Arc<BatchText>>> {
-        let mut bytes_left = READ_TEXT_BYTES_MAX;
-        let texts = batches.iter().map(|batch| {
-            let text =
-                self.find(partition, batch, decoder).or_else(|| self.write(partition, batch, decoder, bytes_left))?;
-            bytes_left = bytes_left.checked_sub(text.memory_bytes())?;
-            Some(text)
-        });
-        texts.collect()
-    }
-
-    /// Writes the text and adds it to the cache, unless the batch is broken or too large.
-    fn write(
-        &self,
-        partition: PartitionIndex,
-        batch: &Batch,
-        decoder: Option<&Decoder>,
-        bytes_max: usize,
-    ) -> Option<Arc<BatchText>> {
-        let header = *batch.header();
-        let count = batch.header().record_count as usize;
-        let usual_bytes = header.size_bytes + count * (RECORD_TEXT_BYTES + self.name.as_str().len());
-        if count > READ_RECORDS_MAX || usual_bytes > bytes_max {
+impl RecordObjects {
+    /// None if a batch is broken, or the text is too large.
+    pub(crate) fn write(mut fetched: Fetched, topic: &TopicName, form: ValueForm) -> Option<Self> {
+        let headers = fetched.batches.iter().map(|batch| batch.header());
+        let count: usize = headers.clone().map(|header| header.record_count as usize).sum();
+        let stored_bytes: usize = headers.map(|header| header.size_bytes).sum();
+        let usual_bytes = stored_bytes + count * (RECORD_TEXT_BYTES + topic.as_str().len());
+        if count > READ_RECORDS_MAX || usual_bytes > READ_TEXT_BYTES_MAX {
             return None;
         }
         let mut text = Vec::with_capacity(usual_bytes);
         let mut records = Vec::with_capacity(count);
-        let mut writer = RecordWriter::with(partition, decoder, None);
-        for stored in batch.records().ok()? {
-            let stored = stored.ok().filter(|stored| text.len() + stored.record.size_bytes() <= bytes_max)?;
-            writer.write(&mut text, Some(&self.name), &stored, Rendering { form: self.form, one_line: false });
+        let mut writer = RecordWriter::new(&fetched);
+        for stored in fetched.take_records() {
+            let stored = stored.ok().filter(|stored| text.len() + stored.record.size_bytes() <= READ_TEXT_BYTES_MAX)?;
+            writer.write(&mut text, Some(topic), &stored, Rendering { form, one_line: false });
             records.push((stored.offset, text.len()));
             text.push(b',');
         }
-        let text =
-            Arc::new(BatchText { header, decoder: decoder.cloned(), text: text.into(), records: records.into() });
-        (text.memory_bytes() <= bytes_max).then(|| {
-            self.all.0.lock().add((self.audience, partition, header.base_offset), Arc::clone(&text));
-            text
-        })
+        (text.len() <= READ_TEXT_BYTES_MAX).then(|| Self { text: text.into(), records: records.into() })
     }
-}
 
-impl Drop for TopicTexts {
-    fn drop(&mut self) {
-        let mut cache = self.all.0.lock();
-        let count = cache.subscriptions.get_mut(&self.audience).expect("this subscription is counted");
-        *count -= 1;
-        if *count == 0 {
-            cache.subscriptions.remove(&self.audience);
-        }
-        if cache.subscriptions.is_empty() {
-            *cache = Cache::default();
-        }
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.text.len() + size_of_val(&*self.records)
+    }
+
+    /// Where the object of a record is.
+    fn range_of(&self, index: usize) -> Range<usize> {
+        index.checked_sub(1).map_or(0, |before| self.records[before].1 + 1)..self.records[index].1
+    }
+
+    fn count_below(&self, end: Offset) -> usize {
+        self.records.partition_point(|(offset, _)| *offset < end)
     }
 }
 
 impl TextRead {
-    /// The size of the next record's object.
-    pub(crate) fn next_bytes(&self) -> Option<usize> {
-        self.texts.front().map(|(text, left)| text.range_of(left.start).len())
+    /// The objects of the records that count in a read.
+    pub(crate) fn new(objects: Arc<RecordObjects>, fetched: &Fetched, memory: HeldBytes) -> Self {
+        let Fetched { partition, from, next_offset, .. } = *fetched;
+        let left = objects.count_below(from)..objects.count_below(next_offset);
+        let position = if left.is_empty() { next_offset } else { from };
+        Self { partition, objects, left, position, next_offset, memory: Arc::new(memory) }
     }
 
-    /// Takes the next record. Until they have `enough_bytes`, also takes those after it in its batch whose size `is_allowed`.
-    /// Returns their number and text.
+    /// The size of the next record's object.
+    pub(crate) fn next_bytes(&self) -> Option<usize> {
+        self.left.clone().next().map(|index| self.objects.range_of(index).len())
+    }
+
+    /// Takes the next record. Until they have `enough_bytes`, also takes those after it whose size `is_allowed`. Returns their number
+    /// and text.
     ///
     /// # Panics
     /// If no record is left.
@@ -217,19 +133,16 @@ impl TextRead {
         enough_bytes: usize,
         mut is_allowed: impl FnMut(usize) -> bool,
     ) -> (usize, TextSlice) {
-        let (text, left) = &mut self.texts[0];
-        let first = left.start;
-        let mut range = text.range_of(left.start);
-        left.start += 1;
-        while left.start < left.end && range.len() < enough_bytes && is_allowed(text.range_of(left.start).len()) {
-            range.end = text.range_of(left.start).end;
+        let Self { objects, left, .. } = self;
+        let first = left.next().expect("a record is left");
+        let mut range = objects.range_of(first);
+        while left.start < left.end && range.len() < enough_bytes && is_allowed(objects.range_of(left.start).len()) {
+            range.end = objects.range_of(left.start).end;
             left.start += 1;
         }
-        let taken = (left.start - first, TextSlice { batch: Arc::clone(text), range, _memory: self.memory.clone() });
-        let after = text.records[left.start - 1].0.advance(1);
-        self.texts.pop_front_if(|(_, left)| left.start == left.end);
-        self.position = if self.texts.is_empty() { self.next_offset } else { after };
-        taken
+        self.position =
+            if left.start == left.end { self.next_offset } else { objects.records[left.start - 1].0.advance(1) };
+        (left.start - first, TextSlice { objects: Arc::clone(objects), range, _memory: self.memory.clone() })
     }
 
     /// The offset after everything that was taken.
@@ -245,38 +158,7 @@ impl TextRead {
 
 impl AsRef<[u8]> for TextSlice {
     fn as_ref(&self) -> &[u8] {
-        &self.batch.text[self.range.clone()]
-    }
-}
-
-impl Cache {
-    /// Adds a text, and drops the oldest ones until the limit is kept.
-    fn add(&mut self, key: Key, text: Arc<BatchText>) {
-        self.bytes += text.memory_bytes();
-        match self.texts.insert(key, text) {
-            Some(replaced) => self.bytes -= replaced.memory_bytes(),
-            None => self.order.push_back(key),
-        }
-        while self.bytes > WS_SHARED_TEXT_BYTES_MAX
-            && let Some(oldest) = self.order.pop_front()
-        {
-            self.bytes -= self.texts.remove(&oldest).expect("the order has the same keys").memory_bytes();
-        }
-    }
-}
-
-impl BatchText {
-    fn memory_bytes(&self) -> usize {
-        self.text.len() + size_of_val(&*self.records) + TEXT_OVERHEAD_BYTES
-    }
-
-    /// Where the object of a record is.
-    fn range_of(&self, index: usize) -> Range<usize> {
-        index.checked_sub(1).map_or(0, |before| self.records[before].1 + 1)..self.records[index].1
-    }
-
-    fn count_below(&self, end: Offset) -> usize {
-        self.records.partition_point(|(offset, _)| *offset < end)
+        &self.objects.text[self.range.clone()]
     }
 }
 

@@ -31,16 +31,11 @@ struct Decoding {
 impl RecordWriter {
     pub(crate) fn new(fetched: &Fetched) -> Self {
         let held = fetched.decoder.as_ref().and(fetched.held.as_ref()).map(|held| held.join());
-        Self::with(fetched.partition, fetched.decoder.as_deref(), held)
-    }
-
-    /// A writer whose caller counts the memory, unless it gives `held`.
-    pub(crate) fn with(partition: PartitionIndex, decoder: Option<&Decoder>, held: Option<HeldBytes>) -> Self {
-        let decoding = decoder.cloned().map(|decoder| {
+        let decoding = fetched.decoder.as_deref().cloned().map(|decoder| {
             let (texts, messages) = Default::default();
             Box::new(Decoding { decoder, texts, messages, held, wasted_bytes: 0 })
         });
-        Self { partition, decoding }
+        Self { partition: fetched.partition, decoding }
     }
 
     /// Writes one record, with its topic if the response has records of several topics.

@@ -20,7 +20,6 @@ use crate::backend::Backend;
 use crate::metrics::Metrics;
 use crate::options::ServerOptions;
 use crate::readers::LiveReaders;
-use crate::record_texts::RecordTexts;
 use crate::response::ProblemResponse;
 use crate::sample_ring::SampleRing;
 
@@ -65,7 +64,6 @@ struct Shared {
     metrics: Metrics,
     samples: SampleRing,
     readers: LiveReaders,
-    record_texts: RecordTexts,
     is_stopping: AtomicBool,
     heartbeat: Duration,
     ws: WsTimes,
@@ -96,7 +94,6 @@ impl AppState {
             metrics: Metrics::new(options.commit),
             samples: SampleRing::default(),
             readers: LiveReaders::default(),
-            record_texts: RecordTexts::default(),
             is_stopping: AtomicBool::new(false),
             heartbeat: options.sse_heartbeat,
             ws: WsTimes { ping_interval, slow_reader_timeout: options.ws_slow_reader_timeout },
@@ -183,11 +180,6 @@ impl AppState {
 
     pub(crate) fn readers(&self) -> &LiveReaders {
         &self.0.readers
-    }
-
-    /// The text of records that subscriptions share.
-    pub(crate) fn record_texts(&self) -> &RecordTexts {
-        &self.0.record_texts
     }
 
     /// How often an event stream says that it is there.

@@ -45,6 +45,14 @@ impl Reader {
         Ok(records)
     }
 
+    /// Moves forward over offsets that the topic's feed has read in its place. The feed stops where a tombstone may be missing.
+    pub(crate) fn skip_to(&mut self, next: Offset) {
+        if next > self.next {
+            self.next = next;
+            self.has_read = true;
+        }
+    }
+
     /// Whether an unclean election may have taken back records before the position.
     pub(crate) fn is_unclean(&self) -> bool {
         self.partition.is_unclean_since(self.seen.0)

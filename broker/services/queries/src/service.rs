@@ -8,13 +8,17 @@ use levada_processors::ProcessorService;
 use levada_sql::limits::SQL_QUERIES_MAX;
 
 use crate::error::QueryCause;
+use crate::feed::Feeds;
 use crate::key_index::KeyIndexes;
+use crate::omission_watches::OmissionWatches;
 
 /// The statements, queries and key indexes of a node. Its queries end when the engine closes.
 pub struct QueryService {
     pub(crate) engine: EngineHandle,
     pub(crate) processors: Arc<ProcessorService>,
     pub(crate) indexes: Arc<KeyIndexes>,
+    pub(crate) feeds: Feeds,
+    pub(crate) omission_watches: OmissionWatches,
     /// One for each running query.
     pub(crate) places: Places,
 }
@@ -39,9 +43,17 @@ impl QueryService {
         Arc::new(Self {
             engine: processors.engine().clone(),
             indexes: Arc::new(KeyIndexes::new(processors.clone(), memory_bytes)),
+            feeds: Feeds::new(processors.engine().clone()),
+            omission_watches: OmissionWatches::default(),
             processors,
             places: Places::new(SQL_QUERIES_MAX, "queries of this node"),
         })
+    }
+
+    /// The feeds of this node's topics, which event streams and subscriptions share with push queries.
+    #[must_use]
+    pub fn feeds(&self) -> &Feeds {
+        &self.feeds
     }
 
     /// For a query, or the dry run of a schema.

@@ -3,6 +3,7 @@
 //! Not here: how a record is written as JSON (`levada_api`), and how records are read (the engine).
 
 mod event_stream;
+mod fed_reader;
 pub(crate) mod params;
 mod partition;
 mod partition_read;
@@ -13,6 +14,7 @@ mod topic;
 mod volume;
 
 pub(crate) use event_stream::set_position;
+pub(crate) use fed_reader::{FedReader, Part};
 pub(crate) use partition_read::{NextItem, PartitionRead};
 pub(crate) use permissions::ReadPermissions;
 pub(crate) use response::{PIECE_BYTES, PieceWriter, gaps, group_json, new_piece, received_json};

@@ -2,23 +2,32 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use levada_engine::{EngineHandle, ModuleUser};
 use levada_extension::{CallBatch, ModuleVersion};
-use levada_model::ModuleRef;
+use levada_model::{ModuleRef, run_briefly};
 use levada_sql::AggregatePlan;
-use levada_threads::run_blocking;
+use levada_threads::{is_simulated, run_blocking};
+use tokio::task::coop::consume_budget;
 
 use crate::error::ProcessorError;
 use crate::steps::outcome::BatchOutcome;
 use crate::steps::pipeline::{Pipeline, Versions};
 use crate::steps::slices::{SliceSize, Slices, work_clock};
 
+/// A slice on so few bytes begins on the calling thread. The switch to another thread costs more than a usual record.
+const BRIEF_BYTES_MAX: usize = 2 << 10;
+/// It ends there after this time, and begins again in a turn.
+const BRIEF_TIME_MAX: Duration = Duration::from_micros(200);
+
 /// A pipeline that can run.
 pub(crate) struct Steps {
     pipeline: Arc<Pipeline>,
     versions: Arc<Versions>,
     size: SliceSize,
+    /// Whether the last slice was short enough for the calling thread.
+    was_brief: bool,
     /// Whose quota its modules wait for. None without modules, and in a dry run, which would keep its place meanwhile.
     payer: Option<ModuleUser>,
 }
@@ -39,7 +48,13 @@ impl Steps {
         // The host ends the slices of modules.
         let has_modules = pipeline.digests(&versions).next().is_some();
         let size = if has_modules { SliceSize::MAX } else { SliceSize::FIRST };
-        Ok(Self { pipeline, versions, size, payer: (has_modules && !is_dry_run).then(|| user.clone()) })
+        Ok(Self {
+            pipeline,
+            versions,
+            size,
+            was_brief: true,
+            payer: (has_modules && !is_dry_run).then(|| user.clone()),
+        })
     }
 
     pub(super) fn modules(&self) -> impl Iterator<Item = (&ModuleRef, &Arc<dyn ModuleVersion>)> {
@@ -68,8 +83,18 @@ impl Steps {
             let pipeline = self.pipeline.clone();
             let records = front.record_count();
             let versions = pipeline.with_schemas(&self.versions, &front).await.map_err(ProcessorError::busy)?;
-            let slice = slices.run(move || (work_clock(), pipeline.judge(&versions, front), work_clock()));
-            let (began, judged, ended) = slice.await;
+            let bytes: usize = first.sections.iter().map(|section| section.records.len()).sum();
+            let slice = move || (work_clock(), pipeline.judge(&versions, front), work_clock());
+            let mut done = None;
+            if self.was_brief && bytes <= BRIEF_BYTES_MAX && !is_simulated() {
+                consume_budget().await;
+                done = run_briefly(BRIEF_TIME_MAX, slice.clone());
+            }
+            let (began, judged, ended) = match done {
+                Some(done) => done,
+                None => slices.run(slice).await,
+            };
+            self.was_brief = ended - began < BRIEF_TIME_MAX;
             self.size.note(records, ended - began);
             match judged {
                 Ok(judged) => {

@@ -1,17 +1,14 @@
-//! The warnings of a query about records that its sources lack, if processors write these. A late record changes no row, so nothing
-//! wakes a push query for it: the query asks again and again.
+//! The warnings of a query about records that its sources lack, if processors write these. A late record changes no row, so no round
+//! finds it: a push query asks again when [the causes](crate::omission_watches) have changed.
 
 use std::future::pending;
 use std::sync::Arc;
-use std::time::Duration;
 
 use levada_processors::{Freshness, Omission, ProcessorService};
-use tokio::time::{Instant, sleep_until};
+use tokio::sync::watch;
 
 use crate::lines::Permissions;
-
-/// The time between two checks of a push query.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+use crate::service::QueryService;
 
 /// What a query has learned so far.
 pub(super) struct Omissions {
@@ -19,40 +16,51 @@ pub(super) struct Omissions {
     permissions: Arc<Permissions>,
     /// The first sentence about each cause.
     pub(super) found: Vec<Omission>,
-    /// None before the first check.
-    checked_at: Option<Instant>,
+    /// Changes when there may be a new cause. None for a bounded query.
+    causes: Option<watch::Receiver<()>>,
+    has_checked: bool,
+    /// Whether the causes have changed since the last check that was completed.
+    is_outdated: bool,
 }
 
 impl Omissions {
-    pub(super) fn new(processors: Arc<ProcessorService>, permissions: Arc<Permissions>) -> Self {
-        Self { processors, permissions, found: Vec::new(), checked_at: None }
+    pub(super) fn new(service: &QueryService, permissions: Arc<Permissions>, is_push: bool) -> Self {
+        let processors = service.processors.clone();
+        let causes = is_push.then(|| service.omission_watches.watch(&processors, &permissions.topics));
+        Self { processors, permissions, found: Vec::new(), causes, has_checked: false, is_outdated: true }
     }
 
-    /// Asks for the omissions, unless it has just done so.
+    /// Asks for the omissions, unless no cause is new. The future may be dropped.
     pub(super) async fn check(&mut self) {
-        let freshness = match self.checked_at {
-            None => Freshness::Latest,
-            Some(at) if at.elapsed() >= CHECK_INTERVAL => Freshness::Recent,
-            Some(_) => return,
-        };
+        if let Some(causes) = &mut self.causes {
+            self.is_outdated |= causes.borrow_and_update().has_changed();
+        }
+        if !self.is_outdated {
+            return;
+        }
+        let freshness = if self.has_checked { Freshness::Recent } else { Freshness::Latest };
         for topic in self.permissions.topics.iter() {
             for omission in self.processors.topic_omissions(&self.permissions.who, topic, freshness).await {
                 // A later check is repeated soon, so a failover needs no warning.
-                let is_wanted = omission.is_known || self.checked_at.is_none();
+                let is_wanted = omission.is_known || !self.has_checked;
                 if is_wanted && self.found.iter().all(|known| known.key != omission.key) {
                     self.found.push(omission);
                 }
             }
         }
-        self.checked_at = Some(Instant::now());
+        self.has_checked = true;
+        self.is_outdated = false;
     }
 
     /// Returns when it has found a new cause.
     pub(super) async fn wait_for_more(&mut self) {
         let known = self.found.len();
         while self.found.len() == known {
-            let Some(checked_at) = self.checked_at else { return pending().await };
-            sleep_until(checked_at + CHECK_INTERVAL).await;
+            let Some(causes) = self.causes.as_mut() else { return pending().await };
+            if !self.is_outdated && causes.changed().await.is_err() {
+                return pending().await;
+            }
+            self.is_outdated = true;
             self.check().await;
         }
     }

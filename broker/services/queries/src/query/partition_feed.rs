@@ -12,22 +12,28 @@ pub(super) struct PartitionFeed {
     pub(super) end: Offset,
     /// The end that the partition had at the last round. A delay keeps `end` before it.
     pub(super) noted_end: Offset,
+    /// How far the feed of the topic had read at the last round, if the query follows that feed.
+    pub(super) fed_end: Option<Offset>,
 }
 
 impl PartitionFeed {
     pub(super) fn new(reader: Reader) -> Self {
-        Self { end: reader.next, noted_end: reader.next, reader }
+        Self { end: reader.next, noted_end: reader.next, fed_end: None, reader }
     }
 
-    /// Notes the end of the partition. A partition that its topic no longer has ends at the reader's position.
-    pub(super) fn note_end(&mut self) -> Result<(), QueryCause> {
+    /// Notes the end of the partition: that of the topic's feed, unless the round `must_reach_end`. A partition that its topic no
+    /// longer has ends at the reader's position.
+    pub(super) fn note_end(&mut self, must_reach_end: bool) -> Result<(), QueryCause> {
         if !self.reader.is_in(&self.reader.topic.state()) {
             self.noted_end = self.reader.next;
             return Ok(());
         }
         self.check(false)?;
         self.reader.partition.check_available().map_err(FetchError::from)?;
-        self.noted_end = self.reader.partition.last_stable_offset();
+        self.noted_end = match self.fed_end {
+            Some(end) if !must_reach_end => end.max(self.noted_end),
+            _ => self.reader.partition.last_stable_offset(),
+        };
         Ok(())
     }
 

@@ -4,6 +4,7 @@
 //! a table's current rows. `start` makes the feeds, and `rounds` decides how far each round reads them.
 
 mod rounds;
+mod seats;
 mod start;
 
 use std::sync::Arc;
@@ -14,14 +15,18 @@ use levada_extension::CallBatch;
 use levada_model::{Offset, Operation, Resource, Timestamp};
 use levada_processors::{InputRole, ReadSize, WriterLag};
 use levada_streams::StreamClock;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::cursor;
 use super::partition_feed::PartitionFeed;
 use super::table_scan::TableScan;
 use crate::error::QueryCause;
+use crate::feed::Seat;
 use crate::lines::Permissions;
 use crate::service::QueryService;
+
+pub(crate) use seats::can_route;
 
 /// All topics of a query.
 pub(super) struct Sources {
@@ -33,6 +38,10 @@ pub(super) struct Sources {
     pub(super) feeds: Vec<Feed>,
     /// The rounds. The sources of this clock are the feeds.
     pub(super) clock: StreamClock<Instant>,
+    /// Notified by the seats, and by the topics whose logs the query watches itself.
+    woken: Arc<Notify>,
+    /// See [`Sources::reach_ends`].
+    must_reach_ends: bool,
     has_missed_rows: bool,
     pub(super) read: u64,
     /// Table records without a key.
@@ -72,6 +81,8 @@ pub(super) struct Source {
     pub(super) begin: Begin,
     /// Whether the stage reads its keys as they are stored.
     pub(super) reads_stored_keys: bool,
+    /// Only a push query has one.
+    pub(super) seat: Option<Seat>,
     /// Whether it has got its first feeds.
     pub(super) is_open: bool,
 }
@@ -104,6 +115,7 @@ impl Sources {
         permissions: &Arc<Permissions>,
         options: SourceOptions,
         sources: Vec<Source>,
+        woken: Arc<Notify>,
     ) -> Self {
         let clock = StreamClock::new(rounds::order(&sources, options.has_join), options.delay);
         Self {
@@ -113,6 +125,8 @@ impl Sources {
             sources,
             feeds: Vec::new(),
             clock,
+            woken,
+            must_reach_ends: true,
             has_missed_rows: false,
             read: 0,
             keyless: 0,
@@ -158,6 +172,15 @@ impl Sources {
                 batch
             }
             FeedKind::Partition(feed) if feed.reader.next >= feed.end => None,
+            FeedKind::Partition(feed)
+                if let Some(seat) = &source.seat
+                    && let Some((batch, next)) =
+                        seat.read(feed.reader.partition.index(), feed.reader.next..feed.end, size) =>
+            {
+                feed.reader.skip_to(next);
+                self.read += if source.role == InputRole::Copy { 0 } else { batch.record_count() as u64 };
+                return Ok(Some(batch));
+            }
             FeedKind::Partition(feed) => {
                 let records = feed.reader.read(&self.service.processors, &self.permissions.who, feed.end, size).await?;
                 feed.check(!matches!(source.begin, Begin::Stream(..)))?;
@@ -165,6 +188,9 @@ impl Sources {
                 Some(records.batch)
             }
         };
+        if let Some((seat, batch)) = source.seat.as_ref().zip(batch.as_ref()) {
+            seat.note_read(&self.permissions.who, batch).await;
+        }
         if source.role != InputRole::Copy {
             self.read += batch.as_ref().map_or(0, CallBatch::record_count) as u64;
         }
@@ -173,13 +199,18 @@ impl Sources {
 
     /// Whether a scan has left out rows, whose later records the next round reads.
     pub(super) fn take_missed_rows(&mut self) -> bool {
+        self.must_reach_ends |= self.has_missed_rows;
         std::mem::take(&mut self.has_missed_rows)
     }
 
     pub(super) fn lag(&self) -> u64 {
         let feeds = self.feeds.iter().filter(|feed| self.sources[feed.source].role != InputRole::Copy);
-        let lags = feeds.map(|feed| match &feed.kind {
+        let lags = feeds.map(|Feed { source, kind }| match kind {
             FeedKind::Scan(scan) => scan.as_ref().map_or(0, TableScan::left) as u64,
+            // The feed of the topic does not wake the query when it passes the later offsets.
+            FeedKind::Partition(feed) if feed.fed_end.is_some() && self.is_routed(*source) => {
+                feed.noted_end.0.saturating_sub(feed.reader.next.0)
+            }
             FeedKind::Partition(feed) => match self.options.kind {
                 QueryKind::Bounded => feed.end.0.saturating_sub(feed.reader.next.0),
                 QueryKind::Push | QueryKind::PushWithCursor => feed.lag_after(feed.reader.next),
@@ -193,7 +224,8 @@ impl Sources {
             FeedKind::Scan(Some(scan)) => scan.memory_bytes(),
             _ => size_of::<Feed>(),
         });
-        scans.sum()
+        let seats = self.sources.iter().filter_map(|source| source.seat.as_ref());
+        scans.chain(seats.map(Seat::memory_bytes)).sum()
     }
 
     /// Each with its cause.

@@ -12,12 +12,14 @@ use levada_processors::{
     InputRole, MemoryRun, ProcessorError, ProcessorSpec, ReadSize, RunMode, RunStep, SinkRecord, SourceSpec,
     reads_stored,
 };
+use levada_sql::RoutingTerm;
 use levada_sql::plan::{self, QueryPlan};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 use super::omissions::Omissions;
 use super::once::OnceStage;
-use super::sources::{Begin, QueryKind, Source, SourceOptions, Sources};
+use super::sources::{Begin, QueryKind, Source, SourceOptions, Sources, can_route};
 use crate::error::QueryCause;
 use crate::lines::{Permissions, Progress};
 use crate::service::QueryService;
@@ -91,6 +93,7 @@ impl Stages {
         let engine = &service.engine;
         let mut stages = Vec::<Stage>::new();
         let mut sources = Vec::new();
+        let woken = Arc::new(Notify::new());
         let user = engine.module_user(&permissions.who, permissions.topics.clone());
         if !permissions.modules.is_empty() {
             user.check_quota().map_err(ProcessorError::from)?;
@@ -145,6 +148,8 @@ impl Stages {
                 }
                 let topic = engine.readable_topic(&permissions.who, &source.topic).await?;
                 let [reads_stored_keys, _] = reads_stored(&spec, &source.topic);
+                let term = RoutingTerm::of(&planned.document, source.topic.as_str());
+                let route = term.as_ref().filter(|term| can_route(&planned.document, term));
                 for role in run.roles(&source.topic) {
                     let begin = if gives_history { Begin::History } else { begin(plan, planned, source, role) };
                     sources.push(Source {
@@ -153,6 +158,7 @@ impl Stages {
                         topic: topic.clone(),
                         begin,
                         reads_stored_keys,
+                        seat: plan.is_push.then(|| service.feeds.routed_seat(&topic, route, &woken)),
                         is_open: false,
                     });
                 }
@@ -178,8 +184,8 @@ impl Stages {
         Ok(Self {
             service: service.clone(),
             stages,
-            sources: Sources::new(service, permissions, options, sources),
-            omissions: Omissions::new(service.processors.clone(), permissions.clone()),
+            sources: Sources::new(service, permissions, options, sources, woken),
+            omissions: Omissions::new(service, permissions.clone(), plan.is_push),
             updates_warning,
             connected: 0,
             is_push: plan.is_push,
@@ -191,6 +197,10 @@ impl Stages {
     pub(super) async fn begin_round(&mut self) -> Result<(), QueryCause> {
         let mut retry = Retry::new(self.is_push);
         let needs_writers = self.documents().any(MemoryRun::needs_writers);
+        // Stream time may advance only when all partitions are read equally far, and a feed reads one after the other.
+        if self.documents().any(|run| run.due_at().is_some()) {
+            self.sources.reach_ends();
+        }
         while let Err(error) = self.sources.begin_round(needs_writers).await {
             retry.wait_after(error).await?;
         }

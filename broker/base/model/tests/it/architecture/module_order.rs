@@ -247,6 +247,8 @@ const ORDERS: &[Order] = &[
             "memory",
             "reader",
             "key_index",
+            "feed",
+            "omission_watches",
             "service",
             "sample",
             "shapes",

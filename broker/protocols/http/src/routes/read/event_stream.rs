@@ -8,51 +8,55 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use super::ReadPermissions;
+use axum::body::Body;
+use axum::response::Response;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::stream;
+use levada_access::Quota;
+use levada_api::media::EVENT_STREAM;
+use levada_api::{Problem, Rendering};
+use levada_engine::{FetchError, Fetched, Positions};
+use levada_log::RecordsError;
+use levada_model::{Denied, Offset, PartitionIndex};
+use tokio::time::Instant;
+
+use super::fed_reader::{FedReader, Part};
 use super::partition_read::{NextItem, PartitionRead};
 use super::response::{PIECE_BYTES, finished, new_piece};
 use crate::cursor::encode_topic;
 use crate::problems::fetch;
 use crate::readers::Registration;
+use crate::record_texts::{Events, READ_TEXT_BYTES_MAX};
 use crate::response::{RETRY_MS, streamed, write_problem_event};
 use crate::routes::throttle::{Throttle, pause};
-use axum::body::Body;
-use axum::response::Response;
-use bytes::Bytes;
-use futures_util::stream;
-use levada_access::Quota;
-use levada_api::media::EVENT_STREAM;
-use levada_api::{Problem, Rendering};
-use levada_engine::{FetchError, Fetched, Positions, TopicReader};
-use levada_model::{Offset, PartitionIndex};
-use tokio::time::Instant;
 
-/// Most records of one chunk.
+/// Most records of one chunk that the stream reads itself.
 const CHUNK_RECORDS_MAX: usize = 500;
 /// Most stored bytes of one chunk; the first batch is read whatever its size.
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// The stream as a response.
 pub(super) fn response(
-    reader: TopicReader,
-    permissions: ReadPermissions,
+    reader: FedReader,
     throttle: Throttle,
     registration: Registration,
     rendering: Rendering,
     heartbeat: Duration,
 ) -> Response {
-    let stream = EventStream {
-        cursor: reader.positions(),
-        reader: reader.patient(),
-        permissions,
+    let stream = Box::new(EventStream {
+        cursor: positions_of(&reader),
+        denial: Box::pin(reader.permissions.clone().lost()),
+        reader,
         throttle: throttle.clone(),
         rendering,
         heartbeat,
         next_heartbeat: Instant::now() + heartbeat,
+        begun: None,
         parts: VecDeque::new(),
         state: State::New,
         _registration: registration,
-    };
+    });
     let events = stream::unfold(stream, |mut stream| async move {
         let events = stream.step().await?;
         Some((Ok::<_, Infallible>(events), stream))
@@ -70,16 +74,18 @@ enum State {
 }
 
 struct EventStream {
-    reader: TopicReader,
-    permissions: ReadPermissions,
+    reader: FedReader,
+    /// Returns when the client may not read any more.
+    denial: BoxFuture<'static, Denied>,
     throttle: Throttle,
     /// The position after everything that was written.
     cursor: Positions,
     rendering: Rendering,
     heartbeat: Duration,
     next_heartbeat: Instant,
-    /// What was read and is not written yet.
-    parts: VecDeque<PartitionRead>,
+    /// What was read and is not written yet: the rest of one part, and whole parts.
+    begun: Option<Box<PartitionRead>>,
+    parts: VecDeque<Part>,
     state: State,
     _registration: Registration,
 }
@@ -87,7 +93,7 @@ struct EventStream {
 impl EventStream {
     /// The next events; none after an error.
     async fn step(&mut self) -> Option<Bytes> {
-        let mut out = new_piece();
+        let mut out = Vec::new();
         match self.state {
             State::Ended => return None,
             // Browsers keep an id without data and call no listener for it (§9.2.6). So a client that loses its connection
@@ -95,105 +101,108 @@ impl EventStream {
             State::New => {
                 self.state = State::Running;
                 out.extend_from_slice(format!("retry: {RETRY_MS}\n").as_bytes());
-                self.end_event(&mut out);
+                end_event(&self.cursor, &mut out);
                 return Some(finished(out));
             }
             State::Running => {}
         }
         if let Err(error) = self.fill().await {
             let problem = fetch::problem(&error);
-            if self.reader.pass_failed(&error) {
-                self.cursor = self.reader.positions();
+            if self.reader.log.pass_failed(&error) {
+                self.cursor = positions_of(&self.reader);
                 write_problem_event(&mut out, &problem);
-                self.end_event(&mut out);
+                end_event(&self.cursor, &mut out);
             } else {
                 self.fail(&mut out, &problem);
             }
             return Some(finished(out));
         }
-        if let Err(error) = self.write(&mut out) {
-            self.fail(&mut out, &fetch::undecodable(&error));
-        }
         if Instant::now() >= self.next_heartbeat {
             self.next_heartbeat = Instant::now() + self.heartbeat;
+            self.follow_reader();
             out.extend_from_slice(b"event: heartbeat\ndata: {}\n");
-            self.end_event(&mut out);
+            end_event(&self.cursor, &mut out);
+        }
+        match self.write(&mut out).await {
+            Ok(Some(shared)) => return Some(shared),
+            Ok(None) => (),
+            Err(error) => self.fail(&mut out, &fetch::undecodable(&error)),
         }
         Some(finished(out))
     }
 
     /// Reads the next chunk, unless a part of the last one is left. Returns without records only when a heartbeat is due.
     async fn fill(&mut self) -> Result<(), FetchError> {
+        if self.has_unwritten() {
+            return Ok(self.reader.permissions.check()?);
+        }
         loop {
-            self.permissions.check()?;
-            if !self.parts.is_empty() {
-                return Ok(());
-            }
+            self.follow_reader();
             match self.read_chunk().await {
-                Ok(parts) => self.parts = parts.into_iter().map(PartitionRead::new).collect(),
+                Ok(parts) => self.parts = parts.into(),
                 Err(FetchError::Quota(exceeded)) => pause(exceeded).await,
                 Err(error) => return Err(error),
             }
-            if !self.parts.is_empty() || Instant::now() >= self.next_heartbeat {
+            if self.has_unwritten() || Instant::now() >= self.next_heartbeat {
                 return Ok(());
             }
         }
     }
 
-    async fn read_chunk(&mut self) -> Result<Vec<Fetched>, FetchError> {
-        self.throttle.check(Quota::BytesOut).map_err(FetchError::Quota)?;
+    async fn read_chunk(&mut self) -> Result<Vec<Part>, FetchError> {
         let wait = self.next_heartbeat.saturating_duration_since(Instant::now());
-        self.reader.next(CHUNK_RECORDS_MAX, CHUNK_BYTES, wait).await
+        let Self { reader, denial, throttle, .. } = self;
+        let read = async {
+            throttle.check(Quota::BytesOut).map_err(FetchError::Quota)?;
+            reader.next(CHUNK_RECORDS_MAX, CHUNK_BYTES, wait).await
+        };
+        tokio::select! {
+            biased;
+            denied = denial => Err(denied.into()),
+            parts = read => parts,
+        }
     }
 
-    /// Writes what was read until the piece is full.
-    fn write(&mut self, out: &mut Vec<u8>) -> Result<(), levada_log::RecordsError> {
-        while let Some(mut part) = self.parts.pop_front() {
-            let is_done = self.write_part(&mut part, out)?;
-            if !is_done {
+    fn has_unwritten(&self) -> bool {
+        self.begun.is_some() || !self.parts.is_empty()
+    }
+
+    /// The reader also knows of partitions that gave nothing yet, and has passed offsets without records.
+    fn follow_reader(&mut self) {
+        if !self.has_unwritten() {
+            self.cursor = positions_of(&self.reader);
+        }
+    }
+
+    /// Writes what was read until the piece is full. In its place, it may return a text that other streams share.
+    async fn write(&mut self, out: &mut Vec<u8>) -> Result<Option<Bytes>, RecordsError> {
+        while out.len() < PIECE_BYTES {
+            if let Some(mut begun) = self.begun.take() {
+                if out.is_empty() {
+                    *out = new_piece();
+                }
+                if !write_events(&mut begun, &mut self.cursor, self.rendering, PIECE_BYTES, out)? {
+                    self.begun = Some(begun);
+                }
+                continue;
+            }
+            let Some(part) = self.parts.pop_front() else { break };
+            let Some(text) = self.reader.events(&part, &self.cursor, self.rendering, shared_events).await else {
+                self.begun = Some(Box::new(PartitionRead::new(part.fetched)));
+                continue;
+            };
+            let is_large = text.len() >= PIECE_BYTES;
+            if is_large && !out.is_empty() {
                 self.parts.push_front(part);
-                return Ok(());
+                break;
             }
+            set_position(&mut self.cursor, part.fetched.partition, part.fetched.next_offset);
+            if out.is_empty() && (is_large || self.parts.is_empty()) {
+                return Ok(Some(text));
+            }
+            out.extend_from_slice(&text);
         }
-        // The reader also knows of partitions that gave nothing yet.
-        self.cursor = self.reader.positions();
-        Ok(())
-    }
-
-    /// Writes the events of one partition; returns whether all are written. If not, the piece is full.
-    fn write_part(&mut self, part: &mut PartitionRead, out: &mut Vec<u8>) -> Result<bool, levada_log::RecordsError> {
-        let partition = part.partition;
-        loop {
-            match part.peek()? {
-                NextItem::End => {
-                    let end = part.pass();
-                    set_position(&mut self.cursor, partition, end);
-                    return Ok(true);
-                }
-                NextItem::Gap(gap) => {
-                    out.extend_from_slice(b"event: gap\ndata: ");
-                    serde_json::to_writer(&mut *out, gap).expect("a gap is plain data");
-                }
-                NextItem::Record => {
-                    // An event without a name reaches `EventSource.onmessage`.
-                    out.extend_from_slice(b"data: ");
-                    part.write_record(out, None, self.rendering);
-                }
-            }
-            out.push(b'\n');
-            let next = part.pass();
-            set_position(&mut self.cursor, partition, next);
-            self.end_event(out);
-            if out.len() >= PIECE_BYTES {
-                return Ok(false);
-            }
-        }
-    }
-
-    fn end_event(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(b"id: ");
-        out.extend_from_slice(encode_topic(&self.cursor).as_bytes());
-        out.extend_from_slice(b"\n\n");
+        Ok(None)
     }
 
     /// Writes the last event.
@@ -202,6 +211,57 @@ impl EventStream {
         write_problem_event(out, problem);
         out.push(b'\n');
     }
+}
+
+fn positions_of(reader: &FedReader) -> Positions {
+    reader.log.positions().pop().expect("it has one topic")
+}
+
+/// The events of a whole read, for all streams that have these positions. None if a batch is broken, or the text is too large.
+fn shared_events(fetched: Fetched, before: Positions, rendering: Rendering) -> Option<Events> {
+    let mut text = Vec::new();
+    let mut part = PartitionRead::new(fetched);
+    let is_whole = write_events(&mut part, &mut before.clone(), rendering, READ_TEXT_BYTES_MAX, &mut text).ok()?;
+    is_whole.then(|| Events { before, text: finished(text) })
+}
+
+/// Writes the events of one partition until the text has `enough_bytes`. Returns whether all are written.
+fn write_events(
+    part: &mut PartitionRead,
+    cursor: &mut Positions,
+    rendering: Rendering,
+    enough_bytes: usize,
+    out: &mut Vec<u8>,
+) -> Result<bool, RecordsError> {
+    while out.len() < enough_bytes {
+        match part.peek()? {
+            NextItem::End => {
+                let end = part.pass();
+                set_position(cursor, part.partition, end);
+                return Ok(true);
+            }
+            NextItem::Gap(gap) => {
+                out.extend_from_slice(b"event: gap\ndata: ");
+                serde_json::to_writer(&mut *out, gap).expect("a gap is plain data");
+            }
+            NextItem::Record => {
+                // An event without a name reaches `EventSource.onmessage`.
+                out.extend_from_slice(b"data: ");
+                part.write_record(out, None, rendering);
+            }
+        }
+        out.push(b'\n');
+        let next = part.pass();
+        set_position(cursor, part.partition, next);
+        end_event(cursor, out);
+    }
+    Ok(false)
+}
+
+fn end_event(cursor: &Positions, out: &mut Vec<u8>) {
+    out.extend_from_slice(b"id: ");
+    out.extend_from_slice(encode_topic(cursor).as_bytes());
+    out.extend_from_slice(b"\n\n");
 }
 
 /// Sets the position of one partition.

@@ -7,6 +7,7 @@ use levada_engine::Engine;
 use levada_model::{Denied, ModuleRef, Operation, Principal, Resource, TopicName};
 
 /// The client of a stream, and what it reads.
+#[derive(Clone)]
 pub(crate) struct ReadPermissions {
     pub(crate) engine: Engine,
     pub(crate) who: Principal,

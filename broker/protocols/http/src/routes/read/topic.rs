@@ -11,7 +11,7 @@ use levada_engine::{StartPosition, TopicStart};
 use levada_model::limits::READ_RECORDS_DEFAULT;
 
 use super::params::{FilterParams, FilterRequest, SizeParams, Sizes, isolation, sizes, topic_start, value_form};
-use super::{ReadPermissions, event_stream, response};
+use super::{FedReader, ReadPermissions, event_stream, response};
 use crate::cursor::encode_topic;
 use crate::problems::fetch;
 use crate::readers::LiveReader;
@@ -96,7 +96,9 @@ pub(super) async fn read_topic(
         });
         let permissions = ReadPermissions { engine, who, topics: vec![topic], filter: module };
         let rendering = Rendering { form, one_line: true };
-        return Ok(event_stream::response(reader, permissions, throttle, registration, rendering, state.heartbeat()));
+        let feeds = state.backend()?.queries.feeds();
+        let reader = FedReader::new(reader.patient().into(), permissions, isolation, feeds);
+        return Ok(event_stream::response(reader, throttle, registration, rendering, state.heartbeat()));
     };
     let parts = match reader.next(max_records, max_bytes, wait).await {
         Ok(parts) => parts,

@@ -1,7 +1,6 @@
 //! A subscription of topics: a task that reads them and sends frames to the session while there is credit.
 
 use std::future::pending;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -9,7 +8,7 @@ use levada_access::Quota;
 use levada_api::{
     ErrorCode, GroupPlace, IsolationWord, Problem, ReaderKind, ServerFrame, StreamFilter, StreamForm, StreamStart,
 };
-use levada_engine::{FetchError, Isolation, Positions, RecordFilter, TopicPart, TopicsReader};
+use levada_engine::{FetchError, Isolation, Positions, RecordFilter};
 use levada_log::RecordsError;
 use levada_model::limits::{READ_BYTES_DEFAULT, READ_RECORDS_MAX};
 use levada_model::{Denied, ModuleRef, Offset, PartitionIndex, TopicName};
@@ -23,9 +22,8 @@ use super::start;
 use crate::cursor::encode_topics;
 use crate::problems::{denied, fetch, invalid_field};
 use crate::readers::{LiveReader, Registration};
-use crate::record_texts::TopicTexts;
 use crate::routes::read::params::{FILTER_RULE, open_filter};
-use crate::routes::read::{ReadPermissions, set_position};
+use crate::routes::read::{FedReader, Part, ReadPermissions, set_position};
 use crate::routes::throttle::{Throttle, pause};
 
 /// Stored bytes of one read of records; the first record is read whatever its size. Reads of older records run on another thread,
@@ -47,7 +45,7 @@ pub(super) fn chunk_bytes(form: StreamForm) -> usize {
 }
 
 /// A read that is running: the reader, and its records.
-type Reading = BoxFuture<'static, (TopicsReader, Result<Vec<Read>, FetchError>)>;
+type Reading = BoxFuture<'static, (Box<FedReader>, Result<Vec<Read>, FetchError>)>;
 
 /// A subscription of topics.
 pub(super) struct Subscription {
@@ -61,8 +59,6 @@ pub(super) struct Subscription {
     lag: u64,
     out: FrameQueue,
     form: StreamForm,
-    /// One for each topic; none with a filter or for stored batches.
-    texts: Arc<[Arc<TopicTexts>]>,
     /// The next read begins when only so many offsets are left to send: while one half of a read is sent, the next read runs.
     refill_at: u64,
     /// Whether to read once without credit, because the first frame may be a gap.
@@ -80,7 +76,7 @@ pub(super) struct Subscription {
 /// A reader that is idle or reading.
 enum Reader {
     /// Idle. It is none only while the next read begins.
-    Idle(Option<Box<TopicsReader>>),
+    Idle(Option<Box<FedReader>>),
     Reading(Reading),
 }
 
@@ -130,11 +126,8 @@ impl Subscription {
         });
         let mut out = FrameQueue::new(context.id.clone(), context.form, &subscribed);
         topics.iter().for_each(|topic| out.backlog().add_topic(topic.clone()));
-        let shared =
-            topics.iter().zip(&positions).filter(|_| context.filter.is_none() && context.form != StreamForm::Batches);
-        let all = context.state.record_texts();
-        let texts = shared.map(|(name, it)| all.join(it.topic_id, name.clone(), value_form(context.form))).collect();
         let permissions = ReadPermissions { engine: context.engine.clone(), who: context.who.clone(), topics, filter };
+        let reader = FedReader::new(reader, permissions.clone(), isolation, context.state.backend()?.queries.feeds());
         let mut this = Self {
             reader: Reader::Idle(Some(Box::new(reader))),
             denial: Box::pin(permissions.lost()),
@@ -143,7 +136,6 @@ impl Subscription {
             lag,
             out,
             form: context.form,
-            texts,
             refill_at: 0,
             reads_without_credit: !is_whole,
             failed: None,
@@ -190,10 +182,10 @@ impl Subscription {
                 (mut reader, read) = self.reader.read() => match read {
                     Ok(parts) => self.add_records(reader, parts),
                     Err(error @ FetchError::Filter { .. }) => {
-                        let is_passed = reader.pass_failed(&error);
-                        let cursor = is_passed.then(|| encode_topics(&reader.positions()));
+                        let is_passed = reader.log.pass_failed(&error);
+                        let cursor = is_passed.then(|| encode_topics(&reader.log.positions()));
                         self.failed = Some(fetch::problem(&error).with(|m| m.cursor = cursor));
-                        self.reader = Reader::Idle(Some(Box::new(reader)));
+                        self.reader = Reader::Idle(Some(reader));
                     }
                     Err(error) => return Some(self.out.fail(fetch::problem(&error))),
                 },
@@ -216,7 +208,7 @@ impl Subscription {
             let longest = if self.reports_progress { PROGRESS_INTERVAL } else { Duration::MAX };
             let wait = if self.out.is_caught_up() { longest } else { Duration::ZERO };
             let bytes = chunk_bytes(self.form);
-            let texts = Arc::clone(&self.texts);
+            let form = self.form;
             let allowed = throttle.check(Quota::BytesOut);
             self.reader = Reader::Reading(Box::pin(async move {
                 let read = match allowed {
@@ -224,19 +216,20 @@ impl Subscription {
                     Err(exceeded) => Err(FetchError::Quota(exceeded)),
                 };
                 let read = match read {
-                    Ok(parts) => Ok(with_texts(parts, &texts).await),
+                    Ok(parts) => Ok(with_texts(&reader, parts, form).await),
                     Err(FetchError::Quota(exceeded)) => {
                         pause(exceeded).await;
                         Ok(Vec::new())
                     }
                     Err(error) => Err(error),
                 };
-                (*reader, read)
+                (reader, read)
             }));
         }
     }
 
-    fn add_records(&mut self, mut reader: TopicsReader, parts: Vec<Read>) {
+    fn add_records(&mut self, mut fed_reader: Box<FedReader>, parts: Vec<Read>) {
+        let reader = &mut fed_reader.log;
         if self.form == StreamForm::Batches {
             for Read { topic, fetched, .. } in &parts {
                 if let Some(last) = fetched.batches.last() {
@@ -251,7 +244,7 @@ impl Subscription {
         if self.has_filter && self.out.backlog().set_dropped(reader.dropped()) && self.reports_progress {
             self.unreported = parts.is_empty().then(|| reader.dropped());
         }
-        self.reader = Reader::Idle(Some(Box::new(reader)));
+        self.reader = Reader::Idle(Some(fed_reader));
         self.out.push_reads(parts);
         self.refill_at = self.out.backlog().left() / 2;
         self.check_end();
@@ -261,8 +254,8 @@ impl Subscription {
     /// position.
     fn drop_backlog(&mut self) {
         if let Reader::Idle(Some(reader)) = &mut self.reader {
-            reader.go_back(&self.positions);
-            self.lag = reader.lag();
+            reader.log.go_back(&self.positions);
+            self.lag = reader.log.lag();
             self.read_positions.clone_from(&self.positions);
             self.out.backlog().clear();
             tracing::debug!(id = %self.out.id(), "records that wait for credit are dropped");
@@ -300,7 +293,7 @@ impl Subscription {
 impl Reader {
     /// The result of the running read; never returns if none is running. The future may be dropped, and the function called
     /// again.
-    async fn read(&mut self) -> (TopicsReader, Result<Vec<Read>, FetchError>) {
+    async fn read(&mut self) -> (Box<FedReader>, Result<Vec<Read>, FetchError>) {
         match self {
             Self::Reading(reading) => reading.await,
             Self::Idle(_) => pending().await,
@@ -319,14 +312,11 @@ impl ClientPositions for Vec<Positions> {
 }
 
 /// Adds the text that other subscriptions share, where that is possible.
-async fn with_texts(parts: Vec<TopicPart>, texts: &[Arc<TopicTexts>]) -> Vec<Read> {
+async fn with_texts(reader: &FedReader, parts: Vec<Part>, form: StreamForm) -> Vec<Read> {
     let mut reads = Vec::with_capacity(parts.len());
-    for TopicPart { topic, fetched } in parts {
-        let text = match texts.get(topic) {
-            Some(texts) => texts.read(&fetched).await,
-            None => None,
-        };
-        reads.push(Read { topic, fetched, text });
+    for part in parts {
+        let text = if form == StreamForm::Batches { None } else { reader.objects(&part, value_form(form)).await };
+        reads.push(Read { topic: part.topic, fetched: part.fetched, text });
     }
     reads
 }

@@ -4,16 +4,20 @@
 //! is a source. Not here: the order of these steps ([`StreamClock`](levada_streams::StreamClock)), the end of one partition
 //! (`partition_feed`), and the wait itself (`levada_processors`).
 
-use std::sync::Arc;
+use std::time::Duration;
 
 use levada_engine::{FetchError, Isolation, refresh_marks};
 use levada_model::Offset;
 use levada_streams::{PendingRows, RoundOrder, RoundStep, SourceEnd, SourceSelection};
-use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Begin, Feed, FeedKind, Source, Sources};
 use crate::error::QueryCause;
+use crate::query::partition_feed::PartitionFeed;
+
+/// How often a routed query without records has a round, so that its cursor follows the topic. It is a little less than the longest
+/// time between two `progress` lines.
+const SKIP_INTERVAL: Duration = Duration::from_millis(8_900);
 
 /// When the rounds of a query with these sources wait for the writers.
 pub(super) fn order(sources: &[Source], has_join: bool) -> RoundOrder {
@@ -41,6 +45,8 @@ impl Sources {
         }
         let deadline = Instant::now() + self.options.wait;
         self.clock.begin_round(needs_writers);
+        // What the writers have written may be beyond the feed of a topic.
+        self.must_reach_ends |= needs_writers || self.options.has_join;
         loop {
             match self.clock.next_step() {
                 Some(RoundStep::WaitForWriters) => {
@@ -48,39 +54,47 @@ impl Sources {
                     self.clock.note_writers(waited);
                 }
                 Some(RoundStep::NoteEnds(selection)) => self.note_ends(selection).await?,
-                Some(RoundStep::Read) | None => return Ok(()),
+                Some(RoundStep::Read) | None => break,
             }
         }
+        self.must_reach_ends = false;
+        Ok(())
     }
 
-    /// Waits until a round would read something, or until a time.
+    /// Waits until a round would read something, or until a time. The future may be dropped.
     pub(in crate::query) async fn wait_for_news(&self, until: Option<Instant>) {
-        let woken = Arc::new(Notify::new());
-        let topics = self.sources.iter().map(|source| &source.topic);
-        let lists = topics.flat_map(|topic| [topic.watchers(), topic.readers()]);
-        let _waiters: Vec<_> = lists.map(|list| list.register(Isolation::ReadCommitted, Offset(0), &woken)).collect();
-        if self.has_news() {
-            return;
+        let mut until = self.clock.delayed_until().into_iter().chain(until).min();
+        let mut waiters = Vec::new();
+        let mut has_news = false;
+        for (index, Source { topic, .. }) in self.sources.iter().enumerate() {
+            if let Some(has_fed_news) = self.has_fed_news(index) {
+                has_news |= has_fed_news;
+                if self.is_routed(index) {
+                    until = until.into_iter().chain([Instant::now() + SKIP_INTERVAL]).min();
+                }
+                continue;
+            }
+            let lists = [topic.watchers(), topic.readers()];
+            waiters.extend(lists.map(|list| list.register(Isolation::ReadCommitted, Offset(0), &self.woken)));
+            has_news |= self.has_news_in_log(index);
         }
-        match self.clock.delayed_until().into_iter().chain(until).min() {
-            Some(until) => drop(timeout_at(until, woken.notified()).await),
-            None => woken.notified().await,
+        match until {
+            _ if has_news => (),
+            Some(until) => drop(timeout_at(until, self.woken.notified()).await),
+            None => self.woken.notified().await,
         }
     }
 
-    fn has_news(&self) -> bool {
+    fn has_news_in_log(&self, source: usize) -> bool {
+        let mut partitions = self.feeds.iter().filter(|feed| feed.source == source).filter_map(Feed::partition);
         // This asks every partition, and does not stop at the first with records: the question also makes a leader on another node
         // report its end to this one.
-        let unnoted_offsets: u64 = self.partitions().map(|(_, feed)| feed.unnoted_offsets()).sum();
-        let has_changed_topic = self
-            .sources
-            .iter()
-            .enumerate()
-            .any(|(index, source)| source.topic.is_deleted() || !self.new_partitions(index).is_empty());
+        let unnoted_offsets: u64 = partitions.clone().map(PartitionFeed::unnoted_offsets).sum();
         unnoted_offsets > 0
-            || has_changed_topic
+            || self.sources[source].topic.is_deleted()
+            || !self.new_partitions(source).is_empty()
             || self.service.engine.is_closing()
-            || self.partitions().any(|(_, feed)| feed.reader.is_unclean())
+            || partitions.any(|feed| feed.reader.is_unclean())
     }
 
     /// Returns when the wait began, and the rows that the writers still have. None if a writer was not done in time.
@@ -114,6 +128,10 @@ impl Sources {
             let partitions: Vec<_> = selected.map(|(_, feed)| &feed.reader.partition).collect();
             refresh_marks(partitions).await?;
         }
+        // A seat must know the keys of all rows first.
+        if !is_first_round {
+            self.follow_seats();
+        }
         let mut ends = Vec::with_capacity(self.feeds.len());
         for Feed { source, kind } in &mut self.feeds {
             let source = &self.sources[*source];
@@ -124,7 +142,7 @@ impl Sources {
             // The first round reads only the scan, which has all records before the feed's position.
             let is_scanned = is_first_round && matches!(source.begin, Begin::CurrentRows(_));
             if selection.includes(source.is_joined_table()) && !is_scanned {
-                feed.note_end()?;
+                feed.note_end(self.must_reach_ends)?;
             }
             let is_delayed = !is_first_round && matches!(source.begin, Begin::Stream(..));
             ends.push(SourceEnd { offset: feed.noted_end, is_delayed });

@@ -3,13 +3,12 @@
 use bytes::Bytes;
 use levada_api::Credit;
 use levada_log::{BatchBuilder, Damage, NewBatch};
-use levada_model::{LeaderEpoch, Record, Timestamp};
+use levada_model::{ByteBudget, LeaderEpoch, Record, Timestamp};
 use proptest::prelude::*;
 use serde_json::Value;
 
 use super::*;
-use crate::record_texts::RecordTexts;
-use crate::record_texts::tests::{read_of, subscribe};
+use crate::record_texts::tests::{objects_of, read_of};
 
 /// The client's position in the only partition.
 struct Position(u64);
@@ -166,16 +165,11 @@ proptest! {
         let whole = fetched(&log);
         let from = Offset(from).min(whole.next_offset);
         let next_offset = from.advance(max_records as u64).min(whole.next_offset);
+        let objects = objects_of(&whole, value_form(form)).expect("it is shared");
         let fetched = Fetched { from, max_records, next_offset, ..whole };
-        let all = RecordTexts::default();
-        let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+        let text = Some(TextRead::new(objects, &fetched, ByteBudget::new(0, 0).join()));
         let expected = frames_of(Read { topic: 0, fetched: fetched.clone(), text: None }, form, &credits);
-        // The first writes the text, and the second finds it.
-        for texts in &[(); 2].map(|()| subscribe(&all, 1, value_form(form))) {
-            let text = Some(runtime.block_on(texts.read(&fetched)).expect("it is shared"));
-            let frames = frames_of(Read { topic: 0, fetched: fetched.clone(), text }, form, &credits);
-            prop_assert!(frames == expected);
-        }
+        prop_assert!(frames_of(Read { topic: 0, fetched, text }, form, &credits) == expected);
     }
 }
 

@@ -1,0 +1,172 @@
+//! The reader of an event stream or a subscription. It takes its records from the [feeds](Feeds) of its topics while these have them,
+//! and otherwise reads the logs itself. Its positions are the same either way, so it can change with each read.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use levada_api::{Rendering, ValueForm};
+use levada_engine::{FetchError, Fetched, Isolation, Positions, TopicPart, TopicsReader};
+use levada_model::HeldBytes;
+use levada_model::limits::READ_BYTES_FREE;
+use levada_queries::{FedRead, Feeds, Seat};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
+
+use super::ReadPermissions;
+use crate::record_texts::{Events, ReadTexts, RecordObjects, TextRead, run_writing};
+
+/// How long a read that must not wait for new records waits for a feed that is behind.
+const FEED_WAIT: Duration = Duration::from_millis(100);
+
+/// Reads whole topics.
+pub(crate) struct FedReader {
+    /// Has the positions.
+    pub(crate) log: TopicsReader,
+    pub(crate) permissions: ReadPermissions,
+    /// One for each topic; none with a filter, or for uncommitted records.
+    seats: Vec<Seat>,
+    woken: Arc<Notify>,
+}
+
+/// A read of one partition, with at least a record or a gap.
+pub(crate) struct Part {
+    /// The index of the topic in the request.
+    pub(crate) topic: usize,
+    pub(crate) fetched: Fetched,
+    /// The feed's read, of which it has all or the last records.
+    shared: Option<Arc<FedRead>>,
+}
+
+/// A large text on its way to a connection.
+struct HeldText {
+    text: Bytes,
+    _memory: HeldBytes,
+}
+
+impl AsRef<[u8]> for HeldText {
+    fn as_ref(&self) -> &[u8] {
+        &self.text
+    }
+}
+
+impl FedReader {
+    /// The reader and the permissions must have the same topics and filter.
+    pub(crate) fn new(log: TopicsReader, permissions: ReadPermissions, isolation: Isolation, feeds: &Feeds) -> Self {
+        let woken = Arc::default();
+        let mut seats = None;
+        if isolation == Isolation::ReadCommitted && permissions.filter.is_none() {
+            seats = log.positions().iter().map(|positions| feeds.seat(positions.topic_id, &woken)).collect();
+        }
+        Self { log, permissions, seats: seats.unwrap_or_default(), woken }
+    }
+
+    /// As [`TopicsReader::next`], but a feed's read has any number of records. While it waits for a feed, it does not notice that a
+    /// permission is lost.
+    pub(crate) async fn next(
+        &mut self,
+        max_records: usize,
+        max_bytes: usize,
+        wait: Duration,
+    ) -> Result<Vec<Part>, FetchError> {
+        let began = Instant::now();
+        while let Some(parts) = self.take(max_bytes) {
+            if !parts.is_empty() {
+                self.permissions.check()?;
+                return Ok(parts);
+            }
+            if wait.is_zero() && self.log.lag() == 0 {
+                return Ok(parts);
+            }
+            let longest = if wait.is_zero() { FEED_WAIT } else { wait };
+            match timeout(longest.saturating_sub(began.elapsed()), self.woken.notified()).await {
+                Ok(()) => (),
+                Err(_) if wait.is_zero() => break,
+                Err(_) => return Ok(parts),
+            }
+        }
+        let wait = if wait == Duration::MAX { wait } else { wait.saturating_sub(began.elapsed()) };
+        let parts = self.log.next(max_records, max_bytes, wait).await?;
+        Ok(parts.into_iter().map(|TopicPart { topic, fetched }| Part { topic, fetched, shared: None }).collect())
+    }
+
+    /// The objects of a part's records, if other subscriptions share them and the memory for reads allows it.
+    pub(crate) async fn objects(&self, part: &Part, form: ValueForm) -> Option<TextRead> {
+        let read = part.shared.as_ref()?;
+        let cell = &read.forms::<ReadTexts>().objects[form as usize];
+        let objects = cell.get_or_init(|| {
+            Box::pin(async move {
+                let topic = self.permissions.topics[part.topic].clone();
+                let objects = run_writing(read.fetched(), move |it| RecordObjects::write(it, &topic, form)).await?;
+                self.seats[part.topic].count_form(read, objects.memory_bytes());
+                Some(Arc::new(objects))
+            })
+        });
+        let objects = objects.await.clone()?;
+        let memory = self.hold(objects.memory_bytes())?;
+        Some(TextRead::new(objects, &part.fetched, memory))
+    }
+
+    /// The events of a part's records, if other streams share them. The first stream writes them for all, with its positions.
+    pub(crate) async fn events(
+        &self,
+        part: &Part,
+        before: &Positions,
+        rendering: Rendering,
+        write: fn(Fetched, Positions, Rendering) -> Option<Events>,
+    ) -> Option<Bytes> {
+        let read = part.shared.as_ref().filter(|read| read.fetched().from == part.fetched.from)?;
+        let events = read.forms::<ReadTexts>().events[rendering.form as usize].get_or_init(|| {
+            Box::pin(async move {
+                let before = before.clone();
+                let events = run_writing(read.fetched(), move |it| write(it, before, rendering)).await?;
+                self.seats[part.topic].count_form(read, events.text.len());
+                Some(events)
+            })
+        });
+        let text = events.await.as_ref().filter(|events| events.before == *before)?.text.clone();
+        if text.len() <= READ_BYTES_FREE {
+            return Some(text);
+        }
+        Some(Bytes::from_owner(HeldText { _memory: self.hold(text.len())?, text }))
+    }
+
+    /// Counts bytes as memory for the client's reads; none if that is full. A client that stalls keeps what the feed has dropped.
+    fn hold(&self, bytes: usize) -> Option<HeldBytes> {
+        let mut held = self.log.memory().join();
+        held.set(bytes).then_some(held)
+    }
+
+    /// The reads of the feeds after the positions, which then follow these reads. None if it must read the logs itself.
+    fn take(&mut self, max_bytes: usize) -> Option<Vec<Part>> {
+        if self.seats.is_empty() {
+            return None;
+        }
+        let ReadPermissions { engine, who, .. } = &self.permissions;
+        let bytes_of_topic = engine.meter(who).limit_read(max_bytes) / self.seats.len();
+        let mut reads = Vec::new();
+        for (topic, (seat, positions)) in self.seats.iter().zip(self.log.positions()).enumerate() {
+            let of_topic = seat.reads_after(&positions.next, bytes_of_topic)?;
+            reads.extend(of_topic.into_iter().map(|(read, from)| (topic, read, from)));
+        }
+        if reads.is_empty() {
+            return Some(Vec::new());
+        }
+        let held = Arc::new(self.hold(reads.iter().map(|(_, read, _)| read.stored_bytes()).sum())?);
+        let mut parts = Vec::with_capacity(reads.len());
+        for (topic, read, from) in reads {
+            let mut fetched = Fetched { from, held: Some(Arc::clone(&held)), ..read.fetched().clone() };
+            fetched.batches.retain(|batch| batch.header().next_offset() > from);
+            self.log.pass(topic, fetched.partition, fetched.next_offset);
+            if !fetched.is_empty() {
+                self.seats[topic].count_read(&fetched);
+                parts.push(Part { topic, fetched, shared: Some(read) });
+            }
+        }
+        // Only markers or aborted records were passed, and more may follow without a notification.
+        if parts.is_empty() {
+            self.woken.notify_one();
+        }
+        Some(parts)
+    }
+}

@@ -1,0 +1,264 @@
+//! The feeds of a node. A *feed* is one task that reads the end of a topic for all its viewers: event streams, subscriptions and push
+//! queries. It keeps its last reads (`tail`), and wakes the viewers that get them (`router`). Each viewer has a [`Seat`].
+//!
+//! A feed only saves work. A viewer keeps its own positions, and reads the log itself whenever its seat has no answer. So errors, gaps,
+//! permissions and quotas are not here. A feed that meets anything unusual forgets its reads, and begins again at the end of the topic.
+
+mod router;
+mod seat;
+mod tail;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use levada_engine::{EngineHandle, Fetched, Isolation, Topic, refresh_marks};
+use levada_model::limits::FEED_BYTES_MAX;
+use levada_model::{Offset, Principal, TopicId};
+use levada_sql::RoutingTerm;
+use levada_threads::spawn_task;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
+use tokio::task::yield_now;
+use tokio::time::timeout;
+
+use router::{Router, SeatId};
+use tail::{Tail, TailEnd};
+
+pub use seat::Seat;
+pub use tail::FedRead;
+
+/// Stored bytes of one read. It has whole batches, and one at least.
+const READ_BYTES: usize = 64 << 10;
+/// How often a feed without records drops its old reads, and checks its partitions.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The wait after a missing leader, or after full memory for reads.
+const RETRY_WAIT: Duration = Duration::from_millis(50);
+/// A viewer that is alone reads the log itself, because it has nothing to share.
+const SEATS_MIN: usize = 2;
+
+/// The feeds of all topics that have viewers.
+pub struct Feeds {
+    engine: EngineHandle,
+    feeds: Mutex<HashMap<TopicId, Weak<Feed>>>,
+    /// The number of feeds that have a task. Each gets an equal part of the memory.
+    running: Arc<AtomicUsize>,
+}
+
+/// The feed of one topic. Its seats and its task keep it.
+struct Feed {
+    engine: EngineHandle,
+    topic: Arc<Topic>,
+    running: Arc<AtomicUsize>,
+    /// Wakes the task.
+    woken: Arc<Notify>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// None while the feed does not read.
+    tail: Option<Tail>,
+    /// The seats that get all records, each with what wakes its viewer.
+    unrouted: BTreeMap<SeatId, Arc<Notify>>,
+    routers: Vec<Router>,
+    seat_count: usize,
+    last_seat: SeatId,
+    has_task: bool,
+}
+
+/// Why a pass over the partitions has not reached their ends.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Interruption {
+    /// A retry can succeed.
+    Busy,
+    /// A partition has more records.
+    HasMore,
+    /// The tail cannot be continued.
+    Broken,
+}
+
+impl Feeds {
+    pub(crate) fn new(engine: EngineHandle) -> Self {
+        Self { engine, feeds: Mutex::default(), running: Arc::default() }
+    }
+
+    /// A seat that gets all committed records of a topic; none if the topic was deleted. `woken` is notified when the seat has news.
+    #[must_use]
+    pub fn seat(&self, topic: TopicId, woken: &Arc<Notify>) -> Option<Seat> {
+        Some(self.routed_seat(&self.engine.topic_by_id(topic)?, None, woken))
+    }
+
+    /// The same for a query. With a term, the seat passes the records that cannot change the query's rows.
+    pub(crate) fn routed_seat(&self, topic: &Arc<Topic>, term: Option<&RoutingTerm>, woken: &Arc<Notify>) -> Seat {
+        let feed = self.feed_of(topic);
+        let seat = Seat::new(&feed, term, woken);
+        let mut state = feed.state.lock();
+        if state.seat_count >= SEATS_MIN && !std::mem::replace(&mut state.has_task, true) {
+            spawn_task(&Handle::current(), feed.clone().run());
+        }
+        seat
+    }
+
+    fn feed_of(&self, topic: &Arc<Topic>) -> Arc<Feed> {
+        let mut feeds = self.feeds.lock();
+        if let Some(feed) = feeds.get(&topic.id()).and_then(Weak::upgrade) {
+            return feed;
+        }
+        if feeds.len() == feeds.capacity() {
+            feeds.retain(|_, feed| feed.strong_count() > 0);
+        }
+        let feed = Arc::new(Feed {
+            engine: self.engine.clone(),
+            topic: topic.clone(),
+            running: self.running.clone(),
+            woken: Arc::default(),
+            state: Mutex::default(),
+        });
+        feeds.insert(topic.id(), Arc::downgrade(&feed));
+        feed
+    }
+}
+
+impl Feed {
+    async fn run(self: Arc<Self>) {
+        self.running.fetch_add(1, Ordering::Relaxed);
+        loop {
+            let lists = [self.topic.watchers(), self.topic.readers()];
+            let _waiters = lists.map(|list| list.register(Isolation::ReadCommitted, Offset(0), &self.woken));
+            if !self.keeps_task() {
+                break;
+            }
+            let wait = match self.read_partitions().await {
+                Ok(()) => CHECK_INTERVAL,
+                Err(Interruption::Busy) => RETRY_WAIT,
+                Err(Interruption::HasMore) => {
+                    // The viewers take the last reads first.
+                    yield_now().await;
+                    continue;
+                }
+                Err(Interruption::Broken) => {
+                    self.state.lock().close(&self.topic);
+                    RETRY_WAIT
+                }
+            };
+            let _ = timeout(wait, self.woken.notified()).await;
+        }
+        self.running.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    /// Returns whether the task continues. Otherwise the viewers read the log themselves from now on.
+    fn keeps_task(&self) -> bool {
+        let is_gone = self.engine.is_closing() || self.topic.is_deleted();
+        let mut state = self.state.lock();
+        state.has_task = state.seat_count >= SEATS_MIN && !is_gone;
+        if !state.has_task {
+            state.close(&self.topic);
+        }
+        state.has_task
+    }
+
+    /// Reads each partition that has new records once.
+    async fn read_partitions(&self) -> Result<(), Interruption> {
+        if self.state.lock().tail.is_none() {
+            self.open().await?;
+        }
+        let mut interruption: Option<Interruption> = None;
+        for end in self.ends_with_news()? {
+            match self.read_partition(end).await {
+                Err(Interruption::Broken) => return Err(Interruption::Broken),
+                read => interruption = interruption.max(read.err()),
+            }
+        }
+        interruption.map_or(Ok(()), Err)
+    }
+
+    /// Begins a tail at the present ends.
+    async fn open(&self) -> Result<(), Interruption> {
+        let topic = self.topic.state_full();
+        if !topic.partitions().all(|partition| partition.is_available()) {
+            return Err(Interruption::Busy);
+        }
+        refresh_marks(topic.partitions()).await.map_err(|_| Interruption::Busy)?;
+        self.state.lock().tail = Some(Tail::new(&topic));
+        Ok(())
+    }
+
+    fn ends_with_news(&self) -> Result<Vec<TailEnd>, Interruption> {
+        let topic = self.topic.state();
+        let mut state = self.state.lock();
+        let Some(tail) = state.tail.as_mut().filter(|tail| tail.is_intact(&topic)) else {
+            return Err(Interruption::Broken);
+        };
+        tail.trim(self.bytes_max());
+        let has_new_partitions = tail.add_partitions(&topic);
+        let ends = tail.ends_with_news();
+        if has_new_partitions {
+            state.wake_all();
+        }
+        Ok(ends)
+    }
+
+    async fn read_partition(&self, TailEnd { partition, next }: TailEnd) -> Result<(), Interruption> {
+        // A missing leader must not delay the other partitions.
+        let read = self.engine.read(&self.topic, &partition, next, usize::MAX, READ_BYTES);
+        let fetched = match partition.unless_stalled(next, Isolation::ReadCommitted, read).await {
+            // Compaction may have dropped a tombstone, and only each viewer knows whether it has the row.
+            Some(Ok(fetched)) if fetched.gaps.is_empty() && partition.dropped_end() <= next => fetched,
+            Some(Err(error)) if error.is_busy() => return Err(Interruption::Busy),
+            Some(_) => return Err(Interruption::Broken),
+            None => return Err(Interruption::Busy),
+        };
+        if fetched.next_offset <= next {
+            return Err(Interruption::Busy);
+        }
+        let has_more = fetched.next_offset < fetched.last_stable_offset;
+        let read = self.prepare(fetched).await?;
+        let woken = self.state.lock().push(read, self.bytes_max());
+        woken.iter().for_each(|viewer| viewer.notify_one());
+        if has_more { Err(Interruption::HasMore) } else { Ok(()) }
+    }
+
+    /// Unpacks the records, and computes each routing column once.
+    async fn prepare(&self, fetched: Fetched) -> Result<FedRead, Interruption> {
+        let mut read = FedRead::unpack(self.topic.name(), fetched).await;
+        let readers: Vec<_> = self.state.lock().routers.iter().map(|router| router.reader().clone()).collect();
+        let Some(batch) = read.batch(self.engine.moment(None)) else { return Ok(read) };
+        for reader in readers {
+            let routes = reader.read(&Principal::broker(), &batch).await.map_err(|_| Interruption::Busy)?;
+            read.add_routes(reader.column(), routes);
+        }
+        Ok(read)
+    }
+
+    fn bytes_max(&self) -> usize {
+        FEED_BYTES_MAX / self.running.load(Ordering::Relaxed).max(1)
+    }
+}
+
+impl State {
+    /// Adds a read to the tail. Returns what wakes the viewers that get it; they should not find the state locked.
+    fn push(&mut self, read: FedRead, bytes_max: usize) -> Vec<Arc<Notify>> {
+        let tail = self.tail.as_mut().expect("only the task removes the tail");
+        let mut woken: Vec<_> = self.unrouted.values().cloned().collect();
+        self.routers.iter_mut().for_each(|router| router.route(&read, tail, &mut woken));
+        tail.push(read);
+        tail.trim(bytes_max);
+        woken
+    }
+
+    /// Drops the tail. Each viewer then reads the log itself, and so finds what has happened.
+    fn close(&mut self, topic: &Topic) {
+        let Some(mut tail) = self.tail.take() else { return };
+        tail.remove_dropped_partitions(&topic.state());
+        self.routers.iter_mut().for_each(|router| router.leave_all(&tail));
+        self.wake_all();
+    }
+
+    fn wake_all(&self) {
+        let routed = self.routers.iter().flat_map(Router::viewers);
+        self.unrouted.values().chain(routed).for_each(|viewer| viewer.notify_one());
+    }
+}

@@ -1,0 +1,302 @@
+//! Finds the viewers of a record by the value of one column, so that the work follows the deliveries and not the viewers.
+//!
+//! A viewer *wants* a record if the record has one of the viewer's values, replaces a row that the viewer may have, or has no route.
+//! The router notes the wanted offsets of each viewer that has *joined*. The viewer skips all other offsets.
+//!
+//! A viewer *holds* the key of a table's row from when a record with one of its values is routed or read. It releases the key when it
+//! has read a later record without such a value in the same partition. The feed and the viewer are at different offsets, and see the
+//! partitions in different orders. With this rule, the viewer holds at least the keys of its rows in each of these orders.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use levada_model::{Offset, PartitionIndex};
+use levada_processors::{ReadSize, RouteReader};
+use levada_sql::{Route, RouteValue, RoutedRecord};
+use tokio::sync::Notify;
+
+use super::tail::{FedRead, Positions, StoredRecord, Tail};
+
+/// A viewer that has not taken so many wanted records leaves.
+const WANTED_MAX: usize = 1 << 10;
+/// About the memory for one key that a viewer holds.
+const KEY_BYTES: usize = 80;
+
+/// The number of a seat in its feed.
+pub(super) type SeatId = u64;
+
+type Wanted = BTreeSet<(PartitionIndex, Offset)>;
+
+/// The viewers of a topic whose terms have one column.
+pub(super) struct Router {
+    reader: RouteReader,
+    viewers: BTreeMap<SeatId, Viewer>,
+    by_value: BTreeSet<(RouteValue, SeatId)>,
+    by_key: BTreeSet<(u64, SeatId)>,
+}
+
+struct Viewer {
+    woken: Arc<Notify>,
+    /// Sorted.
+    values: Box<[RouteValue]>,
+    /// The keys that it holds, each with the offset of its last record that has one of the values.
+    keys: BTreeMap<(u64, PartitionIndex), Offset>,
+    membership: Membership,
+}
+
+enum Membership {
+    /// With the offsets that it wants, from its positions to the ends of the tail.
+    Joined(Wanted),
+    /// It wants no offset between its positions and these.
+    Left(Vec<(PartitionIndex, Offset)>),
+}
+
+/// Seats.
+impl Router {
+    pub(super) fn new(reader: RouteReader) -> Self {
+        Self { reader, viewers: BTreeMap::new(), by_value: BTreeSet::new(), by_key: BTreeSet::new() }
+    }
+
+    pub(super) fn reader(&self) -> &RouteReader {
+        &self.reader
+    }
+
+    /// What wakes each viewer.
+    pub(super) fn viewers(&self) -> impl Iterator<Item = &Arc<Notify>> {
+        self.viewers.values().map(|viewer| &viewer.woken)
+    }
+
+    pub(super) fn has(&self, seat: SeatId) -> bool {
+        self.viewers.contains_key(&seat)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.viewers.is_empty()
+    }
+
+    /// Adds a viewer that has not joined. Its values must be sorted.
+    pub(super) fn add(&mut self, seat: SeatId, values: &[RouteValue], woken: &Arc<Notify>) {
+        self.by_value.extend(values.iter().map(|value| (*value, seat)));
+        let membership = Membership::Left(Vec::new());
+        let viewer = Viewer { woken: woken.clone(), values: values.into(), keys: BTreeMap::new(), membership };
+        self.viewers.insert(seat, viewer);
+    }
+
+    /// Removes at most `keys_max` keys of a viewer, and the viewer after its last key. Returns whether it is gone.
+    pub(super) fn remove(&mut self, seat: SeatId, keys_max: usize) -> bool {
+        let viewer = viewer_mut(&mut self.viewers, seat);
+        viewer.membership = Membership::Left(Vec::new());
+        for ((key, _), _) in std::iter::from_fn(|| viewer.keys.pop_first()).take(keys_max) {
+            self.by_key.remove(&(key, seat));
+        }
+        if !viewer.keys.is_empty() {
+            return false;
+        }
+        viewer.values.iter().for_each(|value| _ = self.by_value.remove(&(*value, seat)));
+        self.viewers.remove(&seat);
+        true
+    }
+
+    pub(super) fn memory_bytes(&self, seat: SeatId) -> usize {
+        self.viewers[&seat].keys.len() * KEY_BYTES
+    }
+}
+
+/// What the feed does.
+impl Router {
+    /// Notes who wants the records of a read, before the tail gets it. Adds these viewers to `woken`.
+    pub(super) fn route(&mut self, read: &FedRead, tail: &Tail, woken: &mut Vec<Arc<Notify>>) {
+        let Some(routes) = read.routes(self.reader.column()) else {
+            self.leave_all(tail);
+            return woken.extend(self.viewers().cloned());
+        };
+        let partition = read.fetched().partition;
+        let mut seats = Vec::new();
+        for record in routes {
+            if let Route::Value(value) = record.route {
+                seats.extend(self.by_value.range((value, 0)..=(value, SeatId::MAX)).map(|(_, seat)| *seat));
+            }
+            if let Some(key) = record.key {
+                seats.extend(self.by_key.range((key, 0)..=(key, SeatId::MAX)).map(|(_, seat)| *seat));
+            }
+            for seat in seats.drain(..) {
+                let viewer = viewer_mut(&mut self.viewers, seat);
+                // Another viewer holds the key when it reads the record itself.
+                if matches!(viewer.membership, Membership::Joined(_)) {
+                    viewer.hold(partition, record, seat, &mut self.by_key);
+                    viewer.want(partition, &[record.offset], tail, woken);
+                }
+            }
+        }
+        let for_all: Vec<_> = routes.iter().filter(|it| it.route == Route::All).map(|it| it.offset).collect();
+        if !for_all.is_empty() {
+            self.viewers.values_mut().for_each(|viewer| viewer.want(partition, &for_all, tail, woken));
+        }
+    }
+
+    pub(super) fn leave_all(&mut self, tail: &Tail) {
+        self.viewers.values_mut().for_each(|viewer| viewer.leave(tail));
+    }
+}
+
+/// What a viewer does.
+impl Router {
+    /// Moves the positions of a viewer past the offsets that it does not want. Joins it if the tail has all offsets after them.
+    /// Returns whether it has joined.
+    pub(super) fn skip(&mut self, seat: SeatId, tail: Option<&Tail>, positions: &mut Positions) -> bool {
+        if let Membership::Left(unwanted_until) = &self.viewers[&seat].membership {
+            for (partition, next) in positions.iter_mut() {
+                if let Ok(at) = unwanted_until.binary_search_by_key(partition, |(partition, _)| *partition) {
+                    *next = unwanted_until[at].1.max(*next);
+                }
+            }
+            if let Some(wanted) = tail.and_then(|tail| self.wanted_in(tail, seat, positions)) {
+                viewer_mut(&mut self.viewers, seat).membership = Membership::Joined(wanted);
+            }
+        }
+        let (Some(tail), Membership::Joined(wanted)) = (tail, &mut viewer_mut(&mut self.viewers, seat).membership)
+        else {
+            return false;
+        };
+        for (partition, next) in positions {
+            let Some(end) = tail.end(*partition) else { continue };
+            // The viewer has read these itself.
+            while let Some(passed) = first_wanted(wanted, *partition).filter(|first| *first < *next) {
+                wanted.remove(&(*partition, passed));
+            }
+            *next = first_wanted(wanted, *partition).unwrap_or(end).max(*next);
+        }
+        true
+    }
+
+    /// Removes and returns the first wanted records in some offsets, with the offset after them. None if the viewer has not joined, or
+    /// the tail lacks the first of these records.
+    pub(super) fn take(
+        &mut self,
+        seat: SeatId,
+        tail: &Tail,
+        partition: PartitionIndex,
+        offsets: Range<Offset>,
+        size: ReadSize,
+    ) -> Option<(Vec<StoredRecord>, Offset)> {
+        let viewer = viewer_mut(&mut self.viewers, seat);
+        let Membership::Joined(wanted) = &mut viewer.membership else { return None };
+        let mut next = tail.end(partition).filter(|end| offsets.start < *end)?.min(offsets.end);
+        let mut records = Vec::new();
+        let mut routes = Vec::new();
+        let mut bytes = 0;
+        for (_, offset) in wanted.range((partition, offsets.start)..(partition, next)) {
+            let read = tail.reads_from(partition, *offset).and_then(|mut reads| reads.next());
+            match read.and_then(|read| read.routed(self.reader.column(), *offset)) {
+                Some((record, route)) if records.len() < size.records && bytes < size.bytes => {
+                    bytes += record.2.size_bytes();
+                    records.push(record.clone());
+                    routes.push(route);
+                }
+                _ => {
+                    next = *offset;
+                    break;
+                }
+            }
+        }
+        routes.iter().for_each(|route| _ = wanted.remove(&(partition, route.offset)));
+        routes.iter().for_each(|route| viewer.release(partition, route, seat, &mut self.by_key));
+        (next > offsets.start).then_some((records, next))
+    }
+
+    /// Holds and releases the keys of records that a viewer has read itself.
+    pub(super) fn note_read(&mut self, seat: SeatId, partition: PartitionIndex, routes: &[RoutedRecord]) {
+        let viewer = viewer_mut(&mut self.viewers, seat);
+        for record in routes {
+            viewer.hold(partition, record, seat, &mut self.by_key);
+            viewer.release(partition, record, seat, &mut self.by_key);
+        }
+    }
+
+    /// Routes the records of the tail after the positions for one viewer. None if that is not possible.
+    fn wanted_in(&mut self, tail: &Tail, seat: SeatId, positions: &Positions) -> Option<Wanted> {
+        let viewer = viewer_mut(&mut self.viewers, seat);
+        let mut wanted = BTreeSet::new();
+        for (read, next) in tail.reads_after(positions)? {
+            let partition = read.fetched().partition;
+            for record in read.routes(self.reader.column())?.iter().filter(|record| record.offset >= next) {
+                viewer.hold(partition, record, seat, &mut self.by_key);
+                if record.route == Route::All || viewer.has_value_of(record) || viewer.has_key_of(record) {
+                    wanted.insert((partition, record.offset));
+                }
+            }
+            if wanted.len() > WANTED_MAX {
+                return None;
+            }
+        }
+        Some(wanted)
+    }
+}
+
+impl Viewer {
+    /// Notes offsets of the read that the tail gets next, if it has joined.
+    fn want(&mut self, partition: PartitionIndex, offsets: &[Offset], tail: &Tail, woken: &mut Vec<Arc<Notify>>) {
+        let Membership::Joined(wanted) = &mut self.membership else { return };
+        if wanted.len() + offsets.len() > WANTED_MAX {
+            self.leave(tail);
+        } else {
+            wanted.extend(offsets.iter().map(|offset| (partition, *offset)));
+        }
+        if woken.last().is_none_or(|last| !Arc::ptr_eq(last, &self.woken)) {
+            woken.push(self.woken.clone());
+        }
+    }
+
+    /// Keeps how far it may skip, because its positions may be seconds behind those of the feed.
+    fn leave(&mut self, tail: &Tail) {
+        let Membership::Joined(wanted) = &self.membership else { return };
+        let until = tail.ends().map(|(it, end)| (it, first_wanted(wanted, it).map_or(end, |first| first.min(end))));
+        self.membership = Membership::Left(until.collect());
+    }
+
+    fn has_value_of(&self, record: &RoutedRecord) -> bool {
+        matches!(record.route, Route::Value(value) if self.values.binary_search(&value).is_ok())
+    }
+
+    fn has_key_of(&self, record: &RoutedRecord) -> bool {
+        let Some(key) = record.key else { return false };
+        self.keys.range((key, PartitionIndex(0))..=(key, PartitionIndex(u32::MAX))).next().is_some()
+    }
+
+    fn hold(&mut self, at: PartitionIndex, record: &RoutedRecord, seat: SeatId, by_key: &mut BTreeSet<(u64, SeatId)>) {
+        if let Some(key) = record.key
+            && self.has_value_of(record)
+        {
+            let last = self.keys.entry((key, at)).or_default();
+            *last = record.offset.max(*last);
+            by_key.insert((key, seat));
+        }
+    }
+
+    /// For a record that it has read. One that has its value is the last record of the key, or is before that one.
+    fn release(
+        &mut self,
+        at: PartitionIndex,
+        record: &RoutedRecord,
+        seat: SeatId,
+        by_key: &mut BTreeSet<(u64, SeatId)>,
+    ) {
+        if let Some(key) = record.key
+            && self.keys.get(&(key, at)).is_some_and(|last| *last < record.offset)
+        {
+            self.keys.remove(&(key, at));
+            if !self.has_key_of(record) {
+                by_key.remove(&(key, seat));
+            }
+        }
+    }
+}
+
+fn viewer_mut(viewers: &mut BTreeMap<SeatId, Viewer>, seat: SeatId) -> &mut Viewer {
+    viewers.get_mut(&seat).expect("a viewer stays until its seat is dropped")
+}
+
+fn first_wanted(wanted: &Wanted, partition: PartitionIndex) -> Option<Offset> {
+    wanted.range((partition, Offset(0))..=(partition, Offset(u64::MAX))).next().map(|(_, offset)| *offset)
+}

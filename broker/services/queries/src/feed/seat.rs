@@ -1,0 +1,248 @@
+//! The place of one viewer at a feed. A seat has no position: with each call, the viewer says where it is.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_api::RowKindWord;
+use levada_engine::Fetched;
+use levada_extension::{CallBatch, CallSection};
+use levada_model::limits::FEED_COLUMNS_MAX;
+use levada_model::{Backoff, Offset, PartitionIndex, Principal};
+use levada_processors::{ReadSize, RouteReader};
+use levada_sql::RoutingTerm;
+use parking_lot::MutexGuard;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until};
+
+use super::router::{Router, SeatId};
+use super::tail::{FedRead, Positions, Tail};
+use super::{Feed, SEATS_MIN, State};
+
+/// A viewer changes so many of its keys at once, and then lets the others use the feed.
+const KEYS_AT_ONCE: usize = 1 << 10;
+/// The waits until this node has the schemas of some records.
+const SCHEMA_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
+
+/// A viewer of a topic, until this is dropped.
+pub struct Seat {
+    feed: Arc<Feed>,
+    id: SeatId,
+    kind: SeatKind,
+    taken_at: Instant,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SeatKind {
+    Unrouted,
+    RoutedStream,
+    RoutedTable,
+}
+
+/// For all viewers.
+impl Seat {
+    pub(super) fn new(feed: &Arc<Feed>, term: Option<&RoutingTerm>, woken: &Arc<Notify>) -> Self {
+        let mut state = feed.state.lock();
+        state.seat_count += 1;
+        state.last_seat += 1;
+        let id = state.last_seat;
+        let kind = match term.and_then(|term| Some((term, router_for(feed, &mut state, term)?))) {
+            Some((term, router)) => {
+                router.add(id, &term.values, woken);
+                match term.column.row().kind {
+                    RowKindWord::Stream => SeatKind::RoutedStream,
+                    RowKindWord::Table => SeatKind::RoutedTable,
+                }
+            }
+            None => {
+                state.unrouted.insert(id, woken.clone());
+                SeatKind::Unrouted
+            }
+        };
+        Self { feed: feed.clone(), id, kind, taken_at: Instant::now() }
+    }
+
+    /// The oldest reads after these positions, up to about `max_bytes`, each with its first offset that counts. If there are none, the
+    /// viewer is woken for the next one. The positions must be in the order of their partitions.
+    ///
+    /// None if the viewer must read the log itself. A read that is older than the seat is not given, because a schema may have changed.
+    #[must_use]
+    pub fn reads_after(
+        &self,
+        positions: &[(PartitionIndex, Offset)],
+        max_bytes: usize,
+    ) -> Option<Vec<(Arc<FedRead>, Offset)>> {
+        let mut reads = Vec::new();
+        let mut bytes = 0;
+        let state = self.feed.state.lock();
+        for (read, next) in state.tail.as_ref()?.reads_after(positions)? {
+            let is_first_batch = reads.is_empty() && read.fetched().batches.len() == 1;
+            if read.read_at() < self.taken_at || (bytes + read.stored_bytes() > max_bytes && !is_first_batch) {
+                if reads.is_empty() {
+                    return None;
+                }
+                break;
+            }
+            bytes += read.stored_bytes();
+            reads.push((read.clone(), next.max(read.fetched().from)));
+        }
+        Some(reads)
+    }
+
+    /// Counts the memory of something that the viewer has added to the [forms](FedRead::forms) of a read.
+    pub fn count_form(&self, read: &Arc<FedRead>, bytes: usize) {
+        if let Some(tail) = &mut self.feed.state.lock().tail {
+            tail.count_bytes(read, bytes);
+            tail.trim(self.feed.bytes_max());
+        }
+    }
+
+    /// Counts records that the viewer has taken. The metrics count each viewer, as if it had read the log.
+    pub fn count_read(&self, fetched: &Fetched) {
+        let headers = fetched.batches.iter().map(|batch| batch.header()).filter(|header| !header.is_control());
+        let records: u64 = headers.clone().map(|header| u64::from(header.record_count)).sum();
+        self.count(records.min(fetched.next_offset.0 - fetched.from.0), headers.map(|header| header.size_bytes).sum());
+    }
+
+    fn count(&self, records: u64, bytes: usize) {
+        if bytes > 0 {
+            self.feed.topic.records_read().add(records);
+            self.feed.topic.bytes_read().add(bytes as u64);
+        }
+    }
+}
+
+/// For queries.
+impl Seat {
+    pub(crate) fn is_routed(&self) -> bool {
+        self.kind != SeatKind::Unrouted
+    }
+
+    /// Moves the positions past the offsets that cannot change the query's rows. Returns how far the feed has read each of these
+    /// partitions; the viewer is then woken for the next record that it gets. None if the viewer must watch the log itself.
+    pub(crate) fn skip(&self, positions: &mut Positions) -> Option<Vec<Offset>> {
+        let State { tail, routers, .. } = &mut *self.feed.state.lock();
+        let is_fed = match self.router(routers) {
+            Some(router) => router.skip(self.id, tail.as_ref(), positions),
+            None => tail.as_ref()?.reads_after(positions).is_some(),
+        };
+        let tail = tail.as_ref().filter(|tail| is_fed && tail.has_partitions_of(positions))?;
+        Some(tail.ends().map(|(_, end)| end).collect())
+    }
+
+    /// The first records in some offsets that the query must see, with the offset after them. None if it must read the log itself.
+    pub(crate) fn read(
+        &self,
+        partition: PartitionIndex,
+        offsets: Range<Offset>,
+        size: ReadSize,
+    ) -> Option<(CallBatch, Offset)> {
+        let mut batch = CallBatch { moment: self.feed.engine.moment(None), sections: Vec::new() };
+        let mut state = self.feed.state.lock();
+        let State { tail, routers, .. } = &mut *state;
+        let tail = tail.as_ref()?;
+        let next = match self.router(routers) {
+            Some(router) => {
+                let (records, next) = router.take(self.id, tail, partition, offsets, size)?;
+                drop(state);
+                if !records.is_empty() {
+                    batch.sections.push(CallSection::at_offsets(self.feed.topic.name().clone(), partition, &records));
+                }
+                next
+            }
+            None => add_whole_reads(tail, partition, offsets, size, &mut batch)?,
+        };
+        self.count(batch.record_count() as u64, bytes_of(&batch));
+        Some((batch, next))
+    }
+
+    /// Notes records of one partition that the query has read itself, so that later changes of its rows reach it.
+    pub(crate) async fn note_read(&self, who: &Principal, batch: &CallBatch) {
+        let (SeatKind::RoutedTable, Some(first)) = (self.kind, batch.sections.first()) else { return };
+        let reader = self.router(&mut self.feed.state.lock().routers).map(|router| router.reader().clone());
+        let Some(reader) = reader else { return };
+        // The query has passed these records, so it cannot try again itself.
+        let mut backoff = SCHEMA_BACKOFF;
+        let routes = loop {
+            match reader.read(who, batch).await {
+                Ok(routes) => break routes,
+                Err(_) => sleep_until(Instant::now() + backoff.next_wait()).await,
+            }
+        };
+        for some in routes.chunks(KEYS_AT_ONCE) {
+            if let Some(router) = self.router(&mut self.feed.state.lock().routers) {
+                router.note_read(self.id, first.partition, some);
+            }
+        }
+    }
+
+    /// About the memory that the feed needs for the query's rows.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        if self.kind != SeatKind::RoutedTable {
+            return 0;
+        }
+        self.router(&mut self.feed.state.lock().routers).map_or(0, |router| router.memory_bytes(self.id))
+    }
+
+    fn router<'a>(&self, routers: &'a mut [Router]) -> Option<&'a mut Router> {
+        match routers {
+            _ if !self.is_routed() => None,
+            [only] => Some(only),
+            _ => routers.iter_mut().find(|router| router.has(self.id)),
+        }
+    }
+}
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        let mut state = self.feed.state.lock();
+        while self.router(&mut state.routers).is_some_and(|router| !router.remove(self.id, KEYS_AT_ONCE)) {
+            MutexGuard::bump(&mut state);
+        }
+        state.routers.retain(|router| !router.is_empty());
+        state.unrouted.remove(&self.id);
+        state.seat_count -= 1;
+        if state.seat_count < SEATS_MIN {
+            self.feed.woken.notify_one();
+        }
+    }
+}
+
+/// The router for the column of a term. None if the feed has too many, because each one reads all records.
+fn router_for<'a>(feed: &Feed, state: &'a mut State, term: &RoutingTerm) -> Option<&'a mut Router> {
+    let known = state.routers.iter().position(|router| *router.reader().column() == term.column);
+    let index = known.unwrap_or(state.routers.len());
+    if known.is_none() && index < FEED_COLUMNS_MAX {
+        state.routers.push(Router::new(RouteReader::new(&feed.engine, feed.topic.name(), &term.column)));
+    }
+    state.routers.get_mut(index)
+}
+
+/// Adds the first reads that are within the offsets and the size. Returns the offset after them; none if there is no such read.
+fn add_whole_reads(
+    tail: &Tail,
+    partition: PartitionIndex,
+    offsets: Range<Offset>,
+    size: ReadSize,
+    batch: &mut CallBatch,
+) -> Option<Offset> {
+    let mut next = offsets.start;
+    let mut records = 0;
+    let mut bytes = 0;
+    for read in tail.reads_from(partition, next)? {
+        let is_within = read.fetched().from == next && read.fetched().next_offset <= offsets.end;
+        let Some(mut more) = read.batch(batch.moment) else { break };
+        bytes += bytes_of(&more);
+        if !is_within || records >= size.records || bytes > size.bytes {
+            break;
+        }
+        records += more.record_count();
+        batch.sections.append(&mut more.sections);
+        next = read.fetched().next_offset;
+    }
+    (next > offsets.start).then_some(next)
+}
+
+fn bytes_of(batch: &CallBatch) -> usize {
+    batch.sections.iter().map(|section| section.records.len()).sum()
+}

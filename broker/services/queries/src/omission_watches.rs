@@ -1,0 +1,62 @@
+//! Notices new causes for which topics lack records, once for all push queries on these topics. Not here: the warnings, which depend on
+//! the permissions of each query (`query::omissions`).
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_model::{Principal, TopicName};
+use levada_processors::{Freshness, ProcessorService};
+use levada_threads::spawn_task;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+/// The time between two checks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The lists of topics that push queries read. Each has a task. Clones are the same ones.
+#[derive(Clone, Default)]
+pub(crate) struct OmissionWatches(Arc<Mutex<HashMap<Topics, watch::Sender<()>>>>);
+
+type Topics = Arc<[TopicName]>;
+
+impl OmissionWatches {
+    /// The result changes whenever these topics have other causes than before.
+    pub(crate) fn watch(&self, processors: &Arc<ProcessorService>, topics: &Topics) -> watch::Receiver<()> {
+        let mut watches = self.0.lock();
+        if let Some(sender) = watches.get(topics) {
+            return sender.subscribe();
+        }
+        let (sender, receiver) = watch::channel(());
+        watches.insert(topics.clone(), sender.clone());
+        spawn_task(&Handle::current(), self.clone().run(processors.clone(), topics.clone(), sender));
+        receiver
+    }
+
+    async fn run(self, processors: Arc<ProcessorService>, topics: Topics, sender: watch::Sender<()>) {
+        let mut known = BTreeSet::new();
+        loop {
+            if timeout(CHECK_INTERVAL, sender.closed()).await.is_ok() && self.remove_unused(&topics, &sender) {
+                return;
+            }
+            let mut causes = BTreeSet::new();
+            for topic in topics.iter() {
+                let omissions = processors.topic_omissions(&Principal::broker(), topic, Freshness::Recent).await;
+                causes.extend(omissions.into_iter().map(|omission| omission.key));
+            }
+            // A node that does not answer is a cause too. So the queries also ask when it answers again.
+            if causes != known {
+                known = causes;
+                sender.send_replace(());
+            }
+        }
+    }
+
+    /// Returns false if a new query has begun to watch.
+    fn remove_unused(&self, topics: &Topics, sender: &watch::Sender<()>) -> bool {
+        let mut watches = self.0.lock();
+        sender.is_closed() && watches.remove(topics).is_some()
+    }
+}

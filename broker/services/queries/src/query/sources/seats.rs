@@ -1,0 +1,76 @@
+//! The seats of a push query at the [feeds](crate::feed) of its topics. A seat lets the query skip the records that its `WHERE` excludes,
+//! and gives it the others without a read of the log.
+
+use levada_api::{ProcessorDocument, RowKindWord};
+use levada_model::{Offset, PartitionIndex};
+use levada_sql::RoutingTerm;
+
+use super::{Feed, FeedKind, Sources};
+use crate::feed::Seat;
+
+/// Whether a push query may skip the records that a term of one of its stages excludes.
+///
+/// Such a record of a stream gives no output, and so does not advance stream time either. That of a table gives a tombstone, which
+/// only the state of a table ignores.
+pub(crate) fn can_route(document: &ProcessorDocument, term: &RoutingTerm) -> bool {
+    term.column.row().kind == RowKindWord::Stream || document.table.is_some()
+}
+
+/// What a seat knows of one partition.
+struct FedOffsets {
+    /// The index of the partition's feed.
+    feed: usize,
+    /// The first offset that the query must see, or else the end.
+    next: Offset,
+    /// How far the topic's feed has read; none if the query must watch the log itself.
+    end: Option<Offset>,
+}
+
+impl Sources {
+    /// Lets the next round read up to the ends that this node knows then, also if the feed of a topic is behind.
+    pub(in crate::query) fn reach_ends(&mut self) {
+        self.must_reach_ends = true;
+    }
+
+    /// Moves the readers past the offsets that the query may skip, and notes how far the feeds of the topics have read.
+    pub(super) fn follow_seats(&mut self) {
+        for source in 0..self.sources.len() {
+            for FedOffsets { feed, next, end } in self.fed_offsets(source) {
+                if let FeedKind::Partition(feed) = &mut self.feeds[feed].kind {
+                    feed.reader.skip_to(next);
+                    feed.fed_end = end;
+                }
+            }
+        }
+    }
+
+    /// Whether the seat of a source has records that no round has noted. None if the query must watch the log itself.
+    pub(super) fn has_fed_news(&self, source: usize) -> Option<bool> {
+        let mut has_news = None;
+        for FedOffsets { feed, next, end } in self.fed_offsets(source) {
+            *has_news.get_or_insert(false) |= end? > next.max(self.feeds[feed].partition()?.noted_end);
+        }
+        has_news
+    }
+
+    /// Whether the query passes some records of a source without being woken.
+    pub(super) fn is_routed(&self, source: usize) -> bool {
+        self.sources[source].seat.as_ref().is_some_and(Seat::is_routed)
+    }
+
+    fn fed_offsets(&self, source: usize) -> Vec<FedOffsets> {
+        let Some(seat) = &self.sources[source].seat else { return Vec::new() };
+        let state = self.sources[source].topic.state();
+        let mut readers: Vec<(PartitionIndex, Offset, usize)> = Vec::new();
+        for (index, feed) in self.feeds.iter().enumerate().filter(|(_, feed)| feed.source == source) {
+            if let Some(reader) = Feed::partition(feed).map(|feed| &feed.reader).filter(|reader| reader.is_in(&state)) {
+                readers.push((reader.partition.index(), reader.next, index));
+            }
+        }
+        readers.sort_unstable();
+        let mut positions: Vec<_> = readers.iter().map(|(partition, next, _)| (*partition, *next)).collect();
+        let mut ends = seat.skip(&mut positions).into_iter().flatten();
+        let offsets = readers.into_iter().zip(positions);
+        offsets.map(|((.., feed), (_, next))| FedOffsets { feed, next, end: ends.next() }).collect()
+    }
+}
