@@ -1,4 +1,4 @@
-//! The rows that wait for the groups of a bounded `GROUP BY`, with a queue for each input. They are merged as all other outputs
+//! The rows that wait for the groups of a query's `GROUP BY`, with a queue for each input. They are merged as all other outputs
 //! are, because some aggregates depend on the order. Not here: the groups (`groups`).
 
 use std::ops::Range;
@@ -114,8 +114,9 @@ fn copy_outputs(outputs: Vec<Output>) -> (Vec<GroupRow>, Contents) {
     let mut list = Vec::new();
     let mut bytes = Vec::new();
     for Output { offset, timestamp, stored_at, record, group, .. } in outputs {
+        let Some(value) = record.value else { continue };
         let key = append(&group, &mut bytes);
-        let columns = append(&record.value.unwrap_or_default(), &mut bytes);
+        let columns = append(&value, &mut bytes);
         list.push(GroupRow { offset, timestamp, stored_at, key, columns });
     }
     let memory_bytes = size_of_val(&list[..]) + bytes.len();

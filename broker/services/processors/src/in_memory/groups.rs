@@ -1,4 +1,4 @@
-//! The groups of a bounded `GROUP BY` without a window. Nothing is undone or stored, so their accumulators need no encoding, and
+//! The groups of a query's `GROUP BY` without a window. Nothing is undone or stored, so their accumulators need no encoding, and
 //! a record costs one look-up in a hash table. Not here: the order of the rows (`group_queues`).
 
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -7,9 +7,9 @@ use std::hint::black_box;
 use bytes::Bytes;
 use hashbrown::HashTable;
 use levada_extension::ModuleCallError;
-use levada_model::{Offset, Timestamp};
+use levada_model::{Offset, Timestamp, limits};
 use levada_sql::{Faults, GroupState, SqlAggregator, Value};
-use levada_streams::{GroupKey, Row};
+use levada_streams::{GroupKey, Outcome, Row};
 
 /// The groups of so many rows are looked up together.
 const ROWS_AHEAD: usize = 32;
@@ -43,6 +43,8 @@ struct Group {
     state: GroupState,
     state_bytes: usize,
     time: Timestamp,
+    /// Whether its last result had a value, so that a failed `HAVING` must delete it.
+    has_row: bool,
 }
 
 impl Groups {
@@ -73,40 +75,84 @@ impl Groups {
             }
             for (row, place) in next.iter().zip(self.find_ahead(&next)) {
                 let place = place.unwrap_or_else(|| self.find_or_insert(sql, row.key));
-                let group = &mut self.groups[place];
-                let added = match row.columns {
-                    RowColumns::Values(row) => sql.add_values(&mut group.state, row, offset, &mut scratch, faults),
-                    RowColumns::Json(row) => sql.add(&mut group.state, row, offset, &mut scratch, faults),
-                };
-                if let Err(error) = added {
+                if let Err(error) = self.add_to(place, sql, row, offset, &mut scratch, faults) {
                     failed.push((offset, error));
                 }
-                let state_bytes = group.state.memory_bytes();
-                self.bytes = self.bytes + state_bytes - group.state_bytes;
-                group.state_bytes = state_bytes;
-                group.time = group.time.max(row.time);
                 offset = offset.advance(1);
             }
         }
     }
 
-    /// The row of the next group. It has no value if it fails `HAVING`.
+    /// As [`add`](Self::add), after the groups have given their rows: each row also gives the change of its group. It takes only the
+    /// first rows if their changes are large, and notes their number in the outcome.
+    pub(super) fn change<'a>(
+        &mut self,
+        sql: &SqlAggregator,
+        rows: impl Iterator<Item = KeyedRow<'a>>,
+        first: Offset,
+        faults: &mut Faults,
+        outcome: &mut Outcome,
+    ) -> Vec<(Offset, ModuleCallError)> {
+        let mut scratch = Vec::new();
+        let mut failed = Vec::new();
+        let mut bytes = 0;
+        for row in rows {
+            let offset = first.advance(outcome.used as u64);
+            outcome.used += 1;
+            let place = self.find_or_insert(sql, row.key);
+            let added = self.add_to(place, sql, &row, offset, &mut scratch, faults);
+            match added.and_then(|()| self.groups[place].next_result(sql, faults)) {
+                Ok(Some(change)) => {
+                    bytes += change.value.as_ref().map_or(0, Bytes::len);
+                    outcome.rows.push(change);
+                }
+                Ok(None) => (),
+                Err(error) => failed.push((offset, error)),
+            }
+            if bytes >= limits::WINDOW_PLAN_BYTES_MAX {
+                break;
+            }
+        }
+        self.finished = self.groups.len();
+        failed
+    }
+
+    /// The row of the next group that passes `HAVING`.
     pub(super) fn next_row(
         &mut self,
         sql: &SqlAggregator,
         faults: &mut Faults,
     ) -> Option<Result<Row, ModuleCallError>> {
-        levada_model::give_way();
-        let Group { key, state, time, .. } = self.groups.get(self.finished)?;
-        self.finished += 1;
-        let value = sql.finish(state, key, None, faults);
-        Some(value.map(|value| Row {
-            key: key.clone(),
-            window: None,
-            timestamp: *time,
-            value,
-            accumulator: Bytes::new(),
-        }))
+        loop {
+            levada_model::give_way();
+            let group = self.groups.get_mut(self.finished)?;
+            self.finished += 1;
+            if let Some(row) = group.next_result(sql, faults).transpose() {
+                return Some(row);
+            }
+        }
+    }
+
+    #[inline]
+    fn add_to<'a>(
+        &mut self,
+        place: usize,
+        sql: &SqlAggregator,
+        row: &KeyedRow<'a>,
+        offset: Offset,
+        scratch: &mut Vec<Value<'a>>,
+        faults: &mut Faults,
+    ) -> Result<(), ModuleCallError> {
+        let group = &mut self.groups[place];
+        let added = match row.columns {
+            RowColumns::Values(row) => sql.add_values(&mut group.state, row, offset, scratch, faults),
+            RowColumns::Json(row) => sql.add(&mut group.state, row, offset, scratch, faults),
+        };
+        let state_bytes = group.state.memory_bytes();
+        self.bytes = self.bytes + state_bytes - group.state_bytes;
+        group.state_bytes = state_bytes;
+        group.time = group.time.max(row.time);
+        added
     }
 
     /// Finds the groups of most rows, and brings them into the CPU's cache. A look-up reads three places of memory, each after the
@@ -143,7 +189,7 @@ impl Groups {
         self.bytes += 2 * (size_of::<Group>() + size_of::<(u64, usize)>()) + key.len();
         self.places.insert_unique(hash, (hash, self.groups.len()), |(hash, _)| *hash);
         let key = GroupKey::from(&*String::from_utf8_lossy(key));
-        self.groups.push(Group { key, state: sql.new_state(), state_bytes: 0, time: Timestamp(0) });
+        self.groups.push(Group { key, state: sql.new_state(), state_bytes: 0, time: Timestamp(0), has_row: false });
         self.groups.len() - 1
     }
 
@@ -151,5 +197,15 @@ impl Groups {
         let mut hasher = self.hasher.build_hasher();
         hasher.write(key);
         hasher.finish()
+    }
+}
+
+impl Group {
+    /// Its row, or the deletion of its last one. None if it had no row and has none.
+    fn next_result(&mut self, sql: &SqlAggregator, faults: &mut Faults) -> Result<Option<Row>, ModuleCallError> {
+        let value = sql.finish(&self.state, &self.key, None, faults)?;
+        let had_row = std::mem::replace(&mut self.has_row, value.is_some());
+        let row = Row { key: self.key.clone(), window: None, timestamp: self.time, value, accumulator: Bytes::new() };
+        Ok((had_row || self.has_row).then_some(row))
     }
 }

@@ -29,7 +29,7 @@ pub(super) struct State {
     merges: bool,
     /// One operator, or in a dry run one for each task that has had a record.
     operators: BTreeMap<PartitionIndex, Operator>,
-    /// The groups that replace the operator of a bounded `GROUP BY`.
+    /// The groups that replace the operator of a query's `GROUP BY`.
     groups: Option<Groups>,
     pub(super) queues: InputQueues,
     merged: Merged,
@@ -47,7 +47,7 @@ pub(super) type Results = (CallBatch, Vec<Cause>);
 impl State {
     pub(super) fn new(operator_plan: OperatorPlan, aggregator: LoadedAggregator, merges: bool, mode: RunMode) -> Self {
         let is_plain = matches!(operator_plan.options, OperatorOptions::Query(it) if it.windows == Windows::None);
-        let has_groups = matches!(mode, RunMode::Bounded { .. }) && is_plain && operator_plan.module().is_none();
+        let has_groups = !matches!(mode, RunMode::DryRun { .. }) && is_plain && operator_plan.module().is_none();
         Self {
             operator_plan,
             aggregator,

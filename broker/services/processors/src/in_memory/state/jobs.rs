@@ -177,16 +177,22 @@ impl State {
         }
     }
 
-    /// Adds the next outputs to their groups. Without outputs, it gives the next rows.
+    /// Adds the next outputs to their groups. Without outputs, it gives the next rows. After these, each output gives a change.
     fn fold_groups(&mut self, moment: Moment, rows_max: usize, tally: &mut Tally) -> Result<Outcome, RunError> {
         let (groups, queues) = self.groups.as_mut().zip(self.queues.for_groups.as_mut()).expect("the run has groups");
         let sql = self.aggregator.sql().expect("only an SQL aggregate has groups");
         let merged = &self.merged;
         let mut outcome = Outcome::default();
         let mut faults = Faults::new(moment.time);
-        outcome.used = self.size.0.min(merged.origins.len() - merged.used);
-        let rows = queues.take(&merged.origins[merged.used..][..outcome.used]);
-        let mut failed = groups.add(sql, rows, Offset(merged.before + merged.used as u64), &mut faults);
+        let waiting = &merged.origins[merged.used..];
+        let first = Offset(merged.before + merged.used as u64);
+        let count = self.size.0.min(waiting.len());
+        let mut failed = if self.clock.is_history() || count == 0 {
+            outcome.used = count;
+            groups.add(sql, queues.take(&waiting[..count]), first, &mut faults)
+        } else {
+            groups.change(sql, queues.take(&waiting[..count.min(rows_max)]), first, &mut faults, &mut outcome)
+        };
         queues.release();
         let mut bytes = 0;
         while outcome.used == 0 && outcome.rows.len() < rows_max && bytes < limits::WINDOW_PLAN_BYTES_MAX {
