@@ -45,6 +45,7 @@ thread_local! {
 struct Node {
     webhooks: Arc<WebhookService>,
     engine: Engine,
+    host: HostHandle,
 }
 
 /// The server behind all URLs.
@@ -77,7 +78,7 @@ impl OpenNode for Node {
     fn open(mut options: EngineOptions) -> Result<Self, OpenError> {
         let host = HostHandle::default();
         host.0.joins_jobs.store(true, Ordering::SeqCst);
-        options.modules = Some(Arc::new(host));
+        options.modules = Some(Arc::new(host.clone()));
         let (engine, webhooks) = Engine::open_with_all(options, |engine| {
             let allowed = ["a.example", "b.example"].map(|entry| entry.parse().expect("a name"));
             let webhooks = Arc::new(WebhookService::with_endpoints(engine, allowed.into(), |options| {
@@ -85,7 +86,7 @@ impl OpenNode for Node {
             }));
             (vec![webhooks.clone() as Arc<dyn Service>], webhooks)
         })?;
-        Ok(Self { webhooks, engine })
+        Ok(Self { webhooks, engine, host })
     }
 }
 

@@ -19,7 +19,7 @@ use levada_extension::{
     ModuleVersion, ModuleWork, ModuleWorld, NativeAggregator, Part, Partitioner, RangeAssignor, Stateful, StopCause,
     TopicPartition, Transform, Verdict, Verdicts,
 };
-use levada_model::{PartitionIndex, Timestamp};
+use levada_model::{PartitionIndex, Timestamp, give_way_now, offer_turn};
 use parking_lot::{Condvar, Mutex};
 use serde_json::{Value, json};
 
@@ -50,6 +50,8 @@ pub struct Host {
     pub calls: Mutex<Vec<usize>>,
     /// The purpose of each job, in the order of arrival.
     pub jobs: Mutex<Vec<ModuleWork>>,
+    /// The number of jobs that have begun and not ended.
+    pub running: AtomicUsize,
     /// The time limits that a version has got last.
     pub time_limits: Mutex<Option<ModuleTimeLimits>>,
     /// How many more times a record with `flaky` traps before it succeeds.
@@ -221,7 +223,13 @@ impl ModuleVersion for Version {
         }
         self.host.0.jobs.lock().push(work);
         let builder = thread::Builder::new().name(THREAD.to_owned());
-        let job = builder.spawn(job).map_err(|error| ModuleBusy { reason: error.to_string() })?;
+        let host = self.host.clone();
+        let job = builder.spawn(move || {
+            host.0.running.fetch_add(1, Ordering::SeqCst);
+            job();
+            host.0.running.fetch_sub(1, Ordering::SeqCst);
+        });
+        let job = job.map_err(|error| ModuleBusy { reason: error.to_string() })?;
         if self.host.0.joins_jobs.load(Ordering::SeqCst) {
             job.join().expect("the job does not panic");
         }
@@ -277,7 +285,13 @@ impl Configured {
     /// Counts a call, which must run on a thread of the host.
     fn called(&self, records: usize) {
         assert_eq!(thread::current().name(), Some(THREAD), "modules run only on threads of the host");
+        give_way_now();
         self.host.0.calls.lock().push(records);
+        // Only with `ms_a_call` does a call take real time.
+        for _ in 0..self.document["ms_a_call"].as_u64().unwrap_or(0) {
+            thread::park_timeout(Duration::from_millis(1));
+            offer_turn();
+        }
         // The config `us_a_record` sets the time for each record.
         let micros = self.document["us_a_record"].as_u64().unwrap_or(0);
         CPU.set(CPU.get() + Duration::from_micros(micros * records as u64));

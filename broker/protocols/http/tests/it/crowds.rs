@@ -58,6 +58,26 @@ async fn streams_of_all_kinds_leave_a_tenth_of_the_connections_and_further_ones_
 }
 
 #[tokio::test]
+async fn waiting_workers_count_as_long_polls_and_leave_a_connection_to_producers() {
+    const RECEIVE: &str = "/v1/queues/q/receive";
+    let harness = Harness::start(|options| options.server.max_connections = 20).await;
+    harness.topic("t").await;
+    harness.json(Method::PUT, "/v1/queues/q", &json!({ "topic": "t" })).await.expect(201);
+    let body = json!({ "wait_ms": 60_000 });
+    let text = body.to_string();
+    let head = format!("host: localhost\r\ncontent-type: application/json\r\ncontent-length: {}", text.len());
+    let mut workers = Vec::new();
+    for _ in 0..19 {
+        let mut worker = Raw::connect(harness.node.address()).await;
+        worker.send(format!("POST {RECEIVE} HTTP/1.1\r\n{head}\r\n\r\n{text}")).await;
+        workers.push(worker);
+    }
+    patiently("the workers wait", async || harness.metric("levada_http_requests_in_flight").await == 20).await;
+    harness.json(Method::POST, RECEIVE, &body).await.expect(503);
+    harness.json(Method::POST, EVENTS, &json!({ "records": [{ "value": 1 }] })).await.expect(200);
+}
+
+#[tokio::test]
 async fn the_viewers_of_a_principal_leave_connections_to_its_producers_and_streams_to_others() {
     let node = Secured::start(|options| options.server.max_connections = 20).await;
     node.topic("t").await;

@@ -3,6 +3,7 @@
 //! Each input would take minutes. So a test ends in time only if the other principal passes, and if the work ends with its client and
 //! with its login. No test measures a time.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -13,6 +14,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use crate::modules::put_transform;
 use crate::secured::Secured;
 use crate::ws::client::Client;
 
@@ -154,11 +156,14 @@ async fn each_kind_of_produce_takes_turns_and_ends_with_its_client() {
     let with_topic = costly_records(MANY_VALUES, &json!({ "topic": "produce_codes" }));
     let of_proxy = json!({ "value_schema_id": 1, "records": records });
     let lines: String = values.iter().map(|value| format!("{value}\n")).collect();
+    let of_v3: String =
+        values.iter().map(|value| format!("{}\n", json!({ "value": { "schema_id": 1, "data": value } }))).collect();
     for (path, media, body) in [
         ("/v1/topics/produce_codes/records", "application/json", json!({ "records": records }).to_string()),
         ("/v1/topics/produce_codes/values", "application/x-ndjson", lines),
         ("/v1/transactions/execute", "application/json", json!({ "records": with_topic }).to_string()),
         ("/topics/produce_codes", "application/vnd.kafka.jsonschema.v2+json", of_proxy.to_string()),
+        ("/v3/clusters/any/topics/produce_codes/records", "application/json", of_v3),
     ] {
         teams.try_door(WorkKind::Schema, path, media, &body).await;
     }
@@ -250,4 +255,41 @@ async fn the_commit_of_a_processor_takes_turns_and_ends_with_its_owner() {
     .await;
     let stored = teams.node.get("/v1/topics/copy_codes/records?from=earliest").await.expect(200).json();
     assert!(stored["records"].as_array().expect("a list").len() < MANY_VALUES);
+}
+
+#[tokio::test]
+async fn a_slow_validator_takes_turns_and_ends_with_its_client_and_with_its_login() {
+    let teams = Teams::start("module").await;
+    // The broker must divide each batch until a call has one record.
+    for team in ["module", "b"] {
+        let name = format!("{team}_slow");
+        put_transform(&teams.node, &name, json!({ "records_max": 1, "ms_a_call": 20, "name": name })).await;
+        let topic = json!({ "name": name, "config": { "validator": format!("module:{name}") } });
+        teams.node.json(Method::POST, "/v1/topics", &topic).await.expect(201);
+    }
+    let body = json!({ "records": vec![json!({ "value": 1 }); 10_000] }).to_string();
+    for loses_login in [false, true] {
+        let mut clients = teams.send_crowd("/v1/topics/module_slow/records", "application/json", &body);
+        patiently("all calls run", async || teams.node.modules.0.running.load(Ordering::SeqCst) >= crowd()).await;
+        teams.wait_for_work(WorkKind::Module).await;
+        let small = json!({ "records": [{ "value": 1 }, { "value": 2 }] });
+        teams.node.json_as(&teams.token_of_b, Method::POST, "/v1/topics/b_slow/records", &small).await.expect(200);
+        teams.check_that_b_passes().await;
+        if loses_login {
+            teams.node.delete("/v1/principals/module").await.expect(204);
+        } else {
+            clients.shutdown().await;
+        }
+        patiently("the jobs end", async || teams.node.modules.0.running.load(Ordering::SeqCst) == 0).await;
+    }
+}
+
+#[tokio::test]
+async fn a_search_by_time_is_the_work_of_its_reader() {
+    let teams = Teams::start("search").await;
+    let records = json!({ "records": [{ "value": 1 }] });
+    teams.node.json(Method::POST, "/v1/topics/search_plain/records", &records).await.expect(200);
+    assert_eq!(teams.work_of(WorkKind::Large), Duration::ZERO);
+    teams.node.get_as(&teams.token, "/v1/topics/search_plain/offsets?time=1").await.expect(200);
+    assert!(teams.work_of(WorkKind::Large) > Duration::ZERO);
 }

@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use levada_engine::{Isolation, KafkaFetch, KafkaFetchPartition, PartitionAddress};
+use levada_harness::{patiently, schemas};
 use levada_kafka::messages::{list_offsets, produce};
 use levada_kafka::{ErrorCode, TestClient};
-use levada_model::{Offset, PartitionIndex, limits};
+use levada_model::{Offset, Operation, PartitionIndex, ResourceKind, SchemaType, limits};
+use levada_threads::{WorkKind, core_count, work_times};
+use serde_json::json;
 
 use crate::harness::{Broker, me, name};
 use crate::records::{BY_NAME, batch, fetch, outline, produce_request, store, waiting_fetch};
@@ -85,4 +88,37 @@ async fn a_request_searches_each_partition_only_once() {
     let response = client.call(&list_offsets::Request { topics: vec![topic; 2], ..Default::default() }).await;
     let codes: Vec<_> = response.topics.iter().map(|topic| topic.partitions[0].error_code).collect();
     assert_eq!(codes, [ErrorCode::NONE, ErrorCode::INVALID_REQUEST]);
+}
+
+/// Each costly item fits only the last branch of the schema, so the checks of the crowd would take minutes.
+#[tokio::test]
+async fn costly_produces_take_turns_and_end_soon_after_their_clients_have_left() {
+    const WRITE: &[(ResourceKind, Operation)] = &[(ResourceKind::Topic, Operation::Write)];
+    let broker = Broker::start().await;
+    broker.create_topic_with("t", 1, json!({ "schema.required": "value" })).await;
+    let branches: Vec<_> = (0..3_000).map(|code| json!({ "minimum": code, "maximum": code })).collect();
+    let schema = json!({ "type": "array", "items": { "anyOf": branches } });
+    schemas::register(&broker.engine, "t-value", SchemaType::Json, &schema.to_string()).await;
+    let costly = format!("\0\0\0\0\x01{}", json!(vec![2_999; 700]));
+    // It is too large for the thread that serves the connection.
+    let cheap = format!("\0\0\0\0\x01{}", json!(vec![0; 40_000]));
+
+    let (first, token) = broker.user("costly", WRITE).await;
+    let mut crowd = vec![first];
+    while crowd.len() < core_count() + 4 {
+        crowd.push(broker.client_with(&token).await);
+    }
+    for client in &mut crowd {
+        client.send(BY_NAME, &produce_request(0, batch(&[costly.as_str(); 140]))).await;
+    }
+    patiently("the work is counted", async || {
+        work_times().iter().any(|it| it.principal == "costly" && it.kind == WorkKind::Schema)
+    })
+    .await;
+    let (mut other, _) = broker.user("other", WRITE).await;
+    assert_eq!(store(&mut other, 0, batch(&[&cheap])).await, 0);
+
+    drop(crowd);
+    broker.wait_for_metric("connections 1").await;
+    assert_eq!(store(&mut other, 0, batch(&[&cheap])).await, 1, "a client that had left has stored records");
 }

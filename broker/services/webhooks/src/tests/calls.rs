@@ -263,3 +263,37 @@ fn the_bodies_count_for_the_quota_of_the_owner() {
         assert!((7_000..=10_000).contains(&receiver.gaps_ms().iter().sum::<u128>()), "{:?}", receiver.gaps_ms());
     });
 }
+
+/// The first call uses all module time of the owner, so the other records wait in their step, as for a module that loops.
+#[test]
+fn records_that_wait_for_a_step_do_not_call_its_module_after_the_webhook_has_changed() {
+    for ending in ["delete", "put", "revoke"] {
+        simulate(1, async {
+            let (_cluster, node, receiver) = start(1, &[]).await;
+            modules::put(&node, "m", module(&["transform"], json!({"us_a_record": 1_000_000}))).await;
+            for needed in NEEDED {
+                change(&node, AccessChange::Grant(ada(), grant(needed))).await;
+            }
+            change(&node, AccessChange::SetQuota(ada(), Quota::ModuleMs, NonZeroU64::new(1))).await;
+            let who = Principal::named("ada");
+            let document = json!({"steps": [{"transform": {"module": "m"}}], "concurrency": 16});
+            node.try_put(&who, &jobs(), document).await.expect("it is stored");
+            for _ in 0..5 {
+                add_as_operator(&node, "1").await;
+                pass(SECOND).await;
+            }
+            assert_eq!((node.queue().await.locked, node.host.0.calls.lock().len()), (4, 1));
+            match ending {
+                "delete" => node.webhooks.delete_webhook(&who, &jobs()).await.expect("it exists"),
+                "put" => drop(node.try_put(&who, &jobs(), json!({})).await.expect("it has no steps")),
+                _ => change(&node, AccessChange::Revoke(ada(), grant(NEEDED[3]))).await,
+            }
+            pass(2 * SECOND).await;
+            assert_eq!(node.queue().await.locked, 0, "{ending}");
+            assert_eq!(receiver.posts().len(), if ending == "put" { 5 } else { 1 }, "{ending}");
+            change(&node, AccessChange::SetQuota(ada(), Quota::ModuleMs, None)).await;
+            pass(30 * SECOND).await;
+            assert_eq!(node.host.0.calls.lock().len(), 1, "{ending}");
+        });
+    }
+}

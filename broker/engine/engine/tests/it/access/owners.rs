@@ -3,15 +3,17 @@
 use std::num::NonZeroU64;
 
 use levada_access::{ExternalIdentity, Quota};
+use levada_engine::{DeadLetterError, GroupError, OffsetCommit, RejectRecords};
 use levada_harness::processors::{called, failing, spec};
 use levada_harness::queues::Worker;
 use levada_harness::schemas::{OrderForm, Orders};
 use levada_harness::{eventually, simulate};
-use levada_model::limits;
+use levada_model::{Offset, limits};
 use levada_processors::{ProcessorState, Then};
 
 use super::processors::info;
 use super::*;
+use crate::groups::joining;
 use crate::queues::LETTERS_TOPIC;
 
 const QUEUE: &str = "create group q, alter group q, read group q, read topic t";
@@ -147,6 +149,69 @@ fn letters_that_a_schema_refuses_wait_and_let_the_others_pass() {
         require_orders(&node, "t.dead-letter").await;
         put_queue(&node, operator(), "t.dead-letter").await;
         assert_letters(&worker, limits::REJECT_RECORDS_MAX as u64 + 2, None).await;
+    });
+}
+
+#[test]
+fn letters_that_a_validator_refuses_or_fails_on_wait_and_let_the_others_pass() {
+    for (value, reason) in [("reject", "reject is not for us"), ("trap", "the validator m failed")] {
+        simulate(1, async {
+            let (node, _) = open(&["t"]).await;
+            create(&node, "out", &[("validator", json!("module:m"))]).await;
+            let worker = put_queue(&node, operator(), "out").await;
+            reject(&worker, &[value, "good"]).await;
+            assert_letters(&worker, 1, Some(reason)).await;
+            assert_eq!(stored(&node, "out").await, ["good"]);
+        });
+    }
+}
+
+#[test]
+fn only_the_dead_letters_of_a_source_accept_every_letter_of_a_window() {
+    simulate(1, async {
+        let (node, _) = open(&["in"]).await;
+        let engine = node.processors.engine();
+        let owner = engine.image().access.owner(&operator()).expect("it is a user");
+        let window = (name("__processor.p.state"), p(0), Offset(0));
+        for (topic, is_refused) in [("in.dead-letter", false), ("other.dead-letter", true)] {
+            require_orders(&node, topic).await;
+            let letter = record("k", "no order").record;
+            let result = engine.store_dead_letter(&owner, &name(topic), letter, &window, &[name("in")], None).await;
+            assert_eq!(matches!(result, Err(DeadLetterError::Refused { .. })), is_refused, "{topic}: {result:?}");
+            assert_eq!(stored(&node, topic).await.is_empty(), is_refused);
+        }
+    });
+}
+
+#[test]
+fn the_letters_of_a_member_count_for_its_byte_rate() {
+    simulate(1, async {
+        let (node, _) = open(&["t"]).await;
+        let who = grant(&node, "a", "read group g, read topic t, write topic t.dead-letter").await;
+        change(&node, vec![AccessChange::SetQuota(subject("a"), Quota::BytesIn, NonZeroU64::new(100))]).await;
+        send(&node, &operator(), "t", &"v".repeat(4_000)).await.expect("it is stored");
+        let member = join(&node, &who, joining(&["t"])).await;
+        let records = vec![(name("t"), p(0), Offset(0))];
+        let request = RejectRecords { records, reason: "wrong".to_owned(), attempts: None };
+        node.reject(&who, &group("g"), &member, request.clone()).await.expect("the first may exceed the balance");
+        let refused = node.reject(&who, &group("g"), &member, request).await;
+        assert!(matches!(refused, Err(GroupError::Quota(_))), "{refused:?}");
+    });
+}
+
+#[test]
+fn the_readers_of_a_topic_see_the_progress_of_its_redrives() {
+    simulate(1, async {
+        let (node, _) = open(&["t.dead-letter"]).await;
+        let reader = grant(&node, "a", "read topic t*").await;
+        let stranger = grant(&node, "b", "describe topic t*").await;
+        let redrives = group("redrive.t.dead-letter");
+        let offset = OffsetCommit { topic: name("t.dead-letter"), partition: p(0), offset: StartPosition::Earliest };
+        node.commit_group_offsets(&operator(), &redrives, vec![offset], false).await.expect("it is committed");
+        assert_eq!(node.group_offsets(&reader, &redrives).await.expect("it may read the topic").len(), 1);
+        assert_eq!(node.describe_group(&reader, &redrives).await.expect("so may the dashboard").offsets.len(), 1);
+        assert_denied(node.group_offsets(&stranger, &redrives).await, "may not describe group");
+        assert_denied(node.group_offsets(&reader, &group("t.dead-letter")).await, "may not describe group");
     });
 }
 

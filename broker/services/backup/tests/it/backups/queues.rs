@@ -59,6 +59,7 @@ fn a_restored_queue_is_paused_has_no_webhook_and_begins_at_its_oldest_open_recor
         let worker = worker.at(&new.node(1));
         let queue = worker.describe().await;
         assert!(before.has_webhook && queue.paused && !queue.has_webhook);
+        assert!(before.owner.is_some() && queue.owner == before.owner, "{queue:?}");
         assert_eq!((queue.config, queue.dead_letters, queue.lag), (before.config, 1, 4));
         assert_eq!(worker.receive(10).await, []);
         worker.pause(false).await;

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use levada_access::{AccessChange, Grant, Pattern, Subject};
 use levada_engine::TransactionOutcome;
 use levada_harness::simulate;
-use levada_model::{Offset, Timestamp};
+use levada_model::{Offset, Operation, Principal, ResourceKind, Timestamp};
 use levada_object_store::Call;
 use levada_replication::RELEASE_4_LEVEL;
 use levada_tables::{CatalogError, TABLES_MEMORY_BYTES};
@@ -196,5 +197,30 @@ fn a_table_begins_with_cold_records() {
         let schema = json!({ "properties": { "n": { "type": "integer" } } });
         alter(&node, None, &[("iceberg.enable", json!(true)), ("iceberg.schema", schema)]).await;
         assert_eq!(numbers(&site, &node).await, Vec::from_iter(0..300));
+    });
+}
+
+#[test]
+fn the_principal_that_turns_a_table_on_owns_its_work_also_after_a_restore() {
+    on_site(1, async |site| {
+        let node = site.node(1);
+        create_table(&node, 1, &[("iceberg.enable", json!(false))]).await;
+        let grant = Grant::new(ResourceKind::Topic, Pattern::Literal, "t", &[Operation::Alter]);
+        let grant = AccessChange::Grant(Subject::new("a").expect("a name"), grant);
+        node.change_access(&Principal::operator(), vec![grant]).await.expect("the login is on");
+        for (who, setting, value) in
+            [("a", "iceberg.enable", json!(true)), ("operator", "iceberg.commit.ms", json!(2_000))]
+        {
+            let change = AlterTopic { config: [(setting.to_owned(), Some(value))].into(), ..AlterTopic::default() };
+            node.alter_topic(&Principal::named(who), &name("t"), change).await.expect("the change is valid");
+        }
+        site.back_up().await;
+        let before = node.handle().image();
+        site.lose_disk(1);
+        let (new, _) = site.restore().await;
+        for image in [before, new.node(1).handle().image()] {
+            let topic = image.topics.get(&name("t")).expect("it exists");
+            assert_eq!(image.table_owner(topic.id), Some(&Principal::named("a")));
+        }
     });
 }

@@ -6,6 +6,7 @@ mod starts;
 use std::io::{self, IoSlice};
 use std::path::Path;
 
+use levada_access::AccessChange;
 use levada_engine::Watermarks;
 use levada_harness::{Node, pass, simulate};
 use levada_log::{DiskSpace, File, Storage};
@@ -37,6 +38,25 @@ async fn a_state_of_five_times_the_limit_is_updated_queried_restored_and_closed(
     broker.processors.delete_processor(&me(), &called(P), false).await.expect("deleted");
     long_wait().until("the files are removed", async || state_files(&broker.disk).is_empty()).await;
     assert_eq!(broker.processors.stats().processor_state_file_bytes, 0);
+}
+
+#[tokio::test]
+async fn the_state_file_counts_for_the_storage_quota_beside_the_internal_topics() {
+    const QUOTA_BYTES: u64 = 1 << 30;
+    let broker = with_large_state(1, None).await;
+    let quota = AccessChange::SetStorageQuota(P.to_owned(), Some(QUOTA_BYTES));
+    broker.change_access(&me(), vec![quota]).await.expect("the quota is set");
+    let engine = broker.processors.engine();
+    let names = levada_metadata::StateLayout::topic_names(&called(P));
+    let topics: Vec<_> = names.iter().filter_map(|name| engine.topic(name)).collect();
+    long_wait()
+        .until("the quota counts the topics and the file", async || {
+            let of_topics: u64 =
+                topics.iter().map(|topic| topic.state().partitions().map(|it| it.size_bytes()).sum::<u64>()).sum();
+            let of_file = broker.processors.stats().processor_state_file_bytes;
+            of_file > 0 && engine.room_for_state(&called(P)).ok() == Some(QUOTA_BYTES - of_topics - of_file)
+        })
+        .await;
 }
 
 /// Each record loads all windows of its key, and changes one. So the change log alone never makes a checkpoint due.

@@ -199,3 +199,43 @@ fn a_statement_starts_again_only_for_a_change_that_concerns_it() {
         }
     });
 }
+
+#[test]
+fn a_team_that_replaces_views_in_a_loop_delays_no_statement_of_another() {
+    simulate(1, async {
+        let (cluster, node) = start(3).await;
+        node.sql(LARGE).await;
+        let other = cluster.node(2);
+        let replacing = async {
+            for number in 0..50 {
+                other.sql(&format!("CREATE OR REPLACE VIEW other AS SELECT {number} AS x")).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = replacing => panic!("the statement has waited for the end of the loop"),
+            _ = node.sql("CREATE STREAM copy AS SELECT * FROM large") => {}
+        }
+    });
+}
+
+/// The `DROP` begins later in each round, so it also comes between the plan of the `CREATE` and its command.
+#[test]
+fn a_statement_starts_again_if_a_view_below_its_source_is_dropped_meanwhile() {
+    for steps in 0..12 {
+        simulate(1, async {
+            let (_cluster, node) = start(1).await;
+            node.sql(&format!("{LARGE}; CREATE VIEW outer_view AS SELECT * FROM large")).await;
+            let who = me();
+            let creating = node.try_sql(&who, sql_request("CREATE STREAM copy AS SELECT * FROM outer_view"));
+            let dropping = async {
+                for _ in 0..steps {
+                    tokio::task::yield_now().await;
+                }
+                node.try_sql(&who, sql_request("DROP VIEW large")).await
+            };
+            let (created, dropped) = futures_util::future::join(creating, dropping).await;
+            assert_ne!(created.is_ok(), dropped.is_ok(), "after {steps} steps: {created:?}, {dropped:?}");
+        });
+    }
+}
