@@ -48,8 +48,24 @@ pub const SQL_REGEX_BYTES_MAX: usize = 4 << 10;
 pub const SQL_TIME_PATTERN_BYTES_MAX: usize = 256;
 /// Most bytes of the accumulators or rows that one call of a query's aggregates returns, and of the top of a rank. A processor then halves the batch.
 pub const SQL_AGGREGATE_CALL_BYTES_MAX: usize = 16 << 20;
-/// Most running queries on a node.
+/// Most runs of queries on a node that scan stored records or keep state. The viewers of a shared run count once.
 pub const SQL_QUERIES_MAX: usize = 1_000;
+/// How long a shared run stays after its last viewer.
+pub const SQL_IDLE_RUN_MS: u64 = 30_000;
+/// Most shared runs without a viewer on a node. Beyond that, the oldest one ends.
+pub const SQL_IDLE_RUNS_MAX: usize = 1_000;
+/// Most bytes of changes that a shared run keeps for its slow viewers.
+pub const SQL_BACKLOG_BYTES_MAX: usize = 8 << 20;
+/// Most bytes of current rows that a run with one viewer keeps for further viewers.
+pub const SQL_LONE_ROWS_BYTES_MAX: usize = 32 << 20;
+/// Most columns of one topic that a node indexes. A further one replaces the one that was not used for the longest time.
+pub const SQL_INDEXED_COLUMNS_MAX: usize = 8;
+/// Most bytes of records that the index of a column keeps in memory, so that a query need not read them from the log.
+pub const SQL_INDEX_COPIES_BYTES_MAX: usize = 64 << 20;
+/// Most entries in the list of running queries.
+pub const SQL_LISTED_QUERIES_MAX: usize = 1_000;
+/// Longest text of a query in that list.
+pub const SQL_LISTED_TEXT_CHARS_MAX: usize = 2_000;
 /// How long a query waits for the processors that write its sources, unless the request sets that.
 pub const SQL_WAIT_MS: u64 = 5_000;
 /// Largest `wait_ms` of a request; larger values are reduced to it.

@@ -3,6 +3,7 @@
 //!
 //! Not here: permissions, and conflicts between declarations. The caller checks both when it carries out the plan.
 
+mod advice;
 mod bounds;
 mod catalog;
 mod clock;
@@ -34,6 +35,7 @@ mod views;
 mod windows;
 mod writes;
 
+pub use advice::{reads_clock, table_for_parameters};
 pub use catalog::{
     Catalog, Column, Declaration, FunctionDeclaration, NamedSchema, NamedSchemas, SchemaFacts, Selected, TopicFacts,
 };

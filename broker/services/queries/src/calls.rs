@@ -6,19 +6,17 @@ use std::time::Duration;
 use levada_api::{DryRunSchema, SchemaDryRun, SqlChunk, SqlRequest};
 use levada_engine::{FetchError, Fetched};
 use levada_model::{DenialCause, Denied, Operation, Principal, Resource, Subject, TopicName};
-use levada_replication::RELEASE_4_LEVEL;
 use levada_sql::limits::SQL_WAIT_MS_MAX;
-use levada_sql::plan::{Plan, Settings, topics_to_sample};
+use levada_sql::plan::Plan;
 use levada_sql::syntax::{Statement, parse_statements};
 use levada_threads::{CpuWork, boxed, run_for};
 
-use crate::catalog::{self, Catalog, Planned};
 use crate::error::{QueryCause, QueryError};
 use crate::lines::SqlLines;
 use crate::lookup::look_up;
-use crate::sample::sample_if_readable;
 use crate::script::{Script, check_fields, check_order};
 use crate::service::QueryService;
+use crate::statements::QueryCosts;
 use crate::{dry_run, query, statements};
 
 impl QueryService {
@@ -116,11 +114,20 @@ impl QueryService {
             statements.iter_mut().for_each(Statement::put_equalities_first);
         }
         for statement in statements.into_iter().map(Arc::new) {
+            if statement.is_query() {
+                return query::start(self, script, &statement).await;
+            }
             // A statement is planned again if the metadata change under it.
             loop {
                 let (planned, slips) = self.plan(script, &statement).await?;
                 match planned.plan {
-                    Plan::Query(plan) => return query::start(self, script, *plan, slips).await,
+                    Plan::Explain(stages) => {
+                        let costs = match statement.explained_query() {
+                            Some(select) => Some(self.explain_costs(script, select).await?),
+                            None => None,
+                        };
+                        script.add(statements::explain(stages, costs), slips);
+                    }
                     Plan::Set { start } => script.set(start),
                     _ => {
                         match statements::run(self, &script.who, planned, &script.request.sql, statement.span).await? {
@@ -135,58 +142,11 @@ impl QueryService {
         Ok(SqlLines::complete(std::mem::take(&mut script.lines)))
     }
 
-    /// Plans with all that any node has declared before the call. The plan comes with the warnings about the statement's text.
-    pub(crate) async fn plan(
-        &self,
-        script: &Script,
-        statement: &Arc<Statement>,
-    ) -> Result<(Planned, Vec<String>), QueryCause> {
-        self.engine.catch_up().await?;
-        let fields = self.sampled_fields(&script.who, statement).await;
-        let engine = self.engine.clone();
-        let who = script.who.clone();
-        let request = script.request.clone();
-        let statement = statement.clone();
-        let set = script.start.clone();
-        let plan = move || {
-            let params = &request.params;
-            let start = request.from.clone();
-            let idle_ms = request.idle_ms;
-            let has_older_node = engine.image().nodes.feature_level() < RELEASE_4_LEVEL;
-            let settings =
-                Settings { params, start, idle_ms, now_ms: engine.now().0, sampled_fields: &fields, has_older_node };
-            let planned = catalog::plan(&engine, &who, &statement, &settings)?;
-            // `SET` does not apply to a bounded query, which would have no row after `latest`.
-            let planned = match set.filter(|_| !matches!(&planned.plan, Plan::Query(query) if !query.is_push)) {
-                Some(start) => catalog::plan(&engine, &who, &statement, &Settings { start: Some(start), ..settings })?,
-                None => planned,
-            };
-            // The holder of a ticket would take a warning about the text for missing records.
-            if who.acts_for_ticket() {
-                return Ok((planned, Vec::new()));
-            }
-            let warnings = [&statement.warnings, &statement.slips(), planned.plan.warnings()].concat();
-            Ok((planned, warnings))
-        };
-        self.processors.slices(&script.who).run(plan).await
-    }
-
-    /// See [`Settings::sampled_fields`]. A topic that cannot be read has none.
-    #[boxed]
-    async fn sampled_fields(&self, who: &Principal, statement: &Arc<Statement>) -> Vec<(String, Vec<String>)> {
-        let engine = self.engine.clone();
-        let principal = who.clone();
-        let statement = statement.clone();
-        let find = move || topics_to_sample(&statement, &Catalog::new(&engine, &principal, &engine.image()));
-        // That may have to compile a schema, or to parse views.
-        let image = self.engine.image();
-        let is_slow = !image.registry.schemas.is_empty() || catalog::has_views(&image);
-        let topics = if is_slow { self.processors.slices(who).run(find).await } else { find() };
-        let mut fields = Vec::new();
-        for topic in topics {
-            let names = sample_if_readable(self, who, &topic).await.unwrap_or_default().names;
-            fields.push((topic, names));
-        }
-        fields
+    /// Whether a `SELECT` is routed, shared and indexed.
+    async fn explain_costs(&self, script: &Script, select: &Statement) -> Result<QueryCosts, QueryCause> {
+        let (planned, _) = self.plan_with_own_image(script, &Arc::new(select.clone())).await?;
+        let Plan::Query(plan) = planned.plan else { unreachable!("the statement is a SELECT") };
+        let text = script.text_of(select).to_owned();
+        Ok(self.processors.slices(&script.who).run(move || query::explain(&plan, &planned.image, &text)).await?)
     }
 }

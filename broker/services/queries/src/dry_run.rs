@@ -40,7 +40,7 @@ pub(crate) async fn run(
     let name = request.topic.as_deref().map_or_else(|| Ok(subject.topic()), TopicName::new);
     let name = name.map_err(|error| QueryCause::Field { field: "topic", reason: error.to_string() })?;
     let topic = engine.readable_topic(who, &name).await?;
-    let _place = service.take_place(who)?;
+    let _place = service.take_place(who).await?;
     engine.catch_up().await?;
     let kind = request.schema_type.unwrap_or_default();
     let new = NewSchema { kind, text: request.schema.into(), references: request.references };

@@ -98,6 +98,18 @@ impl QueryCause {
         SqlError::too_large(Span::default(), detail).into()
     }
 
+    /// The same error for a further viewer of a run. What cannot be copied asks for a retry, which then finds the cause by itself.
+    pub(crate) fn repeated(&self) -> Self {
+        match self {
+            Self::Sql(error) => error.clone().into(),
+            Self::Denied(denied) => denied.clone().into(),
+            Self::DiskLow(topic) => Self::DiskLow(topic.clone()),
+            Self::Fetch(FetchError::NotFound(topic)) => FetchError::NotFound(topic.clone()).into(),
+            Self::Fetch(FetchError::Closing) => FetchError::Closing.into(),
+            other => Self::Busy(other.to_string()),
+        }
+    }
+
     /// A failure of the file of a topic's key index.
     pub(crate) fn of_index(topic: &TopicName, error: FileError) -> Self {
         match error {

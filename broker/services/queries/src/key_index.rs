@@ -1,9 +1,12 @@
 //! The key indexes of a node: for each key of a topic, where its last record is. An index is built from all partitions at its first
 //! use, so any partitioner works, and it ends with the process. Each use first reads up to the leaders' ends. An index that exceeds
-//! its memory moves its entries to a temporary file.
+//! its memory moves its entries to a temporary file. An index of a column is a key index that also finds its rows by a value.
+//!
+//! The principal that first needs some records pays for reading them.
 //!
 //! Not here: reading the records that an index names (`table_scan`, `lookup`).
 
+mod column;
 mod entries;
 mod file;
 mod form;
@@ -14,8 +17,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use levada_engine::{Topic, refresh_marks};
+use levada_extension::CallSection;
 use levada_model::Principal;
 use levada_processors::{ProcessorService, ReadSize};
+use levada_sql::RouteValue;
+use levada_sql::limits::SQL_INDEXED_COLUMNS_MAX;
 use levada_state_file::PagedFile;
 use levada_streams::FileError;
 use levada_threads::{boxed, run_blocking, run_to_completion, spawn_task};
@@ -28,7 +34,7 @@ use crate::error::QueryCause;
 use crate::memory::Memory;
 pub(crate) use entries::{KeyHash, KeyHasher, Place};
 use file::{FileScan, IndexFile};
-pub(crate) use form::KeyForm;
+pub(crate) use form::{IndexForm, KeyForm};
 pub(crate) use index::IndexedPartition;
 use index::KeyIndex;
 
@@ -47,16 +53,23 @@ const DELETION_CHECK: Duration = Duration::from_secs(10);
 /// All indexes, within the memory of SQL.
 pub(crate) struct KeyIndexes {
     processors: Arc<ProcessorService>,
-    /// The broker owns the builds. An index serves all readers of its topic, and none of them may wait for the queue of another.
-    builder: Principal,
     pub(crate) memory: Memory,
     pub(crate) hasher: KeyHasher,
     /// The least recently used one is first.
-    indexes: Mutex<Vec<(Arc<Topic>, KeyForm, SharedIndex)>>,
+    indexes: Mutex<Vec<(Arc<Topic>, IndexForm, SharedIndex)>>,
 }
 
 type SharedIndex = Arc<AsyncMutex<KeyIndex>>;
 type LockedIndex = OwnedMutexGuard<KeyIndex>;
+
+/// The rows that a query needs. It may get more.
+#[derive(Clone, Copy)]
+pub(crate) enum Wanted<'a> {
+    All,
+    Keys(&'a [KeyHash]),
+    /// Those with one of these values in the column of the index.
+    Values(&'a [RouteValue]),
+}
 
 /// What an index had at one moment.
 pub(crate) struct Snapshot {
@@ -64,6 +77,8 @@ pub(crate) struct Snapshot {
     pub(crate) places: Vec<Place>,
     /// The places after those, for all keys of an index with a file.
     pub(crate) pages: Option<PlacePages>,
+    /// The records themselves in place of their places, if the index has copies: a section for each partition.
+    pub(crate) copies: Vec<CallSection>,
     pub(crate) partitions: Vec<IndexedPartition>,
 }
 
@@ -76,32 +91,26 @@ pub(crate) struct PlacePages {
 
 impl KeyIndexes {
     pub(crate) fn new(processors: Arc<ProcessorService>, memory_bytes: u64) -> Self {
-        Self {
-            processors,
-            builder: Principal::broker(),
-            memory: Memory::new(memory_bytes),
-            hasher: KeyHasher::default(),
-            indexes: Mutex::default(),
-        }
+        Self { processors, memory: Memory::new(memory_bytes), hasher: KeyHasher::default(), indexes: Mutex::default() }
     }
 
     pub(crate) fn count(&self) -> usize {
         self.indexes.lock().len()
     }
 
-    /// Where the last committed records of some keys are, or of all. A build continues if the returned future is dropped.
+    /// Where the last committed records of the wanted rows are. A build continues if the returned future is dropped.
     #[boxed]
     pub(crate) async fn find(
         self: &Arc<Self>,
         who: &Principal,
         topic: &Arc<Topic>,
-        form: &KeyForm,
-        keys: Option<&[KeyHash]>,
+        form: &IndexForm,
+        wanted: Wanted<'_>,
     ) -> Result<Snapshot, QueryCause> {
         refresh_marks(topic.state_full().partitions()).await?;
-        match self.try_find(who, topic, form, keys).await {
+        match self.try_find(who, topic, form, wanted).await {
             // The failure has emptied the index, so this builds it again.
-            Err(QueryCause::IndexFailed { .. }) => self.try_find(who, topic, form, keys).await,
+            Err(QueryCause::IndexFailed { .. }) => self.try_find(who, topic, form, wanted).await,
             found => found,
         }
     }
@@ -139,26 +148,70 @@ impl KeyIndexes {
         self: &Arc<Self>,
         who: &Principal,
         topic: &Arc<Topic>,
-        form: &KeyForm,
-        keys: Option<&[KeyHash]>,
+        form: &IndexForm,
+        wanted: Wanted<'_>,
     ) -> Result<Snapshot, QueryCause> {
         let mut index = self.index_of(topic, form).lock_owned().await;
         index.follow_partitions(topic)?;
         if index.partitions.iter().any(|it| it.reader.next < it.reader.partition.last_stable_offset()) {
-            index = run_to_completion(self.clone().catch_up(topic.clone(), form.clone(), index)).await?;
+            index = run_to_completion(self.clone().catch_up(who.clone(), topic.clone(), form.clone(), index)).await?;
         }
-        let Some(keys) = keys else { return self.find_all(who, topic, index).await };
-        let is_small = keys.len() <= IN_PLACE_MAX;
+        match wanted {
+            Wanted::All => self.find_all(who, topic, index).await,
+            Wanted::Keys(keys) => {
+                let keys = keys.to_vec();
+                let (places, index) = self.read(who, topic, index, keys.len(), move |it| it.places_of(&keys)).await?;
+                Ok(Snapshot { places, pages: None, copies: Vec::new(), partitions: index.partitions.clone() })
+            }
+            Wanted::Values(values) => self.find_values(who, topic, index, values).await,
+        }
+    }
+
+    async fn find_values(
+        self: &Arc<Self>,
+        who: &Principal,
+        topic: &Arc<Topic>,
+        index: LockedIndex,
+        values: &[RouteValue],
+    ) -> Result<Snapshot, QueryCause> {
+        let values = [values, &[column::UNKNOWN]].concat();
+        // A file can have any number of candidates.
+        let count = if index.file.is_some() { usize::MAX } else { index.candidate_count(&values) };
+        let count_max = self.list_places_max();
+        let name = topic.name().clone();
+        let read = move |index: &KeyIndex| {
+            let places = index.places_with(&values, count_max)?;
+            Ok(places.map(|places| match index.candidates.copies(&name, &values, &places) {
+                Some(copies) => (Vec::new(), copies),
+                None => (places, Vec::new()),
+            }))
+        };
+        match self.read(who, topic, index, count, read).await? {
+            (Some((places, copies)), index) => {
+                Ok(Snapshot { places, pages: None, copies, partitions: index.partitions.clone() })
+            }
+            (None, index) => self.find_all(who, topic, index).await,
+        }
+    }
+
+    /// Reads so many keys of an index, on a thread that fits. An error empties the index.
+    async fn read<T: Send + 'static>(
+        &self,
+        who: &Principal,
+        topic: &Topic,
+        index: LockedIndex,
+        keys: usize,
+        read: impl FnOnce(&KeyIndex) -> Result<T, FileError> + Send + 'static,
+    ) -> Result<(T, LockedIndex), QueryCause> {
         let has_file = index.file.is_some();
-        let keys = keys.to_vec();
-        let read = move || (index.places_of(&keys), index);
-        let (places, mut index) = match (is_small, has_file) {
+        let read = move || (read(&index), index);
+        let (found, mut index) = match (keys <= IN_PLACE_MAX, has_file) {
             (true, false) => read(),
             (true, true) => run_blocking(read).await,
             (false, _) => self.processors.slices(who).run(read).await,
         };
-        let places = places.map_err(|error| self.empty(&mut index, QueryCause::of_index(topic.name(), error)))?;
-        Ok(Snapshot { places, pages: None, partitions: index.partitions.clone() })
+        let found = found.map_err(|error| self.empty(&mut index, QueryCause::of_index(topic.name(), error)))?;
+        Ok((found, index))
     }
 
     async fn find_all(
@@ -170,7 +223,7 @@ impl KeyIndexes {
         let in_memory_max = if index.file.is_some() { 0 } else { self.list_places_max() };
         if index.entries.len() > in_memory_max {
             self.check_disk(topic)?;
-            index = run_to_completion(self.clone().move_to_file(topic.clone(), index)).await?;
+            index = run_to_completion(self.clone().move_to_file(who.clone(), topic.clone(), index)).await?;
         }
         let partitions = index.partitions.clone();
         let view = index.view();
@@ -179,14 +232,14 @@ impl KeyIndexes {
             drop(index);
             // If this page fails, the query has no rows yet, and can use a new index.
             let places = self.next_page(who, topic, &mut pages).await?;
-            return Ok(Snapshot { places, pages: Some(pages), partitions });
+            return Ok(Snapshot { places, pages: Some(pages), copies: Vec::new(), partitions });
         }
         let places = if index.entries.len() <= IN_PLACE_MAX {
             index.all_places()
         } else {
             self.processors.slices(who).run(move || index.all_places()).await
         };
-        Ok(Snapshot { places, pages: None, partitions })
+        Ok(Snapshot { places, pages: None, copies: Vec::new(), partitions })
     }
 
     /// A copied list of places leaves half of its query's memory.
@@ -194,16 +247,22 @@ impl KeyIndexes {
         self.memory.query_bytes_max() / 2 / size_of::<Place>()
     }
 
-    /// After a change of the schemas of its keys, a topic gets a new index. Only that of the stored keys stays beside it.
-    fn index_of(&self, topic: &Arc<Topic>, form: &KeyForm) -> SharedIndex {
+    /// After a change of its schemas, a topic gets a new index. Only that of the stored keys stays beside it.
+    fn index_of(&self, topic: &Arc<Topic>, form: &IndexForm) -> SharedIndex {
         self.drop_deleted();
         let mut indexes = self.indexes.lock();
-        let known =
-            indexes.iter().rposition(|(known, its, _)| Arc::ptr_eq(known, topic) && its.decodes() == form.decodes());
+        let known = indexes.iter().rposition(|(known, its, _)| Arc::ptr_eq(known, topic) && its.is_for(form));
         let index = match known.map(|known| indexes.remove(known)) {
-            Some((_, its, index)) if its.is_same(form) => index,
+            Some((_, its, index)) if its.has_schemas_of(form) => index,
             _ => Arc::new(AsyncMutex::new(KeyIndex::new(self.memory.for_index()))),
         };
+        if form.column.is_some() {
+            let all = indexes.iter().enumerate().rev();
+            let mut columns = all.filter(|(_, (known, its, _))| Arc::ptr_eq(known, topic) && its.column.is_some());
+            if let Some((oldest, _)) = columns.nth(SQL_INDEXED_COLUMNS_MAX - 1) {
+                indexes.remove(oldest);
+            }
+        }
         indexes.push((topic.clone(), form.clone(), index.clone()));
         index
     }
@@ -215,42 +274,54 @@ impl KeyIndexes {
     /// Reads each partition up to the end that it has now.
     async fn catch_up(
         self: Arc<Self>,
+        who: Principal,
         topic: Arc<Topic>,
-        form: KeyForm,
+        form: IndexForm,
         mut index: LockedIndex,
     ) -> Result<LockedIndex, QueryCause> {
         for at in 0..index.partitions.len() {
             let mut end = index.partitions[at].reader.partition.last_stable_offset();
             while index.partitions[at].reader.next < end {
-                let reader = &mut index.partitions[at].reader;
-                let records = reader.read(&self.processors, &self.builder, end, READ_SIZE).await?;
+                // The index keeps its position until it has the records, because their routes can fail.
+                let mut reader = index.partitions[at].reader.clone();
+                let records = reader.read(&self.processors, &who, end, READ_SIZE).await?;
                 if reader.is_unclean() || reader.may_lack_tombstone() {
                     end = end.min(reader.partition.last_stable_offset());
                     index.start_again(at);
                     continue;
                 }
+                let routes = match &form.column {
+                    Some(column) => column.read(&who, &records.batch).await?,
+                    None => Vec::new(),
+                };
+                index.partitions[at].reader = reader;
                 let this = self.clone();
-                let mut form = form.clone();
+                let mut form = form.keys.clone();
                 let is_small = records.batch.record_count() <= IN_PLACE_MAX && !index.must_sweep() && !form.decodes();
                 let add = move || {
-                    index.add(at, &records, &mut form, &this.hasher);
+                    index.add(at, (&records, &routes), &mut form, &this.hasher);
                     index
                 };
-                index = if is_small { add() } else { self.processors.slices(&self.builder).run(add).await };
-                if self.count_memory(&topic, &mut index).is_err() {
+                index = if is_small { add() } else { self.processors.slices(&who).run(add).await };
+                let fits = self.count_memory(&topic, &mut index).is_ok()
+                    || (index.candidates.drop_copies()
+                        && self.count_memory(&topic, &mut index).is_ok()
+                        && !index.share.is_exceeded());
+                if !fits {
                     self.check_disk(&topic).map_err(|error| self.empty(&mut index, error))?;
-                    index = self.clone().move_to_file(topic.clone(), index).await?;
+                    index = self.clone().move_to_file(who.clone(), topic.clone(), index).await?;
                 }
             }
         }
         // A build needs much memory, so that it writes its file only a few times. Afterwards, queries and other indexes need it more.
-        let is_large = index.file.is_some() && index.entries.memory_bytes() > index.share.bytes_max() / CACHE_PART;
-        if is_large && self.check_disk(&topic).is_ok() { self.move_to_file(topic, index).await } else { Ok(index) }
+        let is_large = index.file.is_some() && index.unwritten_bytes() > index.share.bytes_max() / CACHE_PART;
+        if is_large && self.check_disk(&topic).is_ok() { self.move_to_file(who, topic, index).await } else { Ok(index) }
     }
 
     /// Moves the entries in memory to the file. Its future must not be dropped. An error empties the index.
     async fn move_to_file(
         self: Arc<Self>,
+        who: Principal,
         topic: Arc<Topic>,
         mut index: LockedIndex,
     ) -> Result<LockedIndex, QueryCause> {
@@ -259,7 +330,7 @@ impl KeyIndexes {
             let file = index.file.take().map_or_else(|| this.create_file(index.share.bytes_max()), Ok);
             (file.and_then(|file| index.move_entries(this.processors.engine(), file)), index)
         };
-        let (written, mut index) = self.processors.slices(&self.builder).run(write).await;
+        let (written, mut index) = self.processors.slices(&who).run(write).await;
         let written = written.map_err(|error| QueryCause::of_index(topic.name(), error));
         match written.and_then(|()| self.count_memory(&topic, &mut index)) {
             Ok(()) => Ok(index),

@@ -1,39 +1,31 @@
-//! The lines of a response, on their way from a query's task to the client. A client that takes none holds the query back.
+//! The lines of a response, on their way from a query's task to the client. Each client is checked by itself, also in a shared run.
+
+mod sender;
+mod viewer;
 
 use std::future::pending;
-use std::mem;
-use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
-use levada_api::{SqlChunk, SqlLine};
+use levada_api::SqlChunk;
 use levada_engine::EngineHandle;
 use levada_model::{Denied, ModuleName, Operation, Principal, Resource, TopicName};
-use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, timeout_at};
+use levada_processors::WriterLag;
 
 use crate::error::{QueryCause, QueryError};
+use crate::run::ChunkSize;
+pub(crate) use sender::LineSender;
+pub(crate) use viewer::Viewer;
 
-/// A chunk is sent when it has so many lines, or so many bytes.
+/// A chunk is full when it has so many lines, or so many bytes.
 const CHUNK_LINES: usize = 999;
 const CHUNK_BYTES: usize = 256 << 10;
-/// So a client gets a `progress` line at least every 10 s.
-const SILENCE_MAX: Duration = Duration::from_secs(9);
-/// The shortest time between two of them that come without other lines.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The lines of a response to SQL. Dropping it ends the query.
+/// The lines of a response to SQL. Dropping it leaves the query, which ends unless it is shared.
 pub struct SqlLines {
     first: Option<SqlChunk>,
-    query: Option<RunningQuery>,
-}
-
-struct RunningQuery {
     is_push: bool,
-    permissions: Arc<Permissions>,
-    chunks: mpsc::Receiver<SqlChunk>,
-    /// None after the task has ended.
-    failure: Option<oneshot::Receiver<QueryError>>,
+    /// None without a query, and after its end.
+    viewer: Option<Box<Viewer>>,
 }
 
 /// What a query needs for as long as it runs.
@@ -46,55 +38,15 @@ pub(crate) struct Permissions {
     pub(crate) is_partial: bool,
 }
 
-/// The end of the lines that a query's task has.
-pub(crate) struct LineSender {
-    pub(crate) chunks: mpsc::Sender<SqlChunk>,
-    pub(crate) chunk: SqlChunk,
-    /// It is true of the lines up to now.
-    pub(crate) progress: Progress,
-    sent: (Instant, Progress),
-    permissions: Arc<Permissions>,
-    /// The size at which the next chunk is sent. It follows the quota of the client.
-    chunk_bytes: usize,
-}
-
-/// The members of a `progress` line.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub(crate) struct Progress {
-    pub(crate) read: u64,
-    pub(crate) lag: u64,
-    pub(crate) cursor: Option<String>,
-}
-
 impl SqlLines {
     /// A response that is complete.
     pub(crate) fn complete(chunk: SqlChunk) -> Self {
-        Self { first: Some(chunk), query: None }
+        Self { first: Some(chunk), is_push: false, viewer: None }
     }
 
-    /// A response that a task continues. The task sends its error before it drops its lines.
-    pub(crate) fn of_query(
-        mut first: SqlChunk,
-        is_push: bool,
-        progress: Progress,
-        permissions: Arc<Permissions>,
-    ) -> (Self, LineSender, oneshot::Sender<QueryError>) {
-        if progress.cursor.is_some() {
-            first.push(&progress.line());
-        }
-        let (sender, chunks) = mpsc::channel(1);
-        let (fail, failure) = oneshot::channel();
-        let sent = (Instant::now(), progress.clone());
-        let lines = Self {
-            first: Some(first),
-            query: Some(RunningQuery { is_push, permissions: permissions.clone(), chunks, failure: Some(failure) }),
-        };
-        let chunk_bytes = permissions.chunk_bytes();
-        (
-            lines,
-            LineSender { chunks: sender, chunk: SqlChunk::default(), progress, sent, permissions, chunk_bytes },
-            fail,
-        )
+    /// A response that a run continues.
+    pub(crate) fn of_query(first: SqlChunk, is_push: bool, viewer: Viewer) -> Self {
+        Self { first: Some(first), is_push, viewer: Some(Box::new(viewer)) }
     }
 
     /// The next lines, at least one. None after the last ones, and after an error. If the future is dropped, no line is lost.
@@ -102,47 +54,47 @@ impl SqlLines {
         if let Some(first) = self.first.take() {
             return Some(Ok(first));
         }
-        let query = self.query.as_mut()?;
-        let error = match query.chunks.recv().await {
-            // No line outlives the permission, however long it has waited.
-            Some(chunk) => match query.permissions.check() {
-                Ok(()) => return Some(Ok(chunk)),
-                Err(denied) => query.permissions.error(denied.into()),
-            },
-            None => query.failure.take()?.try_recv().ok()?,
+        let viewer = self.viewer.as_mut()?;
+        let permissions = viewer.permissions.clone();
+        let next = tokio::select! {
+            biased;
+            next = viewer.next() => next,
+            denied = permissions.until_denied() => Err(denied),
         };
-        self.query = None;
-        Some(Err(error))
+        // No line outlives the permission, however long it has waited.
+        let cause = match next.transpose()?.and_then(|chunk| permissions.check().map(|()| chunk).map_err(Into::into)) {
+            Ok(chunk) => return Some(Ok(chunk)),
+            Err(cause) => cause,
+        };
+        self.viewer = None;
+        Some(Err(permissions.error(cause)))
     }
 
     /// Returns when the query has failed, for a client that cannot take lines now. The lines that wait are dropped.
     pub async fn failure(&mut self) -> QueryError {
-        let Some(query) = &mut self.query else { return pending().await };
-        let RunningQuery { permissions, failure, .. } = query;
-        let failed = match failure {
-            Some(failure) => failure.await.ok(),
-            None => None,
+        let Some(viewer) = &self.viewer else { return pending().await };
+        let cause = tokio::select! {
+            biased;
+            // A run that has ended well may have lines that the client has not taken.
+            Some(cause) = viewer.member.failure() => cause,
+            denied = viewer.permissions.until_denied() => denied,
         };
-        *failure = None;
-        let error = match failed {
-            Some(error) => error,
-            // The task has ended, but the client does not have all its lines yet.
-            None => permissions.error(permissions.until_denied().await),
-        };
-        (self.first, self.query) = (None, None);
+        let error = viewer.permissions.error(cause);
+        self.first = None;
+        self.viewer = None;
         error
     }
 
     /// Whether they are those of a push query, which continue until the client leaves.
     #[must_use]
     pub fn is_push(&self) -> bool {
-        self.query.as_ref().is_some_and(|query| query.is_push)
+        self.is_push && self.viewer.is_some()
     }
 
     /// The topics that the query reads; none without a query.
     #[must_use]
     pub fn topics(&self) -> &[TopicName] {
-        self.query.as_ref().map_or(&[], |query| &query.permissions.topics)
+        self.viewer.as_ref().map_or(&[], |viewer| &viewer.permissions.topics)
     }
 }
 
@@ -164,52 +116,15 @@ impl Permissions {
         QueryError { cause, position: None, is_partial: self.is_partial }
     }
 
-    fn chunk_bytes(&self) -> usize {
-        self.engine.access().meter(&self.who).limit_read(CHUNK_BYTES)
-    }
-}
-
-impl LineSender {
-    pub(crate) fn is_full(&self) -> bool {
-        self.chunk.len() >= CHUNK_LINES || self.chunk.as_bytes().len() >= self.chunk_bytes
+    /// The warning after a wait for the writers that has timed out. It names only a processor that the principal may see.
+    pub(crate) fn writer_warning(&self, lag: &WriterLag) -> String {
+        let is_visible =
+            self.engine.check_access(&self.who, Operation::Describe, Resource::Processor(&lag.processor)).is_ok();
+        let writer = if is_visible { lag.to_string() } else { "a processor that writes a source is behind".to_owned() };
+        format!("the result may lack the effect of earlier writes: {writer}")
     }
 
-    /// Sends the lines, if there are any, with the progress after them.
-    pub(crate) async fn flush(&mut self) {
-        if !self.chunk.is_empty() || self.progress_at() <= Instant::now() {
-            self.chunk.push(&self.progress.line());
-            self.send().await;
-        }
-    }
-
-    /// Sends the lines as they are. Waits while the client has not taken the last ones.
-    pub(crate) async fn send(&mut self) {
-        // Without a client, the task is about to end.
-        let _ = self.chunks.send(mem::take(&mut self.chunk)).await;
-        self.sent = (Instant::now(), self.progress.clone());
-        self.chunk_bytes = self.permissions.chunk_bytes();
-    }
-
-    /// Sends `progress` lines until the work is done.
-    pub(crate) async fn during<T>(&mut self, work: impl Future<Output = T>) -> T {
-        let mut work = pin!(work);
-        loop {
-            match timeout_at(self.progress_at(), &mut work).await {
-                Ok(done) => return done,
-                // The work may have a turn for a slice, so it must not wait for the client.
-                Err(_) if self.chunks.capacity() == 0 => self.sent.0 = Instant::now(),
-                Err(_) => self.flush().await,
-            }
-        }
-    }
-
-    fn progress_at(&self) -> Instant {
-        self.sent.0 + if self.sent.1 == self.progress { SILENCE_MAX } else { PROGRESS_INTERVAL }
-    }
-}
-
-impl Progress {
-    fn line(&self) -> SqlLine {
-        SqlLine::Progress { read: self.read, lag: self.lag, cursor: self.cursor.clone() }
+    pub(crate) fn chunk_size(&self) -> ChunkSize {
+        ChunkSize { lines: CHUNK_LINES, bytes: self.engine.access().meter(&self.who).limit_read(CHUNK_BYTES) }
     }
 }

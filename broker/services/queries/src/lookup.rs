@@ -11,7 +11,7 @@ use levada_threads::run_schema_work;
 use tokio::time::timeout;
 
 use crate::error::QueryCause;
-use crate::key_index::{KeyForm, Place};
+use crate::key_index::{IndexForm, KeyForm, Place, Wanted};
 use crate::service::QueryService;
 
 /// The last committed record of a key, as a read of one record; none if the key is missing or deleted. A key with a schema may be
@@ -45,10 +45,13 @@ async fn find(
     key: Vec<u8>,
 ) -> Result<Option<Fetched>, QueryCause> {
     let keys = [service.indexes.hasher.hash(&key)];
+    let of_index = IndexForm::of_keys(form.clone());
     let mut removed = None;
     loop {
-        let found =
-            timeout(Duration::from_millis(SQL_INDEX_WAIT_MS), service.indexes.find(who, topic, form, Some(&keys)));
+        let found = timeout(
+            Duration::from_millis(SQL_INDEX_WAIT_MS),
+            service.indexes.find(who, topic, &of_index, Wanted::Keys(&keys)),
+        );
         let Ok(found) = found.await else {
             return Err(QueryCause::Busy(format!("the key index of {} is being built; try again", topic.name())));
         };

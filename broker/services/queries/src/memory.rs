@@ -35,6 +35,11 @@ impl Memory {
         self.0.bytes_max() / SQL_QUERY_MEMORY_PART
     }
 
+    /// Whether there is room for what only saves work.
+    pub(crate) fn is_half_free(&self) -> bool {
+        self.0.used_bytes() <= self.0.bytes_max() / 2
+    }
+
     /// The bytes in use, and the limit.
     pub(crate) fn usage(&self) -> (u64, u64) {
         (self.0.used_bytes() as u64, self.0.bytes_max() as u64)
@@ -48,6 +53,11 @@ impl Share {
 
     pub(crate) fn bytes_max(&self) -> usize {
         self.bytes_max
+    }
+
+    /// Whether the queries and indexes of the node, or those of its principal, have more than they may.
+    pub(crate) fn is_exceeded(&self) -> bool {
+        self.held.budget().is_exceeded()
     }
 
     /// Sets the size. While the memory of the node is full, it calls `free`, which returns whether it has freed some.

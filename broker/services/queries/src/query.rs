@@ -1,9 +1,10 @@
-//! Bounded and push queries. Each one is a task that runs the documents of its plan in memory, in *rounds*: a round notes the ends
+//! Bounded and push queries. Each run is a task that runs the documents of its plan in memory, in *rounds*: a round notes the ends
 //! of the sources, and reads up to them. A bounded query has one round.
 //!
-//! Not here: what a document does with records (`levada_processors::MemoryRun`).
+//! Not here: what a document does with records (`levada_processors::MemoryRun`), and how viewers take the lines (`run`).
 
 mod columns;
+mod costs;
 mod cursor;
 mod omissions;
 mod once;
@@ -11,149 +12,133 @@ mod partition_feed;
 mod results;
 mod sources;
 mod stages;
+mod start;
 mod table_scan;
 
-use std::collections::HashSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_api::{SqlColumns, SqlKind, SqlLine};
+use levada_api::SqlLine;
 use levada_engine::{FetchError, Place};
-use levada_model::TopicName;
-use levada_processors::{ProcessorError, ProcessorSpec, to_spec};
-use levada_sql::limits::{SQL_WAIT_MS, SQL_WAIT_MS_MAX};
-use levada_sql::plan::QueryPlan;
-use levada_threads::{CpuWork, boxed, run_for, spawn_task};
-use tokio::runtime::Handle;
-use tokio::sync::oneshot;
+use levada_sql::limits::{SQL_BACKLOG_BYTES_MAX, SQL_IDLE_RUN_MS, SQL_LONE_ROWS_BYTES_MAX};
+use levada_threads::{CpuWork, run_for};
+use tokio::time::timeout;
 
-use crate::error::{QueryCause, QueryError};
-use crate::lines::{LineSender, Permissions, SqlLines};
+use crate::error::QueryCause;
+use crate::lines::{LineSender, Permissions};
 use crate::memory::Share;
-use crate::script::Script;
+use crate::prepared::Prepared;
+use crate::run::Run;
 use crate::service::QueryService;
+pub(crate) use costs::explain;
 use results::Results;
 use stages::Stages;
+pub(crate) use start::start;
 
-/// A query that runs.
+/// The lines for slow viewers take at most this part (1/N) of a query's memory.
+const BACKLOG_PART: usize = 8;
+
+/// What the task of a run works with.
 struct Query {
     service: Arc<QueryService>,
+    run: Arc<Run>,
+    /// Those of the only viewer, or what all viewers of a shared run have in common.
+    permissions: Arc<Permissions>,
     stages: Stages,
     results: Results,
     lines: LineSender,
-    is_push: bool,
     /// The causes for which it has sent a warning.
     warned: Vec<String>,
     share: Share,
-    _place: Place,
-}
-
-/// Checks the permissions, and starts the task. A stream that begins at its end has all records that are stored after this returns.
-#[boxed]
-pub(crate) async fn start(
-    service: &Arc<QueryService>,
-    script: &mut Script,
-    plan: QueryPlan,
-    slips: Vec<String>,
-) -> Result<SqlLines, QueryCause> {
-    let specs = plan.stages.iter().map(|stage| to_spec(&stage.document, String::new()));
-    let specs = specs.collect::<Result<Vec<_>, _>>().map_err(ProcessorError::Document)?;
-    let permissions = Arc::new(permissions(service, script, &plan, &specs));
-    permissions.check().map_err(|denied| service.engine.access().reject(denied))?;
-    tokio::select! {
-        biased;
-        lines = start_task(service, script, (plan, specs), slips, permissions.clone()) => lines,
-        denied = permissions.until_denied() => Err(permissions.error(denied).cause),
-    }
-}
-
-/// It may wait for the writers of the sources.
-async fn start_task(
-    service: &Arc<QueryService>,
-    script: &mut Script,
-    (plan, specs): (QueryPlan, Vec<ProcessorSpec>),
-    slips: Vec<String>,
-    permissions: Arc<Permissions>,
-) -> Result<SqlLines, QueryCause> {
-    let place = service.take_place(&script.who)?;
-    let request = &script.request;
-    let share = service.indexes.memory.for_query(&script.who);
-    let wait = Duration::from_millis(request.wait_ms.unwrap_or(SQL_WAIT_MS).min(SQL_WAIT_MS_MAX));
-    let mut stages = Stages::new(service, &permissions, (&plan, specs), wait, share.bytes_max()).await?;
-    stages.sources.open(request.cursor.as_deref()).await?;
-
-    let (columns, warnings) = columns::describe(service, &script.who, &plan).await?;
-    let kind = if plan.is_table { SqlKind::Table } else { SqlKind::Stream };
-    let mut first = std::mem::take(&mut script.lines);
-    first.push(&SqlLine::Columns(SqlColumns { kind, columns, push: plan.is_push, resumed: request.cursor.is_some() }));
-    // A query can read one source in several places.
-    let mut seen = HashSet::new();
-    for detail in slips.into_iter().chain(warnings).filter(|detail| seen.insert(detail.clone())) {
-        first.push(&SqlLine::Warning { detail });
-    }
-
-    let (response, lines, fail) = SqlLines::of_query(first, plan.is_push, stages.progress(), permissions.clone());
-    let service = service.clone();
-    let results = Results::new(&plan, request.interval_ms);
-    let query =
-        Query { service, stages, results, lines, is_push: plan.is_push, warned: Vec::new(), share, _place: place };
-    spawn_task(&Handle::current(), query.run_while_wanted(permissions, fail));
-    Ok(response)
-}
-
-fn permissions(service: &QueryService, script: &Script, plan: &QueryPlan, specs: &[ProcessorSpec]) -> Permissions {
-    let mut topics: Vec<TopicName> = Vec::new();
-    for source in specs.iter().flat_map(|spec| &spec.sources) {
-        if plan.sources.iter().any(|named| named.topic == source.topic.as_str()) && !topics.contains(&source.topic) {
-            topics.push(source.topic.clone());
-        }
-    }
-    Permissions {
-        engine: service.engine.clone(),
-        who: script.who.clone(),
-        topics: topics.into(),
-        modules: specs.iter().flat_map(ProcessorSpec::modules).map(|module| module.name.clone()).collect(),
-        is_partial: script.is_partial,
-    }
+    /// While it scans or keeps state.
+    place: Option<Place>,
 }
 
 impl Query {
-    /// Runs until the query ends, the client is gone, a permission is lost, or the engine closes.
-    async fn run_while_wanted(mut self, permissions: Arc<Permissions>, fail: oneshot::Sender<QueryError>) {
-        let client = self.lines.chunks.clone();
-        let result = tokio::select! {
-            biased;
-            () = client.closed() => Ok(()),
-            denied = permissions.until_denied() => Err(denied),
-            () = permissions.engine.wait_for_image(|_| false) => Err(FetchError::Closing.into()),
-            result = self.run() => result,
-        };
-        // Its memory and its place are free before the client sees the end. A large state takes long to free.
-        run_for(&permissions.who, CpuWork::Parse, self.share.bytes(), move || drop(self)).await;
-        if let Err(cause) = result {
-            // Without a client, no error is needed.
-            let _ = fail.send(permissions.error(cause));
-        }
+    /// A stream that begins at its end has all records that are stored after this returns. It may wait for the writers of the sources.
+    async fn open(
+        service: &Arc<QueryService>,
+        prepared: &Prepared,
+        run: &Arc<Run>,
+        permissions: Arc<Permissions>,
+        cursor: Option<&str>,
+    ) -> Result<Box<Self>, QueryCause> {
+        let Prepared { plan, specs, traits, wait, interval_ms, .. } = prepared;
+        let who = &permissions.who;
+        // A viewer with a cursor is only behind, so all of them can come back at once after a restart.
+        let needs_place = !traits.is_push || traits.has_state || (traits.scans && cursor.is_none());
+        let place = if needs_place { Some(service.take_place(who).await?) } else { None };
+        let share = service.indexes.memory.for_query(who);
+        let mut stages = Stages::new(service, &permissions, (plan, specs.clone()), *wait, share.bytes_max()).await?;
+        stages.sources.open(cursor).await?;
+        let backlog_bytes_max = SQL_BACKLOG_BYTES_MAX.min(share.bytes_max() / BACKLOG_PART);
+        Ok(Box::new(Self {
+            service: service.clone(),
+            run: run.clone(),
+            lines: LineSender::new(run.clone(), permissions.clone(), stages.progress(), backlog_bytes_max),
+            permissions,
+            stages,
+            results: Results::new(plan, *interval_ms),
+            warned: Vec::new(),
+            share,
+            place,
+        }))
     }
 
-    async fn run(&mut self) -> Result<(), QueryCause> {
+    /// Runs until the query ends, the viewers are gone, a permission is lost, or the engine closes.
+    async fn run_while_wanted(mut self: Box<Self>) {
+        let service = self.service.clone();
+        let run = self.run.clone();
+        let permissions = self.permissions.clone();
+        let listed = service.runs.all.add(&run);
+        let result = {
+            let work = pin!(self.run_rounds());
+            tokio::select! {
+                biased;
+                () = until_unwanted(&service, &run) => Ok(()),
+                denied = permissions.until_denied() => Err(denied),
+                () = service.engine.wait_for_image(|_| false) => Err(FetchError::Closing.into()),
+                result = run.bill.count(work) => result,
+            }
+        };
+        // Its memory and its place are free before a viewer sees the end. A large state takes long to free.
+        Box::pin(run_for(&permissions.who, CpuWork::Parse, self.share.bytes(), move || drop(self))).await;
+        drop(listed);
+        run.end(result);
+    }
+
+    async fn run_rounds(&mut self) -> Result<(), QueryCause> {
         while !self.results.is_complete() {
-            self.run_round().await?;
-            if !self.is_push {
+            let arrived = self.run.arrived();
+            if arrived.is_some() {
+                self.stages.sources.reach_ends();
+            }
+            // The future of a round is large, and most runs wait most of the time.
+            Box::pin(self.run_round()).await?;
+            if !self.run.facts.traits.is_push {
                 break;
             }
             // A row that compaction has replaced during the scan is in the next round.
             if self.stages.sources.take_missed_rows() {
                 continue;
             }
-            self.results.catch_up(&mut self.lines).await;
-            self.results.write(&mut self.lines).await;
+            if !self.run.facts.traits.has_state {
+                self.place = None;
+            }
+            self.results.catch_up(&mut self.lines);
+            self.results.write(&mut self.lines);
             self.warn();
             self.lines.progress = self.stages.progress();
-            if !self.results.is_complete() {
-                self.lines.flush().await;
-                self.lines.during(self.stages.wait_for_news(self.results.due_at())).await;
+            if self.results.is_complete() {
+                break;
             }
+            self.lines.flush().await;
+            Box::pin(self.count_memory()).await?;
+            if let Some(arrived) = arrived {
+                self.run.admit(arrived, &self.results.waiting_lines(), self.lines.progress.clone());
+            }
+            self.wait_for_work().await;
         }
         self.warn();
         let read = self.stages.progress().read;
@@ -167,10 +152,8 @@ impl Query {
         self.lines.during(self.stages.begin_round()).await?;
         while let Some(rows) = self.lines.during(self.stages.next_rows()).await? {
             self.results.add(rows);
-            let bytes = self.stages.memory_bytes() + self.results.memory_bytes();
-            let owner = ("the query", self.stages.memory_remedy());
-            self.share.set(bytes, owner, &|| self.service.indexes.drop_oldest())?;
-            self.results.write(&mut self.lines).await;
+            self.count_memory().await?;
+            self.results.write(&mut self.lines);
             if self.results.is_complete() {
                 break;
             }
@@ -180,13 +163,64 @@ impl Query {
         Ok(())
     }
 
+    async fn wait_for_work(&mut self) {
+        let Self { run, stages, results, lines, .. } = self;
+        let work = async {
+            tokio::select! {
+                biased;
+                () = run.until_arrival() => {}
+                () = stages.wait_for_news(results.due_at()) => {}
+            }
+        };
+        lines.during(work).await;
+    }
+
+    /// The current rows only save work. So a run gives them up before it fails, and before it takes much for a single viewer.
+    async fn count_memory(&mut self) -> Result<(), QueryCause> {
+        let indexes = &self.service.indexes;
+        let needed = self.stages.memory_bytes() + self.results.memory_bytes();
+        let (mut rows, backlog) = self.run.kept_bytes();
+        let is_too_large = rows + backlog > self.share.bytes_max().saturating_sub(needed) / 2;
+        let is_costly = rows > SQL_LONE_ROWS_BYTES_MAX || !indexes.memory.is_half_free();
+        if rows > 0 && (is_too_large || (is_costly && self.run.usage().viewers <= 1)) {
+            let dropped = self.run.close();
+            run_for(&self.permissions.who, CpuWork::Parse, rows, move || drop(dropped)).await;
+            rows = 0;
+        }
+        // A backlog has a limit of its own, and must not end the run for the other viewers.
+        let bytes = (needed + rows + backlog).min(self.share.bytes_max().max(needed));
+        self.run.note_usage(bytes, self.stages.sources.read);
+        let counted = self.share.set(bytes, ("the query", self.stages.memory_remedy()), &|| indexes.drop_oldest());
+        if matches!(counted, Err(QueryCause::Busy(_))) && self.run.usage().viewers > 0 {
+            while self.share.is_exceeded() && self.service.runs.end_idle_state().await {}
+            if !self.share.is_exceeded() {
+                return Ok(());
+            }
+        }
+        counted
+    }
+
     /// Adds one warning for each new cause.
     fn warn(&mut self) {
         for (cause, detail) in self.stages.warnings() {
             if !self.warned.contains(&cause) {
+                // A later viewer waits for the writers by itself.
+                self.lines.warn(detail, cause != sources::WRITER_CAUSE);
                 self.warned.push(cause);
-                self.lines.chunk.push(&SqlLine::Warning { detail });
             }
+        }
+    }
+}
+
+/// Returns when the run has no viewer, and takes none. A run with current rows first waits for one, so that a reload costs nothing.
+async fn until_unwanted(service: &QueryService, run: &Arc<Run>) {
+    loop {
+        if run.until_idle().await {
+            let _listed = service.runs.note_idle(run);
+            let _ = Box::pin(timeout(Duration::from_millis(SQL_IDLE_RUN_MS), run.while_idle())).await;
+        }
+        if run.close_if_idle() {
+            return;
         }
     }
 }

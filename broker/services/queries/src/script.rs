@@ -25,6 +25,10 @@ pub(crate) struct Script {
 }
 
 impl Script {
+    pub(crate) fn text_of(&self, statement: &Statement) -> &str {
+        &self.request.sql[statement.span.start as usize..statement.span.end as usize]
+    }
+
     pub(crate) fn set(&mut self, start: String) {
         self.start = Some(start);
         self.lines.push(&SqlLine::Done(SqlDone { statement: "SET".to_owned(), ..SqlDone::default() }));

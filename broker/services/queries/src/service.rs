@@ -11,6 +11,7 @@ use crate::error::QueryCause;
 use crate::feed::Feeds;
 use crate::key_index::KeyIndexes;
 use crate::omission_watches::OmissionWatches;
+use crate::runs::Runs;
 
 /// The statements, queries and key indexes of a node. Its queries end when the engine closes.
 pub struct QueryService {
@@ -19,20 +20,27 @@ pub struct QueryService {
     pub(crate) indexes: Arc<KeyIndexes>,
     pub(crate) feeds: Feeds,
     pub(crate) omission_watches: OmissionWatches,
-    /// One for each running query.
-    pub(crate) places: Places,
+    pub(crate) runs: Runs,
+    /// One for each run that scans or keeps state.
+    places: Places,
 }
 
 /// Numbers for the metrics page.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QueryStats {
-    /// Bounded and push queries that run.
+    /// The runs of bounded and push queries that have a viewer.
     pub running: u64,
+    /// Their viewers.
+    pub viewers: u64,
+    /// The shared runs that wait for a viewer.
+    pub idle: u64,
+    /// The runs that count for the limit of queries.
+    pub limited: u64,
     /// The memory of queries and key indexes.
     pub memory_bytes: u64,
     /// Its limit.
     pub memory_bytes_max: u64,
-    /// Topics that have a key index.
+    /// The indexes of keys and of columns.
     pub key_indexes: u64,
 }
 
@@ -45,6 +53,7 @@ impl QueryService {
             indexes: Arc::new(KeyIndexes::new(processors.clone(), memory_bytes)),
             feeds: Feeds::new(processors.engine().clone()),
             omission_watches: OmissionWatches::default(),
+            runs: Runs::default(),
             processors,
             places: Places::new(SQL_QUERIES_MAX, "queries of this node"),
         })
@@ -56,16 +65,31 @@ impl QueryService {
         &self.feeds
     }
 
-    /// For a query, or the dry run of a schema.
-    pub(crate) fn take_place(&self, who: &Principal) -> Result<Place, QueryCause> {
-        self.places.try_take(who).map_err(|error| QueryCause::Busy(format!("{error}: end one, or try again")))
+    /// For a run, or the dry run of a schema. Runs without a viewer give up their places.
+    pub(crate) async fn take_place(&self, who: &Principal) -> Result<Place, QueryCause> {
+        loop {
+            match self.places.try_take(who) {
+                Ok(place) => return Ok(place),
+                Err(_) if self.runs.end_idle_state().await => (),
+                Err(error) => return Err(QueryCause::Busy(format!("{error}: end one, or try again"))),
+            }
+        }
     }
 
     /// Numbers for the metrics page.
     #[must_use]
     pub fn stats(&self) -> QueryStats {
         let (memory_bytes, memory_bytes_max) = self.indexes.memory.usage();
-        let running = self.places.taken() as u64;
-        QueryStats { running, memory_bytes, memory_bytes_max, key_indexes: self.indexes.count() as u64 }
+        let viewers: Vec<_> = self.runs.all.to_vec().iter().map(|run| run.usage().viewers as u64).collect();
+        let idle = viewers.iter().filter(|count| **count == 0).count() as u64;
+        QueryStats {
+            running: viewers.len() as u64 - idle,
+            viewers: viewers.iter().sum(),
+            idle,
+            limited: self.places.taken() as u64,
+            memory_bytes,
+            memory_bytes_max,
+            key_indexes: self.indexes.count() as u64,
+        }
     }
 }

@@ -28,6 +28,7 @@ use levada_sql::{Span, SqlError};
 use crate::catalog::{Catalog, Planned};
 use crate::error::QueryCause;
 use crate::service::QueryService;
+pub(crate) use lists::{QueryCosts, explain};
 
 /// The result of a statement.
 pub(crate) enum Answer {
@@ -53,7 +54,7 @@ struct Attempt<'a> {
     span: Span,
 }
 
-/// Runs the statement at `span` in `sql`, which is neither a query nor `SET`. Returns none, and changes nothing, if the metadata
+/// Runs the statement at `span` in `sql`, which is no query, `EXPLAIN` or `SET`. Returns none, and changes nothing, if the metadata
 /// have changed since its plan was made. The warnings come with the answer.
 pub(crate) async fn run(
     service: &QueryService,
@@ -86,8 +87,7 @@ pub(crate) async fn run(
         Plan::Show(kind) => attempt.show(kind).await.map(Some),
         Plan::Describe { declaration, .. } => attempt.describe(&declaration).await.map(Some),
         Plan::DescribeView(query) => Ok(Some(attempt.describe_view(&query).await)),
-        Plan::Explain(stages) => Ok(Some(lists::explain(stages))),
-        Plan::Query(_) | Plan::Set { .. } => unreachable!("the service runs these itself"),
+        Plan::Query(_) | Plan::Explain(_) | Plan::Set { .. } => unreachable!("the service runs these itself"),
     };
     Ok(answer?.map(|answer| (answer, warnings)))
 }

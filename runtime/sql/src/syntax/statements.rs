@@ -199,6 +199,21 @@ impl Statement {
         matches!(self.kind, StatementKind::Select(_))
     }
 
+    /// Whether it is `SELECT` with `EMIT`.
+    #[must_use]
+    pub fn is_push_query(&self) -> bool {
+        matches!(&self.kind, StatementKind::Select(query) if query.emit.is_some())
+    }
+
+    /// The `SELECT` of `EXPLAIN SELECT`.
+    #[must_use]
+    pub fn explained_query(&self) -> Option<&Self> {
+        match &self.kind {
+            StatementKind::Explain(inner) if inner.is_query() => Some(inner),
+            _ => None,
+        }
+    }
+
     /// Whether it is `SET`.
     #[must_use]
     pub fn is_set(&self) -> bool {

@@ -10,7 +10,7 @@ use levada_extension::CallRecord;
 use levada_model::{Offset, PartitionIndex, Timestamp};
 
 /// 128 bits of a key. No client knows the seed, so none can make two keys with one hash.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct KeyHash(u64, u64);
 
 /// Hashes keys with a random seed.
@@ -81,6 +81,11 @@ impl Entries {
 
     pub(super) fn of_key(&self, key: KeyHash) -> impl Iterator<Item = &Entry> {
         self.table.iter_hash(key.0).filter(move |entry| entry.key == key)
+    }
+
+    /// Whether this is the last record of its key in its partition.
+    pub(super) fn has(&self, place: &Place) -> bool {
+        self.of_key(place.key).any(|entry| (entry.partition, entry.offset) == place.at())
     }
 
     /// Whether the table has grown enough to pay for a pass that removes entries.

@@ -1,4 +1,5 @@
-//! The part of a key index that does not fit in memory. It has two tables: the versions of each key, and the key at each offset.
+//! The part of a key index that does not fit in memory. It has three tables: the versions of each key, the key at each offset, and
+//! the candidates for each value of its column.
 //!
 //! Every function that returns a [`FileError`] blocks. Not here: when entries go to the file (`key_index`).
 
@@ -8,17 +9,20 @@ use std::sync::{Arc, Weak};
 
 use levada_engine::EngineHandle;
 use levada_model::{Offset, PartitionIndex, give_way};
+use levada_sql::RouteValue;
 use levada_state_file::{PagedFile, file_error};
 use levada_streams::{FileError, FileWriter, StateFile};
 use levada_threads::random_id;
 use tokio::sync::oneshot;
 
+use super::column::Candidates;
 use super::entries::{Entries, Entry, KeyHash, Place};
 use super::versions::{Pass, Version, View, field};
 
 /// The first byte of a key in the file is its table.
 const VERSIONS: u8 = 0;
 const PLACES: u8 = 1;
+const CANDIDATES: u8 = 2;
 
 /// About what a new key adds to the file, and the size of a page, which a write copies to change it.
 const KEY_BYTES: u64 = 128;
@@ -53,6 +57,7 @@ struct SharedFile(Option<(PagedFile, oneshot::Sender<PagedFile>)>);
 struct Counts {
     versions: usize,
     places: usize,
+    candidates: usize,
 }
 
 /// One write of the file.
@@ -110,6 +115,56 @@ impl IndexFile {
         file.write(&mut |writer| {
             Update { writer, now, scans: &scans, dropped_ends, counts, gone: Vec::new() }.add(file, entries)
         })
+    }
+
+    /// Stores the candidates of the entries that were just [added](Self::add). When half of all have lost their place, removes these.
+    pub(super) fn add_candidates(&mut self, candidates: &Candidates, now: &View) -> Result<(), FileError> {
+        let mut new: Vec<_> = candidates.iter().collect();
+        if new.is_empty() {
+            return Ok(());
+        }
+        new.sort_unstable_by_key(|(value, place)| (*value, place.at()));
+        let must_sweep = self.counts.candidates + new.len() > 2 * self.counts.places;
+        let file = &**self.file;
+        let count = &mut self.counts.candidates;
+        file.write(&mut |writer| {
+            if must_sweep {
+                *count -= sweep_candidates(file, writer)?;
+            }
+            for (value, place) in &new {
+                give_way();
+                let at = (now.0[place.partition.0 as usize].pass, place.offset);
+                writer.set(&candidate_key(*value, at), Some(&place.key.to_bytes()))?;
+            }
+            *count += new.len();
+            Ok(())
+        })
+    }
+
+    /// Adds the candidates for some values to a list, until that has `count_max`.
+    pub(super) fn read_candidates(
+        &self,
+        values: &[RouteValue],
+        now: &View,
+        count_max: usize,
+        places: &mut Vec<Place>,
+    ) -> Result<(), FileError> {
+        for value in values {
+            let first = candidate_key(*value, (Pass(0), Offset(0)));
+            self.file.scan(&first, &mut |at, key| {
+                give_way();
+                if places.len() >= count_max || at[..9] != first[..9] {
+                    return Break(());
+                }
+                let (pass, offset) = place_in_candidate(at);
+                if let Some(partition) = now.0.iter().position(|span| span.pass == pass) {
+                    let key = KeyHash::from_bytes(field(key, 0));
+                    places.push(Place { key, partition: PartitionIndex(partition as u32), offset });
+                }
+                Continue(())
+            })?;
+        }
+        Ok(())
     }
 
     /// The rows of some keys, in the order of partitions and offsets. `later` has the entries that the file lacks.
@@ -280,6 +335,23 @@ impl Update<'_> {
     }
 }
 
+/// Removes the candidates whose places are gone, and returns their number.
+fn sweep_candidates(file: &PagedFile, writer: &mut dyn FileWriter) -> Result<usize, FileError> {
+    let mut removed = 0;
+    let mut swept = Ok(());
+    file.scan(&[CANDIDATES], &mut |at, _| {
+        give_way();
+        let mut has_place = false;
+        swept = file.get(&place_key(place_in_candidate(at)), &mut |_| has_place = true);
+        if swept.is_ok() && !has_place {
+            removed += 1;
+            swept = writer.set(at, None).map(drop);
+        }
+        if swept.is_ok() { Continue(()) } else { Break(()) }
+    })?;
+    swept.map(|()| removed)
+}
+
 fn read_versions(file: &PagedFile, key: KeyHash) -> Result<Vec<Version>, FileError> {
     let mut versions = Vec::new();
     file.get(&versions_key(key), &mut |value| versions.extend(Version::decode_all(value)))?;
@@ -298,4 +370,12 @@ fn versions_key(key: KeyHash) -> Vec<u8> {
 
 fn place_key((pass, offset): (Pass, Offset)) -> Vec<u8> {
     [&[PLACES][..], &pass.0.to_be_bytes(), &offset.0.to_be_bytes()].concat()
+}
+
+fn candidate_key(value: RouteValue, (pass, offset): (Pass, Offset)) -> Vec<u8> {
+    [&[CANDIDATES][..], &value.0.to_be_bytes(), &pass.0.to_be_bytes(), &offset.0.to_be_bytes()].concat()
+}
+
+fn place_in_candidate(key: &[u8]) -> (Pass, Offset) {
+    (Pass(u32::from_be_bytes(field(key, 9))), Offset(u64::from_be_bytes(field(key, 13))))
 }

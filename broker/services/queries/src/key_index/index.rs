@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use levada_engine::{EngineHandle, FetchError, PartitionHandle, Topic};
-use levada_model::Offset;
+use levada_model::{Offset, PartitionIndex};
 use levada_processors::StoredRecords;
+use levada_sql::limits::SQL_INDEX_COPIES_BYTES_MAX;
+use levada_sql::{RouteValue, RoutedRecord};
 use levada_streams::FileError;
 
+use super::column::Candidates;
 use super::entries::{Entries, KeyHash, KeyHasher, Place};
 use super::file::IndexFile;
 use super::form::KeyForm;
@@ -14,9 +17,14 @@ use super::versions::{Pass, Span, View};
 use crate::memory::Share;
 use crate::reader::Reader;
 
+/// The copies of records take at most this part (1/N) of an index's memory.
+const COPIES_PART: usize = 4;
+
 pub(super) struct KeyIndex {
     /// With a file, only those that are later than the file's.
     pub(super) entries: Entries,
+    /// The same for its column. Without a column, there are none.
+    pub(super) candidates: Candidates,
     pub(super) file: Option<IndexFile>,
     pub(super) partitions: Vec<IndexedPartition>,
     pub(super) share: Share,
@@ -36,18 +44,33 @@ pub(crate) struct IndexedPartition {
 
 impl KeyIndex {
     pub(super) fn new(share: Share) -> Self {
-        Self { entries: Entries::default(), file: None, partitions: Vec::new(), share, last_pass: Pass::default() }
+        let candidates = Candidates::new(SQL_INDEX_COPIES_BYTES_MAX.min(share.bytes_max() / COPIES_PART));
+        Self {
+            entries: Entries::default(),
+            candidates,
+            file: None,
+            partitions: Vec::new(),
+            share,
+            last_pass: Pass::default(),
+        }
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.entries.memory_bytes() + self.file.as_ref().map_or(0, IndexFile::memory_bytes)
+        self.unwritten_bytes() + self.file.as_ref().map_or(0, IndexFile::memory_bytes)
+    }
+
+    /// The memory that a move to the file would free.
+    pub(super) fn unwritten_bytes(&self) -> usize {
+        self.entries.memory_bytes() + self.candidates.memory_bytes()
     }
 
     /// Makes the list of partitions match the topic, and forgets what an unclean election may have taken back.
     pub(super) fn follow_partitions(&mut self, topic: &Arc<Topic>) -> Result<(), FetchError> {
         let state = topic.state_full();
-        for gone in self.partitions.extract_if(.., |it| !it.reader.is_in(&state) || it.reader.is_unclean()) {
-            self.entries.remove_partition(gone.reader.partition.index());
+        let gone: Vec<_> =
+            self.partitions.extract_if(.., |it| !it.reader.is_in(&state) || it.reader.is_unclean()).collect();
+        for gone in gone {
+            self.remove_partition(gone.reader.partition.index());
         }
         for (at, partition) in state.partitions().enumerate() {
             partition.check_available()?;
@@ -61,27 +84,42 @@ impl KeyIndex {
 
     pub(super) fn start_again(&mut self, at: usize) {
         let Reader { topic, partition, .. } = self.partitions[at].reader.clone();
-        self.entries.remove_partition(partition.index());
+        self.remove_partition(partition.index());
         self.partitions[at] = self.begin_pass(&topic, &partition);
     }
 
-    /// Whether the next [`add`](Self::add) visits all entries. With a file it never does: an entry there would become the last again.
+    /// Whether the next [`add`](Self::add) visits all entries or all candidates.
     pub(super) fn must_sweep(&self) -> bool {
-        self.file.is_none() && self.entries.has_doubled()
+        self.must_sweep_entries() || self.candidates.has_doubled()
     }
 
-    pub(super) fn add(&mut self, at: usize, records: &StoredRecords, form: &mut KeyForm, hasher: &KeyHasher) {
-        if self.must_sweep() {
+    /// With a column, `routes` has one for each record.
+    pub(super) fn add(
+        &mut self,
+        at: usize,
+        (records, routes): (&StoredRecords, &[RoutedRecord]),
+        form: &mut KeyForm,
+        hasher: &KeyHasher,
+    ) {
+        if self.must_sweep_entries() {
             self.entries
                 .remove_gone(&self.marks(PartitionHandle::log_start), &self.marks(PartitionHandle::dropped_end));
         }
+        if self.candidates.has_doubled() {
+            self.sweep_candidates();
+        }
         let partition = &mut self.partitions[at];
         partition.lost += records.damaged;
-        for record in records.batch.records().flatten() {
+        for (index, record) in records.batch.records().flatten().enumerate() {
             levada_model::give_way();
-            match form.key_of(&record) {
-                Some(key) => self.entries.insert(hasher.hash(&key), &record),
-                None => partition.keyless += 1,
+            let Some(key) = form.key_of(&record).map(|key| hasher.hash(&key)) else {
+                partition.keyless += 1;
+                continue;
+            };
+            self.entries.insert(key, &record);
+            if let Some(routed) = routes.get(index) {
+                let place = Place { key, partition: record.partition, offset: record.offset };
+                self.candidates.insert(routed.route, place, &record);
             }
         }
     }
@@ -89,10 +127,39 @@ impl KeyIndex {
     /// Moves all entries to a file, which is the index's file from then on. Blocks.
     pub(super) fn move_entries(&mut self, engine: &EngineHandle, mut file: IndexFile) -> Result<(), FileError> {
         file.check_room(engine, self.entries.len())?;
-        file.add(&self.entries, &self.view(), &self.marks(PartitionHandle::dropped_end))?;
+        self.sweep_candidates();
+        let view = self.view();
+        file.add(&self.entries, &view, &self.marks(PartitionHandle::dropped_end))?;
+        file.add_candidates(&self.candidates, &view)?;
         self.entries = Entries::default();
+        self.candidates = Candidates::new(0);
         self.file = Some(file);
         Ok(())
+    }
+
+    /// The number of candidates in memory for these values.
+    pub(super) fn candidate_count(&self, values: &[RouteValue]) -> usize {
+        values.iter().map(|value| self.candidates.of(*value).len()).sum()
+    }
+
+    /// The rows with these values, in the order of partitions and offsets. None if there are more than `count_max` candidates. Blocks
+    /// if the index has a file.
+    pub(super) fn places_with(&self, values: &[RouteValue], count_max: usize) -> Result<Option<Vec<Place>>, FileError> {
+        let in_memory = values.iter().flat_map(|value| self.candidates.of(*value));
+        let mut candidates: Vec<_> = in_memory.map(|candidate| candidate.place).take(count_max + 1).collect();
+        if let Some(file) = &self.file {
+            file.read_candidates(values, &self.view(), count_max + 1, &mut candidates)?;
+        }
+        if candidates.len() > count_max {
+            return Ok(None);
+        }
+        let mut keys: Vec<_> = candidates.iter().map(|place| place.key).collect();
+        keys.sort_unstable();
+        keys.dedup();
+        candidates.sort_unstable_by_key(Place::at);
+        let mut places = self.places_of(&keys)?;
+        places.retain(|place| candidates.binary_search_by_key(&place.at(), Place::at).is_ok());
+        Ok(Some(places))
     }
 
     /// The rows of some keys, in the order of partitions and offsets. Blocks if the index has a file.
@@ -116,6 +183,20 @@ impl KeyIndex {
             spans.push(Span { pass: *pass, offsets: reader.partition.log_start()..reader.next });
         }
         View(spans)
+    }
+
+    /// With a file it never must: an entry there would become the last again.
+    fn must_sweep_entries(&self) -> bool {
+        self.file.is_none() && self.entries.has_doubled()
+    }
+
+    fn sweep_candidates(&mut self) {
+        self.candidates.retain(&|place| self.entries.has(place));
+    }
+
+    fn remove_partition(&mut self, partition: PartitionIndex) {
+        self.entries.remove_partition(partition);
+        self.candidates.retain(&|place| place.partition != partition);
     }
 
     fn begin_pass(&mut self, topic: &Arc<Topic>, partition: &Arc<PartitionHandle>) -> IndexedPartition {

@@ -6,7 +6,7 @@ use std::mem;
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_api::SqlLine;
+use levada_api::{SqlChunk, SqlLine};
 use levada_model::Record;
 use levada_processors::SinkRecord;
 use levada_sql::plan::QueryPlan;
@@ -94,19 +94,28 @@ impl Results {
     }
 
     /// Notes that a push query has read all that is stored. The first time, it completes the current rows of a table.
-    pub(super) async fn catch_up(&mut self, lines: &mut LineSender) {
+    pub(super) fn catch_up(&mut self, lines: &mut LineSender) {
         if matches!(self.phase, Phase::CurrentRows | Phase::History) {
             self.ready.extend(mem::take(&mut self.waiting).records.into_iter().filter(|record| record.value.is_some()));
-            self.write(lines).await;
+            self.write(lines);
             self.phase = Phase::Changes;
             if !self.is_complete() {
-                lines.chunk.push(&SqlLine::CaughtUp);
+                lines.chunk_with_room().push(&SqlLine::CaughtUp);
             }
         }
     }
 
-    /// Adds the lines that are due, and sends each chunk that is full.
-    pub(super) async fn write(&mut self, lines: &mut LineSender) {
+    /// The lines of the changes that wait for the interval.
+    pub(super) fn waiting_lines(&self) -> SqlChunk {
+        let mut chunk = SqlChunk::default();
+        for record in &self.waiting.records {
+            self.push_line(record, &mut chunk);
+        }
+        chunk
+    }
+
+    /// Adds the lines that are due.
+    pub(super) fn write(&mut self, lines: &mut LineSender) {
         let is_due = self.due_at().is_some_and(|due_at| due_at <= Instant::now());
         if is_due {
             self.ready = mem::take(&mut self.waiting).records;
@@ -115,21 +124,20 @@ impl Results {
             if self.is_complete() {
                 break;
             }
-            if lines.is_full() {
-                lines.flush().await;
-            }
-            let key = self.is_table.then(|| key_text(record.key.as_deref().unwrap_or_default()));
-            match (&record.value, key) {
-                (Some(row), key) => {
-                    lines.chunk.push_row(key.as_deref(), row);
-                    self.row_count += 1;
-                }
-                (None, Some(key)) if self.phase != Phase::Rows => lines.chunk.push_delete(&key),
-                (None, _) => (),
-            }
+            self.push_line(&record, lines.chunk_with_room());
+            self.row_count += u64::from(record.value.is_some());
         }
         if is_due {
             self.sends_at = Instant::now() + self.interval;
+        }
+    }
+
+    fn push_line(&self, record: &Record, chunk: &mut SqlChunk) {
+        let key = self.is_table.then(|| key_text(record.key.as_deref().unwrap_or_default()));
+        match (&record.value, key) {
+            (Some(row), key) => chunk.push_row(key.as_deref(), row),
+            (None, Some(key)) if self.phase != Phase::Rows => chunk.push_delete(&key),
+            (None, _) => (),
         }
     }
 }

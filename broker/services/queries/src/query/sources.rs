@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use levada_engine::{StartPosition, Topic};
 use levada_extension::CallBatch;
-use levada_model::{Offset, Operation, Resource, Timestamp};
+use levada_model::{Offset, Timestamp};
 use levada_processors::{InputRole, ReadSize, WriterLag};
 use levada_streams::StreamClock;
 use tokio::sync::Notify;
@@ -20,13 +20,16 @@ use tokio::time::Instant;
 
 use super::cursor;
 use super::partition_feed::PartitionFeed;
-use super::table_scan::TableScan;
+use super::table_scan::{RowSelection, TableScan};
 use crate::error::QueryCause;
 use crate::feed::Seat;
 use crate::lines::Permissions;
 use crate::service::QueryService;
 
 pub(crate) use seats::can_route;
+
+/// The cause of the warning that a writer is behind.
+pub(super) const WRITER_CAUSE: &str = "writer";
 
 /// All topics of a query.
 pub(super) struct Sources {
@@ -91,8 +94,8 @@ pub(super) struct Source {
 pub(super) enum Begin {
     /// A stream, without the records before a time.
     Stream(StartPosition, Option<Timestamp>),
-    /// The current rows of a table, of some keys or of all.
-    CurrentRows(Option<Vec<Vec<u8>>>),
+    /// Current rows of a table.
+    CurrentRows(RowSelection),
     /// All records of the table of a stream-table join.
     History,
 }
@@ -105,7 +108,7 @@ pub(super) struct Feed {
 
 enum FeedKind {
     /// None when it has ended.
-    Scan(Option<TableScan>),
+    Scan(Option<Box<TableScan>>),
     Partition(PartitionFeed),
 }
 
@@ -206,7 +209,7 @@ impl Sources {
     pub(super) fn lag(&self) -> u64 {
         let feeds = self.feeds.iter().filter(|feed| self.sources[feed.source].role != InputRole::Copy);
         let lags = feeds.map(|Feed { source, kind }| match kind {
-            FeedKind::Scan(scan) => scan.as_ref().map_or(0, TableScan::left) as u64,
+            FeedKind::Scan(scan) => scan.as_deref().map_or(0, TableScan::left) as u64,
             // The feed of the topic does not wake the query when it passes the later offsets.
             FeedKind::Partition(feed) if feed.fed_end.is_some() && self.is_routed(*source) => {
                 feed.noted_end.0.saturating_sub(feed.reader.next.0)
@@ -230,13 +233,7 @@ impl Sources {
 
     /// Each with its cause.
     pub(super) fn warnings(&self) -> impl Iterator<Item = (String, String)> {
-        let Permissions { engine, who, .. } = &*self.permissions;
-        let lag = self.writer_lag.as_ref().map(|lag| {
-            let is_visible = engine.check_access(who, Operation::Describe, Resource::Processor(&lag.processor)).is_ok();
-            let writer =
-                if is_visible { lag.to_string() } else { "a processor that writes a source is behind".to_owned() };
-            ("writer", format!("the result may lack the effect of earlier writes: {writer}"))
-        });
+        let lag = self.writer_lag.as_ref().map(|lag| (WRITER_CAUSE, self.permissions.writer_warning(lag)));
         let counts = [
             (self.keyless, "record", "skipped, because a row of a table needs a key"),
             (self.lost, "offset", "lost to damage, or removed before the query came to them"),

@@ -20,8 +20,10 @@ use tokio::time::{Instant, sleep_until};
 use super::omissions::Omissions;
 use super::once::OnceStage;
 use super::sources::{Begin, QueryKind, Source, SourceOptions, Sources, can_route};
+use super::table_scan::RowSelection;
 use crate::error::QueryCause;
-use crate::lines::{Permissions, Progress};
+use crate::lines::Permissions;
+use crate::run::Progress;
 use crate::service::QueryService;
 
 /// The waits before a read is tried again.
@@ -151,7 +153,8 @@ impl Stages {
                 let term = RoutingTerm::of(&planned.document, source.topic.as_str());
                 let route = term.as_ref().filter(|term| can_route(&planned.document, term));
                 for role in run.roles(&source.topic) {
-                    let begin = if gives_history { Begin::History } else { begin(plan, planned, source, role) };
+                    let begin =
+                        if gives_history { Begin::History } else { begin(plan, planned, source, role, term.as_ref()) };
                     sources.push(Source {
                         stage,
                         role,
@@ -400,7 +403,7 @@ fn kind_of(plan: &QueryPlan) -> QueryKind {
 }
 
 /// The topics of the tables that streams look up, and all from which earlier stages make these tables.
-fn history_topics(plan: &QueryPlan) -> Vec<&String> {
+pub(super) fn history_topics(plan: &QueryPlan) -> Vec<&String> {
     let mut topics = Vec::new();
     for plan::Stage { document, .. } in plan.stages.iter().rev() {
         if topics.contains(&&document.sink.topic) {
@@ -415,13 +418,23 @@ fn history_topics(plan: &QueryPlan) -> Vec<&String> {
 }
 
 /// What an input of a stage gives first.
-fn begin(plan: &QueryPlan, stage: &plan::Stage, source: &SourceSpec, role: InputRole) -> Begin {
+fn begin(
+    plan: &QueryPlan,
+    stage: &plan::Stage,
+    source: &SourceSpec,
+    role: InputRole,
+    term: Option<&RoutingTerm>,
+) -> Begin {
     let read = stage.reads.iter().find(|read| read.topic == source.topic.as_str());
     let bounds = read.and_then(|read| plan.sources.get(read.source?));
     match role {
         InputRole::Right | InputRole::Copy => Begin::History,
         InputRole::All if read.is_some_and(|read| read.is_table) => {
-            Begin::CurrentRows(bounds.and_then(|it| it.keys.clone()))
+            Begin::CurrentRows(match (bounds.and_then(|it| it.keys.clone()), term) {
+                (Some(keys), _) => RowSelection::Keys(keys),
+                (None, Some(term)) => RowSelection::Term(term.clone()),
+                (None, None) => RowSelection::All,
+            })
         }
         InputRole::All | InputRole::Left => {
             Begin::Stream(source.start, bounds.and_then(|it| it.time_from).map(Timestamp))

@@ -4,22 +4,33 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use levada_engine::Topic;
-use levada_extension::{CallBatch, SectionWriter};
+use levada_extension::{CallBatch, CallSection, SectionWriter};
 use levada_model::Principal;
 use levada_processors::ReadSize;
+use levada_sql::RoutingTerm;
 
 use crate::error::QueryCause;
-use crate::key_index::{IndexedPartition, KeyForm, KeyHasher, Place, PlacePages, Snapshot};
+use crate::key_index::{IndexForm, IndexedPartition, KeyForm, KeyHasher, Place, PlacePages, Snapshot, Wanted};
 use crate::service::QueryService;
 
 /// Two records that are further apart get a read each.
 const GAP_OFFSETS_MAX: u64 = 256;
 
+/// The rows of a table that can pass the `WHERE` of a query.
+pub(super) enum RowSelection {
+    All,
+    Keys(Vec<Vec<u8>>),
+    /// An index of the term's column finds them.
+    Term(RoutingTerm),
+}
+
 /// The records of a table that are still to be read.
 pub(super) struct TableScan {
     who: Principal,
     topic: Arc<Topic>,
-    form: KeyForm,
+    form: IndexForm,
+    /// The records that the index has given itself.
+    copies: VecDeque<CallSection>,
     places: VecDeque<Place>,
     /// The places after those, if the index has a file.
     pages: Option<PlacePages>,
@@ -31,17 +42,27 @@ pub(super) struct TableScan {
 }
 
 impl TableScan {
-    /// A scan of some keys, or of all. Also returns the positions after its records.
+    /// Also returns the positions after its records.
     pub(super) async fn new(
         service: &QueryService,
         who: &Principal,
         topic: &Arc<Topic>,
         form: KeyForm,
-        keys: Option<&[Vec<u8>]>,
+        selection: &RowSelection,
         is_bounded: bool,
     ) -> Result<(Self, Vec<IndexedPartition>), QueryCause> {
-        let hashes: Option<Vec<_>> = keys.map(|keys| keys.iter().map(|key| service.indexes.hasher.hash(key)).collect());
-        let Snapshot { places, pages, partitions } = service.indexes.find(who, topic, &form, hashes.as_deref()).await?;
+        let hashes: Vec<_>;
+        let (form, wanted) = match selection {
+            RowSelection::All => (IndexForm::of_keys(form), Wanted::All),
+            RowSelection::Keys(keys) => {
+                hashes = keys.iter().map(|key| service.indexes.hasher.hash(key)).collect();
+                (IndexForm::of_keys(form), Wanted::Keys(&hashes))
+            }
+            RowSelection::Term(RoutingTerm { column, values }) => {
+                (IndexForm::with_column(&service.engine, topic, form, column), Wanted::Values(values))
+            }
+        };
+        let Snapshot { places, pages, copies, partitions } = service.indexes.find(who, topic, &form, wanted).await?;
         let topic = topic.clone();
         let places = places.into();
         Ok((
@@ -49,6 +70,7 @@ impl TableScan {
                 who: who.clone(),
                 topic,
                 form,
+                copies: copies.into(),
                 places,
                 pages,
                 removed: Vec::new(),
@@ -61,11 +83,13 @@ impl TableScan {
 
     /// About how many rows are left.
     pub(super) fn left(&self) -> usize {
-        self.places.len() + self.pages.as_ref().map_or(0, PlacePages::left)
+        let copies: usize = self.copies.iter().map(|section| section.record_count as usize).sum();
+        copies + self.places.len() + self.pages.as_ref().map_or(0, PlacePages::left)
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        (self.places.capacity() + self.removed.capacity()) * size_of::<Place>()
+        let copies: usize = self.copies.iter().map(|section| section.records.len()).sum();
+        copies + (self.places.capacity() + self.removed.capacity()) * size_of::<Place>()
     }
 
     /// Whether the scan of a push query has left out rows, because their records were removed.
@@ -79,6 +103,9 @@ impl TableScan {
         service: &QueryService,
         size: ReadSize,
     ) -> Result<Option<CallBatch>, QueryCause> {
+        if let Some(section) = self.copies.pop_front() {
+            return Ok(Some(CallBatch { moment: service.engine.moment(None), sections: vec![section] }));
+        }
         if self.places.is_empty() && !self.removed.is_empty() {
             self.find_again(service).await?;
         }
@@ -107,11 +134,11 @@ impl TableScan {
         let count = self.places.partition_point(|place| place.at() < (first.partition, stored.next));
         let places: Vec<_> = self.places.drain(..count).collect();
         let moment = stored.batch.moment;
-        let mut form = self.form.clone();
+        let mut form = self.form.keys.clone();
         let indexes = service.indexes.clone();
         let select = move || select(&stored.batch, places, &mut form, &indexes.hasher);
         let (wanted, removed) =
-            if self.form.decodes() { service.processors.slices(&self.who).run(select).await } else { select() };
+            if self.form.keys.decodes() { service.processors.slices(&self.who).run(select).await } else { select() };
         match self.is_bounded {
             true => self.removed.extend(removed),
             false => self.has_missed_rows |= !removed.is_empty(),
@@ -124,7 +151,7 @@ impl TableScan {
     /// Continues with the later records of the keys whose records were removed. A key that has none is left out.
     async fn find_again(&mut self, service: &QueryService) -> Result<(), QueryCause> {
         let keys: Vec<_> = self.removed.iter().map(|place| place.key).collect();
-        let found = service.indexes.find(&self.who, &self.topic, &self.form, Some(&keys)).await?;
+        let found = service.indexes.find(&self.who, &self.topic, &self.form, Wanted::Keys(&keys)).await?;
         let removed = std::mem::take(&mut self.removed);
         let is_new = |place: &Place| removed.binary_search_by_key(&place.at(), Place::at).is_err();
         self.places = found.places.into_iter().filter(is_new).collect();

@@ -25,6 +25,14 @@ struct List {
     rows: Vec<String>,
 }
 
+/// What `EXPLAIN` says about a whole `SELECT`, in the row of its last stage.
+pub(crate) struct QueryCosts {
+    /// Whether it is routed, indexed and shared, with a line for each.
+    pub(crate) cost: String,
+    /// Statements that avoid a scan for each value of a parameter.
+    pub(crate) advice: Option<String>,
+}
+
 impl Attempt<'_> {
     pub(super) async fn show(&self, kind: ShowKind) -> Result<Answer, QueryCause> {
         let list: fn(&Catalog<'_>) -> List = match kind {
@@ -88,18 +96,31 @@ impl Attempt<'_> {
     }
 }
 
-pub(super) fn explain(mut stages: Vec<Stage>) -> Answer {
+pub(crate) fn explain(mut stages: Vec<Stage>, costs: Option<QueryCosts>) -> Answer {
     // Bounded and push queries have no sink of their own, and no dead letters.
     if stages.last().is_some_and(|last| TopicName::new(&last.document.sink.topic).is_ok_and(|sink| !sink.is_internal()))
     {
         name_dead_letter_topics(&mut stages);
     }
-    let mut list = List::new(&[("processor", STRING), ("document", "JSON"), ("plan", STRING)]);
-    for stage in stages {
+    let mut list = List::new(&[
+        ("processor", STRING),
+        ("document", "JSON"),
+        ("plan", STRING),
+        ("cost", STRING),
+        ("advice", STRING),
+    ]);
+    for (index, stage) in stages.iter().enumerate() {
         // As text, so that the fields keep their order, and a config its digits.
         let document = serde_json::to_string(&stage.once.is_none().then_some(&stage.document))
             .expect("plain data has a JSON form");
-        list.add_json(vec![json!(stage.name).to_string(), document, json!(stage.relations).to_string()]);
+        let costs = if index + 1 == stages.len() { costs.as_ref() } else { None };
+        list.add_json(vec![
+            json!(stage.name).to_string(),
+            document,
+            json!(stage.relations).to_string(),
+            json!(costs.map(|costs| &costs.cost)).to_string(),
+            json!(costs.and_then(|costs| costs.advice.as_ref())).to_string(),
+        ]);
     }
     list.into()
 }

@@ -10,7 +10,7 @@ use crate::error::QueryCause;
 use crate::key_index::KeyForm;
 use crate::query::cursor;
 use crate::query::partition_feed::PartitionFeed;
-use crate::query::table_scan::TableScan;
+use crate::query::table_scan::{RowSelection, TableScan};
 use crate::reader::Reader;
 
 impl Sources {
@@ -37,15 +37,14 @@ impl Sources {
         }
         let readers = match begin {
             Begin::Stream(start, time) if !is_open => self.stream_readers(topic, *start, *time).await?,
-            Begin::CurrentRows(keys) if !is_open => {
+            Begin::CurrentRows(selection) if !is_open => {
                 let is_bounded = self.options.kind == QueryKind::Bounded;
                 let form =
                     if *reads_stored_keys { KeyForm::default() } else { KeyForm::decoded(&self.service.engine, topic) };
                 let (scan, partitions) =
-                    TableScan::new(&self.service, &self.permissions.who, topic, form, keys.as_deref(), is_bounded)
-                        .await?;
-                self.feeds.push(Feed { source: index, kind: FeedKind::Scan(Some(scan)) });
-                if keys.is_none() {
+                    TableScan::new(&self.service, &self.permissions.who, topic, form, selection, is_bounded).await?;
+                self.feeds.push(Feed { source: index, kind: FeedKind::Scan(Some(Box::new(scan))) });
+                if !matches!(selection, RowSelection::Keys(_)) {
                     self.keyless += partitions.iter().map(|partition| partition.keyless).sum::<u64>();
                 }
                 self.lost += partitions.iter().map(|partition| partition.lost).sum::<u64>();
@@ -64,6 +63,10 @@ impl Sources {
                 new.iter().map(|partition| Reader::new(topic, partition, partition.log_start())).collect()
             }
         };
+        // A push query stays for long, and its selection can be large.
+        if let Begin::CurrentRows(selection) = &mut self.sources[index].begin {
+            *selection = RowSelection::All;
+        }
         self.add_readers(index, readers);
         Ok(())
     }

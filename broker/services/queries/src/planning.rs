@@ -1,0 +1,81 @@
+//! Plans one statement of a request, in a slice. Not here: what the planner sees (`catalog`).
+
+use std::sync::Arc;
+
+use levada_model::Principal;
+use levada_replication::RELEASE_4_LEVEL;
+use levada_sql::plan::{Plan, Settings, topics_to_sample};
+use levada_sql::syntax::Statement;
+use levada_threads::boxed;
+
+use crate::catalog::{self, Catalog, Planned};
+use crate::error::QueryCause;
+use crate::sample::sample_if_readable;
+use crate::script::Script;
+use crate::service::QueryService;
+
+impl QueryService {
+    /// Plans with all that any node has declared before the call. The plan comes with the warnings about the statement's text.
+    pub(crate) async fn plan(
+        &self,
+        script: &Script,
+        statement: &Arc<Statement>,
+    ) -> Result<(Planned, Vec<String>), QueryCause> {
+        self.engine.catch_up().await?;
+        self.plan_with_own_image(script, statement).await
+    }
+
+    /// The same with the metadata that this node has.
+    pub(crate) async fn plan_with_own_image(
+        &self,
+        script: &Script,
+        statement: &Arc<Statement>,
+    ) -> Result<(Planned, Vec<String>), QueryCause> {
+        let fields = self.sampled_fields(&script.who, statement).await;
+        let engine = self.engine.clone();
+        let who = script.who.clone();
+        let request = script.request.clone();
+        let statement = statement.clone();
+        let set = script.start.clone();
+        let plan = move || {
+            let params = &request.params;
+            let start = request.from.clone();
+            let idle_ms = request.idle_ms;
+            let has_older_node = engine.image().nodes.feature_level() < RELEASE_4_LEVEL;
+            let settings =
+                Settings { params, start, idle_ms, now_ms: engine.now().0, sampled_fields: &fields, has_older_node };
+            let planned = catalog::plan(&engine, &who, &statement, &settings)?;
+            // `SET` does not apply to a bounded query, which would have no row after `latest`.
+            let planned = match set.filter(|_| !matches!(&planned.plan, Plan::Query(query) if !query.is_push)) {
+                Some(start) => catalog::plan(&engine, &who, &statement, &Settings { start: Some(start), ..settings })?,
+                None => planned,
+            };
+            // The holder of a ticket would take a warning about the text for missing records.
+            if who.acts_for_ticket() {
+                return Ok((planned, Vec::new()));
+            }
+            let warnings = [&statement.warnings, &statement.slips(), planned.plan.warnings()].concat();
+            Ok((planned, warnings))
+        };
+        self.processors.slices(&script.who).run(plan).await
+    }
+
+    /// See [`Settings::sampled_fields`]. A topic that cannot be read has none.
+    #[boxed]
+    async fn sampled_fields(&self, who: &Principal, statement: &Arc<Statement>) -> Vec<(String, Vec<String>)> {
+        let engine = self.engine.clone();
+        let principal = who.clone();
+        let statement = statement.clone();
+        let find = move || topics_to_sample(&statement, &Catalog::new(&engine, &principal, &engine.image()));
+        // That may have to compile a schema, or to parse views.
+        let image = self.engine.image();
+        let is_slow = !image.registry.schemas.is_empty() || catalog::has_views(&image);
+        let topics = if is_slow { self.processors.slices(who).run(find).await } else { find() };
+        let mut fields = Vec::new();
+        for topic in topics {
+            let names = sample_if_readable(self, who, &topic).await.unwrap_or_default().names;
+            fields.push((topic, names));
+        }
+        fields
+    }
+}

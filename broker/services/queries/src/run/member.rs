@@ -1,0 +1,203 @@
+//! Where one viewer is in its run, and what it gets next. Not here: its permissions, and the start of its own run (`lines`).
+
+use std::sync::Arc;
+
+use levada_api::{SqlChunk, SqlLine};
+
+use super::log::{Entry, Mark, Progress};
+use super::rows::KnownRows;
+use super::{OwnRun, Run, Sharing, State};
+use crate::error::QueryCause;
+
+const MERGED: &str = "the client took its lines too slowly for a query that it shares with others, so it got only the newest \
+    row of some keys: set interval_ms if that is enough, or take the lines faster";
+
+/// A viewer in a run. Dropping it leaves the run.
+pub(crate) struct Member {
+    run: Arc<Run>,
+    number: u64,
+    position: Position,
+    /// After the lines that the viewer has.
+    mark: Mark,
+}
+
+#[derive(Clone, Copy)]
+enum Position {
+    /// The run has not yet read all that was stored when the viewer came.
+    Waiting,
+    /// In the current rows, after the change of the mark. The viewer needs no deletion up to the change `known`.
+    Rows { known: u64 },
+    /// Before this entry of the log.
+    Log(u64),
+}
+
+/// The size at which a chunk is full.
+#[derive(Clone, Copy)]
+pub(crate) struct ChunkSize {
+    pub(crate) lines: usize,
+    pub(crate) bytes: usize,
+}
+
+/// What a viewer gets next.
+pub(crate) enum Step {
+    /// Lines that other viewers may get too.
+    Entry(Arc<Entry>),
+    /// Lines for this viewer.
+    Chunk(SqlChunk),
+    /// The viewer takes these last lines, and continues in a run of its own.
+    Leave { last: SqlChunk, own_run: OwnRun, cursor: Option<String>, known: Option<KnownRows> },
+    /// No line follows.
+    End(Option<QueryCause>),
+}
+
+impl ChunkSize {
+    pub(crate) fn is_reached(self, chunk: &SqlChunk) -> bool {
+        chunk.len() >= self.lines || chunk.as_bytes().len() >= self.bytes
+    }
+}
+
+impl Member {
+    pub(super) fn first(run: Arc<Run>, next: u64) -> Self {
+        Self { run, number: 0, position: Position::Log(next), mark: Mark::default() }
+    }
+
+    pub(super) fn waiting(run: Arc<Run>, number: u64) -> Self {
+        Self { run, number, position: Position::Waiting, mark: Mark::default() }
+    }
+
+    pub(crate) fn run(&self) -> &Arc<Run> {
+        &self.run
+    }
+
+    /// Notes where the run of a first viewer begins, before the viewer takes a step.
+    pub(crate) fn begin_at(&mut self, progress: Progress) {
+        self.mark.progress = progress;
+    }
+
+    /// Whether the viewer waits for the run to reach the ends of its topics. It gets no `progress` lines from the run meanwhile.
+    pub(crate) fn is_waiting(&self) -> bool {
+        matches!(self.position, Position::Waiting)
+    }
+
+    pub(crate) fn progress_of_run(&self) -> Progress {
+        self.run.state.lock().mark.progress.clone()
+    }
+
+    /// Waits for the next step. If the future is dropped, no line is lost.
+    pub(crate) async fn next(&mut self, size: &(dyn Fn() -> ChunkSize + Sync)) -> Step {
+        let run = self.run.clone();
+        loop {
+            // Before the step, so that no change comes in between.
+            let changed = run.for_viewers.notified();
+            if let Some(step) = self.try_step(&run, size) {
+                return step;
+            }
+            changed.await;
+        }
+    }
+
+    /// Returns when the run has ended, with its error.
+    pub(crate) async fn failure(&self) -> Option<QueryCause> {
+        self.run.until_ended().await;
+        self.run.state.lock().failure()
+    }
+
+    fn try_step(&mut self, run: &Run, size: &dyn Fn() -> ChunkSize) -> Option<Step> {
+        let mut state = run.state.lock();
+        let step = self.step(&mut state, size);
+        let frees_task = state.held_since.is_some() && !state.is_held();
+        drop(state);
+        if frees_task {
+            run.for_task.notify_waiters();
+        }
+        step
+    }
+
+    fn step(&mut self, state: &mut State, size: &dyn Fn() -> ChunkSize) -> Option<Step> {
+        if let Position::Log(next) = &mut self.position
+            && state.log.has(*next)
+        {
+            let Some(entry) = state.log.take(next) else {
+                return state.result.is_some().then(|| Step::End(state.failure()));
+            };
+            self.mark.clone_from(&entry.mark);
+            return Some(Step::Entry(entry));
+        }
+        if state.result.is_some() {
+            return Some(Step::End(state.failure()));
+        }
+        let is_stream = self.run.facts.traits.sharing == Sharing::Stream;
+        match self.position {
+            Position::Waiting if !state.is_open => Some(state.leave(SqlChunk::default(), None, None)),
+            Position::Waiting if state.admitted < self.number => None,
+            Position::Waiting if is_stream => Some(Step::Chunk(self.follow(state, SqlChunk::default()))),
+            Position::Waiting => Some(self.read_rows(state, state.rows.as_ref()?.last_change(), size())),
+            Position::Rows { known } => Some(self.read_rows(state, known, size())),
+            Position::Log(_) => Some(match self.mark.progress.cursor.take() {
+                Some(cursor) => state.leave(SqlChunk::default(), Some(cursor), None),
+                None => self.read_rows(state, self.mark.change, size()),
+            }),
+        }
+    }
+
+    /// The next of the current rows. After the last one, the viewer follows the log or leaves.
+    fn read_rows(&mut self, state: &mut State, known: u64, size: ChunkSize) -> Step {
+        let Some(rows) = state.rows.as_ref().filter(|rows| rows.has_deletions_after(self.mark.change.max(known)))
+        else {
+            let reason =
+                "the client took its lines too slowly for a query that it shares with others: run the query again";
+            return Step::End(Some(QueryCause::Busy(reason.to_owned())));
+        };
+        self.position = Position::Rows { known };
+        let mut chunk = SqlChunk::default();
+        for (change, line_type, line) in rows.after(self.mark.change, known) {
+            if !chunk.is_empty() && size.is_reached(&chunk) {
+                chunk.push(&state.mark.progress.line());
+                return Step::Chunk(chunk);
+            }
+            chunk.push_copy(line_type, line);
+            self.mark.change = change;
+        }
+        if self.mark.is_caught_up && self.run.facts.traits.sharing == Sharing::Table {
+            chunk.push(&SqlLine::Warning { detail: MERGED.to_owned() });
+            return state.leave(chunk, None, Some(rows.to_known()));
+        }
+        if !self.mark.is_caught_up {
+            chunk.push(&SqlLine::CaughtUp);
+        }
+        Step::Chunk(self.follow(state, chunk))
+    }
+
+    /// Continues at the end of the log. The chunk gets the warnings that the viewer lacks.
+    fn follow(&mut self, state: &mut State, mut chunk: SqlChunk) -> SqlChunk {
+        for detail in &state.warnings[self.mark.warnings..state.mark.warnings] {
+            chunk.push(&SqlLine::Warning { detail: detail.clone() });
+        }
+        chunk.push(&state.mark.progress.line());
+        self.mark.clone_from(&state.mark);
+        self.position = Position::Log(state.log.follow());
+        chunk
+    }
+}
+
+impl State {
+    fn leave(&self, last: SqlChunk, cursor: Option<String>, known: Option<KnownRows>) -> Step {
+        let own_run = self.own_run.clone().expect("only a run that has had two viewers loses one");
+        Step::Leave { last, own_run, cursor, known }
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        let mut state = self.run.state.lock();
+        if let Position::Log(next) = self.position {
+            state.log.unfollow(next);
+        }
+        state.viewers.remove(&self.number);
+        if let Some(payer) = state.viewers.values().next() {
+            self.run.bill.set_payer(payer);
+        }
+        drop(state);
+        self.run.for_task.notify_waiters();
+    }
+}
