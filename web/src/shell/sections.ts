@@ -85,6 +85,13 @@ export const SECTIONS: Section[] = [
     index: () => import('../pages/transactions/TransactionsPage.svelte'),
   },
   {
+    id: 'viewers',
+    title: 'Viewers',
+    icon: 'viewer',
+    needsCluster: true,
+    index: () => import('../pages/viewers/ViewersPage.svelte'),
+  },
+  {
     id: 'storage',
     title: 'Storage',
     icon: 'storage',

@@ -1,12 +1,12 @@
-//! What only the server of a node knows, and the others ask it for: its latest metric sample, and its WebSockets and event streams.
-//! A node that does not answer soon is named as missing, and fails nothing.
+//! What only the server of a node knows, and the others ask it for: its latest metric sample, its WebSockets and event streams, and
+//! its queries. A node that does not answer soon is named as missing, and fails nothing.
 
 use std::time::Duration;
 
-use levada_api::Reader;
+use levada_api::{Reader, RunningQuery};
 use levada_engine::{PeerCall, PeerMessage, PeerRejection, RELEASE_3_LEVEL};
-use levada_model::TopicName;
 use levada_model::limits::READERS_LISTED_MAX;
+use levada_model::{Principal, TopicName};
 use serde::{Deserialize, Serialize};
 
 use crate::backend::Backend;
@@ -45,12 +45,31 @@ impl ReadStreams {
     }
 }
 
+/// Asks a node for the running queries that a principal may see.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ReadQueries(pub(crate) Principal);
+
+impl PeerCall for ReadQueries {
+    const NAME: &'static str = "read-queries";
+    /// As many as a list may have, and the number of the others.
+    type Response = (Vec<RunningQuery>, u64);
+}
+
 /// All other members of the cluster by id, each with its answer, if it has given one.
 pub(crate) async fn ask_others<C: PeerCall>(backend: &Backend, call: &C) -> Vec<(u32, Option<C::Response>)> {
+    ask_others_from_level(backend, call, RELEASE_3_LEVEL).await
+}
+
+/// The same for a call that needs a feature level. Below that level, no node is asked.
+pub(crate) async fn ask_others_from_level<C: PeerCall>(
+    backend: &Backend,
+    call: &C,
+    level: u32,
+) -> Vec<(u32, Option<C::Response>)> {
     let engine = backend.processors.engine();
     let nodes = engine.image().nodes.clone();
     let mut answers =
-        if nodes.feature_level() >= RELEASE_3_LEVEL { engine.ask_others(call, ANSWER_WAIT).await } else { Vec::new() };
+        if nodes.feature_level() >= level { engine.ask_others(call, ANSWER_WAIT).await } else { Vec::new() };
     let others = nodes.members().filter(|(node, _)| *node != engine.node()).map(|(node, _)| {
         let index = answers.iter().position(|(asked, _)| *asked == node);
         (node.0, index.and_then(|index| answers.swap_remove(index).1.ok()))
@@ -64,11 +83,14 @@ pub(crate) async fn serve(state: &AppState, name: &str, message: PeerMessage) ->
     let engine = backend.processors.engine();
     match name {
         ReadSample::NAME => engine.serve(message, |ReadSample| async { state.samples().own() }).await,
+        ReadQueries::NAME => {
+            engine.serve(message, |ReadQueries(who)| async move { backend.queries.running(&who).await }).await
+        }
         _ => engine.serve(message, |call: ReadStreams| async move { call.answer(state, backend) }).await,
     }
 }
 
 /// Whether a call is for the server. All others are for the engine.
 pub(crate) fn is_for_server(name: &str) -> bool {
-    [ReadSample::NAME, ReadStreams::NAME].contains(&name)
+    [ReadSample::NAME, ReadStreams::NAME, ReadQueries::NAME].contains(&name)
 }

@@ -1,5 +1,6 @@
-<!-- @component The rows of EXPLAIN: the tree of each stage, its processor as a picture, and its document. -->
+<!-- @component The rows of EXPLAIN: the tree of each stage, its processor as a picture, and its document. The costs come first. -->
 <script lang="ts">
+  import CodeSheet from '../../components/CodeSheet.svelte';
   import Scroller from '../../components/Scroller.svelte';
   import ValueView from '../../components/ValueView.svelte';
   import { textAt, unquote } from '../../records/json';
@@ -10,7 +11,24 @@
   let { rows }: { rows: Row[] } = $props();
 
   const stages = $derived(rows.map(({ line }) => unquote(textAt(line, '/row/processor') ?? '')));
+  const cost = $derived(lastText('/row/cost'));
+  const advice = $derived(lastText('/row/advice'));
+
+  /** Only the last stage of a `SELECT` has these texts. */
+  function lastText(pointer: string): string | null {
+    return JSON.parse(textAt(rows.at(-1)?.line ?? '{}', pointer) ?? 'null') as string | null;
+  }
 </script>
+
+{#if cost}
+  <ul aria-label="Cost">
+    {#each cost.split('\n') as line, index (index)}
+      {const end = $derived(line.indexOf(':') + 1)}
+      <li><b>{line.slice(0, end)}</b>{line.slice(end)}</li>
+    {/each}
+  </ul>
+{/if}
+{#if advice}<CodeSheet title="To scan once for all values of the parameters" text={advice} />{/if}
 
 <ol class="stack" aria-label="Plan">
   {#each rows as { id, line }, index (id)}
@@ -34,7 +52,7 @@
 </ol>
 
 <style>
-  li {
+  ol > li {
     gap: 12px;
     padding-top: 12px;
     border-top: 1px solid var(--line);

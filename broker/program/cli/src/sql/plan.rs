@@ -14,14 +14,27 @@ struct Stage {
     processor: String,
     /// None for a stage that only a bounded query has.
     document: Option<Box<RawValue>>,
+    /// In the last stage of a `SELECT`: whether the query is routed, indexed and shared.
+    cost: Option<String>,
+    /// Statements that make it cheaper.
+    advice: Option<String>,
 }
 
-/// Prints the name of a stage, and below it the tree and the document.
+/// Prints the name of a stage, and below it the tree and the document. The costs of the query follow its last stage.
 pub(super) fn print_stage(row: &RawValue, printer: &mut Printer) -> io::Result<()> {
     let stage: Stage = serde_json::from_str(row.get())?;
     printer.line(format!("stage {}", stage.processor))?;
     for line in stage.plan.unwrap_or_default().lines() {
         printer.line(format!("  {line}"))?;
     }
-    stage.document.map_or(Ok(()), |document| printer.line(format!("  document: {}", document.get())))
+    if let Some(document) = stage.document {
+        printer.line(format!("  document: {}", document.get()))?;
+    }
+    for (title, text) in [("cost", stage.cost), ("to scan once for all values of the parameters", stage.advice)] {
+        if let Some(text) = text {
+            printer.line(title)?;
+            text.lines().try_for_each(|line| printer.line(format!("  {line}")))?;
+        }
+    }
+    Ok(())
 }

@@ -1,8 +1,9 @@
-//! What the broker does now: metric samples, and the readers of topics.
+//! What the broker does now: metric samples, the readers of topics, and the running queries.
 //!
 //! Not here: the totals for Prometheus (`cluster`).
 
 mod cluster_sample;
+mod queries;
 mod readers;
 mod sampler;
 
@@ -30,7 +31,11 @@ use crate::state::{AppState, Caller, OpenEngine};
 
 /// The routes of this module.
 pub(super) fn routes() -> ApiRouter {
-    ApiRouter::default().route(operation!(readers::list)).require_json().route(operation!(read_samples))
+    ApiRouter::default()
+        .route(operation!(readers::list))
+        .route(operation!(queries::list))
+        .require_json()
+        .route(operation!(read_samples))
 }
 
 /// Read the metric samples of the last 15 minutes

@@ -54,6 +54,7 @@ pub(super) const ROWS: &[Row] = &[
     ("GET /metrics", SEES_CLUSTER, Status(200)),
     ("GET /v1/cluster", SEES_CLUSTER, Status(200)),
     ("GET /v1/samples", SEES_CLUSTER, Status(200)),
+    ("GET /v1/queries", SEES_CLUSTER, Status(200)),
     ("GET /v1/readers", SEES_CLUSTER, Status(200)),
     ("POST /v1/cluster/secure", MANAGES, Status(204)),
     ("POST /v1/cluster/invitations", MANAGES, Status(201)),

@@ -12,6 +12,8 @@ pub(crate) async fn run(harness: &Harness) {
     for (path, status) in [
         ("/v1/samples", 200),
         ("/v1/samples?after=9007199254740992", 422),
+        ("/v1/queries", 200),
+        ("/v1/queries?topic=t", 400),
         ("/v1/readers", 200),
         ("/v1/readers?topic=a%20b", 400),
         ("/v1/topics/viewed/volume", 200),
