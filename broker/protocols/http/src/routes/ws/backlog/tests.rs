@@ -169,7 +169,8 @@ proptest! {
         let fetched = Fetched { from, max_records, next_offset, ..whole };
         let text = Some(TextRead::new(objects, &fetched, ByteBudget::new(0, 0).join()));
         let expected = frames_of(Read { topic: 0, fetched: fetched.clone(), text: None }, form, &credits);
-        prop_assert!(frames_of(Read { topic: 0, fetched, text }, form, &credits) == expected);
+        let frames = frames_of(Read { topic: 0, fetched, text }, form, &credits);
+        prop_assert!(frames == expected);
     }
 }
 
