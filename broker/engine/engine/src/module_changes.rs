@@ -24,7 +24,7 @@ use levada_node_context::{ANSWER_WAIT_MAX, CatchUp, Context};
 use levada_partition::FenceError;
 use levada_replication::{RELEASE_4_LEVEL, RELEASE_5_LEVEL};
 use levada_running_coordinators::{AssignorVote, Groups};
-use levada_threads::run_blocking;
+use levada_threads::{CpuWork, run_blocking, run_for};
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -123,7 +123,7 @@ impl ModuleChanges {
     ) -> Result<PutModule, ModuleError> {
         let modules = self.context.modules.clone();
         let bytes = wasm.clone();
-        let digest = run_blocking(move || ModuleDigest::of(&bytes)).await;
+        let digest = run_for(&who, CpuWork::Parse, bytes.len(), move || ModuleDigest::of(&bytes)).await;
         modules.begin_upload(digest);
         let put = self.compile_and_store(who, name, wasm, digest, activate).await;
         // If the metadata may have the version, the next start decides.

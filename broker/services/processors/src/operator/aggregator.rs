@@ -12,7 +12,6 @@ use levada_metadata::OperatorKind;
 use levada_model::{ModuleRef, Principal};
 use levada_replication::RELEASE_4_LEVEL;
 use levada_sql::{AggregatePlan, Fault, OverPlan, OverRows, SqlAggregator};
-use levada_threads::run_blocking;
 
 use crate::kinds::plan::Function;
 use crate::steps::counts::Counts;
@@ -215,10 +214,7 @@ impl LoadedAggregator {
     ) -> Result<R, String> {
         let this = self.clone();
         match &self.version {
-            None if self.source.plan.is_some() => {
-                Slices::of_tasks(&self.who).run(move || Ok(job(&*this.create()?))).await
-            }
-            None => run_blocking(move || Ok(job(&*this.create()?))).await,
+            None => Slices::of_tasks(&self.who).run(move || Ok(job(&*this.create()?))).await,
             Some((version, user)) => user
                 .run(std::slice::from_ref(version), work, move || Ok(job(&*this.create()?)))
                 .await

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use levada_metadata::Image;
 use levada_model::ProcessorName;
-use levada_threads::run_blocking;
+use levada_threads::{CpuWork, run_for};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -56,7 +56,9 @@ impl RecentFindings {
         }
         let own_image = image.clone();
         let query = query.clone();
-        let faults: Arc<[String]> = run_blocking(move || stored_faults(&own_image, &query)).await.into();
+        let planned =
+            run_for(&definition.image.owner, CpuWork::Parse, usize::MAX, move || stored_faults(&own_image, &query));
+        let faults: Arc<[String]> = planned.await.into();
         let mut all = self.1.lock();
         all.retain(|name, _| image.processors.contains_key(name));
         all.insert(

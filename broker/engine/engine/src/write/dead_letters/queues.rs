@@ -124,7 +124,9 @@ impl DeadLetters {
             self.context.access.meter(owner.principal()).check(Quota::ModuleMs)?;
         }
         let ranges: Vec<_> = runs.iter().map(|run| run.offsets.clone()).collect();
-        let reader = PartitionReader::new(&self.context, &topic, &partition, Isolation::ReadUncommitted);
+        let memory = self.context.directory.reads().of(owner.principal());
+        let reader =
+            PartitionReader::new(&self.context, &topic, &partition, Isolation::ReadUncommitted).with_memory(&memory);
         let read =
             reader.read_ranges(&pass.queues.recent, &ranges, RangeForm::Records, PORTION_BYTES, PORTION_BYTES).await?;
         let missing = missing_records(&partition, &read);

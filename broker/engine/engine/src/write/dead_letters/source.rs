@@ -120,7 +120,8 @@ async fn read_batch(
         partition.refresh().await?;
     }
     let isolation = Isolation::ReadCommitted;
-    let reader = PartitionReader::new(context, &topic, &partition, isolation);
+    let memory = context.directory.reads().of(who);
+    let reader = PartitionReader::new(context, &topic, &partition, isolation).with_memory(&memory);
     match reader.read(offsets[0], usize::MAX, 1).await {
         Ok(fetched) => {
             let count = offsets.iter().take_while(|offset| **offset < fetched.next_offset).count().max(1);
