@@ -94,6 +94,7 @@
                   <b>{entry.principal}</b>
                 </a>
               {:else}<span class="dim">unknown</span>{/if}
+              {#if entry.subject}<span class="mid">for {entry.subject}</span>{/if}
             </td>
             <td class="prose">
               {entry.action}

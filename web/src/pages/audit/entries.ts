@@ -8,6 +8,8 @@ export interface Entry {
   time: number;
   /** `null` if a login has failed. */
   principal: string | null;
+  /** The user for whom a ticket was made. */
+  subject?: string;
   credential: string | null;
   address: string | null;
   action: string;
@@ -33,6 +35,7 @@ export function matches(entry: Entry, { search = '', principal, outcome }: Entry
   if ((principal && entry.principal !== principal) || (outcome && entry.outcome !== outcome)) return false;
   const fields = [
     entry.principal,
+    entry.subject,
     entry.credential,
     entry.address,
     entry.action,

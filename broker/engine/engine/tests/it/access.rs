@@ -13,6 +13,7 @@ mod queues;
 mod quotas;
 mod registry;
 mod table;
+mod tickets;
 mod trials;
 mod waiting;
 

@@ -35,5 +35,6 @@ mod scenarios;
 mod secured;
 mod sql;
 mod teams;
+mod tickets;
 mod transactions;
 mod ws;

@@ -16,3 +16,4 @@ mod relations;
 mod schemas;
 mod shares;
 mod statements;
+mod tickets;

@@ -148,6 +148,11 @@ async fn grants_groups_quotas_and_owners_are_changed_and_shown() {
             status
         );
     }
+    let ticket =
+        broker.levada_as(&token, r#"ticket --subject ana --query q={"sql":"SELECT/**/*/**/FROM/**/out"}"#).ok();
+    for (path, status) in [("sql?name=q&", 200), ("topics/out/records?", 403)] {
+        assert_eq!(broker.status(&format!("/v1/{path}ticket={}", ticket.trim_end()), None).await, status);
+    }
     let session = broker.open_link(broker.levada_as(&token, "login-link").ok().trim_end()).await;
     assert_eq!(session.json::<serde_json::Value>().await.expect("JSON")["principal"], "a");
 }

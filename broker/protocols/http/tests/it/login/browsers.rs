@@ -119,7 +119,7 @@ async fn check_that_any_page_reads_only_its_topic(broker: &Harness, ticket: &str
     let asking = [PAGE, ("access-control-request-method", "GET"), ("access-control-request-headers", "authorization")];
     let preflight =
         broker.send(request_with(broker, Method::OPTIONS, "/v1/topics/own/records", &asking)).await.expect(200);
-    assert_eq!(preflight.header("access-control-allow-methods"), "GET,HEAD");
+    assert_eq!(preflight.header("access-control-allow-methods"), "GET,HEAD,POST");
     assert!(!preflight.headers.contains_key("access-control-allow-credentials"));
 
     let records = json!([{ "value": 1 }]);

@@ -1,0 +1,60 @@
+//! Tickets with a subject in a cluster: their feature level, their writes at any node, and the audit topic.
+
+use levada_engine::{AccessError, TicketScope};
+use levada_harness::{Cluster, simulate, to};
+use levada_model::{NodeId, TicketWrite};
+use levada_replication::{FEATURE_LEVEL, RELEASE_4_LEVEL};
+
+use super::*;
+
+fn scope_of(subject: &str) -> TicketScope {
+    let mut scope = TicketScope { subject: Some(subject.to_owned()), ..TicketScope::default() };
+    scope
+        .rights
+        .writes
+        .insert(name("t"), Arc::new(TicketWrite { key: Some(subject.to_owned()), ..TicketWrite::default() }));
+    scope
+}
+
+#[test]
+fn a_ticket_with_a_subject_waits_for_the_older_node_and_one_with_only_topics_does_not() {
+    simulate(1, async {
+        let cluster = Cluster::start_with(3, |node, options| {
+            options.cluster.feature_level = if node == 3 { RELEASE_4_LEVEL } else { FEATURE_LEVEL };
+        });
+        let cluster = cluster.await;
+        let refused = cluster.node(1).create_ticket(&operator(), scope_of("ana"), 60_000).await;
+        assert_eq!(refused.err(), Some(AccessError::OlderNode(NodeId(3))));
+        cluster.node(1).create_ticket(&operator(), vec![name("t")].into(), 60_000).await.expect("a ticket");
+    });
+}
+
+#[test]
+fn a_holder_writes_at_every_node_and_the_audit_topic_names_its_subject() {
+    simulate(1, async {
+        let cluster = Cluster::start(3).await;
+        create(&cluster.node(1), "t", &[]).await;
+        grant(&cluster.node(1), "shop", "write topic t").await;
+        let maker = log_in(&cluster.node(1), &token(&cluster.node(1), "shop", None).await.1).expect("a login");
+        for (node, subject) in [(1, "ana"), (2, "ben"), (3, "cy"), (1, "dan")] {
+            let ticket =
+                cluster.node(1).create_ticket(&maker, scope_of(subject), 60_000).await.expect("a ticket").secret;
+            let node = cluster.node(node);
+            let who = log_in(&node, &ticket).expect("a login");
+            let produced =
+                node.produce(&who, &name("t"), request(vec![record("", "v")])).await.expect("it is accepted");
+            assert_eq!(produced.records[0].as_ref().expect("it is stored").offset, None);
+            assert_denied(
+                node.produce(&who, &name("t"), request(vec![to(0, "v")])).await,
+                "a ticket writes only values",
+            );
+        }
+        let entries = audit(&cluster.node(1)).await;
+        for subject in ["ana", "dan"] {
+            let mut actions: Vec<_> =
+                entries.iter().filter(|it| it.subject.as_deref() == Some(subject)).map(|it| &it.action).collect();
+            actions.sort();
+            assert_eq!(actions, ["log in", "write"], "{entries:?}");
+        }
+    });
+}

@@ -1,0 +1,205 @@
+//! The holder of a ticket gets every route and every frame, and never sees a marker that only another customer's records have.
+
+use http::Method;
+use serde_json::{Value, json};
+
+use super::{Shop, from_page, get, open_socket, result, subscribe};
+use crate::raw::PATIENCE;
+use crate::sql::{lines, produce, run};
+
+/// In the keys, the values, the names of fields and the headers of shop 8.
+const MARKER: &str = "MARKER";
+/// Only in the key of a row of shop 7, which no query selects.
+const OWN_KEY: &str = "unselected";
+const TOPICS: [&str; 4] = ["sales", "orders", "loose", "clicks"];
+
+/// The name and the text of each query. The last ones have a warning or an error because of the other shop's records.
+const QUERIES: [(&str, &str); 9] = [
+    ("stream", "SELECT * FROM sales WHERE shop = ?"),
+    ("loose", "SELECT * FROM loose WHERE shop = ?"),
+    ("late", "SELECT n FROM sales WHERE n > 0 AND shop = ?"),
+    ("table", "SELECT n FROM orders WHERE shop = ?"),
+    ("keyed", "SELECT shop, SUM(n) AS n FROM orders WHERE shop = ? GROUP BY shop"),
+    ("joined", "SELECT a.n FROM orders a JOIN orders b ON a.id = b.id WHERE a.shop = ?"),
+    ("misspelled", "SELECT markr FROM loose WHERE shop = ?"),
+    ("warned", "SELECT n FROM sales WHERE n > 0 AND shop + 0 = ?"),
+    ("failing", "SELECT shop FROM loose WHERE LEN(REPEAT(CAST(n AS STRING), CAST(size AS INT))) > 0 AND shop + 0 = ?"),
+];
+
+/// A shop with the records of two customers, and the ticket of the first. It has each query also with `EMIT CHANGES`, as `live-NAME`.
+async fn prepare() -> (Shop, String) {
+    let shop = Shop::start().await;
+    let table =
+        "CREATE TABLE orders (id STRING PRIMARY KEY, shop INT, n INT) WITH (KAFKA_TOPIC='orders', PARTITIONS=1)";
+    lines(run(&shop.broker, table).await);
+    write_of_other(&shop).await;
+    write_own(&shop, 1).await;
+    let mut queries = serde_json::Map::new();
+    for (name, sql) in QUERIES {
+        queries.insert(name.to_owned(), json!({ "sql": sql, "params": [7] }));
+        queries.insert(
+            format!("live-{name}"),
+            json!({ "sql": format!("{sql} EMIT CHANGES"), "params": [7], "from": "earliest" }),
+        );
+    }
+    let ticket =
+        shop.ticket(json!({ "subject": "ana", "queries": queries, "writes": { "clicks": { "key": "ana" } } })).await;
+    (shop, ticket)
+}
+
+async fn write_own(shop: &Shop, n: u32) {
+    for topic in TOPICS {
+        produce(&shop.broker, topic, json!([{ "key": OWN_KEY, "value": { "shop": 7, "n": n, "size": 1 } }])).await;
+    }
+}
+
+/// A row, a row with values that no query can use, and a row that is deleted.
+async fn write_of_other(shop: &Shop) {
+    let records = json!([
+        { "key": "0", "value": { "shop": 8, "n": 1, MARKER: MARKER } },
+        { "key": MARKER, "value": { "shop": 8, "n": MARKER, "size": 1_000_000_000 } },
+        { "key": format!("{MARKER}-deleted"), "value": { "shop": 8, "n": 1 } },
+    ]);
+    for topic in TOPICS {
+        produce(&shop.broker, topic, records.clone()).await;
+        let request = shop.broker.request(Method::POST, &format!("/v1/topics/{topic}/values?key=1"));
+        shop.broker.send(request.header("record-header-note", MARKER).json(&json!({ "shop": 8 }))).await.expect(200);
+    }
+    lines(run(&shop.broker, &format!("DELETE FROM orders WHERE id = '{MARKER}-deleted'")).await);
+}
+
+#[track_caller]
+fn assert_reveals_nothing(what: &str, text: &str) {
+    let lower = text.to_lowercase();
+    for secret in [&MARKER.to_lowercase()[..], OWN_KEY, "\"read\":", "\"lag\":", "\"skipped\":", "\"offset\":"] {
+        assert!(!lower.contains(secret), "{what} reveals {secret}: {text}");
+    }
+}
+
+#[tokio::test]
+async fn no_route_shows_the_records_of_another_customer() {
+    let (shop, ticket) = prepare().await;
+    let broker = &shop.broker;
+    let mut tried = 0;
+    for (template, method, operation) in broker.contract.operations().filter(|(_, _, it)| it["security"].is_null()) {
+        let method: Method = method.to_uppercase().parse().expect("a method");
+        for topic in TOPICS {
+            let parts = template.split('/').map(|part| match part {
+                "{subject}" => format!("{topic}-value"),
+                "{namespace}" => "topics".to_owned(),
+                "{topic}" | "{table}" | "{name}" | "{group}" | "{queue}" => topic.to_owned(),
+                _ if part.starts_with('{') => "0".to_owned(),
+                _ => part.to_owned(),
+            });
+            let path = parts.collect::<Vec<_>>().join("/");
+            let mut request = from_page(broker, method.clone(), &path, &ticket).timeout(PATIENCE);
+            if !method.is_safe() {
+                request = request.json(&json!({ "sql": format!("SELECT * FROM {topic}"), "topics": [topic] }));
+            }
+            let response = request.send().await.expect("a response");
+            let status = response.status();
+            let text = format!("{:?} {}", response.headers().clone(), response.text().await.expect("a body"));
+            let what = format!("{method} {path} ({})", operation["operationId"]);
+            assert_reveals_nothing(&what, &text);
+            let is_allowed = method.is_safe() || path == "/v1/topics/clicks/values";
+            assert!(status.is_client_error() || is_allowed, "{what}: {status} {text}");
+            assert!(!status.is_success() || !text.contains("orders"), "{what} lists a topic: {text}");
+            tried += 1;
+        }
+    }
+    assert!(tried > 400, "only {tried} requests");
+    for topic in TOPICS {
+        let path = format!("/v1/topics/{topic}/records?from=earliest");
+        assert!(broker.get_as(&shop.token, &path).await.json().to_string().contains(MARKER));
+        for path in [path, format!("/v1/sql?sql=SELECT%20*%20FROM%20{topic}")] {
+            get(broker, &path, &ticket).await.expect(403);
+        }
+    }
+}
+
+#[tokio::test]
+async fn no_line_of_a_named_query_describes_an_excluded_row() {
+    let (shop, ticket) = prepare().await;
+    let broker = &shop.broker;
+    for (name, sql) in QUERIES {
+        let path = format!("/v1/sql?name={name}");
+        for media in ["application/json", "text/event-stream"] {
+            let answer = broker.send(from_page(broker, Method::GET, &path, &ticket).header("accept", media)).await;
+            assert_reveals_nothing(name, &String::from_utf8_lossy(&answer.body));
+        }
+        let lines = result(get(broker, &path, &ticket).await);
+        let types: Vec<_> =
+            lines.as_array().expect("lines").iter().map(|line| line["type"].as_str().expect("a type")).collect();
+        let of_token =
+            broker.json_as(&shop.token, Method::POST, "/v1/sql", &json!({ "sql": sql, "params": [7] })).await;
+        let of_token = String::from_utf8_lossy(&of_token.body).into_owned();
+        match name {
+            "warned" => assert_eq!(types, ["row", "warning", "end"], "{lines}"),
+            "failing" => assert!(lines.to_string().contains("run the query with a token"), "{lines}"),
+            _ => assert_eq!(types, ["row", "end"], "{name}: {lines}"),
+        }
+        if matches!(name, "loose" | "late" | "warned") {
+            assert!(of_token.contains(MARKER), "{name} would reveal nothing anyway: {of_token}");
+        }
+        if name == "keyed" {
+            assert_eq!(lines[0]["key"], "7");
+        }
+    }
+}
+
+#[tokio::test]
+async fn no_frame_shows_the_records_of_another_customer() {
+    let (shop, ticket) = prepare().await;
+    let mut socket = open_socket(&shop.broker, &ticket).await;
+    for topic in TOPICS {
+        for mut frame in [
+            json!({ "type": "subscribe", "topics": [topic], "from": "earliest" }),
+            json!({ "type": "subscribe", "topics": [topic], "group": "g" }),
+            json!({ "type": "subscribe", "queue": topic }),
+            json!({ "type": "subscribe", "sql": format!("SELECT * FROM {topic}") }),
+            json!({ "type": "subscribe", "name": "live-stream", "sql": format!("SELECT * FROM {topic}") }),
+            json!({ "type": "subscribe", "name": "live-stream", "params": [8] }),
+            json!({ "type": "subscribe", "name": "live-stream", "cursor": "0.0-0" }),
+            json!({ "type": "commit", "cursor": "0" }),
+            json!({ "type": "acknowledge", "accept": ["0-0-1-0"] }),
+            json!({ "type": "credit", "records": 1 }),
+            json!({ "type": "unsubscribe" }),
+            json!({ "type": "produce", "topic": topic, "records": [{ "key": "0", "value": 1 }] }),
+            json!({ "type": "authenticate", "token": shop.token }),
+        ] {
+            frame["id"] = json!("tried");
+            socket.send(frame.clone()).await;
+            assert_reveals_nothing(&frame.to_string(), &socket.expect("error").await.to_string());
+        }
+    }
+
+    let followed = ["live-stream", "live-loose", "live-late", "live-table", "live-keyed", "live-joined"];
+    for name in followed {
+        subscribe(&mut socket, name).await;
+    }
+    let mut table = Vec::new();
+    for n in [1, 2] {
+        let mut waiting = Vec::from(followed);
+        while !waiting.is_empty() {
+            let frame = socket.expect("sql").await;
+            assert_reveals_nothing("a frame", &frame.to_string());
+            for line in frame["lines"].as_array().expect("lines") {
+                assert!(line["type"] != "warning" && line["type"] != "delete", "{frame}");
+                if line["row"]["n"] == n {
+                    waiting.retain(|name| frame["id"] != *name);
+                }
+                if frame["id"] == "live-table" && line["type"] == "row" {
+                    table.push(line["key"].clone());
+                }
+            }
+        }
+        if n == 1 {
+            write_of_other(&shop).await;
+            write_own(&shop, 2).await;
+        }
+    }
+    assert!(
+        matches!(&table[..], [first @ Value::String(_), second] if first == second),
+        "a row keeps its key: {table:?}"
+    );
+}

@@ -1,0 +1,157 @@
+//! What the holder of a ticket can write, and what it learns from that.
+
+use http::Method;
+use serde_json::{Value, json};
+
+use super::{PAGE, Shop, from_page, open_socket, post};
+use crate::harness::Harness;
+use crate::login::request_with;
+
+const VALUES: &str = "/v1/topics/clicks/values";
+const RECORDS: &str = "/v1/topics/clicks/records";
+
+async fn ticket_of(shop: &Shop, subject: &str) -> String {
+    shop.ticket(json!({ "subject": subject, "writes": { "clicks": { "key": subject, "headers": { "shop": "7" } } } }))
+        .await
+}
+
+/// The key and the value of each record of `clicks`, which has only the ticket's header.
+async fn stored(broker: &Harness) -> Value {
+    let read = broker.get(&format!("{RECORDS}?from=earliest")).await.expect(200).json();
+    let records = read["records"].as_array().expect("records");
+    for headers in records.iter().map(|record| record["headers"].to_string()) {
+        assert!(headers.contains("shop") && headers.contains('7') && !headers.contains("traceparent"), "{headers}");
+    }
+    records.iter().map(|record| json!([record["key"], record["value"]])).collect()
+}
+
+#[tokio::test]
+async fn a_page_of_any_origin_writes_values_under_its_own_key_and_gets_no_offset() {
+    let shop = Shop::start().await;
+    let broker = &shop.broker;
+    let ticket = ticket_of(&shop, "ana").await;
+    let asking =
+        [PAGE, ("access-control-request-method", "POST"), ("access-control-request-headers", "idempotency-key")];
+    let preflight = broker
+        .send(request_with(broker, Method::OPTIONS, &format!("{VALUES}?ticket={ticket}"), &asking))
+        .await
+        .expect(200);
+    assert!(preflight.header("access-control-allow-methods").contains("POST"), "{preflight:?}");
+
+    for (path, media, body) in [
+        (VALUES, "application/json", "1"),
+        (VALUES, "text/plain;charset=UTF-8", r#"[{"beacon":2}]"#),
+        (RECORDS, "text/plain;charset=UTF-8", r#"{"records":[{"value":3}]}"#),
+        (RECORDS, "application/json", r#"{"records":[{"key":"ana","value":4}]}"#),
+    ] {
+        let request = from_page(broker, Method::POST, path, &ticket)
+            .header("content-type", media)
+            .header("traceparent", "00-1-2-01");
+        let answer = broker.send(request.body(body)).await.expect(200);
+        assert_eq!(answer.header("access-control-allow-origin"), "*");
+        assert_eq!(answer.json()["records"][0]["offset"], Value::Null, "{answer:?}");
+    }
+    let mut socket = open_socket(broker, &ticket).await;
+    socket.send(json!({ "type": "produce", "id": 1, "topic": "clicks", "records": [{ "value": 5 }] })).await;
+    assert_eq!(socket.expect("produced").await["records"][0]["offset"], Value::Null);
+    assert_eq!(stored(broker).await, json!([["ana", 1], ["ana", { "beacon": 2 }], ["ana", 3], ["ana", 4], ["ana", 5]]));
+}
+
+#[tokio::test]
+async fn a_request_that_chooses_more_than_values_is_rejected_as_a_whole() {
+    let shop = Shop::start().await;
+    let broker = &shop.broker;
+    let ticket = ticket_of(&shop, "ana").await;
+    let mut socket = open_socket(broker, &ticket).await;
+    for choice in
+        [json!({ "key": "ben" }), json!({ "partition": 0 }), json!({ "timestamp": 1 }), json!({ "value_schema_id": 1 })]
+    {
+        let mut record = choice;
+        record["value"] = json!(1);
+        let records = json!([{ "value": 0 }, record]);
+        post(broker, RECORDS, &ticket, &json!({ "records": records })).await.expect(403);
+        socket.send(json!({ "type": "produce", "id": 1, "topic": "clicks", "records": records })).await;
+        assert_eq!(socket.refusal().await.1, "denied", "{record}");
+    }
+    let producer = [("producer-id", "1"), ("producer-epoch", "0"), ("producer-sequence", "0")];
+    for (path, headers) in [
+        ("clicks/values?key=ben", &[][..]),
+        ("clicks/values?key_pointer=/id", &[]),
+        ("clicks/values?partition=0", &[]),
+        ("clicks/values?value_schema=latest", &[]),
+        ("clicks/values?keep_headers=origin", &[]),
+        ("clicks/values", &[("record-header-shop", "8")]),
+        ("clicks/values", &[("ce-id", "1")]),
+        ("clicks/values", &[("expected-offset", "0")]),
+        ("clicks/values", &[("transaction", "1-1-0")]),
+        ("clicks/values", &producer),
+        ("clicks/records", &[("content-type", "application/x-ndjson")]),
+        ("clicks/records?partition=0", &[("content-type", "application/vnd.levada.record-batch")]),
+        ("clicks/raw", &[]),
+        ("sales/values", &[]),
+        ("new/values", &[]),
+    ] {
+        let mut request =
+            from_page(broker, Method::POST, &format!("/v1/topics/{path}"), &ticket).body(r#"{"id":"ben"}"#);
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        let answer = broker.send(request).await;
+        assert_eq!(answer.status, 403, "{path} {headers:?}: {answer:?}");
+    }
+    assert_eq!(stored(broker).await, json!([]));
+}
+
+#[tokio::test]
+async fn idempotency_keys_count_for_each_subject_and_survive_a_renewal() {
+    let shop = Shop::start().await;
+    let broker = &shop.broker;
+    for (subject, replayed) in [("ana", ""), ("ben", ""), ("ana", "true")] {
+        broker.clock.advance(1);
+        let request =
+            from_page(broker, Method::POST, RECORDS, &ticket_of(&shop, subject).await).header("idempotency-key", "k");
+        let answer = broker.send(request.json(&json!({ "records": [{ "value": 1 }] }))).await.expect(200);
+        assert_eq!(
+            (answer.header("idempotent-replayed"), &answer.json()["records"][0]["offset"]),
+            (replayed, &Value::Null)
+        );
+    }
+    assert_eq!(stored(broker).await, json!([["ana", 1], ["ben", 1]]));
+}
+
+#[tokio::test]
+async fn the_schema_of_the_topic_applies() {
+    let shop = Shop::start().await;
+    let broker = &shop.broker;
+    let schema = r#"{"type":"record","name":"Click","fields":[{"name":"n","type":"int"}]}"#;
+    broker.json(Method::POST, "/subjects/clicks-value/versions", &json!({ "schema": schema })).await.expect(200);
+    broker
+        .json(Method::PATCH, "/v1/topics/clicks", &json!({ "config": { "schema.required": "value" } }))
+        .await
+        .expect(200);
+    let ticket = ticket_of(&shop, "ana").await;
+    assert_eq!(post(broker, VALUES, &ticket, &json!({ "n": "one" })).await.code(), "schema-mismatch");
+    post(broker, VALUES, &ticket, &json!({ "n": 1 })).await.expect(200);
+    broker
+        .send(from_page(broker, Method::POST, VALUES, &ticket).header("content-type", "text/csv").body("n\n2\n"))
+        .await
+        .expect(200);
+    assert_eq!(stored(broker).await, json!([["ana", { "n": 1 }], ["ana", { "n": 2 }]]));
+}
+
+#[tokio::test]
+async fn a_subject_that_uses_up_the_quota_of_bytes_stops_only_itself() {
+    let shop = Shop::start().await;
+    let broker = &shop.broker;
+    let greedy = ticket_of(&shop, "greedy").await;
+    let modest = ticket_of(&shop, "modest").await;
+    broker.json(Method::PATCH, "/v1/quotas/shop", &json!({ "bytes_in_per_second": 1_000 })).await.expect(200);
+    post(broker, VALUES, &greedy, &json!("x".repeat(50_000))).await.expect(200);
+    broker.clock.advance(1_000);
+    post(broker, VALUES, &greedy, &json!(1)).await.expect(429);
+    post(broker, VALUES, &modest, &json!("x".repeat(300))).await.expect(200);
+    // All subjects together have only the reserve, until the principal's debt is paid.
+    post(broker, VALUES, &modest, &json!(1)).await.expect(429);
+    broker.clock.advance(1_000);
+    post(broker, VALUES, &modest, &json!(1)).await.expect(200);
+}

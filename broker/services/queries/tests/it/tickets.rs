@@ -1,0 +1,98 @@
+//! The named queries of tickets in a cluster, and in time. Not here: their routes and frames (the tests of `levada-http`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_api::NamedQuery;
+use levada_engine::{Presented, TicketScope};
+use levada_harness::{me, pass, simulate};
+use levada_model::{RequestSource, TicketQuery};
+use levada_queries::HolderLines;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use crate::support::{Cluster, Node, on_one_node, rows_of};
+
+const SALES: &str = "SELECT n FROM s WHERE shop = 7 EMIT CHANGES";
+
+/// Runs a query with a new ticket.
+async fn follow(node: &Node, sql: &str, cursor: Option<String>) -> HolderLines {
+    let mut scope = TicketScope::default();
+    let query = TicketQuery { sql: sql.to_owned(), from: Some("earliest".to_owned()), ..TicketQuery::default() };
+    scope.rights.queries.insert("q".to_owned(), Arc::new(query));
+    let ticket = node.create_ticket(&me(), scope, 600_000).await.expect("a ticket").secret;
+    let who = node.authenticate(Presented::Ticket(ticket.expose()), RequestSource::default()).expect("a login");
+    let request = NamedQuery { name: "q".to_owned(), cursor, ..NamedQuery::default() };
+    node.queries.run_named(&who, request).await.expect("the query starts")
+}
+
+async fn next_lines(lines: &mut HolderLines) -> Vec<Value> {
+    let chunk = lines.next().await.expect("the query continues").expect("the query has no error");
+    chunk.iter().map(|(_, line)| serde_json::from_slice(line).expect("JSON")).collect()
+}
+
+/// The lines of the next chunk that has a row or a deletion.
+async fn next_changes(lines: &mut HolderLines) -> Vec<Value> {
+    loop {
+        let next = next_lines(lines).await;
+        if next.iter().any(|line| line["type"] == "row" || line["type"] == "delete") {
+            return next;
+        }
+    }
+}
+
+#[test]
+fn a_cursor_and_a_hashed_key_are_the_same_at_another_node_after_the_first_has_failed() {
+    simulate(1, async {
+        let cluster = Cluster::start(3).await;
+        let first = cluster.node(1);
+        first.create_stream("s", 3).await;
+        first.create_table("t", 3).await;
+        cluster.in_sync().await;
+        let table = "SELECT n FROM t WHERE shop = 7 EMIT CHANGES";
+        for topic in ["s", "t"] {
+            first.write(topic, &[("a", r#"{"shop":7,"n":1}"#, 1), ("b", r#"{"shop":8,"n":2}"#, 1)]).await;
+        }
+        let key = next_changes(&mut follow(&first, table, None).await).await[0]["key"].clone();
+        assert!(key.is_string() && key != "a", "{key}");
+        let lines = next_changes(&mut follow(&first, SALES, None).await).await;
+        let cursor = lines.last().and_then(|line| line["cursor"].as_str()).expect("a cursor").to_owned();
+
+        drop(first);
+        cluster.kill(1);
+        pass(Duration::from_secs(30)).await;
+        let second = cluster.node(2);
+        second.write("s", &[("a", r#"{"shop":7,"n":3}"#, 2)]).await;
+        assert_eq!(rows_of(&next_changes(&mut follow(&second, SALES, Some(cursor)).await).await), [json!({"n": 3})]);
+        let mut lines = follow(&second, table, None).await;
+        assert_eq!(next_changes(&mut lines).await[0]["key"], key);
+        second.write("t", &[("b", "", 2), ("a", "", 2)]).await;
+        assert!(next_changes(&mut lines).await.contains(&json!({"type": "delete", "key": key})));
+    });
+}
+
+#[test]
+fn progress_comes_at_a_fixed_interval_and_always_differs_whether_or_not_others_write() {
+    on_one_node(async |node| {
+        node.create_stream("s", 1).await;
+        let mut lines = follow(&node, SALES, None).await;
+        let mut last = next_lines(&mut lines).await;
+        for others in [0, 0, 5, 0] {
+            let began = Instant::now();
+            let writing = async {
+                for _ in 0..others {
+                    node.write("s", &[("", r#"{"shop":8}"#, 1)]).await;
+                    pass(Duration::from_secs(1)).await;
+                }
+            };
+            let (next, ()) = tokio::join!(next_lines(&mut lines), writing);
+            assert_eq!(
+                (next.len(), &next[0]["type"], began.elapsed().as_secs()),
+                (1, &json!("progress"), 9),
+                "{next:?}"
+            );
+            assert_ne!(next.last(), last.last());
+            last = next;
+        }
+    });
+}
