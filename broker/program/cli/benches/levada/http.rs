@@ -10,7 +10,7 @@ mod cases;
 mod disk;
 mod memory;
 mod security;
-mod sockets;
+pub(crate) mod sockets;
 mod transactions;
 
 use std::path::PathBuf;

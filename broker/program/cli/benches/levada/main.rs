@@ -9,14 +9,16 @@ mod modules;
 mod scale;
 mod store;
 mod streams;
+mod viewers;
 
-const SUBJECTS: [(&str, fn()); 6] = [
+const SUBJECTS: [(&str, fn()); 7] = [
     ("http", http::run),
     ("streams", streams::run),
     ("modules", modules::run),
     ("cluster", cluster::run),
     ("scale", scale::run),
     ("store", store::run),
+    ("viewers", viewers::run),
 ];
 
 fn main() {

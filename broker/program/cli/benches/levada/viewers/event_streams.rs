@@ -1,0 +1,159 @@
+//! Viewers with one event stream each, at Levada and at Nchan. One producer sends single records at a fixed rate.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use reqwest::Method;
+use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, interval, sleep_until};
+
+use super::{block_on, nchan, value};
+use crate::measuring::broker::Broker;
+use crate::measuring::load::{answer, request};
+use crate::measuring::process::Server;
+use crate::measuring::turns::{Turns, in_turns};
+use crate::measuring::{table, temporary_dir};
+
+/// How often Levada sends something to a viewer without records: of a topic, and of a query.
+const HEARTBEAT_SECONDS: u64 = 15;
+const PROGRESS_SECONDS: u64 = 9;
+
+#[derive(Clone, Copy)]
+enum Side {
+    Levada,
+    Nchan,
+}
+
+struct Load {
+    viewers: u64,
+    /// Whether each record is for one viewer, and not for all.
+    is_routed: bool,
+    records_a_second: u64,
+    seconds: u64,
+}
+
+/// Every viewer gets every record.
+pub(super) fn one_topic(turns: u64) {
+    let load = Load { viewers: 4_000, is_routed: false, records_a_second: 10, seconds: 6 };
+    let [cpu_us, memory_kib] = load.compare(turns);
+    print("one topic to 4,000 event streams: CPU time for each delivery", &cpu_us, "µs");
+    print("memory for each of these viewers", &memory_kib, "KiB");
+}
+
+/// Each viewer has `WHERE user = …`, or its own channel. The time has one heartbeat for each viewer.
+pub(super) fn own_records(viewers: u64, turns: u64) {
+    let load = Load { viewers, is_routed: true, records_a_second: 200, seconds: PROGRESS_SECONDS };
+    let [cpu_us, memory_kib] = load.compare(turns);
+    print(&format!("{viewers} viewers of their own records, 200 records/s: CPU time for each record"), &cpu_us, "µs");
+    print("memory for each of these viewers", &memory_kib, "KiB");
+}
+
+fn print(what: &str, sides: &[Turns], unit: &str) {
+    let ours = format!("{:.1} {unit}", sides[0]);
+    match sides.get(1) {
+        Some(theirs) => table::row(what, &ours, &format!("Nchan {theirs:.1} {unit}"), sides[0].ratio_to(theirs)),
+        None => table::figure(&format!("{what} (Nchan is not installed)"), &ours),
+    }
+}
+
+impl Load {
+    /// For each side, the CPU time for a delivery and the memory for a viewer. Each turn has a new server.
+    fn compare(&self, turns: u64) -> [Vec<Turns>; 2] {
+        let module = nchan::module();
+        let sides = if module.is_some() { &[Side::Levada, Side::Nchan][..] } else { &[Side::Levada] };
+        in_turns(sides, turns, |side| {
+            let dir = temporary_dir();
+            let server = match (side, &module) {
+                (Side::Nchan, Some(module)) => {
+                    nchan::start(module, dir.path(), if self.is_routed { PROGRESS_SECONDS } else { HEARTBEAT_SECONDS })
+                }
+                _ => {
+                    let broker = Broker::start(dir.path(), &[]);
+                    let topic = json!({ "name": "t", "partitions": 1, "config": { "durability": "page-cache" } });
+                    broker.json(Method::POST, "/v1/topics", &topic);
+                    broker.server
+                }
+            };
+            block_on(self.measure(&server, *side))
+        })
+    }
+
+    async fn measure(&self, server: &Server, side: Side) -> [f64; 2] {
+        let delivered = Arc::new(AtomicU64::new(0));
+        let mut producer = TcpStream::connect(("127.0.0.1", server.port)).await.expect("it listens");
+        producer.set_nodelay(true).expect("a fresh socket");
+        // What only the first viewers and records need does not count.
+        for viewer in 0..2 {
+            watch(server, &self.path_of(side, viewer), &delivered).await;
+        }
+        self.send(&mut producer, side, 0).await;
+        let memory_kib = server.resident_kib();
+        for viewer in 2..self.viewers {
+            watch(server, &self.path_of(side, viewer), &delivered).await;
+        }
+        self.produce(&mut producer, side, 1).await;
+        sleep_until(Instant::now() + Duration::from_millis(500)).await;
+
+        delivered.store(0, Ordering::Relaxed);
+        let cpu_seconds = server.cpu_seconds();
+        let records = self.produce(&mut producer, side, self.seconds).await;
+        let deliveries = if self.is_routed { records } else { records * self.viewers };
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while delivered.load(Ordering::Relaxed) < deliveries {
+            assert!(Instant::now() < deadline, "only {delivered:?} of {deliveries} records have arrived");
+            sleep_until(Instant::now() + Duration::from_millis(5)).await;
+        }
+        let cpu_us = (server.cpu_seconds() - cpu_seconds) * 1e6 / deliveries as f64;
+        [cpu_us, server.resident_kib().saturating_sub(memory_kib) as f64 / self.viewers as f64]
+    }
+
+    /// Returns the number of records.
+    async fn produce(&self, producer: &mut TcpStream, side: Side, seconds: u64) -> u64 {
+        let records = self.records_a_second * seconds;
+        let mut pace = interval(Duration::from_secs(1) / self.records_a_second as u32);
+        for record in 0..records {
+            pace.tick().await;
+            self.send(producer, side, record * 7_919 % self.viewers).await;
+        }
+        records
+    }
+
+    async fn send(&self, producer: &mut TcpStream, side: Side, user: u64) {
+        let path = match side {
+            Side::Levada => "/v1/topics/t/values".to_owned(),
+            Side::Nchan => format!("/pub/{}", if self.is_routed { user } else { 0 }),
+        };
+        let body = value(&format!(r#""user":{user}"#));
+        let request = request("POST", &path, &[("Content-Type", "application/json")], body.as_bytes());
+        producer.write_all(&request).await.expect("it reads");
+        answer(producer, &mut [0; 4 << 10]).await.expect("the record is accepted");
+    }
+
+    fn path_of(&self, side: Side, viewer: u64) -> String {
+        match (side, self.is_routed) {
+            (Side::Levada, false) => "/v1/topics/t/records".to_owned(),
+            (Side::Levada, true) => format!("/v1/sql?sql=SELECT+*+FROM+t+WHERE+user+%3D+{viewer}+EMIT+CHANGES"),
+            (Side::Nchan, false) => "/sub/0".to_owned(),
+            (Side::Nchan, true) => format!("/sub/{viewer}"),
+        }
+    }
+}
+
+/// Opens an event stream, whose records a task then counts.
+async fn watch(server: &Server, path: &str, delivered: &Arc<AtomicU64>) {
+    let mut stream = TcpStream::connect(("127.0.0.1", server.port)).await.expect("it listens");
+    stream.write_all(&request("GET", path, &[("Accept", "text/event-stream")], &[])).await.expect("it reads");
+    let mut buffer = vec![0; 4 << 10];
+    let count = stream.read(&mut buffer).await.expect("it responds");
+    let head = String::from_utf8_lossy(&buffer[..count]);
+    assert!(head.starts_with("HTTP/1.1 200") && !head.contains("event: problem"), "{path}: {head}");
+    let delivered = Arc::clone(delivered);
+    tokio::spawn(async move {
+        while let Ok(count @ 1..) = stream.read(&mut buffer).await {
+            delivered.fetch_add(buffer[..count].iter().filter(|byte| **byte == b'~').count() as u64, Ordering::Relaxed);
+        }
+    });
+}
