@@ -23,7 +23,7 @@ pub(crate) struct Queue<T = Output> {
 
 /// An output in a queue.
 pub(crate) trait Queued {
-    /// That of its input.
+    /// The offset of its input.
     fn offset(&self) -> Offset;
 
     /// The time to which it advances stream time, and whether it follows the right side of a join with that time.

@@ -1,4 +1,4 @@
-//! When the windows of a task or a standby leave memory, and when their file gets a checkpoint. Not here: how much memory each may
+//! When the state of a task or a standby leaves memory, and when its file gets a checkpoint. Not here: how much memory each may
 //! keep (`memory`), and what a checkpoint writes (`levada_streams`).
 //!
 //! A checkpoint takes seconds. So it never runs beside uncommitted changes, whose transaction would keep readers of the sink waiting.
@@ -23,7 +23,7 @@ const GARBAGE_INTERVAL_WITH_CHANGES: Duration = Duration::from_secs(60);
 /// A checkpoint may copy a page of the file for each key. A page is at most so many times the memory of a key.
 const PAGE_TO_KEY_RATIO: u64 = 16;
 
-/// Whether the owner of the windows has other work.
+/// Whether the owner of the state has other work.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Load {
     Busy,
@@ -42,7 +42,7 @@ impl Store {
     /// Frees the memory that it must give up, and writes a checkpoint if one is due.
     ///
     /// # Errors
-    /// [`Halt::Restart`] if the file has failed before, so that the windows must be restored. [`Halt::Backoff`] for a new failure,
+    /// [`Halt::Restart`] if the file has failed before, so that the state must be restored. [`Halt::Backoff`] for a new failure,
     /// and if the disk has no room.
     pub(crate) async fn tidy(self: &Arc<Self>, engine: &EngineHandle, load: Load) -> Result<Rest, Halt> {
         let Some(mut state) = self.lock_any().await else { return Ok(Rest::Nothing) };

@@ -41,7 +41,7 @@ pub(crate) const RESTORING: &str = "the state of the processor is being restored
 /// The state of all operator tasks of a processor, for one layout.
 pub(crate) struct Stores {
     pub(crate) shared: Arc<SharedState>,
-    /// By task. Only the tasks and standbys of this node have windows.
+    /// By task. Only the tasks and standbys of this node have a state.
     pub(crate) all: Vec<Arc<Store>>,
 }
 
@@ -53,7 +53,7 @@ pub(crate) struct SharedState {
     pub(crate) input: TopicName,
     pub(crate) input_id: TopicId,
     pub(crate) change_log: Arc<Topic>,
-    /// Of any document of this layout. They differ only in what the stored state does not depend on.
+    /// The options of any document of this layout. They differ only in what the stored state does not depend on.
     pub(crate) options: OperatorOptions,
     pub(crate) node: NodeParts,
 }
@@ -77,12 +77,12 @@ pub(crate) struct Store {
     pub(crate) standby_at: parking_lot::Mutex<Option<Offset>>,
     has_waited_for_disk: AtomicBool,
     last_failure: parking_lot::Mutex<Option<FileFailure>>,
-    /// After the windows, so that they are dropped first.
+    /// After the state, so that the state is dropped first.
     pub(crate) memory: MemoryUse,
     pub(crate) shared: Arc<SharedState>,
 }
 
-/// The windows of a task.
+/// The state of a task.
 pub(crate) struct OperatorState {
     pub(crate) operator: Operator,
     /// Whether it has all commits of the change log. Only then do the task and queries use it.
@@ -123,7 +123,7 @@ struct FileFailure {
     at: Instant,
 }
 
-/// The windows of a task, locked.
+/// The state of a task, locked.
 pub(crate) type StateGuard = OwnedMappedMutexGuard<Option<OperatorState>, OperatorState>;
 
 impl Stores {
@@ -160,7 +160,7 @@ impl Stores {
     }
 }
 
-/// The use of the windows.
+/// The use of the state.
 impl Store {
     /// Runs a job between two turns of the task, with the aggregator that made the committed values.
     ///
@@ -190,17 +190,17 @@ impl Store {
         result.await.map_err(ProcessorError::busy)
     }
 
-    /// The windows; none if they must be restored.
+    /// The state; none if it must be restored.
     pub(crate) async fn lock(&self) -> Option<StateGuard> {
         self.lock_any().await.filter(|state| state.is_current)
     }
 
-    /// The windows, also if they lack commits.
+    /// The state, also if it lacks commits.
     pub(crate) async fn lock_any(&self) -> Option<StateGuard> {
         OwnedMutexGuard::try_map(self.state.clone().lock_owned().await, Option::as_mut).ok()
     }
 
-    /// Runs a job on the windows. It is always work of the processor, since the task waits for the lock meanwhile.
+    /// Runs a job on the state. It is always work of the processor, since the task waits for the lock meanwhile.
     pub(crate) async fn run<R: Send + 'static>(
         &self,
         mut state: StateGuard,
@@ -216,17 +216,17 @@ impl Store {
         result.await
     }
 
-    /// Runs a job that blocks, and that may create or drop the windows. It keeps the lock also if its caller is stopped.
+    /// Runs a job that blocks, and that may create or drop the state. It keeps the lock also if its caller is stopped.
     pub(crate) async fn change<R: Send + 'static>(
         self: &Arc<Self>,
         job: impl FnOnce(&Self, &mut Option<OperatorState>) -> R + Send + 'static,
     ) -> R {
         let this = self.clone();
-        let mut windows = self.state.clone().lock_owned().await;
-        run_blocking(move || job(&this, &mut windows)).await
+        let mut slot = self.state.clone().lock_owned().await;
+        run_blocking(move || job(&this, &mut slot)).await
     }
 
-    /// Whether it has windows that need no restore.
+    /// Whether it has a state that needs no restore.
     pub(crate) async fn is_usable(&self) -> bool {
         self.lock().await.is_some_and(|state| state.can_continue())
     }
@@ -241,9 +241,9 @@ impl Store {
     }
 }
 
-/// The beginning and the end of the windows.
+/// The beginning and the end of the state.
 impl Store {
-    /// The windows at the checkpoint of the file; empty ones without a sound file. Blocks.
+    /// The state at the checkpoint of the file; an empty one without a sound file. Blocks.
     pub(crate) fn load(&self, first_note: &Note) -> Result<OperatorState, Halt> {
         if let Some(last) = &*self.last_failure.lock()
             && last.at.elapsed() < FILE_BACKOFF.wait_after(last.count)
@@ -261,7 +261,7 @@ impl Store {
         }
     }
 
-    /// Notes that another node may commit from now on. The windows stay, so that a restore or a standby can continue them.
+    /// Notes that another node may commit from now on. The state stays, so that a restore or a standby can continue it.
     pub(crate) async fn leave_task(&self) {
         if let Some(mut state) = self.lock_any().await {
             state.is_current = false;
@@ -269,32 +269,32 @@ impl Store {
         *self.progress.lock() = Report::default();
     }
 
-    /// Drops the windows, and keeps their file unless it has failed. No task may use them.
+    /// Drops the state, and keeps its file unless that has failed. No task may use the state.
     pub(crate) async fn drop_windows(self: &Arc<Self>) {
         if self.lock_any().await.is_some() {
             self.change(Self::clear).await;
         }
     }
 
-    /// Drops the windows and their file. No task may use them.
+    /// Drops the state and its file. No task may use the state.
     pub(crate) async fn drop_with_file(self: &Arc<Self>) {
-        let dropped = self.change(|this, windows| {
-            this.clear(windows);
+        let dropped = self.change(|this, slot| {
+            this.clear(slot);
             this.remove_file();
         });
         dropped.await;
     }
 
     /// As [`drop_windows`](Self::drop_windows), with the lock. Blocks.
-    pub(crate) fn clear(&self, windows: &mut Option<OperatorState>) {
-        let failure = windows.take().and_then(|state| state.operator.file_failure().cloned());
+    pub(crate) fn clear(&self, slot: &mut Option<OperatorState>) {
+        let failure = slot.take().and_then(|state| state.operator.file_failure().cloned());
         self.memory.count(None);
         if let Some(error) = failure {
             self.note_failure(&error);
         }
     }
 
-    /// Removes the file of windows that were dropped because they cannot be trusted. Blocks.
+    /// Removes the file of a state that was dropped because it cannot be trusted. Blocks.
     pub(crate) fn discard_file(&self, reason: impl Display) {
         let topic = self.shared.change_log.name();
         let partition = self.index;
@@ -302,12 +302,12 @@ impl Store {
         self.remove_file();
     }
 
-    /// The windows must be dropped, and still locked. Blocks.
+    /// The state must be dropped, and still locked. Blocks.
     pub(crate) fn remove_file(&self) {
         self.shared.node.files.remove(self.log_key());
     }
 
-    /// Why the work on the windows waits after an error of their file.
+    /// Why the work on the state waits after an error of its file.
     pub(crate) fn wait_for_disk(&self, error: &FileError) -> Halt {
         self.has_waited_for_disk.store(true, Ordering::Relaxed);
         Halt::Backoff(Halt::describe_file_error(error))
@@ -343,7 +343,7 @@ impl Store {
 
 /// Reports.
 impl Store {
-    /// Counts the memory of the windows against the limit, and returns it.
+    /// Counts the memory of the state against the limit, and returns it.
     pub(crate) fn count_memory(&self, state: &OperatorState) -> u64 {
         let of_file = state.saved.as_ref().map_or(0, |saved| saved.file.memory_bytes());
         let bytes = (state.operator.memory_bytes() + of_file) as u64;
@@ -352,7 +352,7 @@ impl Store {
         bytes
     }
 
-    /// Reports windows that have no uncommitted changes.
+    /// Reports a state that has no uncommitted changes.
     pub(crate) fn report(&self, state: &OperatorState, report: &mut Report) {
         report.position = Some(state.position());
         report.has_backlog = state.operator.has_backlog() || state.operator.holds_time();

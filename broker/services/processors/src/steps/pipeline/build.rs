@@ -27,7 +27,7 @@ struct Builder {
     step_count: usize,
     scan: Scan,
     chain: Option<RowChain>,
-    /// Of the rows that the stages give.
+    /// The columns of the rows that the stages give.
     columns: Columns,
 }
 

@@ -102,7 +102,7 @@ impl<'a> TopicRecords<'a> {
         ProduceRecord { record, timestamp: Some(timestamp.min(self.latest)), partition }
     }
 
-    /// It may be too large.
+    /// The size of an emitted record, or more.
     fn size_bytes(&self, emission: &Emission) -> usize {
         emission.record.given_bytes() + emission.input.map_or(0, |index| self.inputs[index].record.size_bytes())
     }

@@ -1,4 +1,4 @@
-//! Brings the windows of a task to the end of its change log. It continues the windows in memory or the state file, if their place
+//! Brings the state of a task to the end of its change log. It continues the state in memory or the state file, if its place
 //! fits the log. After any doubt it drops both, and reads the whole log. Not here: the wait for further commits (`standby`).
 
 use std::fmt::Display;
@@ -19,18 +19,18 @@ use crate::state::stores::{OperatorState, Store};
 use crate::steps::counts::Counts;
 use crate::task_error::Halt;
 
-/// How far the change log is read. The windows change only by whole commits, so a reader can be dropped at any time.
+/// How far the change log is read. The state changes only by whole commits, so a reader can be dropped at any time.
 pub(super) struct LogReader {
     pub(super) next: Offset,
     commits: CommitReader,
     /// The log's epoch when the reading began.
     epoch: LeaderEpoch,
-    /// Whether it began after a place. The earlier windows may then be the reason why a commit does not fit.
+    /// Whether it began after a place. The earlier state may then be the reason why a commit does not fit.
     is_continued: bool,
 }
 
 impl Store {
-    /// Reads the commits that the windows lack, unless they are usable. The caller has fenced the task.
+    /// Reads the commits that the state lacks, unless it is usable. The caller has fenced the task.
     pub(crate) async fn restore(
         self: &Arc<Self>,
         processors: &Processors,
@@ -56,10 +56,10 @@ impl Store {
         };
         let options = operator_plan.options;
         let waits_for_time = operator_plan.waits_for_time();
-        let finished = self.change(move |this, windows| {
-            let state = windows.as_mut().expect("the reader has begun");
+        let finished = self.change(move |this, slot| {
+            let state = slot.as_mut().expect("the reader has begun");
             if let Err(error) = state.operator.finish_restore(reader.commits) {
-                return Err(this.give_up(windows, reader.is_continued, this.damaged(error)));
+                return Err(this.give_up(slot, reader.is_continued, this.damaged(error)));
             }
             if let Some(first) = first {
                 state.operator = first;
@@ -72,7 +72,7 @@ impl Store {
         finished.await
     }
 
-    /// Prepares windows that fit the log, and a reader of the commits after them. The caller has refreshed the log's marks.
+    /// Prepares a state that fits the log, and a reader of the commits after it. The caller has refreshed the log's marks.
     pub(super) async fn begin_reading(self: &Arc<Self>, engine: &EngineHandle) -> Result<LogReader, Halt> {
         let log = self.log();
         let mut reader = LogReader {
@@ -85,10 +85,10 @@ impl Store {
         match self.why_unfit(engine, &place).await? {
             None => (reader.next, reader.is_continued) = (place.offset.advance(1), true),
             Some(reason) => {
-                let emptied = self.change(move |this, windows| {
-                    this.clear(windows);
+                let emptied = self.change(move |this, slot| {
+                    this.clear(slot);
                     this.discard_file(reason);
-                    *windows = Some(OperatorState::empty(this.shared.options, this.first_note()));
+                    *slot = Some(OperatorState::empty(this.shared.options, this.first_note()));
                 });
                 emptied.await;
             }
@@ -110,11 +110,11 @@ impl Store {
             return Err(self.log_has_changed());
         }
         let engine = engine.clone();
-        let applied = self.change(move |this, windows| {
-            let state = windows.as_mut().expect("the reader has begun");
+        let applied = self.change(move |this, slot| {
+            let state = slot.as_mut().expect("the reader has begun");
             match this.apply(&engine, &fetched, &mut reader, state) {
                 Ok(()) => Ok(LogReader { next: fetched.next_offset, ..reader }),
-                Err(halt @ Halt::Failed(_)) => Err(this.give_up(windows, reader.is_continued, halt)),
+                Err(halt @ Halt::Failed(_)) => Err(this.give_up(slot, reader.is_continued, halt)),
                 Err(halt) => Err(halt),
             }
         });
@@ -138,14 +138,14 @@ impl Store {
         Ok(end)
     }
 
-    /// Leaves only committed windows: those in memory, or else those of the file. Returns their place. Blocks.
-    fn return_to_place(&self, windows: &mut Option<OperatorState>) -> Result<Option<Place>, Halt> {
-        if windows.as_ref().is_some_and(|state| !state.can_continue()) {
-            self.clear(windows);
+    /// Leaves only a committed state: the one in memory, or else that of the file. Returns its place. Blocks.
+    fn return_to_place(&self, slot: &mut Option<OperatorState>) -> Result<Option<Place>, Halt> {
+        if slot.as_ref().is_some_and(|state| !state.can_continue()) {
+            self.clear(slot);
         }
-        let state = match windows {
+        let state = match slot {
             Some(state) => state,
-            None => windows.insert(self.load(&self.first_note())?),
+            None => slot.insert(self.load(&self.first_note())?),
         };
         state.is_current = false;
         state.operator.rollback();
@@ -153,7 +153,7 @@ impl Store {
         Ok(state.place.clone())
     }
 
-    /// Why the windows at a place are not what a restore of the log would give there.
+    /// Why the state at a place is not what a restore of the log would give there.
     async fn why_unfit(&self, engine: &EngineHandle, place: &Place) -> Result<Option<&'static str>, Halt> {
         let log = self.log();
         let reason = if place.change_log != log.topic_id() {
@@ -233,7 +233,7 @@ impl Store {
         Ok(())
     }
 
-    /// Gives windows that have all commits to the task and to queries.
+    /// Gives a state that has all commits to the task and to queries.
     fn make_current(&self, state: &mut OperatorState) {
         let input_version = self.shared.layout.input_version();
         state.note = state.place.as_ref().map_or_else(|| self.first_note(), |place| place.note.clone());
@@ -253,9 +253,9 @@ impl Store {
         self.report(state, &mut report);
     }
 
-    /// Drops windows that a commit does not fit. Only a restore from the start of the log shows that the log is the cause. Blocks.
-    fn give_up(&self, windows: &mut Option<OperatorState>, is_continued: bool, halt: Halt) -> Halt {
-        self.clear(windows);
+    /// Drops a state that a commit does not fit. Only a restore from the start of the log shows that the log is the cause. Blocks.
+    fn give_up(&self, slot: &mut Option<OperatorState>, is_continued: bool, halt: Halt) -> Halt {
+        self.clear(slot);
         match halt {
             Halt::Failed(failure) if is_continued => {
                 self.discard_file("the commits after it do not fit");

@@ -1,5 +1,5 @@
 //! A standby is the restore, continued: it applies each commit of a task that runs on another node. It calls no module, and its
-//! windows answer no query. Not here: which nodes have one (`definition`).
+//! state answers no query. Not here: which nodes have one (`definition`).
 //!
 //! No error of a standby reaches its processor. While it waits, it keeps no engine alive.
 
@@ -26,7 +26,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from
 /// While it does not read the log, it checks the log at most this often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Keeps the windows of another node's task at the end of their change log.
+/// Keeps the state of another node's task at the end of its change log.
 pub(crate) struct Standby {
     store: Arc<Store>,
     log: Arc<PartitionHandle>,
