@@ -1,5 +1,5 @@
 //! Changes of topics: create, alter, delete, truncate. Each is a command to the metadata, and the reconciler makes the running
-//! topics match them. Not here: who may do it (`calls`).
+//! topics match them. Not here: who may create or alter a topic (`calls`).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
@@ -8,9 +8,7 @@ use std::time::Duration;
 use levada_engine_errors::{ClusterError, ModuleError, OpenError, TopicError};
 use levada_membership::{Change, MetadataError};
 use levada_metadata::{Command, Image, ModuleSetting, Refusal};
-use levada_model::{
-    ConfigError, ConfigKey, NodeId, Operation, Principal, Resource, TopicConfig, TopicId, TopicName, limits,
-};
+use levada_model::{ConfigError, ConfigKey, NodeId, Principal, TopicConfig, TopicId, TopicName, limits};
 use levada_module_registry::CheckedSettings;
 use levada_node_context::{CatchUp, Context};
 use levada_partition::{FenceError, WriteFailure};
@@ -20,6 +18,7 @@ use serde_json::Value;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
 
 mod cleanup;
+mod delete;
 mod describe;
 mod directories;
 mod full_disk;
@@ -360,60 +359,6 @@ impl TopicChanges {
             }
             _ => Ok(None),
         }
-    }
-
-    /// Deletes a topic for a client that may do so, and waits until the other nodes know it. With `if_version`, the topic must have
-    /// this id and version.
-    #[boxed]
-    pub async fn delete_for(
-        self: &Arc<Self>,
-        who: &Principal,
-        name: &TopicName,
-        if_version: Option<(TopicId, u64)>,
-    ) -> Result<(), TopicError> {
-        self.context.authorize(who, Operation::Delete, Resource::Topic(name))?;
-        if name.is_internal() {
-            return Err(TopicError::Internal(name.clone()));
-        }
-        self.delete_topic(who, name, if_version).await?;
-        self.wait_for_other_nodes().await;
-        Ok(())
-    }
-
-    /// Deletes a topic with all its records, even if the caller stops waiting.
-    pub(crate) async fn delete_topic(
-        self: &Arc<Self>,
-        who: &Principal,
-        name: &TopicName,
-        if_version: Option<(TopicId, u64)>,
-    ) -> Result<(), TopicError> {
-        let this = self.clone();
-        let who = who.clone();
-        let name = name.clone();
-        run_to_completion(async move { this.remove(|| this.delete_topic_files(&who, &name, if_version)).await }).await
-    }
-
-    async fn delete_topic_files(
-        self: &Arc<Self>,
-        who: &Principal,
-        name: &TopicName,
-        if_version: Option<(TopicId, u64)>,
-    ) -> Result<(), TopicError> {
-        let _change = self.begin_removal().await?;
-        if let Some(topic) = self.context.catalog.get(name) {
-            run_blocking(move || topic.state().replicas().try_for_each(|replica| replica.check_removable(topic.id())))
-                .await?;
-        }
-        let deleted = self.propose(who, Command::DeleteTopic { name: name.clone() }, |image| {
-            if_version.zip(image.topics.get(name)).is_none_or(|(wanted, topic)| wanted == (topic.id, topic.version))
-        });
-        if !deleted.await? {
-            let version = self.context.metadata.image().topics.get(name).map_or(0, |topic| topic.version);
-            return Err(TopicError::VersionMismatch { name: name.clone(), version });
-        }
-        // An error would be that of a new topic of this name, and its creator handles it.
-        drop(self.reconcile(name).await);
-        Ok(())
     }
 
     /// Begins a change. The engine does not close before the returned lock is released.

@@ -1,4 +1,6 @@
-//! What a command stores about its principal: its entries for the audit topic, and the owner of a table. Not here: how the entries reach the topic (`audit_topic`).
+//! What a command stores about its principal: its entries for the audit topic, and the owner of a table.
+//!
+//! Not here: how the entries reach the topic (the engine's `audit_topic`).
 
 use std::sync::Arc;
 

@@ -2,8 +2,8 @@
 //! a replica there reject producers.
 //!
 //! The node of the client checks, before it stores or forwards anything. So followers count as leaders do, and the logs never reject
-//! what must continue: copies, markers, offsets. Not here: how reports reach other nodes (`cluster`), and a disk that is really full
-//! (`topics`).
+//! what must continue: copies, markers, offsets. Not here: how reports reach other nodes, and a disk that is really full (the
+//! engine's `cluster` and `topics`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

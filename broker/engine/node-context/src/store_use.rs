@@ -1,4 +1,4 @@
-//! When a cluster may use the object store, and its first use. Not here: what goes there (`tier`, and the services).
+//! When a cluster may use the object store, and its first use. Not here: what goes there (the engine's `tier`, and the services).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! The outline of a partition for a queue: where it has records, without the records. Markers and aborted batches are left out.
 //!
-//! Not here: when a queue gets one (`groups`).
+//! Not here: when a queue gets one (`levada_running_coordinators`).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Queues: the calls of workers and operators. Their permissions depend on the topics of the queue, so `queues` checks them.
+//! Queues: the calls of workers and operators. Their permissions depend on the topics of the queue, so `Queues` checks them.
 
 use levada_api::{Queue, RefusedReceipt};
 use levada_coordinator::Start;

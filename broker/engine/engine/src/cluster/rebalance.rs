@@ -118,7 +118,7 @@ pub(crate) fn begin_command(image: &Image, plan: RebalancePlan, bytes_per_second
     })
 }
 
-/// It calls other nodes only while a partition moves. What a silent node has copied counts as 0.
+/// Describes the rebalance. Calls other nodes only while a partition moves. What a silent node has copied counts as 0.
 pub(crate) async fn describe(context: &Context) -> RebalanceDescription {
     let image = context.metadata.image();
     let mut running = Vec::new();

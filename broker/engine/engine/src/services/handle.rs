@@ -33,7 +33,7 @@ pub use registry::PreparedSchemas;
 /// What a [`Service`](crate::Service) gets from the engine. With it, the service reads, produces in a transaction, commits
 /// offsets, proposes commands, calls modules and calls other nodes.
 ///
-/// It acts as the broker: it also reaches internal topics and groups, and only a method that takes a principal checks
+/// The handle acts as the broker: it also reaches internal topics and groups, and only a method that takes a principal checks
 /// permissions. It does not keep the engine open. Work on one partition goes through its [`PartitionHandle`](crate::PartitionHandle).
 #[derive(Clone)]
 pub struct EngineHandle {

@@ -1,6 +1,6 @@
 //! The requests of Kafka clients to groups: their limits, and the calls to the coordinator.
 //!
-//! Not here: permissions for the group (`calls`), and what the coordinator does (`coordinator`).
+//! Not here: permissions for the group (the engine's `calls`), and what the coordinator does (`coordinator`).
 
 use bytes::Bytes;
 use levada_coordinator::{
