@@ -9,4 +9,5 @@ mod quotas;
 mod record;
 mod topic;
 pub(crate) mod users;
+mod viewers;
 mod volume;
