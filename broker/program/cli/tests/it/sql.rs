@@ -47,7 +47,8 @@ fn a_plan_is_printed_as_lines(server: &Server) {
     let plan =
         server.levada(&["sql", "-- why\nexplain SELECT status, COUNT(*) FROM orders_stream GROUP BY status"]).ok();
     let lines: Vec<_> = plan.lines().collect();
-    assert!(lines[0].starts_with("stage ") && lines[lines.len() - 1].starts_with("  document: {"), "{plan}");
+    assert!(lines[0].starts_with("stage ") && lines[lines.len() - 3].starts_with("  document: {"), "{plan}");
+    assert_eq!(lines[lines.len() - 2..], ["cost", "  not shared: it is a bounded query"], "{plan}");
     assert!(lines.iter().any(|line| line.starts_with("    ")), "the tree has a second level: {plan}");
 }
 

@@ -81,8 +81,9 @@ fn queries_share_the_memory_of_the_node_with_indexes_which_are_dropped_first() {
         let mut running = Vec::new();
         let error = loop {
             assert!(running.len() < 16, "the memory has no limit");
-            let mut live =
-                node.subscribe(&me(), sql_request("SELECT n, COUNT(*) FROM s GROUP BY n EMIT CHANGES")).await;
+            let mut live = node
+                .subscribe(&me(), sql_request("SELECT n, COUNT(*) FROM s GROUP BY n EMIT CHANGES LIMIT 9999"))
+                .await;
             match tokio::time::timeout(Duration::from_secs(1), live.error()).await {
                 Ok(error) => break error,
                 Err(_) => running.push(live),
@@ -129,7 +130,7 @@ fn a_node_runs_so_many_queries_and_a_dropped_request_frees_its_place() {
         node.sql("CREATE STREAM s (n INT)").await;
         let mut running = Vec::new();
         for _ in 0..SQL_QUERIES_MAX {
-            running.push(node.subscribe(&me(), sql_request("SELECT n FROM s EMIT CHANGES")).await);
+            running.push(node.subscribe(&me(), sql_request("SELECT COUNT(*) FROM s EMIT CHANGES LIMIT 9")).await);
         }
         assert!(matches!(node.error("SELECT n FROM s").await.cause, QueryCause::Busy(_)));
         node.sql("INSERT INTO s VALUES (1)").await;

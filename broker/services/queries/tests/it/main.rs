@@ -17,3 +17,4 @@ mod schemas;
 mod shares;
 mod statements;
 mod tickets;
+mod viewers;

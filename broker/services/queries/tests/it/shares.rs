@@ -72,7 +72,7 @@ async fn fill_limits(node: &Node) {
 fn one_principal_leaves_a_quarter_of_each_counted_limit_to_the_others() {
     let persistent = "CREATE STREAM $ WITH (KAFKA_TOPIC='out', START='latest') AS SELECT n FROM s";
     for (sql, share) in [
-        ("SELECT n FROM s EMIT CHANGES", "a has 750 of the 1000 queries of this node"),
+        ("SELECT COUNT(*) AS $ FROM s EMIT CHANGES", "a has 750 of the 1000 queries of this node"),
         (persistent, "a has 150 of the 200 processors"),
         ("CREATE STREAM $ (n INT) WITH (KAFKA_TOPIC='s')", "a has 6 of the 1000 streams and tables"),
         ("CREATE FUNCTION $(INT) RETURNS INT AS MODULE 'm'", "a has 6 of the 1000 functions"),
@@ -100,7 +100,8 @@ fn one_principal_leaves_a_quarter_of_each_counted_limit_to_the_others() {
 
 /// A query that keeps much memory; none if it does not get that.
 async fn start_large(node: &Node, who: &Principal) -> Option<Subscription> {
-    let mut live = node.subscribe(who, sql_request("SELECT n, COUNT(*) FROM s GROUP BY n EMIT CHANGES")).await;
+    let mut live =
+        node.subscribe(who, sql_request("SELECT n, COUNT(*) FROM s GROUP BY n EMIT CHANGES LIMIT 9999")).await;
     timeout(Duration::from_secs(1), live.error()).await.is_err().then_some(live)
 }
 

@@ -8,6 +8,7 @@ use levada_harness::Wait;
 use serde_json::{Value, json};
 
 use super::{lines, path, produce, run};
+use crate::harness::Harness;
 use crate::raw::PATIENCE;
 use crate::read::users::{Lines, Loss};
 use crate::secured::Secured;
@@ -165,4 +166,31 @@ async fn a_query_ends_with_the_access_also_while_it_waits(node: &Secured) {
         loss.assert_in(&problem);
         assert_eq!((id.as_str(), events.event().await), ("end", None));
     }
+}
+
+#[tokio::test]
+async fn each_node_lists_the_queries_of_all_with_their_viewers() {
+    let first = Harness::start(|_| {}).await;
+    lines(run(&first, "CREATE TABLE t (id STRING PRIMARY KEY, shop INT); INSERT INTO t VALUES ('a', 7)").await);
+    let second = Harness::start(|options| options.cluster.join.push(first.authority())).await;
+    let sql = "SELECT * FROM t WHERE shop = ? EMIT CHANGES";
+    let mut viewers = Vec::new();
+    for shop in [7, 7, 8] {
+        viewers.push(second.stream(second.request(Method::GET, &format!("{}&params=%5B{shop}%5D", path(sql)))).await);
+    }
+    let wanted = json!({"sql": sql, "node": 2, "topics": ["t"], "viewers": 3, "runs": 2, "read": 1, "routed": true,
+        "shared": true, "indexed": true, "advice": null});
+    Wait::within(PATIENCE)
+        .until_ok(async || {
+            let list = first.get("/v1/queries").await.expect(200).json();
+            let mut members = wanted.as_object().expect("an object").iter();
+            if members.all(|(name, value)| list["queries"][0][name] == *value) { Ok(()) } else { Err(list.to_string()) }
+        })
+        .await;
+    assert_eq!((second.metric("levada_sql_viewers").await, second.metric("levada_sql_queries").await), (3, 2));
+
+    drop(viewers);
+    second.node.shutdown().await.expect("clean");
+    let list = first.get("/v1/queries").await.expect(200).json();
+    assert_eq!(list, json!({"queries": [], "omitted": 0, "missing_nodes": [2]}));
 }
