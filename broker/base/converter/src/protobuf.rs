@@ -12,6 +12,7 @@ mod linker;
 mod options;
 mod outline;
 mod printer;
+mod repairs;
 mod shapes;
 mod source;
 mod types;
@@ -44,11 +45,19 @@ pub(crate) struct Protobuf {
     /// The text of the linked descriptor. Unlike its bytes, the text has one order for the entries of maps in options. Without such a
     /// descriptor, it is the tokens of the schema.
     pub(crate) normal_form: Vec<u8>,
+    /// Why no record can have the schema. The other fields are then those of a [repaired](repairs) text.
+    pub(crate) flaw: Option<String>,
 }
 
 impl Protobuf {
     pub(crate) fn parse(text: &str, references: &[Reference]) -> Result<Self, InvalidSchema> {
-        let files = guard(|| files::read(text, references)).ok_or_else(compiler_failed)??;
+        let (files, flaw) = match read(text, references) {
+            Ok(files) => (files, None),
+            Err(error) => {
+                let Some(files) = read_repaired(text, references) else { return Err(error) };
+                (files, Some(format!("no record can be read or written with this schema: {error}")))
+            }
+        };
         let own = files.last().expect("the text is a file");
         printer::check_size(own.encoded_len())?;
         let linked = guard(|| {
@@ -58,17 +67,18 @@ impl Protobuf {
         let (linked, printed) = linked.flatten().unzip();
         let normal_form = printed.unwrap_or_else(|| limits::tokens(text).flat_map(|(_, token)| [" ", token]).collect());
         let types = Types::new(&files, file_of_records(&files, own));
-        Ok(Self { types, resolved: own.encode_to_vec(), linked, normal_form: normal_form.into_bytes() })
+        Ok(Self { types, resolved: own.encode_to_vec(), linked, normal_form: normal_form.into_bytes(), flaw })
     }
 
     pub(crate) fn newer_syntax(&self) -> Option<&'static str> {
         self.linked.is_none().then_some("an option, an import or a name that only Confluent's rules allow")
     }
 
-    pub(crate) fn serialized(&self) -> String {
+    pub(crate) fn serialized(&self) -> Option<String> {
         match &self.linked {
-            Some(descriptor) => STANDARD.encode(descriptor),
-            None => STANDARD.encode(options::without_unread(self.resolved()).encode_to_vec()),
+            _ if self.flaw.is_some() => None,
+            Some(descriptor) => Some(STANDARD.encode(descriptor)),
+            None => Some(STANDARD.encode(options::without_unread(self.resolved()).encode_to_vec())),
         }
     }
 
@@ -80,7 +90,12 @@ impl Protobuf {
     }
 
     pub(crate) fn outline(&self, outline: Outline) -> String {
-        outline.of(&self.resolved())
+        // Different texts can have the same repair.
+        if self.flaw.is_some() {
+            String::from_utf8_lossy(&self.normal_form).into()
+        } else {
+            outline.of(&self.resolved())
+        }
     }
 
     /// For each message that has other indexes in a schema with the same outline, whether it is the type of a field.
@@ -167,6 +182,9 @@ impl Protobuf {
     }
 
     fn message(&self, message: Message) -> Result<&MessageType, Mismatch> {
+        if let Some(flaw) = &self.flaw {
+            return Err(Mismatch::new(flaw));
+        }
         let own = self.types.own().get(message.0 as usize);
         own.ok_or_else(|| Mismatch::new("the schema defines no message: use a schema that does"))
     }
@@ -218,6 +236,20 @@ pub(crate) fn text_for(name: &str, shape: &Shape) -> Result<String, InvalidSchem
     let linked = guard(|| linker::link(&text, &[]).map(drop)).ok_or_else(compiler_failed).flatten();
     linked.map_err(|error| InvalidSchema(format!("in the generated Protobuf schema, {error}")))?;
     Ok(text)
+}
+
+fn read(text: &str, references: &[Reference]) -> Result<Vec<FileDescriptorProto>, InvalidSchema> {
+    guard(|| files::read(text, references)).ok_or_else(compiler_failed)?
+}
+
+/// None if the texts need no repair, or have other errors too.
+fn read_repaired(text: &str, references: &[Reference]) -> Option<Vec<FileDescriptorProto>> {
+    let own = repairs::repair(text);
+    let others =
+        references.iter().map(|it| Reference { name: it.name.clone(), text: repairs::repair(&it.text).into() });
+    let others: Vec<_> = others.collect();
+    let is_unchanged = own == text && others.iter().zip(references).all(|(new, old)| new.text == old.text);
+    if is_unchanged { None } else { read(&own, &others).ok() }
 }
 
 /// As in Java, a file that has only one public import stands for the imported file.

@@ -107,10 +107,10 @@ impl Schema {
         &self.text
     }
 
-    /// The file descriptor of a Protobuf schema, in base64.
+    /// The file descriptor of a Protobuf schema, in base64, unless no record can have that schema.
     #[must_use]
     pub fn serialized(&self) -> Option<String> {
-        self.protobuf().map(Protobuf::serialized)
+        self.protobuf()?.serialized()
     }
 
     /// Bytes that are equal for all spellings of a schema. Docs, defaults and the order of fields count, and references do not.
@@ -138,8 +138,8 @@ impl Schema {
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let own = match &self.compiled {
-            Compiled::Avro(avro) => &avro.warnings,
-            Compiled::Protobuf(_) => &[][..],
+            Compiled::Avro(avro) => &avro.warnings[..],
+            Compiled::Protobuf(protobuf) => protobuf.flaw.as_slice(),
             Compiled::Json(json) => json.warnings(),
         };
         let all = language::doubt(self.kind, &self.text).into_iter().chain(own.iter().cloned());

@@ -25,10 +25,10 @@ pub enum Numbering {
 }
 
 /// A token, and the position of its first byte.
-type Token<'a> = (usize, &'a str);
+pub(super) type Token<'a> = (usize, &'a str);
 
 /// The new texts for parts of a text.
-struct Edits<'a> {
+pub(super) struct Edits<'a> {
     text: &'a str,
     list: Vec<(Range<usize>, String)>,
 }
@@ -59,7 +59,7 @@ impl Numbering {
     pub fn spell(self, text: &str) -> Cow<'_, str> {
         let tokens: Vec<_> = tokens(text).collect();
         let label = if tokens.get(2).is_some_and(|(_, syntax)| syntax.contains("proto3")) { "" } else { "optional " };
-        let mut edits = Edits { text, list: Vec::new() };
+        let mut edits = Edits::new(text);
         let mut block = Block::default();
         let mut outer = Vec::new();
         for (index, &(at, token)) in tokens.iter().enumerate() {
@@ -91,15 +91,15 @@ impl Numbering {
         for entry in block.entries.into_iter().take(block.shifting) {
             match (self, entry) {
                 (Self::Descriptor, Entry::Hidden(map, name, message)) => {
-                    edits.list.push((map, format!("{message} repeated {name}")));
+                    edits.replace(map, format!("{message} repeated {name}"));
                 }
                 (Self::Text | Self::Normalized, Entry::Hidden(map, name, message)) => {
-                    edits.list.push((map, format!("repeated {name}")));
+                    edits.replace(map, format!("repeated {name}"));
                     edits.insert(end, format!("\n{message}\n"));
                 }
                 (Self::Normalized, Entry::Written(message)) => {
                     edits.insert(end, format!("\n{}\n", &edits.text[message.clone()]));
-                    edits.list.push((message, String::new()));
+                    edits.replace(message, "");
                 }
                 (Self::Descriptor | Self::Text, Entry::Written(_)) => (),
             }
@@ -111,7 +111,7 @@ impl Numbering {
 /// where the parser takes any tokens, such as `-inf`, a list, or Java's default of `bytes` without quotes.
 pub(super) fn for_parser(text: &str) -> Cow<'_, str> {
     let tokens: Vec<_> = tokens(text).collect();
-    let mut edits = Edits { text, list: Vec::new() };
+    let mut edits = Edits::new(text);
     let mut index = 0;
     let mut is_in_list = false;
     while index < tokens.len() {
@@ -141,8 +141,16 @@ pub(super) fn for_parser(text: &str) -> Cow<'_, str> {
 }
 
 impl<'a> Edits<'a> {
-    fn insert(&mut self, at: usize, text: impl Into<String>) {
-        self.list.push((at..at, text.into()));
+    pub(super) fn new(text: &'a str) -> Self {
+        Self { text, list: Vec::new() }
+    }
+
+    pub(super) fn replace(&mut self, part: Range<usize>, text: impl Into<String>) {
+        self.list.push((part, text.into()));
+    }
+
+    pub(super) fn insert(&mut self, at: usize, text: impl Into<String>) {
+        self.replace(at..at, text);
     }
 
     /// Wraps the value of the option at the start of these tokens, and returns how many tokens the option has.
@@ -152,7 +160,7 @@ impl<'a> Edits<'a> {
         let value = &rest[..value_length(rest)];
         let (Some(first), Some(last)) = (value.first(), value.last()) else { return 0 };
         if let [default @ (_, "default")] = name {
-            self.list.push((span(*default), "(default)".to_owned()));
+            self.replace(span(*default), "(default)");
         }
         if first.1 != "{" && !matches!(name, [(_, name)] if UNWRAPPED.contains(name)) {
             self.insert(first.0, format!("{{{WRAPPED}:"));
@@ -161,7 +169,7 @@ impl<'a> Edits<'a> {
         name_length + 1 + value.len()
     }
 
-    fn apply(mut self) -> Cow<'a, str> {
+    pub(super) fn apply(mut self) -> Cow<'a, str> {
         if self.list.is_empty() {
             return Cow::Borrowed(self.text);
         }
@@ -215,6 +223,6 @@ fn is_separator(token: &str) -> bool {
     matches!(token, ";" | "," | "{" | "}" | "[" | "]")
 }
 
-fn span((at, token): Token<'_>) -> Range<usize> {
+pub(super) fn span((at, token): Token<'_>) -> Range<usize> {
     at..at + token.len()
 }

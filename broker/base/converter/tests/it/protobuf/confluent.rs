@@ -208,3 +208,28 @@ fn a_oneof_with_a_new_name_must_keep_its_fields() {
         assert_eq!(new.conflicts(&old, CompatibilityPolicy::Strict, ["new", "old"]).len(), conflicts, "{fields}");
     }
 }
+
+#[test]
+fn a_text_that_only_the_registry_accepts_has_a_warning_and_no_records_and_can_be_corrected() {
+    for (body, cause) in [
+        ("int32 a = 1; int32 b = 01;", "line 1, column 55: field number '1' is used twice"),
+        ("int32 a = 1; oneof o { int32 b = 1; int32 a = 3; }", "is used twice"),
+        ("int32 a = 1; int32 a = 2;", "name 'M.a' is defined twice"),
+        ("map<string, bool> m = 3; map<string, bool> m = 4;", "is defined twice"),
+        ("message N {} message N {}", "name 'M.N' is defined twice"),
+        ("int32 a = 0; int32 b = 0x0; enum E { Z = 0; }", "numbers must be between"),
+        ("int32 a = -1; int32 b = 536870912 [(x) = { y: 1 }, (z) = -1];", "numbers must be between"),
+        ("int32 a-1-b = 1; N-n c- = 7; message N-n {}", "found '-'"),
+        ("int32 a.b = 1;", "found '.'"),
+    ] {
+        let schema = parse(&format!("syntax = 'proto3'; message M {{ {body} }}"));
+        let warnings = schema.warnings();
+        assert!(matches!(&warnings[..], [only] if only.contains(cause)), "{body}: {warnings:?}");
+        assert!(decode(&schema, b"").is_err_and(|error| error.detail() == warnings[0]), "{body}");
+        assert!(encode(&schema, "{}").is_err() && schema.serialized().is_none() && schema.newer_syntax().is_some());
+    }
+    let [wrong, other, right] = ["b = 1", "b = 0", "b = 2"]
+        .map(|field| format!("syntax = 'proto3'; message M {{ int32 a = 1; int32 {field}; }}"));
+    assert_eq!(difference(&wrong, &other), None);
+    assert_eq!(parse(&right).conflicts(&parse(&wrong), CompatibilityPolicy::Strict, ["a", "b"]), [""; 0]);
+}

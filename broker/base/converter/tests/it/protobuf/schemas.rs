@@ -148,10 +148,9 @@ fn an_invalid_text_is_rejected_with_its_line_and_column() {
     for (text, part) in [
         ("syntax = 'proto3';\nmessage M {\n  int32 a 1;\n}", "line 3, column 11: expected '='"),
         ("syntax = 'proto3';\nmessage M {\n  Lost a = 1;\n}", "line 3, column 3: name 'Lost' is not defined"),
-        ("syntax = 'proto3';\nmessage M { int32 a = 1;\n int32 b = 1; }", "line 3, column 12: field number '1'"),
         ("message M {\n  option (a) = 1; optional Lost a = 1; }", "line 2: name 'Lost' is not defined"),
         ("option (a) = 1\nmessage M {} option (b) = 2;", "line 2: expected ';'"),
-        ("message M { optional bool a = 1;\n optional bool a = 2; }", "line 2, column 16: name 'M.a' is defined twice"),
+        ("syntax = 'proto3';\nmessage M { int32 a = 4294967296; }", "line 2, column 23"),
         ("message M {}\nenum M { A = 0; }", "line 2, column 6: name 'M' is defined twice"),
         ("// x\n edition = \"2023\";", "line 2, column 2: Protobuf editions are not supported"),
         (
@@ -208,14 +207,13 @@ fn texts_that_would_exhaust_the_libraries_are_rejected_first() {
 #[test]
 fn an_invalid_descriptor_is_rejected_and_its_names_never_become_syntax() {
     type Change = fn(&mut FileDescriptorProto);
-    let changes: [(Change, &str); 8] = [
+    let changes: [(Change, &str); 7] = [
         (|file| file.syntax = Some("editions".to_owned()), "editions are not supported"),
         (|file| file.message_type[0].name = Some("A {} message B".to_owned()), "invalid name"),
         (|file| file.message_type[0].name = Some("A".repeat(100_000)), "more than 500 bytes"),
         (|file| file.package = Some("a; message B {} //".to_owned()), "invalid package"),
         (|file| file.message_type[0].field[1].default_value = Some("\"] //".to_owned()), "invalid default_value"),
         (|file| file.message_type[0].field[0].oneof_index = Some(-1), "invalid oneof_index"),
-        (|file| file.message_type[0].field[0].number = Some(2), "field number '2' is used twice"),
         (
             |file| {
                 for _ in 0..120 {
