@@ -21,6 +21,8 @@ pub enum Purpose {
         /// Whether softly deleted versions count.
         with_deleted: bool,
     },
+    /// To explain why a look-up has failed. The message indexes of Protobuf do not count.
+    Explain,
 }
 
 impl Schemas {
@@ -55,7 +57,11 @@ impl Schemas {
         let is_lookup = purpose != Purpose::Register;
         let is_normalized = request.normalize || registry.settings_of(Some(subject)).normalize == Some(true);
         let accepts_moves = is_lookup || is_normalized && numbering != Numbering::Normalized;
-        let moved_max = if accepts_moves { MovedMessages::FieldTypes } else { MovedMessages::None };
+        let moved_max = match purpose {
+            Purpose::Explain => MovedMessages::Records,
+            _ if accepts_moves => MovedMessages::FieldTypes,
+            _ => MovedMessages::None,
+        };
         // Confluent has stored a normalized text without the types of maps, and its producers must still find it.
         let accepts_normalized = is_lookup && is_normalized;
         // A text with `map<…>` does not say how its client counts. Connect, for example, prints all maps before the nested messages.

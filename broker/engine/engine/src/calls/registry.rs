@@ -5,7 +5,7 @@ use std::sync::Arc;
 use levada_converter::{Schema, SchemaKey};
 use levada_engine_errors::RegistryError;
 use levada_metadata::{Applied, RegistryChange, RegistryImage, RegistryRefusal, RegistrySettings, SchemaImage};
-use levada_model::{Denied, Operation, Principal, RegistryMode, Resource, SchemaGuid, SchemaId, Subject};
+use levada_model::{Denied, Operation, Principal, RegistryMode, Resource, SchemaGuid, SchemaId, SchemaType, Subject};
 use levada_schema_registry::{NewSchema, Purpose, SchemaRequest};
 use levada_threads::boxed;
 
@@ -137,7 +137,22 @@ impl Engine {
                 .subjects()
                 .find_version(who, &registry, subject, &request, Purpose::LookUp { with_deleted })
                 .await?;
-            found.ok_or_else(|| RegistryError::NoSchema(format!("subject {subject} lacks this schema; register it")))
+            if let Some(found) = found {
+                return Ok(found);
+            }
+            let mut detail = format!("subject {subject} lacks this schema; register it");
+            if request.schema.kind == SchemaType::Protobuf
+                && let Some(similar) =
+                    self.subjects().find_version(who, &registry, subject, &request, Purpose::Explain).await?
+            {
+                detail = format!(
+                    "version {} of subject {subject} gives the nested messages after a map other indexes than this client, so \
+                     readers would take one message for another; let this client register its schema once, or declare the \
+                     nested messages before the maps",
+                    similar.version
+                );
+            }
+            Err(RegistryError::NoSchema(detail))
         });
         read.await
     }

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{expect, put, record, register, result, with, with_field};
+use super::{expect, put, record, register, result, send, with, with_field};
 use crate::harness::Harness;
 
 const OUTER: &str = "syntax = 'proto3'; message Outer { map<string, string> m = 1; message A { int32 a = 1; } message B { int32 b = 1; } }";
@@ -73,7 +73,9 @@ async fn the_text_of_an_id_gives_java_and_the_broker_the_message_that_its_produc
     assert_eq!(registered["schema"], broker.get("/schemas/ids/1").await.json()["schema"]);
 
     // With `normalize`, Java counts no map, so it needs another id.
-    assert_eq!(id_of(&broker, "a?normalize=true", &protobuf(OUTER_OF_JAVA)).await, 40403);
+    let refusal = send(&broker, "POST /subjects/a?normalize=true", &protobuf(OUTER_OF_JAVA)).await.json();
+    assert_eq!(refusal["error_code"], 40403);
+    assert!(refusal["message"].to_string().contains("readers would take one message for another"), "{refusal}");
     for path in ["a/versions?normalize=true", "a?normalize=true"] {
         assert_eq!(id_of(&broker, path, &protobuf(OUTER_OF_JAVA)).await, 2);
         assert_eq!(id_of(&broker, path, &python).await, 1);
