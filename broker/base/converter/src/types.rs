@@ -53,3 +53,15 @@ pub enum Origin<'a> {
     /// It may be made from payloads that are not known. A value that fits several branches of a union is an error.
     Unknown,
 }
+
+impl<'a> Origin<'a> {
+    /// The payload from which the JSON was made, with its schema and its message.
+    pub(crate) fn payload(self) -> Option<(&'a Schema, Message, &'a [u8])> {
+        match self {
+            Self::Payload(writer, message, payload) | Self::Rearranged(writer, message, payload) => {
+                Some((writer, message, payload))
+            }
+            Self::Producer | Self::Unknown => None,
+        }
+    }
+}

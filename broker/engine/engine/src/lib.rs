@@ -50,7 +50,7 @@ pub use levada_access_control::{
     AccessCheck, AccessOptions, CountedConnection, LoginMode, Meter, NoPlace, Place, Places, Presented, RecentLogin,
     new_operator_token, random,
 };
-pub use levada_converter::{Input, Message, Schema, SchemaKey, Shape, Strictness, Wanted};
+pub use levada_converter::{Input, Message, Origin as JsonOrigin, Schema, SchemaKey, Shape, Strictness, Wanted};
 pub use levada_coordinator::{
     Acknowledgement, AssignmentEpoch, AssignorFallback, ClassicJoin, ClassicJoined, ClassicPeer, ClassicProtocol,
     Committed, ConsumerAction, ConsumerAssignment, ConsumerHeartbeat, Generation, GroupState, GroupSummary,

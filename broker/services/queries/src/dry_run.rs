@@ -5,7 +5,7 @@ mod breaks;
 use std::sync::Arc;
 
 use levada_api::{DryRunFailure, DryRunSchema, SchemaDryRun};
-use levada_engine::{Decoder, Input, NewSchema, Schema, StartPosition, Topic, refresh_marks};
+use levada_engine::{Decoder, Input, JsonOrigin, NewSchema, Schema, StartPosition, Topic, refresh_marks};
 use levada_extension::CallRecord;
 use levada_model::limits::{CONVERTED_BYTES_MAX, DRY_RUN_RECORDS_MAX};
 use levada_model::{Principal, RecordPart, SchemaId, SchemaType, Subject, TopicName};
@@ -130,7 +130,10 @@ impl Trial {
         let message = message.filter(|_| self.schema.kind() == SchemaType::Protobuf);
         let mut out = Vec::new();
         let encoded = self.schema.message(message).and_then(|message| match part {
-            RecordPart::Key => self.schema.encode_key(SchemaId(1), message, text, Input::WithSurplus, &mut out),
+            RecordPart::Key => self
+                .schema
+                .encode_key_from(JsonOrigin::Producer, SchemaId(1), message, text, Input::WithSurplus, &mut out)
+                .map(drop),
             RecordPart::Value => self.schema.encode(SchemaId(1), message, text, Input::WithSurplus, &mut out),
         });
         self.work_bytes += out.len();

@@ -35,21 +35,6 @@ impl Schema {
         self.encode_from(Origin::Producer, id, message, text, input, out).map(drop)
     }
 
-    /// The same for a key, which may also be the bare text of a string.
-    ///
-    /// # Errors
-    /// If it fits in neither form.
-    pub fn encode_key(
-        &self,
-        id: SchemaId,
-        message: Message,
-        text: &[u8],
-        input: Input,
-        out: &mut Vec<u8>,
-    ) -> Result<(), Mismatch> {
-        self.encode_key_from(Origin::Producer, id, message, text, input, out).map(drop)
-    }
-
     /// As [`encode`](Self::encode), for JSON with this origin.
     ///
     /// # Errors
@@ -81,7 +66,7 @@ impl Schema {
             Compiled::Json(json) => json.encode(text, input, out)?,
             Compiled::Protobuf(protobuf) => {
                 protobuf.encode(message, text, input, out)?;
-                if let Origin::Payload(writer, written, stored) | Origin::Rearranged(writer, written, stored) = origin
+                if let Some((writer, written, stored)) = origin.payload()
                     && std::ptr::eq(writer, self)
                     && written == message
                 {
@@ -100,7 +85,7 @@ impl Schema {
         }
     }
 
-    /// As [`encode_key`](Self::encode_key), for JSON with this origin.
+    /// The same for a key, which may also be the bare text of a string.
     ///
     /// # Errors
     /// If it fits in neither form.
@@ -159,9 +144,7 @@ impl Schema {
 /// Whether the origin has the same JSON at this pointer, with the same meaning.
 #[cold]
 fn is_unchanged(origin: Origin<'_>, text: &str, pointer: &str) -> bool {
-    let (Origin::Payload(writer, message, payload) | Origin::Rearranged(writer, message, payload)) = origin else {
-        return false;
-    };
+    let Some((writer, message, payload)) = origin.payload() else { return false };
     let mut decoded = Vec::new();
     writer.places(message).is_some()
         && writer.decode(message, payload, &mut decoded).is_ok()
@@ -169,14 +152,12 @@ fn is_unchanged(origin: Origin<'_>, text: &str, pointer: &str) -> bool {
 }
 
 fn source_of(origin: Origin<'_>) -> Source<'_> {
-    match origin {
-        Origin::Payload(Schema { compiled: Compiled::Avro(writer), .. }, _, payload) => {
-            Source::Payload(writer, payload)
-        }
-        Origin::Rearranged(Schema { compiled: Compiled::Avro(writer), .. }, _, payload) => {
-            Source::Rearranged(writer, payload)
-        }
-        Origin::Unknown => Source::Unknown,
+    match (origin, origin.payload()) {
+        (Origin::Unknown, _) => Source::Unknown,
+        (_, Some((Schema { compiled: Compiled::Avro(writer), .. }, _, payload))) => match origin {
+            Origin::Rearranged(..) => Source::Rearranged(writer, payload),
+            _ => Source::Payload(writer, payload),
+        },
         _ => Source::Producer,
     }
 }
