@@ -3,7 +3,11 @@
 //! An input has parts, with a line `---` between them: the language, a schema, and any more. Each further part is tried as JSON, as a
 //! payload and as another version. A part that begins with the line `reference` is the referenced schema `other`.
 
-use levada_converter::{Input, Message, Mismatch, Reference, Schema, SchemaKey, Shape, Strictness};
+use std::borrow::Cow;
+
+use levada_converter::{
+    Input, Message, Mismatch, Numbering, Origin, Reference, Schema, SchemaKey, Shape, SoughtSchema, Strictness, Wanted,
+};
 use levada_model::limits::DECODED_BYTES_MAX;
 use levada_model::{CompatibilityPolicy, SchemaId, SchemaType, json};
 
@@ -31,6 +35,7 @@ pub fn check(bytes: &[u8]) -> Option<Checked> {
     let references = Vec::from_iter(reference.map(|text| Reference { name: "other".to_owned(), text: text.into() }));
     let schema = parse(kind, text, &references)?;
     check_texts(&schema, &references);
+    check_spellings(&schema, &references);
     check_shape(&schema.shape(Message::default()));
     let mut checked = Checked { schema, encoded: Vec::new(), versions: 0 };
     for part in rest {
@@ -39,6 +44,7 @@ pub fn check(bytes: &[u8]) -> Option<Checked> {
         if let Some(version) = parse(kind, part, &references) {
             check_conflicts(&checked.schema, &version);
             check_conflicts(&version, &checked.schema);
+            let _ = SoughtSchema::new(&version).difference(&checked.schema);
             checked.versions += 1;
         }
     }
@@ -52,10 +58,25 @@ pub fn check_payload(schema: &Schema, bytes: &[u8]) -> Option<Vec<u8>> {
         Ok(again) => {
             let (_, same) = decode(schema, &again).expect("what was encoded decodes");
             assert!(same == json || has_same_numbers(&json, &same), "{} became {}", start_of(&json), start_of(&same));
+            check_copy(schema, bytes, &json);
         }
         Err(error) => assert!(is_only_readable(schema, bytes, &error), "{} does not encode: {error}", start_of(&json)),
     }
+    let mut with_numbers = json.clone();
+    schema.convert(message, &Wanted::Json, 0, &mut with_numbers);
+    assert!(json::check(&with_numbers).is_ok(), "{} became {}", start_of(&json), start_of(&with_numbers));
     Some(json)
+}
+
+/// With the payload as its origin, its JSON encodes to a payload with exactly that JSON.
+fn check_copy(schema: &Schema, mut payload: &[u8], json: &[u8]) {
+    let message = schema.read_message(&mut payload).expect("it was decoded");
+    let origin = Origin::Payload(schema, message, payload);
+    let mut out = Vec::new();
+    let encoded = schema.encode_from(origin, SchemaId(7), message, json, Input::Plain, &mut out);
+    assert!(encoded.is_ok(), "{} has no copy: {encoded:?}", start_of(json));
+    let (_, copy) = decode(schema, SchemaKey::read(&out).expect("it has a frame").1).expect("a copy decodes");
+    assert!(copy == json, "the copy of {} is {}", start_of(json), start_of(&copy));
 }
 
 /// Whether the payload breaks a rule that decoding does not need: one of a JSON Schema, the precision of a decimal, the distinct
@@ -104,6 +125,21 @@ fn check_texts(schema: &Schema, references: &[Reference]) {
                 assert!(conflicts.iter().all(|line| line.contains("too complex")), "with itself: {conflicts:?}");
             }
             Err(error) => assert!(error.0.contains("shorten it"), "it is no longer valid: {error}"),
+        }
+    }
+}
+
+/// Each way to count the message indexes of Protobuf has a text, in which a look-up finds the schema.
+fn check_spellings(schema: &Schema, references: &[Reference]) {
+    if schema.serialized().is_none() {
+        return;
+    }
+    for numbering in [Numbering::Descriptor, Numbering::Text, Numbering::Normalized] {
+        let Cow::Owned(text) = numbering.spell(schema.text()) else { continue };
+        let shown = start_of(text.as_bytes());
+        match Schema::parse(schema.kind(), text.into(), references, Strictness::Stored) {
+            Ok(spelled) => assert!(SoughtSchema::new(&spelled).difference(schema).is_some(), "not found: {shown}"),
+            Err(error) => assert!(error.0.contains("shorten it") || error.0.contains("more than"), "{error}: {shown}"),
         }
     }
 }

@@ -1,7 +1,8 @@
 //! The patterns of JSON Schema. Node.js gives the same results, except where a comment says otherwise.
 
 use levada_converter::{Input, InvalidSchema, Message, Mismatch, Schema, Strictness};
-use levada_model::{SchemaId, SchemaType};
+use levada_model::{SchemaId, SchemaType, SplitMix};
+use levada_soak::seeds;
 use serde_json::json;
 
 fn parse(pattern: &str) -> Result<Schema, InvalidSchema> {
@@ -75,4 +76,41 @@ fn backtracking_takes_linear_time_or_is_stopped() {
     assert!(error.detail().contains("does not match"), "{error}");
     let error = check(&parse(r"^(a+)+\1$").expect("valid"), &text).expect_err("it takes too long");
     assert!(error.detail().contains("steps"), "{error}");
+}
+
+#[test]
+fn our_matcher_agrees_with_the_library_on_random_patterns() {
+    let mut counts = [0; 2];
+    for seed in seeds(60) {
+        let mut random = SplitMix::new(seed);
+        let pattern = any_pattern(&mut random, 3);
+        let library = jsonschema::draft7::new(&json!({"pattern": pattern})).expect(&pattern);
+        // The lookahead changes no result, but only our matcher runs it.
+        let own = parse(&format!("(?=.?)(?:{pattern})")).expect(&pattern);
+        assert_eq!(own.warnings(), [""; 0], "{pattern}");
+        for _ in 0..30 {
+            let text: String = (0..random.draw() % 6).map(|_| pick(&mut random, &["a", "b", "1", " ", "é"])).collect();
+            let is_match = library.is_valid(&json!(text));
+            assert_eq!(check(&own, &text).is_ok(), is_match, "seed {seed}: {pattern} on {text:?}");
+            counts[usize::from(is_match)] += 1;
+        }
+    }
+    assert!(counts.iter().all(|count| *count > 200), "{counts:?}");
+}
+
+fn pick<'a>(random: &mut SplitMix, choices: &[&'a str]) -> &'a str {
+    choices[random.draw() as usize % choices.len()]
+}
+
+fn any_pattern(random: &mut SplitMix, depth: u32) -> String {
+    if depth == 0 {
+        return pick(random, &["a", "b", "é", ".", "[ab]", "[^a]", "[0-b]", r"\d", r"\w", r"\W", r"\s"]).to_owned();
+    }
+    let [one, other] = [(); 2].map(|()| any_pattern(random, depth - 1));
+    match random.draw() % 6 {
+        0 | 1 => one + &other,
+        2 => format!("({one}|{other})"),
+        3 => format!("(?:^{one}|{other}$)"),
+        _ => format!("({one}){}{other}", pick(random, &["*", "+", "?", "*?", "+?", "{2}", "{0,2}", "{2,}?"])),
+    }
 }
