@@ -61,6 +61,7 @@ pub struct RowChain {
     pub(super) slots: Vec<Option<Unread>>,
     /// Whether its records can have NaN and the infinities, as the strings that decoding gives.
     has_non_finite: bool,
+    pub(super) writes_whole_rows: bool,
     /// The slots that are read for more than to pass them on.
     pub(super) operands: HashSet<usize>,
     /// The pseudo columns and the fields that expressions have named, with whether the name is exact.
@@ -157,7 +158,13 @@ impl RowChain {
         Ok(chain)
     }
 
-    /// The same chain for a source whose records are [whole rows](Self::into_whole_rows).
+    /// The same chain for rows that only a sink with a schema gets. They keep what their record has beyond the types of the columns.
+    #[must_use]
+    pub fn writing_whole_rows(self) -> Self {
+        Self { writes_whole_rows: true, ..self }
+    }
+
+    /// The same chain for a source whose records are [whole rows](Self::writing_whole_rows).
     #[must_use]
     pub fn reading_whole_rows(self) -> Self {
         Self { has_non_finite: true, ..self }
@@ -271,6 +278,7 @@ impl RowChain {
             steps: Vec::new(),
             slots: Vec::new(),
             has_non_finite: true,
+            writes_whole_rows: false,
             operands: HashSet::new(),
             implicit: Vec::new(),
             explodes: None,

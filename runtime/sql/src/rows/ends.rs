@@ -18,21 +18,6 @@ impl RowChain {
         self.into_objects(KeyEnd::Unchanged, GroupEnd::None)
     }
 
-    /// The same for rows that only a sink with a schema gets. They keep what their record has beyond the types of the columns.
-    #[must_use]
-    pub fn into_whole_rows(mut self) -> RowProgram {
-        if !self.is_unchanged {
-            let mut items = std::mem::take(&mut self.items);
-            for item in &mut items {
-                if let Item::Column(column) = item {
-                    column.slot = self.pass_whole(column.slot);
-                }
-            }
-            self.items = items;
-        }
-        self.into_rows()
-    }
-
     /// Ends it with JSON rows, and each output has the group key for these columns.
     ///
     /// # Errors
@@ -98,6 +83,7 @@ impl RowChain {
             match item {
                 Item::Column(Column { name, slot, .. }) => {
                     self.pass(slot);
+                    let slot = if self.writes_whole_rows { self.pass_whole(slot) } else { slot };
                     let mut start = vec![b','];
                     json::write_string(&name, &mut start);
                     start.push(b':');

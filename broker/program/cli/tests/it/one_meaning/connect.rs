@@ -87,7 +87,7 @@ fn a_change_of_debezium_has_one_meaning_in_each_format() {
 }
 
 #[test]
-fn a_copy_of_a_table_keeps_the_microseconds() {
+fn a_copy_of_a_table_and_a_join_keep_the_microseconds() {
     let server = Server::new(&[]);
     let id = register(&server, "t", "avro", &avro_change());
     let record = json!({ "key": "k", "value": { "after": row() } });
@@ -98,6 +98,13 @@ fn a_copy_of_a_table_keeps_the_microseconds() {
     );
     server.levada(&["sql", &statements]).ok();
     assert_eq!(stored(&server, "copy", 1), stored(&server, "t", 1));
+    let statements = format!(
+        "CREATE STREAM s (id STRING KEY) WITH (KAFKA_TOPIC='t', VALUE_FORMAT='AVRO');
+         CREATE STREAM joined WITH (VALUE_FORMAT='AVRO', VALUE_SCHEMA_ID={id}) AS
+           SELECT a.id AS id, b.after AS after FROM s a JOIN s b WITHIN 1 HOUR ON a.id = b.id WHERE YEAR(b.after->ts) = 2024"
+    );
+    server.levada(&["sql", &statements]).ok();
+    assert_eq!(stored(&server, "joined", 1), stored(&server, "t", 1));
 }
 
 #[test]

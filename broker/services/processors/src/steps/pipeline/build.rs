@@ -112,7 +112,7 @@ impl Builder {
             let mut builder = builder.map_err(|error| error.at(&input.pointer()))?;
             let is_whole = encodes_rows(spec)?;
             match builder.chain.take_if(|_| is_whole) {
-                Some(chain) => builder.stages.push(Stage::Rows(Box::new(chain.into_whole_rows()))),
+                Some(chain) => builder.stages.push(Stage::Rows(Box::new(chain.writing_whole_rows().into_rows()))),
                 None => builder.end_pass(),
             }
             let keys = match (own.kind, row.kind) {
@@ -223,7 +223,7 @@ impl Builder {
 
     fn end_with_key(mut self, spec: &ProcessorSpec) -> Result<Branch, InvalidDocument> {
         let chain = self.take_chain();
-        let program = if encodes_rows(spec)? { chain.into_whole_rows() } else { chain.into_rows() };
+        let program = if encodes_rows(spec)? { chain.writing_whole_rows().into_rows() } else { chain.into_rows() };
         self.stages.push(Stage::Keyed(Box::new(program), Keying::Table));
         Ok(self.end())
     }
@@ -322,9 +322,13 @@ fn end_each(
 
 /// Whether the rows of the steps go only to a sink with a schema, at most through the state of a table.
 fn encodes_rows(spec: &ProcessorSpec) -> Result<bool, InvalidDocument> {
-    let sink: Option<SinkRow> = spec.sql.sink_row.as_deref().map(read_part).transpose()?;
     let passes_rows = traits_of(spec).is_none_or(|traits| traits.results == ResultMeaning::Changes);
-    Ok(passes_rows && spec.sql.after.is_none() && sink.is_some_and(|sink| sink.value_schema.is_some()))
+    Ok(passes_rows && spec.sql.after.is_none() && has_value_schema(spec)?)
+}
+
+fn has_value_schema(spec: &ProcessorSpec) -> Result<bool, InvalidDocument> {
+    let sink: Option<SinkRow> = spec.sql.sink_row.as_deref().map(read_part).transpose()?;
+    Ok(sink.is_some_and(|sink| sink.value_schema.is_some()))
 }
 
 fn side_branches(
@@ -339,7 +343,7 @@ fn side_branches(
             builders.push(Builder::of_row(Scan::first(), &side.row).map_err(|error| error.at(at))?);
         }
         for builder in builders {
-            let branch = side_branch(builder, join, is_right, spec.join_steps()[usize::from(is_right)]);
+            let branch = side_branch(builder, spec, join, is_right);
             branches.push(branch.map_err(|error| error.at(at))?);
         }
     }
@@ -348,13 +352,15 @@ fn side_branches(
 
 fn side_branch(
     builder: Builder,
+    spec: &ProcessorSpec,
     join: &ProcessorJoin,
     is_right: bool,
-    steps: &[ProcessorStep],
 ) -> Result<Branch, InvalidDocument> {
     let side = if is_right { &join.right } else { &join.left };
-    let mut builder = builder.add_steps(steps)?;
-    let program = RowJoin::new(join)?.end_side(is_right, builder.take_chain())?;
+    let mut builder = builder.add_steps(spec.join_steps()[usize::from(is_right)])?;
+    let chain = builder.take_chain();
+    let chain = if has_value_schema(spec)? { chain.writing_whole_rows() } else { chain };
+    let program = RowJoin::new(join)?.end_side(is_right, chain)?;
     let time = match (side.row.kind, join.right.row.kind) {
         (RowKindWord::Table, _) => TimeUse::None,
         (RowKindWord::Stream, RowKindWord::Table) => TimeUse::LookUp,
