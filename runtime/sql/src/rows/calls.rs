@@ -189,3 +189,20 @@ pub(super) fn follow_steps(mut chain: RowChain, steps: &[ProcessorStep]) -> Resu
     }
     Ok(chain)
 }
+
+#[cfg(test)]
+mod tests {
+    use levada_model::Timestamp;
+
+    use super::*;
+
+    #[test]
+    fn a_result_in_seconds_is_used_with_a_warning() {
+        let mut faults = Faults::new(Timestamp(0));
+        assert_eq!(
+            read_module_result(b"1767225605", "f", &Type::Timestamp, &mut faults),
+            Value::Timestamp(1_767_225_605)
+        );
+        assert!(faults.take()[0].cause.contains("a time in f that is read as milliseconds, but looks like seconds"));
+    }
+}

@@ -1,10 +1,10 @@
 //! One table of inputs goes through every door that reads values: produce, processors, SQL, Iceberg tables and the encoders of
-//! schemas. Each door gives the same value, or the same message. Each file that turns a number into a time needs a row in [`DOORS`].
+//! schemas. Each door gives the same value, or the same message. The module `doors` finds each door that has no row.
 
 mod connect;
+mod doors;
 mod round_trips;
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use levada_client::NewRecord;
@@ -55,8 +55,7 @@ const INPUTS: &[(Kind, &str, Meaning)] = &[
     (Number, "true", Invalid("number")),
 ];
 
-const SQL: &str = "runtime/sql/src/cast.rs";
-const SQL_UNITS: &str = "runtime/sql/src/time_units.rs";
+const SQL: &str = "runtime/sql/src/rows/run.rs";
 const ENCODER: &str = "broker/base/converter/src/time.rs";
 
 /// Each has its file, and reads the only record of a topic, which has the input as `v` and as `nested.v`. None if the door has no
@@ -66,7 +65,13 @@ const DOORS: &[(&str, &str, ReadInput)] = &[
     ("a processor", "broker/services/processors/src/steps/scan.rs", processor),
     ("a declared column", SQL, |input| Some(sql(input, "SELECT v FROM declared_{topic}"))),
     ("a declared nested field", SQL, |input| Some(sql(input, "SELECT nested->v AS v FROM declared_{topic}"))),
-    ("a cast", SQL_UNITS, |input| Some(sql(input, "SELECT CAST(nested->v AS {type}) AS v FROM {topic}"))),
+    ("a cast", "runtime/sql/src/conversion.rs", |input| {
+        Some(sql(input, "SELECT CAST(nested->v AS {type}) AS v FROM {topic}"))
+    }),
+    ("a cast of an integer", "runtime/sql/src/time_units.rs", |input| {
+        let is_integer = input.kind != Number && input.json.parse::<i64>().is_ok();
+        is_integer.then(|| sql(input, "SELECT CAST(CAST(v AS BIGINT) AS {type}) AS v FROM {topic}"))
+    }),
     ("an Iceberg table", "broker/storage/iceberg/src/conversion.rs", table),
     ("a timestamp of Avro", ENCODER, |input| encoder(input, Time, "avro_times", "milliseconds")),
     ("a date of Avro", ENCODER, |input| encoder(input, Date, "avro_dates", "days")),
@@ -76,30 +81,6 @@ const DOORS: &[(&str, &str, ReadInput)] = &[
         encoder(input, Time, "protobuf_times", "seconds")
     }),
 ];
-
-/// The doors that take no value of a record, or no number without a unit: each file, and the file and the name of its test.
-const OTHER_DOORS: &[(&str, &str, &str)] = &[
-    ("broker/base/api/src/time.rs", HERE, "a_timestamp_in_seconds_is_stored_with_a_note"),
-    (
-        "broker/protocols/http/src/routes/rest_proxy/v3/object.rs",
-        "broker/protocols/http/tests/it/produce/wire_format.rs",
-        "v3_takes_seconds_and_has_a_status_for_records_that_are_all_too_large",
-    ),
-    ("broker/program/cli/src/input.rs", HERE, "a_position_in_seconds_gets_a_warning"),
-    (
-        "broker/engine/reads/src/outline.rs",
-        "broker/engine/engine/tests/it/queues/order.rs",
-        "a_record_is_delivered_at_the_time_in_its_header_and_an_unreadable_time_gives_a_letter",
-    ),
-    ("runtime/sql/src/rows/run.rs", HERE, "the_time_of_a_row_and_a_number_beside_it_are_doubted"),
-    ("runtime/sql/src/slips.rs", HERE, "the_time_of_a_row_and_a_number_beside_it_are_doubted"),
-    (
-        "runtime/sql/src/connect.rs",
-        "broker/program/cli/tests/it/one_meaning/connect.rs",
-        "a_change_of_debezium_has_one_meaning_in_each_format",
-    ),
-];
-const HERE: &str = "broker/program/cli/tests/it/one_meaning.rs";
 
 /// Topics with the type and the text of their schemas.
 const SCHEMAS: &[(&str, &str, &str)] = &[
@@ -201,21 +182,6 @@ fn each_door_gives_the_same_value_or_the_same_message() {
 }
 
 #[test]
-fn each_file_that_turns_a_number_into_a_time_has_a_door() {
-    let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../.."));
-    let mut found = BTreeSet::new();
-    for folder in ["broker", "runtime"] {
-        find_doors(root, &root.join(folder), &mut found);
-    }
-    let known = DOORS.iter().map(|door| door.1).chain(OTHER_DOORS.iter().map(|door| door.0));
-    assert_eq!(found, known.map(str::to_owned).collect::<BTreeSet<_>>());
-    for (_, file, test) in OTHER_DOORS {
-        let text = std::fs::read_to_string(root.join(file)).expect(file);
-        assert!(text.contains(&format!("fn {test}(")), "{file} has no test {test}");
-    }
-}
-
-#[test]
 fn a_day_of_a_spreadsheet_is_not_encoded_as_a_time() {
     let server = Server::new(&[]);
     for (topic, kind, schema) in SCHEMAS {
@@ -232,13 +198,24 @@ fn a_position_in_seconds_gets_a_warning() {
 }
 
 #[test]
-fn the_time_of_a_row_and_a_number_beside_it_are_doubted() {
+fn each_other_place_in_sql_doubts_a_time_in_seconds() {
     let server = Server::new(&[]);
-    server.pipe(&["produce", "t"], r#"{"v":1767225605}"#).ok();
-    server.levada(&["sql", "CREATE STREAM s (v BIGINT) WITH (KAFKA_TOPIC='t', TIMESTAMP='v')"]).ok();
-    for query in ["SELECT ROWTIME FROM s", "SELECT v FROM t WHERE ROWTIME > 1767225605"] {
-        let printed = server.levada(&["sql", query]);
-        assert!(printed.err.contains("but looks like seconds"), "{query}: {printed:?}");
+    server.levada(&["topic", "create", "t"]).ok();
+    server.store("t", &[NewRecord::text(r#"{"v":1767225605}"#).with_key("1767225605")]);
+    let declarations = "CREATE STREAM s (v BIGINT) WITH (KAFKA_TOPIC='t', TIMESTAMP='v');
+                        CREATE STREAM keyed (k TIMESTAMP KEY, v BIGINT) WITH (KAFKA_TOPIC='t');
+                        CREATE STREAM written (v TIMESTAMP)";
+    server.levada(&["sql", declarations]).ok();
+    for statement in [
+        "SELECT ROWTIME FROM s",
+        "SELECT k FROM keyed",
+        "SELECT v FROM t WHERE ROWTIME > 1767225605",
+        "SELECT COUNT(*) OVER (ORDER BY v RANGE BETWEEN INTERVAL '1 hour' PRECEDING AND CURRENT ROW) FROM t",
+        "INSERT INTO written (v) VALUES (FROM_UNIXTIME(1767225605))",
+        "INSERT INTO written (ROWTIME, v) VALUES (1767225605, NULL)",
+    ] {
+        let printed = server.levada(&["sql", statement]);
+        assert!(printed.err.contains("but looks like seconds"), "{statement}: {printed:?}");
     }
 }
 
@@ -362,23 +339,6 @@ fn encoder(input: &Input<'_>, kind: Kind, topic: &str, unit: &str) -> Option<Rea
         return Some(Reading { value: None, message: written.err });
     }
     Some(sql(input, &format!("SELECT v FROM {topic} ORDER BY ROWOFFSET DESC LIMIT 1")))
-}
-
-/// Adds the files of the product's code that read a number as a time, or doubt one.
-fn find_doors(root: &Path, folder: &Path, found: &mut BTreeSet<String>) {
-    for entry in std::fs::read_dir(folder).expect("a folder") {
-        let path = entry.expect("an entry").path();
-        let name = path.strip_prefix(root).expect("it is within").to_string_lossy().into_owned();
-        if path.is_dir() && !["tests", "target", "node_modules", "model"].iter().any(|skipped| path.ends_with(skipped))
-        {
-            find_doors(root, &path, found);
-        } else if name.ends_with(".rs") {
-            let text = std::fs::read_to_string(&path).expect("it is UTF-8");
-            if text.contains("TimeReading::of(") || text.contains("TimeDoubt::of") {
-                found.insert(name);
-            }
-        }
-    }
 }
 
 fn table(input: &Input<'_>) -> Option<Reading> {

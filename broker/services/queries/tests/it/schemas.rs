@@ -1,5 +1,6 @@
 //! Topics with schemas as sources: their columns, their keys, and the records that do not decode.
 
+mod connect_types;
 mod dry_runs;
 mod sinks;
 
