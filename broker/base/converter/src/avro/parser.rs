@@ -75,9 +75,7 @@ pub(crate) fn parse(text: &str, references: &[Reference], strictness: Strictness
     parser.strictness = strictness;
     parser.warnings.clear();
     let (root, document) = parser.read_text(text)?;
-    if strictness == Strictness::New {
-        parser.check_defaults()?;
-    }
+    parser.check_defaults()?;
     let normal_form = document.to_text().into_bytes();
     let Parser { types, connect_types, size_bytes, warnings, newer_syntax, .. } = parser;
     Ok(Avro {
@@ -367,17 +365,32 @@ impl Parser {
     }
 
     /// A default is valid if it can be encoded. All defaults share the limits of one value.
-    fn check_defaults(&self) -> Parsed<()> {
+    ///
+    /// Java takes any string for an enum, `fixed` and `bytes`, so Confluent's registry holds such defaults. They only get a warning.
+    fn check_defaults(&mut self) -> Parsed<()> {
         let mut bytes = Vec::new();
         let mut encoder = Encoder::new(&self.types, Form::Default, &mut bytes);
         for own in &self.types[self.first_own..] {
             let Type::Record(record) = own else { continue };
             for field in &record.fields {
                 let Some(default) = &field.default else { continue };
-                encoder.value(field.type_id, default, 1).map_err(|mismatch| {
-                    let place = place_of_field(&field.name, record);
-                    InvalidSchema(format!("{place}: the default does not fit the type: {mismatch}"))
-                })?;
+                let first = match &self.types[field.type_id] {
+                    Type::Union(union) => union.branches.first().copied().unwrap_or(field.type_id),
+                    _ => field.type_id,
+                };
+                let is_tolerated = default.starts_with('"')
+                    && matches!(self.types[first], Type::Enum(_) | Type::Fixed(_) | Type::Bytes(_));
+                if (is_tolerated || self.strictness == Strictness::New)
+                    && let Err(mismatch) = encoder.value(field.type_id, default, 1)
+                {
+                    let detail = format!("{}: the default does not fit the type", place_of_field(&field.name, record));
+                    if !is_tolerated {
+                        return Err(InvalidSchema(format!("{detail}: {mismatch}")));
+                    }
+                    if self.warnings.len() < WARNINGS_MAX {
+                        self.warnings.push(format!("{detail}, so each record must have the field: {mismatch}"));
+                    }
+                }
             }
         }
         Ok(())

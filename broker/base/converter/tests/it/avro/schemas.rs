@@ -89,6 +89,8 @@ fn what_is_ignored_or_not_portable_gets_a_warning() {
         ),
         (r#""type":{"type":"long","logicalType":"timestamp_millis"}"#, "none of this name"),
         (r#""type":{"type":"int","logical_type":"date"}"#, r#"the attribute "logical_type" is ignored"#),
+        (r#""type":{"type":"enum","name":"E","symbols":["A"]},"default":"B""#, "each record must have the field"),
+        (r#""type":[{"type":"fixed","name":"F","size":2},"null"],"default":"""#, "each record must have the field"),
         (r#""type":{"type":"enum","name":"E","symbols":["A"],"default":"B"}"#, "enum E: the default is ignored"),
         (
             r#""type":{"type":"fixed","name":"F","namespace":"my-company.orders","size":1}"#,
