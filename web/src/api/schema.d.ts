@@ -1452,6 +1452,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/queries": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the running queries
+         * @description These are the bounded and push queries of all nodes: who watches what, and what it costs. The runs of one text are one entry for
+         *     each principal and node. The list has only queries whose topics the caller may all describe. Persistent queries are processors.
+         */
+        get: operations["list_running_queries"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/queues": {
         parameters: {
             query?: never;
@@ -1780,6 +1801,9 @@ export interface paths {
          * @description It takes one `SELECT`, and never changes anything. So a web page can send it with `EventSource`, and with a ticket for its topics.
          *     The lines are those of `POST /v1/sql`.
          *
+         *     With `name`, it runs that query of the request's ticket. `params` then has only the values that the ticket leaves to the page, and the
+         *     lines say nothing about other rows: they lack `read`, `lag` and `skipped`, and warnings and most errors have a fixed text.
+         *
          *     With `Accept: text/event-stream`, each line is an event without a name. The other events are `heartbeat`, and `problem`, which is
          *     the last. A `progress` has its cursor as `id`. `Last-Event-ID` continues there, and wins over `from` and `cursor`. Without a cursor
          *     the query begins again, and `resumed` of `columns` is false. The `end`, and a `problem` that is not `retryable`, have the id `end`.
@@ -1797,6 +1821,8 @@ export interface paths {
          *     `Accept: text/event-stream`, they are events as for `GET /v1/sql`.
          *
          *     The body may also be the text alone, as `application/sql`. The other fields are then query parameters, as for `GET /v1/sql`.
+         *
+         *     The holder of a ticket runs one of its named queries with the JSON fields `name`, `params`, `cursor`, `wait_ms` and `interval_ms`.
          */
         post: operations["run_sql"];
         delete?: never;
@@ -1969,8 +1995,11 @@ export interface paths {
         put?: never;
         /**
          * Create a ticket for a web page
-         * @description A page of any origin sends it as `?ticket=`, with `fetch`, `EventSource` or a WebSocket. It reads only these topics, at any node,
-         *     and only while the caller may. It ends with the caller's credential at the latest.
+         * @description A page of any origin sends it as `?ticket=`, with `fetch`, `EventSource` or a WebSocket. It reads its `topics`, runs its `queries`
+         *     by name, and stores values in the topics of its `writes`. It allows nothing else. It works at any node, and only while the caller has
+         *     these permissions. It ends with the caller's credential at the latest.
+         *
+         *     Each query is planned now, with `NULL` for the values of the page. An error in its text has `line`, `column` and `length`.
          */
         post: operations["create_ticket"];
         delete?: never;
@@ -3191,7 +3220,7 @@ export interface components {
             token?: string;
         };
         /**
-         * @description A ticket to create.
+         * @description A ticket to create. It needs at least one topic, query or write.
          * @example {
          *       "topics": [
          *         "orders"
@@ -3204,8 +3233,46 @@ export interface components {
              * @description How long it is valid; 10 minutes if it is absent, at most a day.
              */
             lifetime_ms?: number;
-            /** @description The 1 to 20 topics that it reads. */
-            topics: string[];
+            /** @description At most 20 queries that it runs, by their names. A name has 1 to 64 characters of `A-Z a-z 0-9 . _ -`. */
+            queries?: {
+                [key: string]: components["schemas"]["CreateTicketQuery"];
+            };
+            /**
+             * @description The user of the page, in at most 128 bytes. Each subject has its own share of the caller's limits, and its own idempotency
+             *     keys. If it is absent, a ticket with queries or writes is its own subject.
+             */
+            subject?: string;
+            /** @description At most 20 topics, of which it reads all records. */
+            topics?: string[];
+            /** @description At most 20 topics to which it writes values, by their names. */
+            writes?: {
+                [key: string]: components["schemas"]["CreateTicketWrite"];
+            };
+        };
+        /** @description A query of a ticket. The holder of the ticket can read all of this. */
+        CreateTicketQuery: {
+            /** @description Where the query begins to read streams, as in `POST /v1/sql`. */
+            from?: string;
+            /**
+             * Format: int64
+             * @description After this time without records, stream time follows the clock, so that windows close.
+             */
+            idle_ms?: number;
+            /** @description The positions in `params` that the page fills, from 1, in ascending order. */
+            page_params?: number[];
+            /** @description A value for each `?`, in order. It is null exactly at the positions of `page_params`. */
+            params?: unknown[];
+            /** @description One `SELECT`. It runs with the permissions of the ticket's maker. */
+            sql: string;
+        };
+        /** @description What the broker adds to each value that a ticket writes to a topic. */
+        CreateTicketWrite: {
+            /** @description All headers of each record. */
+            headers?: {
+                [key: string]: string;
+            };
+            /** @description The key of each record. If it is absent, the records have no key. */
+            key?: string;
         };
         /**
          * @description A token to create.
@@ -5800,6 +5867,11 @@ export interface components {
              */
             columns?: string;
             /**
+             * @description Whether declared columns get the logical types of Kafka Connect that a registered schema names. A decimal is then a number,
+             *     and a time has its unit. A statement of SQL sets it if its source has a schema, or a format with schemas.
+             */
+            decodes_connect_types?: boolean;
+            /**
              * @description Whether the column `payload` is read with the `schema` beside it, as Kafka Connect and Debezium write their messages. Its
              *     decimals are then numbers, and its times have their units. A statement of SQL sets it if its source has that column.
              */
@@ -7241,6 +7313,74 @@ export interface components {
          * @enum {string}
          */
         RowKindWord: "stream" | "table";
+        /** @description All runs of one text for one principal on one node. The runs differ in their parameters or options. */
+        RunningQuery: {
+            /** @description Statements that give the same rows without a scan for each value of a parameter. */
+            advice: string | null;
+            /**
+             * Format: int64
+             * @description How long they have computed, in milliseconds. On a busy node it is more than the CPU time.
+             */
+            cpu_ms: number;
+            /** @description Whether an index finds the first rows, so that a run scans no table. */
+            indexed: boolean;
+            /**
+             * Format: int64
+             * @description The memory of their states and rows.
+             */
+            memory_bytes: number;
+            /**
+             * Format: int32
+             * @description The node to which the viewers are connected.
+             */
+            node: number;
+            /** @description The principal of the viewers. */
+            principal: string;
+            /** @description Whether the query continues after the stored records. */
+            push: boolean;
+            /**
+             * Format: int64
+             * @description The records that the runs have read.
+             */
+            read: number;
+            /** @description Whether a new record reaches only the runs whose `WHERE` names its value. */
+            routed: boolean;
+            /**
+             * Format: int64
+             * @description The runs that compute the rows.
+             */
+            runs: number;
+            /** @description Whether viewers with equal parameters and options share a run. */
+            shared: boolean;
+            /**
+             * Format: int64
+             * @description When the oldest run began, in milliseconds since 1970.
+             */
+            since: number;
+            /** @description The first 2,000 characters of the `SELECT`, without the values of its parameters. */
+            sql: string;
+            /** @description The subjects of some viewers that hold tickets, at most 10. */
+            subjects: string[];
+            /** @description The topics that the query reads. */
+            topics: string[];
+            /**
+             * Format: int64
+             * @description The clients that get its rows. A shared run stays for 30 seconds after its last viewer.
+             */
+            viewers: number;
+        };
+        /** @description The queries that run in the cluster. */
+        RunningQueryList: {
+            /** @description The nodes whose queries are missing: they are down or slow, or a node has an older version. */
+            missing_nodes: number[];
+            /**
+             * Format: int64
+             * @description How many more there are.
+             */
+            omitted: number;
+            /** @description At most 1,000 entries, those with the most CPU time first. */
+            queries: components["schemas"]["RunningQuery"][];
+        };
         /** @description What the broker did in one interval. Divide a count by `interval_ms` to get a rate. */
         Sample: {
             /** @description The node that responds. */
@@ -7569,7 +7709,7 @@ export interface components {
             push?: boolean;
             /**
              * Format: int64
-             * @description `progress`, `end`: number of records that were read.
+             * @description `progress`, `end`: number of records that were read. The queries of a ticket lack `read`, `lag` and `skipped`.
              */
             read?: number;
             /** @description `columns`: whether the query continues at a cursor. If not, drop the rows of an earlier attempt. */
@@ -19868,6 +20008,100 @@ export interface operations {
             };
         };
     };
+    list_running_queries: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The queries */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RunningQueryList"];
+                };
+            };
+            /** @description A parameter, name, header or the body is malformed */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `unauthenticated` */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `denied`, `cross-site` */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `not-acceptable` */
+            406: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `misdirected-request` */
+            421: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `quota-exceeded` */
+            429: {
+                headers: {
+                    /** @description Seconds until a retry */
+                    "retry-after"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `headers-too-large` */
+            431: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `starting`, `shutting-down`, `log-fenced`, `overloaded` or a similar code */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     list_queues: {
         parameters: {
             query?: {
@@ -22188,9 +22422,11 @@ export interface operations {
     };
     run_query: {
         parameters: {
-            query: {
-                /** @description The query */
-                sql: string;
+            query?: {
+                /** @description The query. It is required, unless there is a `name` */
+                sql?: string;
+                /** @description The name of a query in the ticket. Not with `sql`, `from` or `idle_ms` */
+                name?: string;
                 /** @description A JSON array with a value for each `?` */
                 params?: string;
                 /** @description Where to begin to read streams: `earliest`, `latest`, `time:MS`, `time:DATE` or `tail:N` */
@@ -23634,7 +23870,7 @@ export interface operations {
                     "application/json": components["schemas"]["CreatedTicket"];
                 };
             };
-            /** @description A parameter, name, header or the body is malformed */
+            /** @description `sql-syntax`, or the request is malformed */
             400: {
                 headers: {
                     [name: string]: unknown;
@@ -23654,6 +23890,15 @@ export interface operations {
             };
             /** @description `denied`, `cross-site` */
             403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description `topic-not-found`, `module-not-found` */
+            404: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -23706,7 +23951,7 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description `invalid-field` */
+            /** @description `invalid-field`, `invalid-sql`, `sql-too-large` */
             422: {
                 headers: {
                     [name: string]: unknown;
