@@ -50,6 +50,8 @@ pub const SQL_TIME_PATTERN_BYTES_MAX: usize = 256;
 pub const SQL_AGGREGATE_CALL_BYTES_MAX: usize = 16 << 20;
 /// Most runs of queries on a node that scan stored records or keep state. The viewers of a shared run count once.
 pub const SQL_QUERIES_MAX: usize = 1_000;
+/// Most open named queries of tickets on a node. Each viewer counts, also of a shared run.
+pub const SQL_NAMED_QUERIES_MAX: usize = 200_000;
 /// How long a shared run stays after its last viewer.
 pub const SQL_IDLE_RUN_MS: u64 = 30_000;
 /// Most shared runs without a viewer on a node. Beyond that, the oldest one ends.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use levada_engine::{EngineHandle, Place, Places};
 use levada_model::Principal;
 use levada_processors::ProcessorService;
-use levada_sql::limits::SQL_QUERIES_MAX;
+use levada_sql::limits::{SQL_NAMED_QUERIES_MAX, SQL_QUERIES_MAX};
 
 use crate::error::QueryCause;
 use crate::feed::Feeds;
@@ -23,6 +23,8 @@ pub struct QueryService {
     pub(crate) runs: Runs,
     /// One for each run that scans or keeps state.
     places: Places,
+    /// One for each viewer of a named query. Most of these need none of `places`.
+    pub(crate) named_places: Places,
 }
 
 /// Numbers for the metrics page.
@@ -56,6 +58,7 @@ impl QueryService {
             runs: Runs::default(),
             processors,
             places: Places::new(SQL_QUERIES_MAX, "queries of this node"),
+            named_places: Places::new(SQL_NAMED_QUERIES_MAX, "named queries of this node"),
         })
     }
 

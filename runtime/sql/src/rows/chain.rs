@@ -190,8 +190,10 @@ impl RowChain {
     /// If its SQL is invalid for the columns.
     pub fn select(&mut self, step: usize, select: &SelectStep) -> Result<(), SqlError> {
         if let Some(condition) = &select.condition {
-            let condition = bind_as(&parse_expression(condition)?, &Type::Boolean, self)?;
-            self.operations.push(Operation::Filter(condition));
+            for filter in parse_expression(condition)?.into_filters() {
+                let filter = bind_as(&filter, &Type::Boolean, self)?;
+                self.operations.push(Operation::Filter(filter));
+            }
         }
         if let Some(list) = &select.columns {
             self.project(&parse_select_list(list)?)?;

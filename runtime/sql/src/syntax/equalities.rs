@@ -5,12 +5,27 @@ use super::statements::Statement;
 use super::tree::{Expr, ExprKind, Operator};
 
 impl Statement {
-    /// Puts `column = value` and `column IN (values)` before the other terms of each `WHERE … AND …`. The result stays the same. But
-    /// `AND` stops at its first false term, so a row that these terms exclude causes no warning and no error in the others.
+    /// Puts `column = value` and `column IN (values)` before the other terms of each `WHERE … AND …`. The result stays the same. But a
+    /// row that these terms exclude reaches no other term, and so causes no warning and no error there.
     pub fn put_equalities_first(&mut self) {
         if let Some(query) = self.query_mut() {
             reorder(query);
         }
+    }
+}
+
+impl Expr {
+    /// Conditions that together mean this one: each equality at the start of an `AND`, and then the rest. A row that fails one of them
+    /// needs no column of the later ones.
+    pub(crate) fn into_filters(self) -> Vec<Self> {
+        let ExprKind::And(mut filters) = self.kind else { return vec![self] };
+        let rest = filters.split_off(filters.iter().take_while(|term| is_equality(term)).count());
+        if rest.len() > 1 {
+            filters.push(Self { kind: ExprKind::And(rest), span: self.span });
+        } else {
+            filters.extend(rest);
+        }
+        filters
     }
 }
 

@@ -20,12 +20,12 @@ fn scope_of(subject: &str) -> TicketScope {
 fn a_ticket_with_a_subject_waits_for_the_older_node_and_one_with_only_topics_does_not() {
     simulate(1, async {
         let cluster = Cluster::start_with(3, |node, options| {
-            options.cluster.feature_level = if node == 3 { RELEASE_4_LEVEL } else { FEATURE_LEVEL };
+            options.cluster.feature_level = if node == 1 { RELEASE_4_LEVEL } else { FEATURE_LEVEL };
         });
         let cluster = cluster.await;
-        let refused = cluster.node(1).create_ticket(&operator(), scope_of("ana"), 60_000).await;
-        assert_eq!(refused.err(), Some(AccessError::OlderNode(NodeId(3))));
-        cluster.node(1).create_ticket(&operator(), vec![name("t")].into(), 60_000).await.expect("a ticket");
+        let refused = cluster.node(2).create_ticket(&operator(), scope_of("ana"), 60_000).await;
+        assert_eq!(refused.err(), Some(AccessError::OlderNode(NodeId(1))));
+        cluster.node(2).create_ticket(&operator(), vec![name("t")].into(), 60_000).await.expect("a ticket");
     });
 }
 

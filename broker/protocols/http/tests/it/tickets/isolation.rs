@@ -103,7 +103,7 @@ async fn no_route_shows_the_records_of_another_customer() {
             assert_reveals_nothing(&what, &text);
             let is_allowed = method.is_safe() || path == "/v1/topics/clicks/values";
             assert!(status.is_client_error() || is_allowed, "{what}: {status} {text}");
-            assert!(!status.is_success() || !text.contains("orders"), "{what} lists a topic: {text}");
+            assert!(!status.is_success() || !text.contains("loose"), "{what} lists a topic: {text}");
             tried += 1;
         }
     }
