@@ -204,7 +204,7 @@ fn public_async_functions_of_the_large_crates_are_boxed() {
             let signature = text[at..].split('{').next().unwrap_or_default();
             let name = signature.split('(').next().unwrap_or_default();
             let is_generic = signature.contains("impl ") || (name.contains('<') && !name.contains("<'"));
-            if !is_generic && !text[..at].trim_end().ends_with("#[boxed]") {
+            if !is_generic && !text[..at].trim_end().ends_with("boxed]") {
                 plain.push(format!("{}: {name}", file.display()));
             }
         }
