@@ -13,6 +13,7 @@ mod meanings;
 mod push;
 mod query_access;
 mod relations;
+mod routing;
 mod schemas;
 mod shares;
 mod statements;
