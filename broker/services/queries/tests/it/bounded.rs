@@ -136,7 +136,8 @@ fn bounds_keys_and_a_start_spare_the_reading_of_other_records() {
             ("SELECT mag FROM quakes", Some("time:2000"), 3, 3),
             ("SELECT * FROM u WHERE id IN (7, 8, 9, 99)", None, 2, 2),
             ("SELECT * FROM users WHERE ROWKEY = '7' AND n = 1", None, 0, 1),
-            ("SELECT * FROM u WHERE n = 2", Some("latest"), 1, 49),
+            ("SELECT * FROM u WHERE n = 2", None, 1, 1),
+            ("SELECT * FROM u WHERE n > 1", Some("latest"), 1, 49),
         ];
         for (sql, from, rows, read) in cases {
             let request = SqlRequest { from: from.map(str::to_owned), ..sql_request(sql) };
