@@ -77,7 +77,7 @@ impl Trial {
         let state = topic.state_full();
         refresh_marks(state.partitions()).await?;
         for partition in state.partitions() {
-            let mut next = engine.resolve_position(topic, partition, from).await?;
+            let mut next = engine.resolve_position(who, topic, partition, from).await?;
             let end = partition.last_stable_offset();
             while next < end && !self.report.truncated {
                 let stored = service.processors.read_stored(who, topic, partition, next..end, READ_SIZE).await?;

@@ -80,7 +80,8 @@ async fn last_records(
     let count = partitions.len().max(1);
     let size = ReadSize { records: records.div_ceil(count), bytes: SAMPLE_BYTES_MAX / count };
     for partition in partitions {
-        let from = processors.engine().resolve_position(topic, partition, StartPosition::Tail(size.records as u64));
+        let from =
+            processors.engine().resolve_position(who, topic, partition, StartPosition::Tail(size.records as u64));
         let offsets = from.await?..partition.last_stable_offset();
         let mut batch = processors.read_stored(who, topic, partition, offsets, size).await?.batch;
         let schemas = processors.engine().schemas();

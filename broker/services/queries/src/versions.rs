@@ -102,7 +102,7 @@ async fn last_message(service: &QueryService, who: &Principal, topic: &Arc<Topic
     let mut decoder = engine.schemas().decoder(topic.name(), state.config.schema_decode)?;
     let partition = state.partitions().find(|it| it.is_available() && it.last_stable_offset() > it.log_start())?;
     let from =
-        engine.resolve_position(topic, partition, StartPosition::Tail(LAST_RECORDS.records as u64)).await.ok()?;
+        engine.resolve_position(who, topic, partition, StartPosition::Tail(LAST_RECORDS.records as u64)).await.ok()?;
     let offsets = from..partition.last_stable_offset();
     let batch = service.processors.read_stored(who, topic, partition, offsets, LAST_RECORDS).await.ok()?.batch;
     let decode = move || {

@@ -44,7 +44,7 @@ impl Processors {
         name: &ProcessorName,
         spec: &Arc<ProcessorSpec>,
     ) -> Result<Command, ProcessorError> {
-        let mut starts = self.new_starts(known, name, spec).await?;
+        let mut starts = self.new_starts(known, owner, name, spec).await?;
         let layout = starts.take_if(|_| spec.has_state()).map(|it| new_layout(&self.engine, spec, &it)).transpose()?;
         let put = Command::PutProcessor { name: name.clone(), owner: owner.clone(), spec: spec.clone(), layout };
         match starts {
@@ -60,12 +60,13 @@ impl Processors {
         name: &ProcessorName,
         reset: ProcessorReset,
     ) -> Result<(ResetOutcome, Option<Command>), ProcessorError> {
-        let spec = Definition::get(known, name)?.image.spec.clone();
+        let image = Definition::get(known, name)?.image;
+        let spec = image.spec.clone();
         let has_state = spec.has_state();
         if !(has_state && reset.dry_run) && self.is_running(name).await? {
             return Err(ProcessorError::Running);
         }
-        let starts = self.starts(&spec, Some(reset.start), |_, _| None).await?;
+        let starts = self.starts(&image.owner, &spec, Some(reset.start), |_, _| None).await?;
         let outcome = self.preview(name, &spec, &starts).await?;
         if reset.dry_run {
             return Ok((outcome, None));
@@ -98,6 +99,7 @@ impl Processors {
     async fn new_starts(
         self: &Arc<Self>,
         known: &Image,
+        owner: &Principal,
         name: &ProcessorName,
         spec: &ProcessorSpec,
     ) -> Result<Option<Vec<Start>>, ProcessorError> {
@@ -106,11 +108,12 @@ impl Processors {
                 None => return self.check_new_version(name, spec).await.map(|()| None),
                 Some(field) if !state.is_empty => return Err(state_conflict(field, before.is_some())),
                 Some(_) => {
-                    self.starts(spec, None, |topic, index| Some(state.layout.position(topic, index)?.into())).await
+                    self.starts(owner, spec, None, |topic, index| Some(state.layout.position(topic, index)?.into()))
+                        .await
                 }
             },
             _ if !spec.has_state() => return Ok(None),
-            (None, None) => self.starts(spec, None, |_, _| None).await,
+            (None, None) => self.starts(owner, spec, None, |_, _| None).await,
             _ if self.is_running(name).await? => {
                 let reason = "the windows begin at the processor's positions: pause it first, and reset it for others"
                     .to_owned();
@@ -119,7 +122,7 @@ impl Processors {
             }
             (None, Some(before)) => {
                 let committed = self.engine.positions(&GroupName::of_processor(name)).await?;
-                self.starts(spec, None, |topic, index| Position::find(&committed, &before, topic, index)).await
+                self.starts(owner, spec, None, |topic, index| Position::find(&committed, &before, topic, index)).await
             }
         };
         starts.map(Some)
@@ -168,6 +171,7 @@ impl Processors {
     /// A table begins with its first record. So does the topic of an earlier stage, which has no entries here.
     async fn starts(
         &self,
+        owner: &Principal,
         spec: &ProcessorSpec,
         start: Option<StartPosition>,
         kept: impl Fn(TopicId, PartitionIndex) -> Option<Position>,
@@ -180,7 +184,7 @@ impl Processors {
             for partition in topic.state_full().partitions() {
                 let kept = kept(topic.id(), partition.index());
                 let start = kept.map_or(first, |kept| StartPosition::Offset(kept.next));
-                let next = self.engine.resolve_position(&topic, partition, start).await.map_err(start_error)?;
+                let next = self.engine.resolve_position(owner, &topic, partition, start).await.map_err(start_error)?;
                 let leader_epoch = kept.and_then(|kept| kept.leader_epoch).or(Some(partition.leader_epoch()));
                 let at = SourcePosition { topic: topic.id(), partition: partition.index(), next, leader_epoch };
                 starts.push(Start { topic: topic.clone(), partition: partition.clone(), at });

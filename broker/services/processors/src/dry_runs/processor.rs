@@ -95,9 +95,9 @@ async fn read_sources(
         }
         let topic = engine.readable_topic(who, &source.topic).await?;
         for partition in topic.state_full().partitions() {
-            let from = engine.resolve_position(&topic, partition, from).await?;
+            let from = engine.resolve_position(who, &topic, partition, from).await?;
             histories.push(History::new(topic.clone(), partition.index(), from));
-            ends.push(engine.resolve_position(&topic, partition, StartPosition::Latest).await?);
+            ends.push(engine.resolve_position(who, &topic, partition, StartPosition::Latest).await?);
         }
     }
     let count = histories.len();

@@ -44,7 +44,7 @@ impl Processors {
             }
             let position = match Position::find(&committed, definition, topic.id(), partition.index()) {
                 Some(position) => position,
-                None => Position::at(engine.resolve_position(topic, partition, start).await?),
+                None => Position::at(engine.resolve_position(&definition.image.owner, topic, partition, start).await?),
             };
             commits.push(position.to_commit(engine, definition, partition, None, None));
         }

@@ -58,10 +58,11 @@ impl EngineHandle {
         self.context.topic_to_read(name).await
     }
 
-    /// The offset of a start position, between the log start and the high watermark.
+    /// The offset of a start position, between the log start and the high watermark. A search is work of `who`.
     #[boxed]
     pub async fn resolve_position(
         &self,
+        who: &Principal,
         topic: &Topic,
         partition: &Arc<PartitionHandle>,
         start: StartPosition,
@@ -69,7 +70,7 @@ impl EngineHandle {
         if let StartPosition::Offset(offset) = start {
             self.context.learn_offset(partition, offset).await?;
         }
-        let offset = self.reader(topic, partition).resolve(&Principal::broker(), start).await?;
+        let offset = self.reader(topic, partition).resolve(who, start).await?;
         Ok(offset.min(partition.high_watermark()).max(partition.log_start()))
     }
 

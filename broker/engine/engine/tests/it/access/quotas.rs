@@ -7,10 +7,10 @@ use levada_engine::{ExecuteRecord, ExecuteRequest, FetchError, Isolation, Module
 use levada_extension::{ModuleWorld, Reaction, Update};
 use levada_fake_host::stateful_fn;
 use levada_harness::modules::of;
-use levada_harness::processors::{called, parsed, spec, transform};
+use levada_harness::processors::{called, failing, parsed, spec, transform};
 use levada_harness::{START, simulate};
 use levada_model::{Offset, Timestamp};
-use levada_processors::{DryRun, DryRunInput, ProcessorError, ProcessorState, StateQuery};
+use levada_processors::{DryRun, DryRunInput, ProcessorError, ProcessorState, StateQuery, Then};
 
 use super::processors::{NEEDS, info, put};
 use super::*;
@@ -98,6 +98,22 @@ fn a_processor_waits_for_the_module_time_of_its_owner_and_for_the_storage_of_its
         limit_storage(&node, "out", None).await;
         pass(2 * MOMENT).await;
         assert_eq!(stored(&node, "out").await.len(), 4);
+    });
+}
+
+#[test]
+fn the_validator_of_its_dead_letters_counts_among_the_modules_of_a_processor() {
+    simulate(1, async {
+        let (node, _) = open(&["in", "out"]).await;
+        create(&node, "letters", &[("validator", json!("module:m"))]).await;
+        let who = grant(&node, "a", "create processor p, read topic in, write topic out, write topic letters").await;
+        limit_module_time(&node).await;
+        for _ in 0..2 {
+            send(&node, &who, "letters", "v").await.expect("it is stored");
+        }
+        let spec = failing(Then::DeadLetter(Some(name("letters"))), spec(Vec::new()));
+        node.processors.put_processor(&who, &called("p"), spec).await.expect("the processor is taken");
+        assert_waits(&node, "its owner has reached the quota of 2 module_ms_per_second", 0).await;
     });
 }
 

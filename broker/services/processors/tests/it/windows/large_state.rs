@@ -45,7 +45,7 @@ async fn the_state_file_counts_for_the_storage_quota_beside_the_internal_topics(
     const QUOTA_BYTES: u64 = 1 << 30;
     let broker = with_large_state(1, None).await;
     let quota = AccessChange::SetStorageQuota(P.to_owned(), Some(QUOTA_BYTES));
-    broker.change_access(&me(), vec![quota]).await.expect("the quota is set");
+    broker.change_access(&levada_model::Principal::operator(), vec![quota]).await.expect("the quota is set");
     let engine = broker.processors.engine();
     let names = levada_metadata::StateLayout::topic_names(&called(P));
     let topics: Vec<_> = names.iter().filter_map(|name| engine.topic(name)).collect();

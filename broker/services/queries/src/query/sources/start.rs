@@ -79,11 +79,12 @@ impl Sources {
         time: Option<Timestamp>,
     ) -> Result<Vec<Reader>, QueryCause> {
         let engine = &self.service.engine;
+        let who = &self.permissions.who;
         let mut readers = Vec::new();
         for partition in topic.state_full().partitions() {
-            let mut next = engine.resolve_position(topic, partition, start).await?;
+            let mut next = engine.resolve_position(who, topic, partition, start).await?;
             if let Some(time) = time {
-                next = next.max(engine.resolve_position(topic, partition, StartPosition::Time(time)).await?);
+                next = next.max(engine.resolve_position(who, topic, partition, StartPosition::Time(time)).await?);
             }
             readers.push(Reader::new(topic, partition, next));
         }
