@@ -94,14 +94,14 @@ impl MemoryRun {
         mode: RunMode,
     ) -> Result<Self, ProcessorError> {
         let is_dry_run = matches!(mode, RunMode::DryRun { .. });
-        let own_spec = spec.clone();
+        let own_spec = Arc::new(spec.clone());
         let own_user = user.clone();
         // Patterns can take long to compile.
         let compile = move || {
             let pipelines = own_spec.sources.iter().map(|source| Pipeline::new(&own_spec, &source.topic));
             (pipelines.collect::<Result<Vec<_>, _>>(), OperatorPlan::new(&own_spec, own_user))
         };
-        let (pipelines, operator_plan) = slices.run(compile).await;
+        let (pipelines, operator_plan) = slices.run_brief(compile).await;
         let mut steps = Vec::new();
         for (source, pipeline) in spec.sources.iter().zip(pipelines?) {
             steps.push((source.topic.clone(), Steps::new(engine, user, Arc::new(pipeline), is_dry_run).await?));
@@ -111,7 +111,10 @@ impl MemoryRun {
         if let Some(operator_plan) = operator_plan? {
             let after = Steps::new(engine, user, operator_plan.after.clone(), is_dry_run).await?;
             let aggregator = load_aggregator(engine, &operator_plan, None, is_dry_run).await?;
-            let merges = aggregator.run(ModuleWork::Read, |it| supports_merge(it, DRY_RUN_MOMENT) == Ok(true)).await;
+            let merges = match aggregator.version() {
+                Some(_) => aggregator.run(ModuleWork::Read, can_merge).await,
+                None => aggregator.create().map(|it| can_merge(&*it)),
+            };
             let module = operator_plan.module().cloned();
             let mut state = State::new(operator_plan, aggregator.clone(), merges.map_err(ProcessorError::busy)?, mode);
             if has_mixed_source(&engine.image(), spec) {
@@ -233,6 +236,7 @@ impl MemoryRun {
                 }
                 operator.aggregator.run(ModuleWork::Process, job).await
             }
+            None if operator.state.lock().has_brief_job() => operator.aggregator.create().map(|it| job(&*it)),
             None => {
                 let aggregator = operator.aggregator.clone();
                 self.slices.run(move || Ok(job(&*aggregator.create()?))).await
@@ -359,4 +363,8 @@ pub(crate) async fn load_aggregator(
         true => run_blocking(move || loaded.for_dry_run(&engine)).await.map_err(ProcessorError::busy),
         false => Ok(loaded),
     }
+}
+
+fn can_merge(aggregator: &dyn Aggregator) -> bool {
+    supports_merge(aggregator, DRY_RUN_MOMENT) == Ok(true)
 }

@@ -211,6 +211,7 @@ impl plan::Catalog for Catalog<'_> {
     }
 
     fn source_names(&self) -> Vec<String> {
+        levada_model::before_long_step();
         let declared = self.image.declarations.keys().filter(|name| self.is_declared(name));
         let undeclared = self.topics().filter(|name| !self.image.declarations.contains_key(name));
         declared.chain(undeclared).map(ToString::to_string).collect()

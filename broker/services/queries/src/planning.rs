@@ -14,6 +14,9 @@ use crate::sample::sample_if_readable;
 use crate::script::Script;
 use crate::service::QueryService;
 
+/// The plan of so short a query, with its parameters, usually costs less than the switch to another thread.
+const SHORT_TEXT_BYTES_MAX: usize = 1 << 10;
+
 impl QueryService {
     /// Plans with all that any node has declared before the call. The plan comes with the warnings about the statement's text.
     pub(crate) async fn plan(
@@ -32,6 +35,8 @@ impl QueryService {
         statement: &Arc<Statement>,
     ) -> Result<(Planned, Vec<String>), QueryCause> {
         let fields = self.sampled_fields(&script.who, statement).await;
+        let params_bytes: usize = script.request.params.iter().map(|value| value.get().len()).sum();
+        let is_short = statement.is_query() && script.text_of(statement).len() + params_bytes <= SHORT_TEXT_BYTES_MAX;
         let engine = self.engine.clone();
         let who = script.who.clone();
         let request = script.request.clone();
@@ -57,7 +62,8 @@ impl QueryService {
             let warnings = [&statement.warnings, &statement.slips(), planned.plan.warnings()].concat();
             Ok((planned, warnings))
         };
-        self.processors.slices(&script.who).run(plan).await
+        let slices = self.processors.slices(&script.who);
+        if is_short { slices.run_brief(plan).await } else { slices.run(plan).await }
     }
 
     /// See [`Settings::sampled_fields`]. A topic that cannot be read has none.

@@ -4,7 +4,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use levada_model::give_way_now;
+use levada_model::before_long_step;
 
 use crate::call::{Arguments, Call};
 use crate::error::SqlError;
@@ -41,7 +41,7 @@ impl<T> Prepared<T> {
         let Some(Value::String(text)) = call.constant(index) else {
             return Ok(Self::Computed { index, parse, cause, cost: |_, _| 0, last: Mutex::default() });
         };
-        give_way_now();
+        before_long_step();
         parse(text).map(|parsed| Self::Constant(parsed.into())).map_err(|detail| call.error(Some(index), detail))
     }
 

@@ -131,10 +131,11 @@ const SIMULATED: [&str; 18] = [
     "storage/log",
 ];
 /// The seam itself, and tests of an engine.
-const SEAM: [&str; 6] = [
+const SEAM: [&str; 7] = [
     "cluster/partition/src/hang.rs",
     "cluster/partition/src/log_threads.rs",
     "base/threads/src/simulation.rs",
+    "base/threads/src/bill.rs",
     "base/threads/src/blocking.rs",
     "base/threads/src/turns.rs",
     "engine/engine/src/tests/shards.rs",

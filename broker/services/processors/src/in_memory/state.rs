@@ -19,7 +19,7 @@ use super::types::RunMode;
 use crate::operator::OperatorPlan;
 use crate::operator::aggregator::LoadedAggregator;
 use crate::steps::outcome::BatchOutcome;
-use crate::steps::slices::SliceSize;
+use crate::steps::slices::{BRIEF_BYTES_MAX, SliceSize};
 
 /// All that the jobs of an operator work on.
 pub(super) struct State {
@@ -76,6 +76,12 @@ impl State {
         } else {
             self.queues.fill(input, judged);
         }
+    }
+
+    /// Whether the next job is too little work for a slice. The state of a table computes nothing, so its work follows from the outputs.
+    pub(super) fn has_brief_job(&self) -> bool {
+        matches!(self.operator_plan.options, OperatorOptions::Table { .. })
+            && self.waiting_bytes() <= 2 * BRIEF_BYTES_MAX
     }
 
     pub(super) fn state_bytes(&self) -> usize {

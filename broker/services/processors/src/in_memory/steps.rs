@@ -2,24 +2,17 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
 use levada_engine::{EngineHandle, ModuleUser};
 use levada_extension::{CallBatch, ModuleVersion};
-use levada_model::{ModuleRef, run_briefly};
+use levada_model::ModuleRef;
 use levada_sql::AggregatePlan;
-use levada_threads::{is_simulated, run_blocking};
-use tokio::task::coop::consume_budget;
+use levada_threads::run_blocking;
 
 use crate::error::ProcessorError;
 use crate::steps::outcome::BatchOutcome;
 use crate::steps::pipeline::{Pipeline, Versions};
-use crate::steps::slices::{SliceSize, Slices, work_clock};
-
-/// A slice on so few bytes begins on the calling thread. The switch to another thread costs more than a usual record.
-const BRIEF_BYTES_MAX: usize = 2 << 10;
-/// It ends there after this time, and begins again in a turn.
-const BRIEF_TIME_MAX: Duration = Duration::from_micros(200);
+use crate::steps::slices::{BRIEF_BYTES_MAX, BRIEF_TIME_MAX, SliceSize, Slices, work_clock};
 
 /// A pipeline that can run.
 pub(crate) struct Steps {
@@ -85,15 +78,8 @@ impl Steps {
             let versions = pipeline.with_schemas(&self.versions, &front).await.map_err(ProcessorError::busy)?;
             let bytes: usize = first.sections.iter().map(|section| section.records.len()).sum();
             let slice = move || (work_clock(), pipeline.judge(&versions, front), work_clock());
-            let mut done = None;
-            if self.was_brief && bytes <= BRIEF_BYTES_MAX && !is_simulated() {
-                consume_budget().await;
-                done = run_briefly(BRIEF_TIME_MAX, slice.clone());
-            }
-            let (began, judged, ended) = match done {
-                Some(done) => done,
-                None => slices.run(slice).await,
-            };
+            let is_brief = self.was_brief && bytes <= BRIEF_BYTES_MAX;
+            let (began, judged, ended) = if is_brief { slices.run_brief(slice).await } else { slices.run(slice).await };
             self.was_brief = ended - began < BRIEF_TIME_MAX;
             self.size.note(records, ended - began);
             match judged {

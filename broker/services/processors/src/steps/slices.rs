@@ -7,13 +7,18 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use levada_model::Principal;
 use levada_model::limits::MODULE_CALL_RECORDS_MAX;
+use levada_model::{Principal, run_briefly};
 pub(crate) use levada_threads::{TURN_TIME as SLICE, work_clock};
 use levada_threads::{Turns, WorkKind, core_count, is_simulated};
+use tokio::task::coop::consume_budget;
 
 /// About how long a processor's task works on one batch. It has more to do for each batch than a query has.
 pub(crate) const BATCH_TIME: Duration = Duration::from_millis(250);
+/// Work on so few bytes of records begins on the calling thread. The switch to another thread would cost more than the work.
+pub(crate) const BRIEF_BYTES_MAX: usize = 16 << 10;
+/// It ends there after this time, and begins again in a turn.
+pub(crate) const BRIEF_TIME_MAX: Duration = Duration::from_micros(500);
 /// The records of a first slice, whose cost is not known.
 const FIRST_RECORDS: usize = 16;
 
@@ -48,6 +53,17 @@ impl Slices {
     /// Runs a slice when it is its turn. If the future is dropped, the slice ends at its next [step](levada_model::give_way).
     pub async fn run<T: Send + 'static>(&self, slice: impl FnOnce() -> T + Send + 'static) -> T {
         self.turns.run(&self.who, slice).await
+    }
+
+    /// The same for a slice that is usually brief. A clone begins on the calling thread, so the slice must have no effects.
+    pub async fn run_brief<T: Send + 'static>(&self, slice: impl FnOnce() -> T + Clone + Send + 'static) -> T {
+        if !is_simulated() {
+            consume_budget().await;
+            if let Some(done) = run_briefly(BRIEF_TIME_MAX, slice.clone()) {
+                return done;
+            }
+        }
+        self.run(slice).await
     }
 }
 
