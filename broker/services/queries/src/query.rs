@@ -38,6 +38,8 @@ pub(crate) use start::start;
 
 /// The lines for slow viewers take at most this part (1/N) of a query's memory.
 const BACKLOG_PART: usize = 8;
+/// A run that has scanned keeps so many bytes of current rows even when memory is short.
+const SMALL_ROWS_BYTES_MAX: usize = 64 << 10;
 
 /// What the task of a run works with.
 struct Query {
@@ -175,29 +177,45 @@ impl Query {
         lines.during(work).await;
     }
 
-    /// The current rows only save work. So a run gives them up before it fails, and before it takes much for a single viewer.
+    /// Current rows and idle runs only save work, so they go before the run fails.
     async fn count_memory(&mut self) -> Result<(), QueryCause> {
-        let indexes = &self.service.indexes;
         let needed = self.stages.memory_bytes() + self.results.memory_bytes();
-        let (mut rows, backlog) = self.run.kept_bytes();
-        let is_too_large = rows + backlog > self.share.bytes_max().saturating_sub(needed) / 2;
-        let is_costly = rows > SQL_LONE_ROWS_BYTES_MAX || !indexes.memory.is_half_free();
-        if rows > 0 && (is_too_large || (is_costly && self.run.usage().viewers <= 1)) {
-            let dropped = self.run.close();
-            run_for(&self.permissions.who, CpuWork::Parse, rows, move || drop(dropped)).await;
-            rows = 0;
+        if !self.may_keep_rows(needed) {
+            self.drop_rows().await;
         }
+        let counted = self.set_share(needed);
+        if !matches!(counted, Err(QueryCause::Busy(_))) || self.run.usage().viewers == 0 {
+            return counted;
+        }
+        while self.share.is_exceeded() && self.service.runs.end_idle_state().await {}
+        if self.share.is_exceeded() {
+            self.drop_rows().await;
+            self.set_share(needed)?;
+        }
+        if self.share.is_exceeded() { counted } else { Ok(()) }
+    }
+
+    /// A single viewer must not pay much for others that may never come.
+    fn may_keep_rows(&self, needed: usize) -> bool {
+        let (rows, backlog) = self.run.kept_bytes();
+        let saves_scan = self.run.facts.traits.scans && rows <= SMALL_ROWS_BYTES_MAX;
+        let is_cheap = saves_scan || (rows <= SQL_LONE_ROWS_BYTES_MAX && self.service.indexes.memory.is_half_free());
+        let fits = rows + backlog <= self.share.bytes_max().saturating_sub(needed) / 2;
+        rows == 0 || (fits && (is_cheap || self.run.usage().viewers > 1))
+    }
+
+    async fn drop_rows(&mut self) {
+        let (bytes, _) = self.run.kept_bytes();
+        let rows = self.run.close();
+        run_for(&self.permissions.who, CpuWork::Parse, bytes, move || drop(rows)).await;
+    }
+
+    fn set_share(&mut self, needed: usize) -> Result<(), QueryCause> {
+        let (rows, backlog) = self.run.kept_bytes();
         // A backlog has a limit of its own, and must not end the run for the other viewers.
         let bytes = (needed + rows + backlog).min(self.share.bytes_max().max(needed));
         self.run.note_usage(bytes, self.stages.sources.read);
-        let counted = self.share.set(bytes, ("the query", self.stages.memory_remedy()), &|| indexes.drop_oldest());
-        if matches!(counted, Err(QueryCause::Busy(_))) && self.run.usage().viewers > 0 {
-            while self.share.is_exceeded() && self.service.runs.end_idle_state().await {}
-            if !self.share.is_exceeded() {
-                return Ok(());
-            }
-        }
-        counted
+        self.share.set(bytes, ("the query", self.stages.memory_remedy()), &|| self.service.indexes.drop_oldest())
     }
 
     /// Adds one warning for each new cause.
