@@ -8,7 +8,7 @@ mod costs;
 mod cursor;
 mod omissions;
 mod once;
-mod partition_feed;
+mod partition_part;
 mod results;
 mod sources;
 mod stages;

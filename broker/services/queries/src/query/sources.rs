@@ -1,7 +1,7 @@
 //! The topics that a query reads, and the reading of their records.
 //!
-//! A *source* is a topic as one stage reads it. It gives its records through *feeds*: one for each partition, and one for the scan of
-//! a table's current rows. `start` makes the feeds, and `rounds` decides how far each round reads them.
+//! A *source* is a topic as one stage reads it. It has several *parts*: one for each partition, and one for the scan of
+//! a table's current rows. `start` makes the parts, and `rounds` decides how far each round reads them.
 
 mod rounds;
 mod seats;
@@ -19,7 +19,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::cursor;
-use super::partition_feed::PartitionFeed;
+use super::partition_part::PartitionPart;
 use super::table_scan::{RowSelection, TableScan};
 use crate::error::QueryCause;
 use crate::feed::Seat;
@@ -38,8 +38,8 @@ pub(super) struct Sources {
     options: SourceOptions,
     sources: Vec<Source>,
     /// The first ones are those of the earlier rounds.
-    pub(super) feeds: Vec<Feed>,
-    /// The rounds. The sources of this clock are the feeds.
+    pub(super) parts: Vec<Part>,
+    /// The rounds. The sources of this clock are the parts.
     pub(super) clock: StreamClock<Instant>,
     /// Notified by the seats, and by the topics whose logs the query watches itself.
     woken: Arc<Notify>,
@@ -86,7 +86,7 @@ pub(super) struct Source {
     pub(super) reads_stored_keys: bool,
     /// Only a push query has one.
     pub(super) seat: Option<Seat>,
-    /// Whether it has got its first feeds.
+    /// Whether it has got its first parts.
     pub(super) is_open: bool,
 }
 
@@ -101,15 +101,15 @@ pub(super) enum Begin {
 }
 
 /// One input of a stage.
-pub(super) struct Feed {
+pub(super) struct Part {
     source: usize,
-    kind: FeedKind,
+    kind: PartKind,
 }
 
-enum FeedKind {
+enum PartKind {
     /// None when it has ended.
     Scan(Option<Box<TableScan>>),
-    Partition(PartitionFeed),
+    Partition(PartitionPart),
 }
 
 impl Sources {
@@ -126,7 +126,7 @@ impl Sources {
             permissions: permissions.clone(),
             options,
             sources,
-            feeds: Vec::new(),
+            parts: Vec::new(),
             clock,
             woken,
             must_reach_ends: true,
@@ -138,55 +138,55 @@ impl Sources {
         }
     }
 
-    fn partitions(&self) -> impl Iterator<Item = (&Source, &PartitionFeed)> {
-        self.feeds.iter().filter_map(|feed| Some((&self.sources[feed.source], feed.partition()?)))
+    fn partitions(&self) -> impl Iterator<Item = (&Source, &PartitionPart)> {
+        self.parts.iter().filter_map(|part| Some((&self.sources[part.source], part.partition()?)))
     }
 
-    pub(super) fn source_of(&self, feed: usize) -> &Source {
-        &self.sources[self.feeds[feed].source]
+    pub(super) fn source_of(&self, part: usize) -> &Source {
+        &self.sources[self.parts[part].source]
     }
 
-    /// `unused` returns the first offset of a feed that was read and has not given its rows yet.
+    /// `unused` returns the first offset of a part that was read and has not given its rows yet.
     pub(super) fn cursor(&self, unused: &dyn Fn(usize) -> Option<Offset>) -> Option<String> {
         if self.options.kind != QueryKind::PushWithCursor {
             return None;
         }
         let topic = &self.sources.first()?.topic;
         let state = topic.state();
-        let positions = self.feeds.iter().enumerate().filter_map(|(index, feed)| {
-            let reader = &feed.partition().filter(|feed| feed.reader.is_in(&state))?.reader;
+        let positions = self.parts.iter().enumerate().filter_map(|(index, part)| {
+            let reader = &part.partition().filter(|part| part.reader.is_in(&state))?.reader;
             Some((reader.partition.index(), unused(index).unwrap_or(reader.next)))
         });
         cursor::encode(topic, positions)
     }
 
-    /// The next records of a feed in this round, perhaps none of them; none at its end. After an error it may be called again.
-    pub(super) async fn read(&mut self, feed: usize, size: ReadSize) -> Result<Option<CallBatch>, QueryCause> {
-        let Feed { source, kind } = &mut self.feeds[feed];
+    /// The next records of a part in this round, perhaps none of them; none at its end. After an error it may be called again.
+    pub(super) async fn read(&mut self, part: usize, size: ReadSize) -> Result<Option<CallBatch>, QueryCause> {
+        let Part { source, kind } = &mut self.parts[part];
         let source = &self.sources[*source];
         let batch = match kind {
-            FeedKind::Scan(None) => None,
-            FeedKind::Scan(Some(scan)) => {
+            PartKind::Scan(None) => None,
+            PartKind::Scan(Some(scan)) => {
                 let batch = scan.read(&self.service, size).await?;
                 if batch.is_none() {
                     self.has_missed_rows |= scan.has_missed_rows();
-                    *kind = FeedKind::Scan(None);
+                    *kind = PartKind::Scan(None);
                 }
                 batch
             }
-            FeedKind::Partition(feed) if feed.reader.next >= feed.end => None,
-            FeedKind::Partition(feed)
+            PartKind::Partition(part) if part.reader.next >= part.end => None,
+            PartKind::Partition(part)
                 if let Some(seat) = &source.seat
                     && let Some((batch, next)) =
-                        seat.read(feed.reader.partition.index(), feed.reader.next..feed.end, size) =>
+                        seat.read(part.reader.partition.index(), part.reader.next..part.end, size) =>
             {
-                feed.reader.skip_to(next);
+                part.reader.skip_to(next);
                 self.read += if source.role == InputRole::Copy { 0 } else { batch.record_count() as u64 };
                 return Ok(Some(batch));
             }
-            FeedKind::Partition(feed) => {
-                let records = feed.reader.read(&self.service.processors, &self.permissions.who, feed.end, size).await?;
-                feed.check(!matches!(source.begin, Begin::Stream(..)))?;
+            PartKind::Partition(part) => {
+                let records = part.reader.read(&self.service.processors, &self.permissions.who, part.end, size).await?;
+                part.check(!matches!(source.begin, Begin::Stream(..)))?;
                 self.lost += records.damaged + records.removed;
                 Some(records.batch)
             }
@@ -207,25 +207,25 @@ impl Sources {
     }
 
     pub(super) fn lag(&self) -> u64 {
-        let feeds = self.feeds.iter().filter(|feed| self.sources[feed.source].role != InputRole::Copy);
-        let lags = feeds.map(|Feed { source, kind }| match kind {
-            FeedKind::Scan(scan) => scan.as_deref().map_or(0, TableScan::left) as u64,
+        let parts = self.parts.iter().filter(|part| self.sources[part.source].role != InputRole::Copy);
+        let lags = parts.map(|Part { source, kind }| match kind {
+            PartKind::Scan(scan) => scan.as_deref().map_or(0, TableScan::left) as u64,
             // The feed of the topic does not wake the query when it passes the later offsets.
-            FeedKind::Partition(feed) if feed.fed_end.is_some() && self.is_routed(*source) => {
-                feed.noted_end.0.saturating_sub(feed.reader.next.0)
+            PartKind::Partition(part) if part.fed_end.is_some() && self.is_routed(*source) => {
+                part.noted_end.0.saturating_sub(part.reader.next.0)
             }
-            FeedKind::Partition(feed) => match self.options.kind {
-                QueryKind::Bounded => feed.end.0.saturating_sub(feed.reader.next.0),
-                QueryKind::Push | QueryKind::PushWithCursor => feed.lag_after(feed.reader.next),
+            PartKind::Partition(part) => match self.options.kind {
+                QueryKind::Bounded => part.end.0.saturating_sub(part.reader.next.0),
+                QueryKind::Push | QueryKind::PushWithCursor => part.lag_after(part.reader.next),
             },
         });
         lags.sum()
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        let scans = self.feeds.iter().map(|feed| match &feed.kind {
-            FeedKind::Scan(Some(scan)) => scan.memory_bytes(),
-            _ => size_of::<Feed>(),
+        let scans = self.parts.iter().map(|part| match &part.kind {
+            PartKind::Scan(Some(scan)) => scan.memory_bytes(),
+            _ => size_of::<Part>(),
         });
         let seats = self.sources.iter().filter_map(|source| source.seat.as_ref());
         scans.chain(seats.map(Seat::memory_bytes)).sum()
@@ -247,16 +247,16 @@ impl Sources {
     }
 }
 
-impl Feed {
+impl Part {
     /// Whether the round has records for it.
     pub(super) fn has_more(&self) -> bool {
         match &self.kind {
-            FeedKind::Scan(scan) => scan.is_some(),
-            FeedKind::Partition(feed) => feed.reader.next < feed.end,
+            PartKind::Scan(scan) => scan.is_some(),
+            PartKind::Partition(part) => part.reader.next < part.end,
         }
     }
 
-    fn partition(&self) -> Option<&PartitionFeed> {
-        if let FeedKind::Partition(feed) = &self.kind { Some(feed) } else { None }
+    fn partition(&self) -> Option<&PartitionPart> {
+        if let PartKind::Partition(part) = &self.kind { Some(part) } else { None }
     }
 }

@@ -43,7 +43,7 @@ pub(super) struct Stages {
     omissions: Omissions,
     /// For an aggregate over the updates of another one.
     updates_warning: Option<String>,
-    /// The number of feeds that are inputs of their stages.
+    /// The number of parts that are inputs of their stages.
     connected: usize,
     is_push: bool,
     read_bytes: usize,
@@ -75,7 +75,7 @@ enum Origin {
     CopiesOfStage(usize),
     /// These records once more, for the merge by time.
     Copies,
-    Feed(usize),
+    Part(usize),
 }
 
 /// The waits between the tries of one step.
@@ -209,20 +209,20 @@ impl Stages {
         }
         // After the ends are noted, so that the answer covers all that the round reads.
         self.omissions.check().await;
-        for feed in self.connected..self.sources.feeds.len() {
-            let Source { stage, role, topic, .. } = self.sources.source_of(feed);
+        for part in self.connected..self.sources.parts.len() {
+            let Source { stage, role, topic, .. } = self.sources.source_of(part);
             if let Run::Document(run) = &mut self.stages[*stage].run {
                 run.add_input(topic.name(), *role, ahead_ms(topic));
             }
-            self.stages[*stage].origins.push(Origin::Feed(feed));
+            self.stages[*stage].origins.push(Origin::Part(part));
         }
-        self.connected = self.sources.feeds.len();
+        self.connected = self.sources.parts.len();
         for Stage { run, origins, .. } in &mut self.stages {
             let Run::Document(run) = run else { continue };
             run.note_writers(self.sources.clock.waited(), self.held_bytes);
             run.begin_round(&|input| match origins[input] {
                 Origin::Stage(_) | Origin::CopiesOfStage(_) | Origin::Copies => true,
-                Origin::Feed(feed) => self.sources.feeds[feed].has_more(),
+                Origin::Part(part) => self.sources.parts[part].has_more(),
             });
         }
         Ok(())
@@ -256,8 +256,8 @@ impl Stages {
                             run.push(input, copies.pop_front());
                         }
                     }
-                    Origin::Feed(feed) => {
-                        let batch = self.sources.read(feed, self.read_size(stage, records)).await?;
+                    Origin::Part(part) => {
+                        let batch = self.sources.read(part, self.read_size(stage, records)).await?;
                         if let Run::Document(run) = &mut self.stages[stage].run {
                             run.push(input, batch);
                         }
@@ -297,8 +297,8 @@ impl Stages {
     }
 
     pub(super) fn progress(&self) -> Progress {
-        // With a cursor there is one stage, whose inputs are the feeds.
-        let cursor = self.sources.cursor(&|feed| self.stages[0].run.document()?.first_unused(feed));
+        // With a cursor there is one stage, whose inputs are the parts.
+        let cursor = self.sources.cursor(&|part| self.stages[0].run.document()?.first_unused(part));
         Progress { read: self.sources.read, lag: self.sources.lag(), cursor }
     }
 

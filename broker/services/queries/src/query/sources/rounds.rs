@@ -2,7 +2,7 @@
 //!
 //! A round reads up to the ends that it notes when it begins. Before that, it may wait for the *writers*: the processors whose sink
 //! is a source. Not here: the order of these steps ([`StreamClock`](levada_streams::StreamClock)), the end of one partition
-//! (`partition_feed`), and the wait itself (`levada_processors`).
+//! (`partition_part`), and the wait itself (`levada_processors`).
 
 use std::time::Duration;
 
@@ -11,9 +11,9 @@ use levada_model::Offset;
 use levada_streams::{PendingRows, RoundOrder, RoundStep, SourceEnd, SourceSelection};
 use tokio::time::{Instant, timeout_at};
 
-use super::{Begin, Feed, FeedKind, Source, Sources};
+use super::{Begin, Part, PartKind, Source, Sources};
 use crate::error::QueryCause;
-use crate::query::partition_feed::PartitionFeed;
+use crate::query::partition_part::PartitionPart;
 
 /// How often a routed query without records has a round, so that its cursor follows the topic. It is a little less than the longest
 /// time between two `progress` lines.
@@ -86,15 +86,15 @@ impl Sources {
     }
 
     fn has_news_in_log(&self, source: usize) -> bool {
-        let mut partitions = self.feeds.iter().filter(|feed| feed.source == source).filter_map(Feed::partition);
+        let mut partitions = self.parts.iter().filter(|part| part.source == source).filter_map(Part::partition);
         // This asks every partition, and does not stop at the first with records: the question also makes a leader on another node
         // report its end to this one.
-        let unnoted_offsets: u64 = partitions.clone().map(PartitionFeed::unnoted_offsets).sum();
+        let unnoted_offsets: u64 = partitions.clone().map(PartitionPart::unnoted_offsets).sum();
         unnoted_offsets > 0
             || self.sources[source].topic.is_deleted()
             || !self.new_partitions(source).is_empty()
             || self.service.engine.is_closing()
-            || partitions.any(|feed| feed.reader.is_unclean())
+            || partitions.any(|part| part.reader.is_unclean())
     }
 
     /// Returns when the wait began, and the rows that the writers still have. None if a writer was not done in time.
@@ -125,32 +125,32 @@ impl Sources {
         // Without a join, a later round reads what this node knows of. That saves a call to each leader.
         if is_first_round || self.options.has_join {
             let selected = self.partitions().filter(|(source, _)| selection.includes(source.is_joined_table()));
-            let partitions: Vec<_> = selected.map(|(_, feed)| &feed.reader.partition).collect();
+            let partitions: Vec<_> = selected.map(|(_, part)| &part.reader.partition).collect();
             refresh_marks(partitions).await?;
         }
         // A seat must know the keys of all rows first.
         if !is_first_round {
             self.follow_seats();
         }
-        let mut ends = Vec::with_capacity(self.feeds.len());
-        for Feed { source, kind } in &mut self.feeds {
+        let mut ends = Vec::with_capacity(self.parts.len());
+        for Part { source, kind } in &mut self.parts {
             let source = &self.sources[*source];
-            let FeedKind::Partition(feed) = kind else {
+            let PartKind::Partition(part) = kind else {
                 ends.push(SourceEnd { offset: Offset(0), is_delayed: false });
                 continue;
             };
-            // The first round reads only the scan, which has all records before the feed's position.
+            // The first round reads only the scan, which has all records before the part's position.
             let is_scanned = is_first_round && matches!(source.begin, Begin::CurrentRows(_));
             if selection.includes(source.is_joined_table()) && !is_scanned {
-                feed.note_end(self.must_reach_ends)?;
+                part.note_end(self.must_reach_ends)?;
             }
             let is_delayed = !is_first_round && matches!(source.begin, Begin::Stream(..));
-            ends.push(SourceEnd { offset: feed.noted_end, is_delayed });
+            ends.push(SourceEnd { offset: part.noted_end, is_delayed });
         }
         self.clock.note_ends(&ends, Instant::now());
-        for (index, Feed { kind, .. }) in self.feeds.iter_mut().enumerate() {
-            if let FeedKind::Partition(feed) = kind {
-                feed.extend_round(self.clock.bounds(index).end);
+        for (index, Part { kind, .. }) in self.parts.iter_mut().enumerate() {
+            if let PartKind::Partition(part) = kind {
+                part.extend_round(self.clock.bounds(index).end);
             }
         }
         Ok(())

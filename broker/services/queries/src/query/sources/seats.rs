@@ -5,7 +5,7 @@ use levada_api::{ProcessorDocument, RowKindWord};
 use levada_model::{Offset, PartitionIndex};
 use levada_sql::RoutingTerm;
 
-use super::{Feed, FeedKind, Sources};
+use super::{Part, PartKind, Sources};
 use crate::feed::Seat;
 
 /// Whether a push query may skip the records that a term of one of its stages excludes.
@@ -18,8 +18,8 @@ pub(crate) fn can_route(document: &ProcessorDocument, term: &RoutingTerm) -> boo
 
 /// What a seat knows of one partition.
 struct FedOffsets {
-    /// The index of the partition's feed.
-    feed: usize,
+    /// The index of the partition's part.
+    part: usize,
     /// The first offset that the query must see, or else the end.
     next: Offset,
     /// How far the topic's feed has read; none if the query must watch the log itself.
@@ -35,10 +35,10 @@ impl Sources {
     /// Moves the readers past the offsets that the query may skip, and notes how far the feeds of the topics have read.
     pub(super) fn follow_seats(&mut self) {
         for source in 0..self.sources.len() {
-            for FedOffsets { feed, next, end } in self.fed_offsets(source) {
-                if let FeedKind::Partition(feed) = &mut self.feeds[feed].kind {
-                    feed.reader.skip_to(next);
-                    feed.fed_end = end;
+            for FedOffsets { part, next, end } in self.fed_offsets(source) {
+                if let PartKind::Partition(part) = &mut self.parts[part].kind {
+                    part.reader.skip_to(next);
+                    part.fed_end = end;
                 }
             }
         }
@@ -47,8 +47,8 @@ impl Sources {
     /// Whether the seat of a source has records that no round has noted. None if the query must watch the log itself.
     pub(super) fn has_fed_news(&self, source: usize) -> Option<bool> {
         let mut has_news = None;
-        for FedOffsets { feed, next, end } in self.fed_offsets(source) {
-            *has_news.get_or_insert(false) |= end? > next.max(self.feeds[feed].partition()?.noted_end);
+        for FedOffsets { part, next, end } in self.fed_offsets(source) {
+            *has_news.get_or_insert(false) |= end? > next.max(self.parts[part].partition()?.noted_end);
         }
         has_news
     }
@@ -62,8 +62,8 @@ impl Sources {
         let Some(seat) = &self.sources[source].seat else { return Vec::new() };
         let state = self.sources[source].topic.state();
         let mut readers: Vec<(PartitionIndex, Offset, usize)> = Vec::new();
-        for (index, feed) in self.feeds.iter().enumerate().filter(|(_, feed)| feed.source == source) {
-            if let Some(reader) = Feed::partition(feed).map(|feed| &feed.reader).filter(|reader| reader.is_in(&state)) {
+        for (index, part) in self.parts.iter().enumerate().filter(|(_, part)| part.source == source) {
+            if let Some(reader) = Part::partition(part).map(|part| &part.reader).filter(|reader| reader.is_in(&state)) {
                 readers.push((reader.partition.index(), reader.next, index));
             }
         }
@@ -71,6 +71,6 @@ impl Sources {
         let mut positions: Vec<_> = readers.iter().map(|(partition, next, _)| (*partition, *next)).collect();
         let mut ends = seat.skip(&mut positions).into_iter().flatten();
         let offsets = readers.into_iter().zip(positions);
-        offsets.map(|((.., feed), (_, next))| FedOffsets { feed, next, end: ends.next() }).collect()
+        offsets.map(|((.., part), (_, next))| FedOffsets { part, next, end: ends.next() }).collect()
     }
 }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use levada_engine::{FetchError, PartitionHandle, StartPosition, Topic, refresh_marks};
 use levada_model::Timestamp;
 
-use super::{Begin, Feed, FeedKind, QueryKind, Source, Sources};
+use super::{Begin, Part, PartKind, QueryKind, Source, Sources};
 use crate::error::QueryCause;
 use crate::key_index::KeyForm;
 use crate::query::cursor;
-use crate::query::partition_feed::PartitionFeed;
+use crate::query::partition_part::PartitionPart;
 use crate::query::table_scan::{RowSelection, TableScan};
 use crate::reader::Reader;
 
@@ -29,7 +29,7 @@ impl Sources {
         Ok(())
     }
 
-    /// Gives a source its feeds. If it has them, adds those of new partitions.
+    /// Gives a source its parts. If it has them, adds those of new partitions.
     pub(super) async fn open_source(&mut self, index: usize) -> Result<(), QueryCause> {
         let Source { topic, begin, is_open, reads_stored_keys, .. } = &self.sources[index];
         if topic.is_deleted() {
@@ -43,7 +43,7 @@ impl Sources {
                     if *reads_stored_keys { KeyForm::default() } else { KeyForm::decoded(&self.service.engine, topic) };
                 let (scan, partitions) =
                     TableScan::new(&self.service, &self.permissions.who, topic, form, selection, is_bounded).await?;
-                self.feeds.push(Feed { source: index, kind: FeedKind::Scan(Some(Box::new(scan))) });
+                self.parts.push(Part { source: index, kind: PartKind::Scan(Some(Box::new(scan))) });
                 if !matches!(selection, RowSelection::Keys(_)) {
                     self.keyless += partitions.iter().map(|partition| partition.keyless).sum::<u64>();
                 }
@@ -115,19 +115,19 @@ impl Sources {
 
     fn add_readers(&mut self, source: usize, readers: Vec<Reader>) {
         self.sources[source].is_open = true;
-        let feeds = readers.into_iter().map(PartitionFeed::new);
-        self.feeds.extend(feeds.map(|feed| Feed { source, kind: FeedKind::Partition(feed) }));
+        let parts = readers.into_iter().map(PartitionPart::new);
+        self.parts.extend(parts.map(|part| Part { source, kind: PartKind::Partition(part) }));
     }
 
-    /// The partitions of a source that have no feed.
+    /// The partitions of a source that have no part.
     pub(super) fn new_partitions(&self, source: usize) -> Vec<Arc<PartitionHandle>> {
         let state = self.sources[source].topic.state_full();
-        let mut has_feed = vec![false; state.partitions().last().map_or(0, |last| last.index().0 as usize + 1)];
-        for feed in self.feeds.iter().filter(|feed| feed.source == source).filter_map(Feed::partition) {
-            if feed.reader.is_in(&state) {
-                has_feed[feed.reader.partition.index().0 as usize] = true;
+        let mut has_part = vec![false; state.partitions().last().map_or(0, |last| last.index().0 as usize + 1)];
+        for part in self.parts.iter().filter(|part| part.source == source).filter_map(Part::partition) {
+            if part.reader.is_in(&state) {
+                has_part[part.reader.partition.index().0 as usize] = true;
             }
         }
-        state.partitions().filter(|partition| !has_feed[partition.index().0 as usize]).cloned().collect()
+        state.partitions().filter(|partition| !has_part[partition.index().0 as usize]).cloned().collect()
     }
 }

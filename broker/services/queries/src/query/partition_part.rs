@@ -6,7 +6,7 @@ use levada_model::Offset;
 use crate::error::QueryCause;
 use crate::reader::Reader;
 
-pub(super) struct PartitionFeed {
+pub(super) struct PartitionPart {
     pub(super) reader: Reader,
     /// The round reads up to here.
     pub(super) end: Offset,
@@ -16,7 +16,7 @@ pub(super) struct PartitionFeed {
     pub(super) fed_end: Option<Offset>,
 }
 
-impl PartitionFeed {
+impl PartitionPart {
     pub(super) fn new(reader: Reader) -> Self {
         Self { end: reader.next, noted_end: reader.next, fed_end: None, reader }
     }
