@@ -23,6 +23,7 @@ pub(super) struct Groups {
     groups: Vec<Group>,
     /// The number of those that have given their rows.
     finished: usize,
+    /// The memory outside the two tables.
     bytes: usize,
 }
 
@@ -49,7 +50,7 @@ struct Group {
 
 impl Groups {
     pub(super) fn memory_bytes(&self) -> usize {
-        self.bytes
+        self.places.allocation_size() + self.groups.capacity() * size_of::<Group>() + self.bytes
     }
 
     pub(super) fn has_rows(&self) -> bool {
@@ -148,7 +149,7 @@ impl Groups {
             RowColumns::Values(row) => sql.add_values(&mut group.state, row, offset, scratch, faults),
             RowColumns::Json(row) => sql.add(&mut group.state, row, offset, scratch, faults),
         };
-        let state_bytes = group.state.memory_bytes();
+        let state_bytes = group.state.memory_bytes() - size_of::<GroupState>();
         self.bytes = self.bytes + state_bytes - group.state_bytes;
         group.state_bytes = state_bytes;
         group.time = group.time.max(row.time);
@@ -185,8 +186,7 @@ impl Groups {
         if let Some((_, place)) = found {
             return *place;
         }
-        // Both tables may be half empty.
-        self.bytes += 2 * (size_of::<Group>() + size_of::<(u64, usize)>()) + key.len();
+        self.bytes += key.len();
         self.places.insert_unique(hash, (hash, self.groups.len()), |(hash, _)| *hash);
         let key = GroupKey::from(&*String::from_utf8_lossy(key));
         self.groups.push(Group { key, state: sql.new_state(), state_bytes: 0, time: Timestamp(0), has_row: false });
