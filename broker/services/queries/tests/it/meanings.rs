@@ -104,7 +104,7 @@ fn a_number_in_another_unit_gets_a_warning_wherever_it_becomes_a_time() {
             SELECT s > '2026-01-01' AS v FROM b ⇒ [false] ! looks like seconds
             SELECT o->us IS NULL AS v FROM b ⇒ [false] ! a time in o->us
             CREATE STREAM c (s TIMESTAMP) WITH (KAFKA_TOPIC='x', TIMESTAMP='s'); SELECT s AS v FROM c ⇒ [1767225605] ! seconds
-            INSERT INTO a (s) VALUES (FROM_UNIXTIME(1767225606)); SELECT COUNT(*) AS v FROM a ⇒ [2]",
+            INSERT INTO a (s) VALUES (FROM_UNIXTIME(1767225606)); SELECT COUNT(*) AS v FROM a ⇒ [2] ! looks like seconds",
         )
         .await;
     });

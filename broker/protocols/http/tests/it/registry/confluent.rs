@@ -173,7 +173,7 @@ async fn an_avro_schema_is_found_and_returned_with_its_references_written_out() 
 #[tokio::test]
 async fn an_import_keeps_a_schema_that_does_not_compile_with_its_id_and_its_guid() {
     let broker = Harness::start(|_| {}).await;
-    let broken = protobuf("syntax = \"proto3\";\n\nmessage M {\n  int32 a = 1;\n  int32 b = 1;\n}\n");
+    let broken = protobuf("syntax = \"proto3\";\n\nmessage M {\n  int32 a = 1;\n  Lost b = 2;\n}\n");
     assert_eq!(register(&broker, "s", &broken).await, 42201);
     let guid = "9dd4917f-f869-3a34-8c90-f3f5adc886f5";
     let numbered = json!({ "guid": guid, "metadata": { "properties": { "confluent:version": "1" } } });
