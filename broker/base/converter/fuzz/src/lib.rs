@@ -55,12 +55,14 @@ pub fn check(bytes: &[u8]) -> Option<Checked> {
 pub fn check_payload(schema: &Schema, bytes: &[u8]) -> Option<Vec<u8>> {
     let (message, json) = decode(schema, bytes).inspect_err(check_mismatch).ok()?;
     match encode(schema, message, &json, Input::Plain) {
+        // Decoding skips the rules of a JSON Schema. A value that breaks them can have the other form of a type of Connect.
+        _ if schema.kind() == SchemaType::Json && schema.check(message, bytes, &mut Vec::new()).is_err() => (),
         Ok(again) => {
             let (_, same) = decode(schema, &again).expect("what was encoded decodes");
             assert!(same == json || has_same_numbers(&json, &same), "{} became {}", start_of(&json), start_of(&same));
             check_copy(schema, bytes, &json);
         }
-        Err(error) => assert!(is_only_readable(schema, bytes, &error), "{} does not encode: {error}", start_of(&json)),
+        Err(error) => assert!(is_only_readable(schema, &error), "{} does not encode: {error}", start_of(&json)),
     }
     let mut with_numbers = json.clone();
     schema.convert(message, &Wanted::Json, 0, &mut with_numbers);
@@ -79,16 +81,15 @@ fn check_copy(schema: &Schema, mut payload: &[u8], json: &[u8]) {
     assert!(copy == json, "the copy of {} is {}", start_of(json), start_of(&copy));
 }
 
-/// Whether the payload breaks a rule that decoding does not need: one of a JSON Schema, the precision of a decimal, the distinct
-/// keys of a map, or the unit of a number for a time.
-fn is_only_readable(schema: &Schema, bytes: &[u8], error: &Mismatch) -> bool {
+/// Whether the payload breaks a rule that decoding does not need: the precision of a decimal, the distinct keys of a map,
+/// or the unit of a number for a time.
+fn is_only_readable(schema: &Schema, error: &Mismatch) -> bool {
     match schema.kind() {
         _ if error.detail().contains("but looks like") => true,
-        SchemaType::Json => schema.check(Message::default(), bytes, &mut Vec::new()).as_ref() == Err(error),
         SchemaType::Avro => {
             ["is too large: expected at most", "this member twice"].iter().any(|text| error.detail().contains(text))
         }
-        SchemaType::Protobuf => false,
+        SchemaType::Json | SchemaType::Protobuf => false,
     }
 }
 
