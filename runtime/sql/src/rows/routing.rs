@@ -195,7 +195,9 @@ fn compared_with(condition: Bound) -> Option<(Option<Conversion>, Vec<Value<'sta
                 Some((conversion_of(test.other), vec![constant]))
             }
             None => {
-                let conversion = tests.first()?.conversion.clone();
+                // NULL equals nothing, and has a conversion of its own.
+                tests.retain(|test| !test.other.constant().is_some_and(Value::is_null));
+                let conversion = tests.first().and_then(|test| test.conversion.clone());
                 let constants = tests.iter().map(|test| test.other.constant().cloned()).collect::<Option<_>>()?;
                 tests.iter().all(|test| test.conversion == conversion).then_some((conversion, constants))
             }
