@@ -44,8 +44,8 @@ abstract class Connection {
   /** Counts the calls of `close`, so that a response is ignored if its connection was closed meanwhile. */
   #closes = 0;
   #subscribed = false;
-  /** Whether the broker has a new ticket, and has not yet accepted it. */
-  #isRenewing = false;
+  /** Whether the socket has got another ticket since it was opened. */
+  #hasRenewed = false;
   #unhandled = 0;
   #failures = 0;
   #refusals = 0;
@@ -111,7 +111,7 @@ abstract class Connection {
 
   #open(ticket?: string) {
     const address = addressOf(this.#options, 'ws');
-    this.#isRenewing = false;
+    this.#hasRenewed = false;
     // Unlike a query, a protocol does not appear in the logs of proxies.
     const protocols = ticket ? ['levada.v1', `levada.token.${ticket}`] : ['levada.v1'];
     const socket = new WebSocket(address.replace(/^http/, 'ws'), protocols);
@@ -151,14 +151,13 @@ abstract class Connection {
   #receive(frame: Frame) {
     this.#watchSilence();
     if (frame.type === 'error') this.#fail(frame.problem);
-    if (frame.type === 'authenticated') this.#isRenewing = false;
     if (frame.type === 'expiring' && typeof this.#options.ticket === 'function')
       void this.#withNewTicket((ticket) => this.#renew(ticket));
     this.handle(frame);
   }
 
   #renew(token: string) {
-    this.#isRenewing = true;
+    this.#hasRenewed = true;
     this.#socket?.send(JSON.stringify({ type: 'authenticate', token }));
   }
 
@@ -178,7 +177,7 @@ abstract class Connection {
 
   #fail(problem: Problem) {
     // A new ticket ends a query whose parameters have changed. The next connection runs the new query.
-    const isReplaced = problem.status === 403 && this.#isRenewing;
+    const isReplaced = problem.status === 403 && this.#hasRenewed;
     const needsTicket = problem.status === 401 && this.#options.ticket;
     if (problem.retryable || isReplaced || needsTicket || this.canStartAgain(problem)) this.#reconnect();
     else this.#end(problem);

@@ -8,12 +8,19 @@ import type { Problem, ProduceOptions } from './types/levada';
 const BATCH_BYTES = 30_000;
 const WAITING_MAX = 10_000;
 const REQUEST_MS_MAX = 30_000;
+const CLOSE_MS_MAX = 30_000;
 /** A clock that is wrong must not make the page ask for tickets in a loop. */
 const RENEWAL_MS_MIN = 10_000;
 const FULL: Problem = {
   status: 503,
   code: 'overloaded',
   detail: `${WAITING_MAX} records already wait for the broker; send this record again later`,
+  retryable: true,
+};
+const UNANSWERED: Problem = {
+  status: 503,
+  code: 'unconfirmed',
+  detail: 'the producer was closed before the broker confirmed these records; they may or may not be stored',
   retryable: true,
 };
 
@@ -31,6 +38,8 @@ export class Producer implements Api.Producer {
   #ticket?: string;
   #askingForTicket?: Promise<void>;
   #renewal?: ReturnType<typeof setTimeout>;
+  /** After this time, no batch is tried again. `close` sets it. */
+  #givesUpAt = Infinity;
   readonly #closed = new AbortController();
 
   constructor(options: ProduceOptions) {
@@ -47,7 +56,7 @@ export class Producer implements Api.Producer {
   }
 
   send(value: unknown, { key, headers }: Parameters<Api.Producer['send']>[1] = {}): void {
-    if (this.#closed.signal.aborted) throw new Error('levada.js: the producer is closed');
+    if (this.#givesUpAt < Infinity) throw new Error('levada.js: the producer is closed');
     if (value === undefined) throw new TypeError('levada.js: `send` needs a value that JSON can have');
     const record = JSON.stringify({ key, headers, value });
     if (this.#waiting.length >= WAITING_MAX) return this.#report(FULL, [record]);
@@ -63,6 +72,7 @@ export class Producer implements Api.Producer {
   }
 
   async close(): Promise<void> {
+    this.#givesUpAt = Math.min(this.#givesUpAt, Date.now() + CLOSE_MS_MAX);
     await this.flush();
     this.#closed.abort();
     clearTimeout(this.#renewal);
@@ -86,8 +96,7 @@ export class Producer implements Api.Producer {
   async #store(batch: string[]) {
     const problem = await this.#postUntilAnswered(bodyOf(batch));
     if (!problem) return;
-    if (batch.length === 1 || ![400, 413, 422].includes(problem.status))
-      return this.#report(problem, batch);
+    if (batch.length === 1 || ![400, 413, 422].includes(problem.status)) return this.#report(problem, batch);
     const half = batch.length >> 1;
     await this.#store(batch.slice(0, half));
     await this.#store(batch.slice(half));
@@ -97,7 +106,7 @@ export class Producer implements Api.Producer {
   async #postUntilAnswered(body: string): Promise<Problem | undefined> {
     const idempotencyKey = crypto.getRandomValues(new Uint32Array(4)).join('-');
     let isTicketNew = false;
-    for (let failures = 0; ; failures++) {
+    for (let failures = 0; Date.now() < this.#givesUpAt; failures++) {
       if (this.#options.ticket && !this.#ticket) {
         await this.#renewTicket();
         isTicketNew = true;
@@ -109,6 +118,7 @@ export class Producer implements Api.Producer {
       else isTicketNew = false;
       await new Promise((resolve) => setTimeout(resolve, backoffMs(failures)));
     }
+    return UNANSWERED;
   }
 
   /** Returns nothing if the broker has not answered. */
@@ -133,7 +143,12 @@ export class Producer implements Api.Producer {
   /** The problem for a response that is not the broker's, but that of a proxy or of the page's own server. */
   #fromOther({ status }: Response): Problem {
     if (status !== 413) return noBroker(this.#address);
-    return { status, code: 'body-too-large', detail: 'a proxy rejects a record of this size', retryable: false };
+    return {
+      status,
+      code: 'body-too-large',
+      detail: 'a proxy rejects a record of this size',
+      retryable: false,
+    };
   }
 
   #renewTicket(): Promise<void> {

@@ -313,6 +313,7 @@ test('a named query begins again when a renewed ticket has other parameters', as
     if (requests.length > 1) continue;
     socket.receive({ type: 'expiring' });
     await vi.advanceTimersByTimeAsync(0);
+    socket.receive({ type: 'authenticated' });
     socket.receive({ type: 'error', problem: { status: 403, code: 'denied' } });
   }
   const request = { type: 'subscribe', id: 0, name: 'orders', params: [1] };

@@ -88,3 +88,15 @@ test('batches are small enough to outlive their page, and the waiting records ar
   expect(requests.flatMap(({ values }) => values)).toHaveLength(10_000);
   expect(Math.max(...requests.map(({ values }) => values.length))).toBe(Math.floor(30_000 / 33));
 });
+
+test('close gives up when the broker stays away, and reports the records', async () => {
+  serve(() => 0);
+  const onError = vi.fn();
+  const producer = produce({ ...OPTIONS, onError });
+  producer.send('a');
+  const closed = producer.close();
+  await vi.advanceTimersByTimeAsync(35_000);
+  await closed;
+  expect(onError.mock.calls).toMatchObject([[{ code: 'unconfirmed' }, ['a']]]);
+  expect(vi.getTimerCount()).toBe(0);
+});

@@ -29,7 +29,7 @@ export class Producer {
   send(value: unknown, record?: { key?: string; headers?: Record<string, string> }): void;
   /** Resolves when all records that were sent are stored, or were given to `onError`. */
   flush(): Promise<void>;
-  /** Flushes, and then stops the renewal of the ticket. */
+  /** Flushes, and ends the producer. After 30 seconds, no batch is tried again, and the rest goes to `onError`. */
   close(): Promise<void>;
 }
 
@@ -121,7 +121,7 @@ export interface ProduceOptions extends BrokerOptions {
   topic: string;
   /** How long a record waits for others of its batch. Default: 100. */
   lingerMs?: number;
-  /** Gets the values that were not stored, because a retry cannot help. Default: an error in the console. */
+  /** Gets the values that the producer has given up. Default: an error in the console. */
   onError?: (problem: Problem, values: unknown[]) => void;
 }
 
