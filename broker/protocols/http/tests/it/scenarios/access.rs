@@ -53,6 +53,7 @@ async fn operations(broker: &Secured) {
         (Method::POST, &format!("{NO_TOKEN}/rotate"), json!({}), 404),
         (Method::POST, "/v1/tickets", json!({ "topics": ["t"] }), 201),
         (Method::POST, "/v1/tickets", json!({ "topics": [] }), 422),
+        (Method::POST, "/v1/tickets", json!({ "writes": { "missing": {} } }), 404),
         (Method::PATCH, "/v1/principals/cert:spiffe:%2F%2Fa%2Fb", json!({ "groups": ["g"] }), 200),
         (Method::PATCH, "/v1/principals/everyone", json!({}), 422),
         (Method::POST, "/v1/grants", presets.clone(), 200),

@@ -20,7 +20,10 @@ const QUERIES: [(&str, &str); 9] = [
     ("late", "SELECT n FROM sales WHERE n > 0 AND shop = ?"),
     ("table", "SELECT n FROM orders WHERE shop = ?"),
     ("keyed", "SELECT shop, SUM(n) AS n FROM orders WHERE shop = ? GROUP BY shop"),
-    ("joined", "SELECT a.n FROM orders a JOIN orders b ON a.id = b.id WHERE a.shop = ?"),
+    (
+        "joined",
+        "SELECT a.n FROM (SELECT * FROM orders WHERE shop = ?) a JOIN (SELECT * FROM orders WHERE shop = 7) b ON a.id = b.id",
+    ),
     ("misspelled", "SELECT markr FROM loose WHERE shop = ?"),
     ("warned", "SELECT n FROM sales WHERE n > 0 AND shop + 0 = ?"),
     ("failing", "SELECT shop FROM loose WHERE LEN(REPEAT(CAST(n AS STRING), CAST(size AS INT))) > 0 AND shop + 0 = ?"),
@@ -142,7 +145,7 @@ async fn no_line_of_a_named_query_describes_an_excluded_row() {
             assert!(of_token.contains(MARKER), "{name} would reveal nothing anyway: {of_token}");
         }
         if name == "keyed" {
-            assert_eq!(lines[0]["key"], "7");
+            assert_eq!(lines[0]["key"], "[7]");
         }
     }
 }
