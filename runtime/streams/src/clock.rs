@@ -4,9 +4,9 @@
 //! | module | its events decide |
 //! |---|---|
 //! | `rounds` | the steps of a round, and the part of each source that belongs to the round |
-//! | `hold` | which records are held, and when their times are released |
+//! | `hold` | which records of a regroup task are held, and when their times are released |
 //! | `mixed` | how far the writers of mixed sources let a release go |
-//! | `stage` | how a stage in memory passes through these events, once in each round |
+//! | `stage` | which records of a stage in memory are held, and how it passes through these events in each round |
 //!
 //! Not here: the reading, the merge by time, and the questions to the writers. The caller does that work, and reports the results.
 

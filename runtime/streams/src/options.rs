@@ -169,7 +169,7 @@ impl OperatorOptions {
         }
     }
 
-    /// Its windows. The parts of a join close like windows, and those of an outer join of streams then give final rows.
+    /// The operator's windows. The parts of a join close like windows, and those of an outer join of streams then give final rows.
     pub(crate) fn windows(&self) -> WindowOptions {
         // A window closes when stream time reaches its end plus grace. A row stays until stream time has passed that time.
         let (grace_ms, emit) = match *self {

@@ -98,7 +98,7 @@ pub struct Recomputation {
     options: WindowOptions,
     key: GroupKey,
     bounds: Bounds,
-    /// It is bounded, so no record is late.
+    /// The operator is bounded, so no record is late.
     operator: Operator,
 }
 

@@ -129,7 +129,7 @@ impl EngineOptions {
 /// Whether the engine accepts writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Health {
-    /// It does.
+    /// The node serves reads and writes.
     Serving,
     /// A sync or write failed or hangs, or the disk is full: reads continue up to the last sync, writes are refused. After a
     /// failure until a restart, else until the disk responds or has space.

@@ -28,13 +28,13 @@ const OTHER_NODES_WAIT: Duration = Duration::from_secs(1);
 pub struct FoundVersion {
     /// The subject.
     pub subject: Subject,
-    /// Its number.
+    /// The number of the version.
     pub version: u32,
     /// The id of its schema.
     pub id: SchemaId,
     /// Whether it is deleted softly.
     pub is_deleted: bool,
-    /// Its schema.
+    /// The schema of the version.
     pub schema: Arc<SchemaImage>,
 }
 

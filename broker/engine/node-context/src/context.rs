@@ -1,7 +1,7 @@
 //! What all parts of the engine share: the logs' directory, metadata, topics, modules, and whether the engine is
 //! closing.
 //!
-//! It knows nothing of the parts above it. Each of them is a struct that has this context and the parts that it uses.
+//! The context knows nothing of the parts above it. Each of them is a struct that has this context and the parts that it uses.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ use crate::storage_quotas::StorageQuotas;
 /// The object store of an engine. It is not touched until a topic or a service needs it.
 #[derive(Clone, Debug)]
 pub struct EngineStore {
-    /// Its client.
+    /// The store's client.
     pub root: StoreRoot,
     /// Whether the operator has chosen it for all nodes. Then new topics get a tier. Otherwise it is only for a single node.
     pub has_url: bool,

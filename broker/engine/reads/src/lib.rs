@@ -81,9 +81,9 @@ pub struct FetchRequest {
 /// What a client does with the batches of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadForm {
-    /// It takes their records. So the read continues after control batches.
+    /// The reader takes the records of the batches. So the read continues after control batches.
     Records,
-    /// It takes them as they are stored. So the read may end with control batches alone.
+    /// The reader takes the batches as they are stored. So the read may end with control batches alone.
     Stored,
     /// The same, for a socket without TLS. So the read may return them [mapped](Fetched::mapped).
     Mapped,
@@ -96,7 +96,7 @@ pub struct TimeOffset {
     pub partition: PartitionIndex,
     /// The first offset of the time or later; the end if there is none.
     pub offset: Offset,
-    /// That record's timestamp, if there is one.
+    /// The timestamp of the record at the offset, if there is one.
     pub timestamp: Option<Timestamp>,
 }
 

@@ -41,7 +41,7 @@ pub struct Queues {
     groups: Arc<Groups>,
     /// The batches that were read last, which workers and the writer of dead letters share.
     pub recent: RecentBatches,
-    /// Of the requests that wait for the same records, only the first one has a call at the coordinator.
+    /// The lines of requests that wait for the same records. Only the first of a line has a call at the coordinator.
     lines: PlacesByKey<(GroupName, QueueScope)>,
 }
 

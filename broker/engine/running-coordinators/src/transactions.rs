@@ -132,7 +132,7 @@ impl Transactions {
     /// on, each of them gets the marker of the transaction's end, even if the append fails.
     ///
     /// # Errors
-    /// Of [`TransactionError`], those of a transaction and of the coordinator, and
+    /// The variants of [`TransactionError`] for a transaction and for the coordinator, and
     /// [`TransactionError::TooManyPartitions`].
     #[boxed]
     pub async fn add_partitions(

@@ -35,9 +35,9 @@ pub(crate) struct TaskLocation {
 /// Why a node has the windows of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// It leads the task's input partition.
+    /// The node leads the task's input partition.
     Task,
-    /// It is another in-sync replica of that partition, so the task can move there.
+    /// The node has another in-sync replica of that partition, so the task can move there.
     Standby,
 }
 
@@ -56,7 +56,7 @@ pub(crate) struct Definition {
 }
 
 impl TaskId {
-    /// That of a window or regroup task is the same in all generations and for all inputs, so that it fences all earlier ones.
+    /// The id of an operator task or a regroup task is the same in all generations and for all inputs, so that it fences all earlier ones.
     pub(crate) fn transactional_id(self, name: &ProcessorName) -> TransactionalId {
         let (topic, partition) = match self {
             Self::Forward(source) => source,

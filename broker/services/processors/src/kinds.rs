@@ -8,17 +8,17 @@ pub(crate) mod join;
 mod module;
 mod over;
 pub(crate) mod plan;
+pub(crate) mod properties;
 mod rank;
 mod sql_aggregate;
 mod stateful;
 mod table;
-pub(crate) mod traits;
 
 use levada_api::ProcessorDocument;
 use levada_metadata::{OperatorKind, ProcessorSpec};
 
 use plan::{Kind, KindField};
-use traits::Traits;
+use properties::OperatorProperties;
 
 /// The error for a document with two operators.
 pub(crate) const ONE_KIND_RULE: &str = "a document has at most one of aggregate, join, table, rank, over and stateful";
@@ -54,9 +54,9 @@ pub(crate) fn kind_of(spec: &ProcessorSpec) -> Option<Box<dyn Kind + '_>> {
     })
 }
 
-/// The traits of a document's operator; none for a document without state.
-pub(crate) fn traits_of(spec: &ProcessorSpec) -> Option<Traits> {
-    Some(kind_of(spec)?.traits())
+/// The properties of a document's operator; none for a document without state.
+pub(crate) fn properties_of(spec: &ProcessorSpec) -> Option<OperatorProperties> {
+    Some(kind_of(spec)?.properties())
 }
 
 fn field(part: Option<&impl KindField>) -> Option<&dyn KindField> {

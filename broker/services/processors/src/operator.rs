@@ -19,8 +19,8 @@ use levada_streams::{Calls, KeyedRecord, Operator, OperatorOptions, Outcome, Rol
 use crate::kinds::aggregate::window_options;
 use crate::kinds::join::stream_table_of;
 use crate::kinds::kind_of;
-use crate::kinds::plan::{Compiled, ResultForm};
-use crate::kinds::traits::{OperatorInput, StreamTime, Traits};
+use crate::kinds::plan::ResultForm;
+use crate::kinds::properties::{OperatorInput, OperatorProperties, StreamTime};
 use crate::parts::InvalidDocument;
 use crate::steps::counts::Counts;
 use crate::steps::findings::WarningRule;
@@ -35,41 +35,17 @@ const IDLE_CHECK_MS_MAX: i64 = 1_000;
 /// The compiled operator of a document.
 pub(crate) struct OperatorPlan {
     pub(crate) spec: OperatorSpec,
-    pub(crate) traits: Traits,
+    pub(crate) properties: OperatorProperties,
     /// Only an aggregate has windows.
     pub(crate) window_options: WindowOptions,
     pub(crate) options: OperatorOptions,
-    /// For the [results](Self::results): the steps after a join, and the sink's row.
+    /// The pipeline for the [results](Self::results): the steps after a join, and the sink's row.
     pub(crate) after: Arc<Pipeline>,
-    /// For whom its module runs.
+    /// The user for whom the operator's module runs.
     pub(crate) user: ModuleUser,
     pub(crate) aggregator: AggregatorSource,
     form: ResultForm,
     stream_table: Option<ProcessorJoin>,
-}
-
-impl Pipeline {
-    /// Compiles all parts of a document.
-    ///
-    /// # Errors
-    /// A JSON pointer to the first part that is invalid, and why it is.
-    pub(crate) fn check(document: &ProcessorSpec) -> Result<(), (String, String)> {
-        let steps = document.sources.iter().try_for_each(|source| Self::new(document, &source.topic).map(drop));
-        let all = steps.and_then(|()| match kind_of(document) {
-            Some(kind) => Self::after_operator(document, &kind.compile()?).map(drop),
-            None => Ok(()),
-        });
-        all.map_err(|error| (error.pointer, error.detail))
-    }
-
-    /// The steps for the results of a document's operator.
-    fn after_operator(document: &ProcessorSpec, operator: &Compiled<'_>) -> Result<Self, InvalidDocument> {
-        let columns = match &operator.columns {
-            Some(columns) => columns.clone(),
-            None => Self::columns_after_steps(document)?,
-        };
-        Self::of_results(document, columns, operator.steps)
-    }
 }
 
 impl OperatorPlan {
@@ -83,7 +59,7 @@ impl OperatorPlan {
         let after = Arc::new(Pipeline::after_operator(document, &compiled)?);
         Ok(Some(Self {
             spec: spec.clone(),
-            traits: kind.traits(),
+            properties: kind.properties(),
             window_options: window_options(spec),
             options: compiled.options,
             after,
@@ -114,7 +90,7 @@ impl OperatorPlan {
 
     /// Whether its stream time is that of the wall clock, when all stored records are read.
     pub(crate) fn has_wall_clock(&self) -> bool {
-        self.traits.stream_time == StreamTime::WallClock
+        self.properties.stream_time == StreamTime::WallClock
     }
 
     /// With the wall clock, lets no record advance stream time beyond the present.
@@ -126,12 +102,12 @@ impl OperatorPlan {
 
     /// Whether stream time has an effect on its results.
     pub(crate) fn has_stream_time(&self) -> bool {
-        self.traits.stream_time != StreamTime::Unused
+        self.properties.stream_time != StreamTime::Unused
     }
 
     /// Whether it has rows that only the advance of stream time gives.
     pub(crate) fn waits_for_time(&self) -> bool {
-        matches!(self.traits.stream_time, StreamTime::GivesRows | StreamTime::WallClock)
+        matches!(self.properties.stream_time, StreamTime::GivesRows | StreamTime::WallClock)
     }
 
     /// With `idle_ms`, and after the first record: from when the stream time of an operator follows the clock.
@@ -139,16 +115,15 @@ impl OperatorPlan {
         Some(Timestamp(operator.last_record_at()?.0.saturating_add_unsigned(self.spec.idle_ms?)))
     }
 
-    /// If its sources are read in rounds: how much later a stream is read than its table.
-    pub(crate) fn round_delay(&self) -> Option<Duration> {
-        let delay = Duration::from_millis(self.stream_table().and_then(|join| join.grace_ms).unwrap_or(0));
-        self.traits.has_rounds.then_some(delay)
+    /// How much later the rounds read a stream than its table. Zero without a stream-table join.
+    pub(crate) fn stream_delay(&self) -> Duration {
+        Duration::from_millis(self.stream_table().and_then(|join| join.grace_ms).unwrap_or(0))
     }
 
     /// The records for the operator. For `ahead_ms`, see [`Output::advances_to`].
     pub(crate) fn keyed<'a>(&self, outputs: &'a [Output], ahead_ms: i64) -> Vec<KeyedRecord<'a>> {
-        let reads_number = self.traits.input == OperatorInput::Number;
-        let reads_origin = matches!(self.traits.input, OperatorInput::Record | OperatorInput::Event);
+        let reads_number = self.properties.input == OperatorInput::Number;
+        let reads_origin = matches!(self.properties.input, OperatorInput::Record | OperatorInput::Event);
         let records = outputs.iter().map(|output| {
             let (key, value, headers) = match reads_number {
                 true => (None, number(output), &[][..]),
@@ -181,7 +156,7 @@ impl OperatorPlan {
         let outputs = &outputs[..outcome.used];
         let mut counts = Counts { skipped: outcome.skipped, ..Counts::default() };
         counts.dropped_late = outcome.late.iter().map(|late| late.windows.len() as u64).sum();
-        counts.findings.count(self.traits.wording.late, WarningRule::Many, outcome.late.len() as u64, || {
+        counts.findings.count(self.properties.wording.late, WarningRule::Many, outcome.late.len() as u64, || {
             let output = &outputs[outcome.late[0].index];
             let stream_time = outcome.late[0].stream_time;
             let span = span_text(stream_time.0.abs_diff(output.timestamp.0));

@@ -9,7 +9,7 @@
 //! - no earlier record can still come from the processors that write a source (`mixed`).
 //!
 //! A record needs no hold if it closes no window: its operator task has already reached a time after which the same windows are open.
-//! That saves the two commits of a release. It is known only for tumbling and hopping windows.
+//! This rule saves the two commits of a release, but works only for tumbling and hopping windows.
 //!
 //! The records that exist when the reader starts are *history*. A task waits for [`HOLD`] once, unless it knows that they are
 //! older. Then it merges them without a hold, so that the same history always gives the same rows.
@@ -106,15 +106,15 @@ struct SourceTime {
 /// What one operator task has got.
 #[derive(Clone, Default)]
 pub(super) struct TaskTime {
-    /// The latest time of its held records.
+    /// The latest time of the task's held records.
     held: Option<Timestamp>,
-    /// The same without the records of earlier regroup tasks, whose times are only guessed.
+    /// The latest time of the held records that this regroup task has written. The times of earlier tasks are only guessed.
     taken: Option<Timestamp>,
     /// Records before this time close none of its windows.
     next_close: Option<Timestamp>,
 }
 
-/// Held stream time.
+/// Held stream time. Before the hold has [begun](Self::begin_hold), the records and the activity of a source have no effect.
 impl<Time: ClockTime> StreamClock<Time> {
     /// Begins to hold records for the operator tasks of a regroup task.
     pub fn begin_hold(&mut self, start: HoldStart<'_>, now: Time) {
@@ -189,11 +189,8 @@ impl<Time: ClockTime> StreamClock<Time> {
 
     /// Notes that a source has had records with a time, up to the position `next`. If the steps passed none of them, `dropped`
     /// is their latest time.
-    ///
-    /// # Panics
-    /// Before the hold has [begun](Self::begin_hold).
     pub fn note_activity(&mut self, source: usize, next: Offset, dropped: Option<Timestamp>) {
-        let source = &mut self.hold.sources[source];
+        let Some(source) = self.hold.sources.get_mut(source) else { return };
         source.latest = source.latest.max(dropped);
         if next > source.history_end {
             source.active_until = self.hold.age + HOLD;

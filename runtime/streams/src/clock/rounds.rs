@@ -72,7 +72,7 @@ pub(super) struct Rounds<Time> {
     order: RoundOrder,
     delay: Duration,
     /// The steps that are left of the round, and none between two rounds.
-    pub(super) steps: &'static [RoundStep],
+    steps: &'static [RoundStep],
     is_first: bool,
     /// Ends of the sources whose delay was not over when the last round began.
     delayed: DelayedEnds<Time, Vec<Offset>>,
@@ -115,6 +115,15 @@ impl<Time> Rounds<Time> {
         }
     }
 
+    /// Begins a round at its reading, for a reader whose caller has taken the steps before.
+    pub(super) fn begin_reading(&mut self) {
+        self.steps = &[RoundStep::Read];
+    }
+
+    pub(super) fn end(&mut self) {
+        self.steps = &[];
+    }
+
     fn finish_step(&mut self) {
         self.steps = &self.steps[1..];
         if self.steps == [RoundStep::Read] {
@@ -148,6 +157,12 @@ impl<Time: ClockTime> StreamClock<Time> {
     #[must_use]
     pub fn next_step(&self) -> Option<RoundStep> {
         self.rounds.steps.first().copied()
+    }
+
+    /// Whether a round has begun, and has not ended.
+    #[must_use]
+    pub fn is_in_round(&self) -> bool {
+        !self.rounds.steps.is_empty()
     }
 
     /// Whether no round has come to its reading yet.
@@ -205,7 +220,7 @@ impl<Time: ClockTime> StreamClock<Time> {
         if self.next_step() != Some(RoundStep::Read) || !(is_blocked || is_read) {
             return false;
         }
-        self.rounds.steps = &[];
+        self.rounds.end();
         self.rounds.delayed.next_due().is_some_and(|due| due > now)
     }
 

@@ -9,7 +9,6 @@ use levada_model::{PartitionIndex, Timestamp};
 
 use super::hold::{HOLD_STEP, ReleasedTime, TaskTime};
 use super::mixed::{PendingRows, WriterLimits};
-use super::rounds::RoundStep;
 use super::{ClockTime, StreamClock};
 
 /// All operators of a stage get the same releases, so the clock takes them as one task.
@@ -34,9 +33,15 @@ impl<Time: ClockTime> StreamClock<Time> {
 
     /// Begins a round whose ends the caller has just noted.
     pub fn begin_stage_round(&mut self, now: Time) {
-        self.rounds.steps = &[RoundStep::Read];
+        self.rounds.begin_reading();
         // A query sleeps between its rounds, so a long gap is no sign of a pause.
         self.hold.advance(now, Duration::MAX);
+    }
+
+    /// Whether the next records of the stage are held. History is held only if a source is mixed, and while the stage can keep all its
+    /// windows open until the first round ends.
+    pub fn holds_stage_records(&self, can_keep_history: impl FnOnce() -> bool) -> bool {
+        !self.is_history() || (self.is_mixed() && can_keep_history())
     }
 
     /// Notes the latest time of some held records of the round.
@@ -46,7 +51,7 @@ impl<Time: ClockTime> StreamClock<Time> {
 
     /// Ends the round, after the stage has taken all its records. Returns the release that is due, if any.
     pub fn end_stage_round(&mut self) -> Option<ReleasedTime> {
-        self.rounds.steps = &[];
+        self.rounds.end();
         let is_history = std::mem::take(&mut self.hold.is_history);
         let complete_age = self.complete_age()?;
         if !self.hold.ripen(if is_history { Duration::MAX } else { complete_age }) {

@@ -16,7 +16,7 @@ use crate::engine::Engine;
 /// A request for a token.
 #[derive(Clone, Debug)]
 pub struct NewToken {
-    /// Its principal; created if it does not exist.
+    /// The token's principal; created if it does not exist.
     pub principal: Subject,
     /// How long it is valid; none: for ever.
     pub lifetime_ms: Option<u64>,
@@ -29,7 +29,7 @@ pub struct NewToken {
 /// A token without its secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenInfo {
-    /// Its id.
+    /// The token's id.
     pub id: CredentialId,
     /// The name of its principal.
     pub principal: String,

@@ -16,7 +16,7 @@ use crate::topics::try_catch_up;
 /// A schema, with the versions that have it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundSchema {
-    /// Its id.
+    /// The schema's id.
     pub id: SchemaId,
     /// The schema.
     pub schema: Arc<SchemaImage>,

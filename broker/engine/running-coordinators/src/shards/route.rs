@@ -86,7 +86,7 @@ impl<K: Kind> ShardSet<K> {
     /// Runs a call of another node. If the call can be repeated, that node gives up after `ATTEMPT_WAIT`, so the call ends then too.
     ///
     /// This node may not notice a closed connection. Without the limit, an abandoned call could get its turn before the retry.
-    /// It could then begin a transaction that no node continues, and so block an idempotency key.
+    /// The abandoned call could then begin a transaction that no node continues, and so block an idempotency key.
     #[boxed]
     pub async fn serve_peer(self: &Arc<Self>, call: ShardCall<K>) -> Vec<CallResult<K>> {
         if matches!(call.call.delivery(), Delivery::OncePerEpoch | Delivery::Once) {

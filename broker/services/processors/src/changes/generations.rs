@@ -14,8 +14,8 @@ use crate::definition::Definition;
 use crate::document::is_table;
 use crate::document::permissions::source_topics;
 use crate::error::ProcessorError;
-use crate::kinds::traits::Routing;
-use crate::kinds::traits_of;
+use crate::kinds::properties::Routing;
+use crate::kinds::properties_of;
 use crate::registry::processors::Processors;
 use crate::registry::runner_notices::{Notice, NotifyRunner, followed};
 use crate::state::positions::Position;
@@ -210,7 +210,8 @@ fn new_layout(engine: &EngineHandle, spec: &ProcessorSpec, starts: &[Start]) -> 
         let reason = format!("there is no topic {}", topics[0]);
         return Err(ProcessorError::Document(vec![("/sources/0/topic".to_owned(), reason)]));
     };
-    let task_count = if traits_of(spec).is_some_and(|traits| traits.routing == Routing::OneTask) { 1 } else { largest };
+    let task_count =
+        if properties_of(spec).is_some_and(|properties| properties.routing == Routing::OneTask) { 1 } else { largest };
     let fits = spec.sources.len() == 1 && starts.len() == task_count as usize;
     // Only a regroup task can hold stream time back.
     let is_direct = fits && reads_directly(spec, task_count) && !has_mixed_source(&engine.image(), spec);
@@ -225,7 +226,7 @@ fn new_layout(engine: &EngineHandle, spec: &ProcessorSpec, starts: &[Start]) -> 
 
 /// Whether each operator task can read one partition of the only source, without regrouping.
 fn reads_directly(spec: &ProcessorSpec, task_count: u32) -> bool {
-    if traits_of(spec).is_none_or(|traits| traits.routing != Routing::ByGroup) {
+    if properties_of(spec).is_none_or(|properties| properties.routing != Routing::ByGroup) {
         return false;
     }
     // SQL decodes keys, so records with different bytes as their key can belong to one group.

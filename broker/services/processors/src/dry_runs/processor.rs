@@ -15,8 +15,8 @@ use super::report::Report;
 use super::types::ProcessorDryRun;
 use crate::error::ProcessorError;
 use crate::in_memory::{DRY_RUN_MOMENT, MemoryRun, RunError, RunMode, RunStep};
-use crate::kinds::traits::OperatorInput;
-use crate::kinds::traits_of;
+use crate::kinds::properties::OperatorInput;
+use crate::kinds::properties_of;
 use crate::steps::findings::join_warnings;
 use crate::steps::slices::Slices;
 
@@ -144,7 +144,7 @@ async fn run_document(
     }
     run.begin_round(&|_| true);
     let mut report = Report::new(spec, run.has_stream_time());
-    let has_events = traits_of(spec).is_some_and(|traits| traits.input == OperatorInput::Event);
+    let has_events = properties_of(spec).is_some_and(|properties| properties.input == OperatorInput::Event);
     let mut ends_with = None;
     while !report.result.truncated {
         match run.advance().await {

@@ -201,7 +201,7 @@ impl Groups {
 }
 
 impl Group {
-    /// Its row, or the deletion of its last one. None if it had no row and has none.
+    /// The group's row, or the deletion of its last one. None if it had no row and has none.
     fn next_result(&mut self, sql: &SqlAggregator, faults: &mut Faults) -> Result<Option<Row>, ModuleCallError> {
         let value = sql.finish(&self.state, &self.key, None, faults)?;
         let had_row = std::mem::replace(&mut self.has_row, value.is_some());

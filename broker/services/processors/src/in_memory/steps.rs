@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use levada_engine::{EngineHandle, ModuleUser};
 use levada_extension::{CallBatch, ModuleVersion};
@@ -77,11 +78,14 @@ impl Steps {
             let records = front.record_count();
             let versions = pipeline.with_schemas(&self.versions, &front).await.map_err(ProcessorError::busy)?;
             let bytes: usize = first.sections.iter().map(|section| section.records.len()).sum();
-            let slice = move || (work_clock(), pipeline.judge(&versions, front), work_clock());
             let is_brief = self.was_brief && bytes <= BRIEF_BYTES_MAX;
-            let (began, judged, ended) = if is_brief { slices.run_brief(slice).await } else { slices.run(slice).await };
-            self.was_brief = ended - began < BRIEF_TIME_MAX;
-            self.size.note(records, ended - began);
+            let (judged, time) = if is_brief {
+                slices.run_brief(move || timed(|| pipeline.judge(&versions, front))).await
+            } else {
+                slices.run(move || timed(|| pipeline.judge(&versions, front))).await
+            };
+            self.was_brief = time < BRIEF_TIME_MAX;
+            self.size.note(records, time);
             match judged {
                 Ok(judged) => {
                     batches[0] = back;
@@ -105,4 +109,11 @@ impl Steps {
         *batches = rest;
         Ok(judged.unwrap_or_default())
     }
+}
+
+/// The result of some work, and how long the work took by the [`work_clock`].
+fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
+    let began = work_clock();
+    let result = work();
+    (result, work_clock() - began)
 }

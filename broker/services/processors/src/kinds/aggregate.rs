@@ -7,8 +7,10 @@ use levada_sql::Columns;
 use levada_streams::{Emit, OperatorOptions, WindowOptions, Windows};
 
 use super::fixed_parts::{FixedPart, fixed_inputs, fixed_time};
-use super::plan::{Companions, Compiled, Function, KindField, ResultForm};
-use super::traits::{FailingUnit, OperatorInput, ResultMeaning, Routing, StreamTime, TimeUse, Traits, Wording};
+use super::plan::{Companions, CompiledOperator, Function, KindField, ResultForm};
+use super::properties::{
+    FailingUnit, OperatorInput, OperatorProperties, ResultMeaning, Routing, StreamTime, TimeUse, Wording,
+};
 use crate::fields::{Errors, WrongFields, check_rules, config_text, only};
 use crate::parts::to_text;
 
@@ -70,9 +72,9 @@ pub(crate) fn window_options(operator: &OperatorSpec) -> WindowOptions {
     }
 }
 
-/// The traits of an aggregate that gets this input.
-pub(super) fn aggregate_traits(operator: &OperatorSpec, input: OperatorInput) -> Traits {
-    Traits {
+/// The properties of an aggregate that gets this input.
+pub(super) fn aggregate_properties(operator: &OperatorSpec, input: OperatorInput) -> OperatorProperties {
+    OperatorProperties {
         input,
         time_use: TimeUse::Windows,
         routing: Routing::ByGroup,
@@ -104,8 +106,8 @@ pub(super) fn check_aggregate(operator: &OperatorSpec, wrong: &mut WrongFields) 
 }
 
 /// An aggregate whose results have one value, and no columns.
-pub(super) fn compile_values(operator: &OperatorSpec, function: Function) -> Compiled<'static> {
-    Compiled {
+pub(super) fn compile_values(operator: &OperatorSpec, function: Function) -> CompiledOperator<'static> {
+    CompiledOperator {
         options: OperatorOptions::Windows(window_options(operator)),
         function,
         form: ResultForm::Window { has_plain_key: operator.sink_key == SinkKey::Group },

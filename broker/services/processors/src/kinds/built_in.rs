@@ -3,9 +3,9 @@
 use levada_extension::NativeAggregator;
 use levada_metadata::{EmitSpec, OperatorKind, OperatorSpec, WindowShape};
 
-use super::aggregate::{aggregate_traits, check_aggregate, compile_values};
-use super::plan::{Compiled, Function, Grouping, Kind};
-use super::traits::{OperatorInput, Traits};
+use super::aggregate::{aggregate_properties, check_aggregate, compile_values};
+use super::plan::{CompiledOperator, Function, Grouping, Kind};
+use super::properties::{OperatorInput, OperatorProperties};
 use crate::fields::WrongFields;
 use crate::parts::InvalidDocument;
 
@@ -14,8 +14,8 @@ pub(super) struct BuiltIn<'a> {
 }
 
 impl Kind for BuiltIn<'_> {
-    fn traits(&self) -> Traits {
-        aggregate_traits(self.operator, OperatorInput::Number)
+    fn properties(&self) -> OperatorProperties {
+        aggregate_properties(self.operator, OperatorInput::Number)
     }
 
     fn check(&self, wrong: &mut WrongFields) {
@@ -26,7 +26,7 @@ impl Kind for BuiltIn<'_> {
         Ok(Grouping::Pointers)
     }
 
-    fn compile(&self) -> Result<Compiled<'_>, InvalidDocument> {
+    fn compile(&self) -> Result<CompiledOperator<'_>, InvalidDocument> {
         // The scan of the steps finds the number, and the aggregator gets only that.
         let number = "".parse().expect("the empty pointer is valid");
         let aggregator = match self.operator.kind {

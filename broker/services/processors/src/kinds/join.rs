@@ -8,8 +8,10 @@ use levada_sql::limits::SQL_JOIN_DELAY_MS_MAX;
 use levada_streams::{JoinKind, JoinOptions, JoinShape, OperatorOptions};
 
 use super::fixed_parts::{FixedPart, fixed_inputs};
-use super::plan::{Companions, Compiled, Function, Grouping, Kind, KindField, ResultForm, length_ms};
-use super::traits::{FailingUnit, OperatorInput, ResultMeaning, Routing, StreamTime, TimeUse, Traits, Wording};
+use super::plan::{Companions, CompiledOperator, Function, Grouping, Kind, KindField, ResultForm, length_ms};
+use super::properties::{
+    FailingUnit, OperatorInput, OperatorProperties, ResultMeaning, Routing, StreamTime, TimeUse, Wording,
+};
 use crate::fields::{Errors, WrongFields, check_ms, check_rules};
 use crate::parts::{InvalidDocument, from_text, read_part, to_text};
 
@@ -66,7 +68,7 @@ impl KindField for ProcessorJoin {
 }
 
 impl Kind for Join<'_> {
-    fn traits(&self) -> Traits {
+    fn properties(&self) -> OperatorProperties {
         let options = from_text(self.text).as_ref().map(join_options);
         let shape = options.map(|options| options.shape);
         let late = "late for the join, so partners may be missing: raise grace_ms, or sort the input by time";
@@ -78,7 +80,7 @@ impl Kind for Join<'_> {
             }
             _ => StreamTime::Closes,
         };
-        Traits {
+        OperatorProperties {
             input: OperatorInput::Row,
             time_use: TimeUse::Windows,
             routing: match shape {
@@ -106,9 +108,9 @@ impl Kind for Join<'_> {
         Ok(Grouping::Sides(read_part(self.text)?))
     }
 
-    fn compile(&self) -> Result<Compiled<'_>, InvalidDocument> {
+    fn compile(&self) -> Result<CompiledOperator<'_>, InvalidDocument> {
         let join: ProcessorJoin = read_part(self.text)?;
-        Ok(Compiled {
+        Ok(CompiledOperator {
             options: OperatorOptions::Join(join_options(&join)),
             function: Function::None,
             form: ResultForm::Join,

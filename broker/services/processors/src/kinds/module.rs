@@ -2,9 +2,9 @@
 
 use levada_metadata::OperatorSpec;
 
-use super::aggregate::{aggregate_traits, check_aggregate, compile_values};
-use super::plan::{Compiled, Function, Grouping, Kind};
-use super::traits::{OperatorInput, Traits};
+use super::aggregate::{aggregate_properties, check_aggregate, compile_values};
+use super::plan::{CompiledOperator, Function, Grouping, Kind};
+use super::properties::{OperatorInput, OperatorProperties};
 use crate::fields::WrongFields;
 use crate::parts::InvalidDocument;
 
@@ -13,8 +13,8 @@ pub(super) struct Module<'a> {
 }
 
 impl Kind for Module<'_> {
-    fn traits(&self) -> Traits {
-        aggregate_traits(self.operator, OperatorInput::Record)
+    fn properties(&self) -> OperatorProperties {
+        aggregate_properties(self.operator, OperatorInput::Record)
     }
 
     fn check(&self, wrong: &mut WrongFields) {
@@ -25,7 +25,7 @@ impl Kind for Module<'_> {
         Ok(Grouping::Pointers)
     }
 
-    fn compile(&self) -> Result<Compiled<'_>, InvalidDocument> {
+    fn compile(&self) -> Result<CompiledOperator<'_>, InvalidDocument> {
         Ok(compile_values(self.operator, Function::Module))
     }
 }

@@ -9,8 +9,10 @@ use levada_sql::{Columns, OverPlan};
 use levada_streams::OperatorOptions;
 
 use super::fixed_parts::{FixedPart, fixed_inputs, fixed_time};
-use super::plan::{Companions, Compiled, Function, Grouping, Kind, KindField, ResultForm, length_ms};
-use super::traits::{FailingUnit, OperatorInput, ResultMeaning, Routing, StreamTime, TimeUse, Traits, Wording};
+use super::plan::{Companions, CompiledOperator, Function, Grouping, Kind, KindField, ResultForm, length_ms};
+use super::properties::{
+    FailingUnit, OperatorInput, OperatorProperties, ResultMeaning, Routing, StreamTime, TimeUse, Wording,
+};
 use crate::fields::{Errors, WrongFields, check_ms};
 use crate::parts::{InvalidDocument, from_text, read_part, to_text};
 
@@ -38,9 +40,9 @@ impl KindField for ProcessorOver {
 }
 
 impl Kind for Over<'_> {
-    fn traits(&self) -> Traits {
+    fn properties(&self) -> OperatorProperties {
         let late = "late for OVER, so it has no row: raise grace_ms, or sort the input by time";
-        Traits {
+        OperatorProperties {
             input: OperatorInput::Row,
             time_use: TimeUse::Windows,
             routing: Routing::ByGroup,
@@ -63,10 +65,10 @@ impl Kind for Over<'_> {
         Ok(Grouping::Partitions(plan(&read_part(self.text)?)?))
     }
 
-    fn compile(&self) -> Result<Compiled<'_>, InvalidDocument> {
+    fn compile(&self) -> Result<CompiledOperator<'_>, InvalidDocument> {
         let over: ProcessorOver = read_part(self.text)?;
         let plan = plan(&over)?;
-        Ok(Compiled {
+        Ok(CompiledOperator {
             options: OperatorOptions::Over { grace_ms: length_ms(over.grace_ms), waits_for_peers: plan.needs_peers() },
             form: ResultForm::Row { has_plain_key: true },
             columns: Some(Columns::of_aggregate(plan.columns()).of_kind(false)),

@@ -9,7 +9,7 @@ use levada_sql::{AggregatePlan, Columns, OverPlan};
 use levada_streams::{OperatorOptions, TIME_MS_MAX};
 
 use super::fixed_parts::FixedPart;
-use super::traits::Traits;
+use super::properties::OperatorProperties;
 use crate::fields::{Errors, WrongFields};
 use crate::parts::InvalidDocument;
 
@@ -30,7 +30,7 @@ pub(crate) trait KindField {
 /// The operator of a stored document.
 pub(crate) trait Kind {
     /// Compiles nothing, so it is quick.
-    fn traits(&self) -> Traits;
+    fn properties(&self) -> OperatorProperties;
 
     /// Checks the values of its fields, and that they fit together. Its expressions are checked by compiling them.
     fn check(&self, wrong: &mut WrongFields);
@@ -38,7 +38,7 @@ pub(crate) trait Kind {
     /// How the steps before the operator end.
     fn grouping(&self) -> Result<Grouping, InvalidDocument>;
 
-    fn compile(&self) -> Result<Compiled<'_>, InvalidDocument>;
+    fn compile(&self) -> Result<CompiledOperator<'_>, InvalidDocument>;
 
     /// Whether its results are wrong for an input that has several updates of one value.
     fn adds_records(&self) -> bool {
@@ -75,7 +75,7 @@ pub(crate) enum Grouping {
 }
 
 /// An operator whose expressions are compiled.
-pub(crate) struct Compiled<'a> {
+pub(crate) struct CompiledOperator<'a> {
     pub(crate) options: OperatorOptions,
     pub(crate) function: Function,
     pub(crate) form: ResultForm,

@@ -8,8 +8,10 @@ use levada_sql::{Columns, OverPlan};
 use levada_streams::OperatorOptions;
 
 use super::fixed_parts::{FixedPart, fixed_inputs};
-use super::plan::{Companions, Compiled, Function, Grouping, Kind, KindField, ResultForm};
-use super::traits::{FailingUnit, OperatorInput, ResultMeaning, Routing, StreamTime, TimeUse, Traits, Wording};
+use super::plan::{Companions, CompiledOperator, Function, Grouping, Kind, KindField, ResultForm};
+use super::properties::{
+    FailingUnit, OperatorInput, OperatorProperties, ResultMeaning, Routing, StreamTime, TimeUse, Wording,
+};
 use crate::fields::{Errors, WrongFields};
 use crate::parts::{InvalidDocument, from_text, read_part, to_text};
 
@@ -36,9 +38,9 @@ impl KindField for ProcessorRank {
 }
 
 impl Kind for Rank<'_> {
-    fn traits(&self) -> Traits {
+    fn properties(&self) -> OperatorProperties {
         let subtracts = from_text::<ProcessorRank>(self.text).is_some_and(|rank| rank.subtract);
-        Traits {
+        OperatorProperties {
             input: OperatorInput::Row,
             time_use: TimeUse::None,
             routing: if subtracts { Routing::Regrouped } else { Routing::ByGroup },
@@ -59,9 +61,9 @@ impl Kind for Rank<'_> {
         Ok(if plan.subtracts() { Grouping::ChangesOfPartitions(plan) } else { Grouping::Partitions(plan) })
     }
 
-    fn compile(&self) -> Result<Compiled<'_>, InvalidDocument> {
+    fn compile(&self) -> Result<CompiledOperator<'_>, InvalidDocument> {
         let plan = self.plan()?;
-        Ok(Compiled {
+        Ok(CompiledOperator {
             options: OperatorOptions::Rank,
             form: ResultForm::Row { has_plain_key: true },
             columns: Some(Columns::of_aggregate(plan.columns()).of_kind(true)),

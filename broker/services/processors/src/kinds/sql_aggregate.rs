@@ -6,9 +6,9 @@ use levada_sql::syntax::functions_without_distinct;
 use levada_sql::{AggregatePlan, Columns};
 use levada_streams::OperatorOptions;
 
-use super::aggregate::{aggregate_traits, check_aggregate, window_options};
-use super::plan::{Compiled, Function, Grouping, Kind, ResultForm};
-use super::traits::{OperatorInput, Routing, TimeUse, Traits};
+use super::aggregate::{aggregate_properties, check_aggregate, window_options};
+use super::plan::{CompiledOperator, Function, Grouping, Kind, ResultForm};
+use super::properties::{OperatorInput, OperatorProperties, Routing, TimeUse};
 use crate::fields::{WrongFields, check_rules};
 use crate::parts::{InvalidDocument, from_text, read_part};
 
@@ -23,14 +23,14 @@ pub(super) struct SqlAggregate<'a> {
 }
 
 impl Kind for SqlAggregate<'_> {
-    fn traits(&self) -> Traits {
+    fn properties(&self) -> OperatorProperties {
         let has_windows = self.operator.window.is_some();
-        Traits {
+        OperatorProperties {
             time_use: if has_windows { TimeUse::Windows } else { TimeUse::None },
             routing: if self.subtracts() { Routing::Regrouped } else { Routing::ByGroup },
             has_rounds: has_windows,
             collects_history: !has_windows,
-            ..aggregate_traits(self.operator, OperatorInput::Row)
+            ..aggregate_properties(self.operator, OperatorInput::Row)
         }
     }
 
@@ -44,12 +44,12 @@ impl Kind for SqlAggregate<'_> {
         Ok(if self.read()?.subtract { Grouping::ChangesOfGroups } else { Grouping::Columns })
     }
 
-    fn compile(&self) -> Result<Compiled<'_>, InvalidDocument> {
+    fn compile(&self) -> Result<CompiledOperator<'_>, InvalidDocument> {
         let sql = self.read()?;
         let plan = AggregatePlan::of_document(&sql, self.operator.window.is_some());
         let plan = plan.map_err(|error| InvalidDocument::from(error).at("/aggregate/sql"))?;
         let windows = window_options(self.operator);
-        Ok(Compiled {
+        Ok(CompiledOperator {
             options: if sql.subtract { OperatorOptions::Subtracting } else { OperatorOptions::Query(windows) },
             form: ResultForm::Row { has_plain_key: self.operator.sink_key == SinkKey::Group },
             columns: Some(Columns::of_aggregate(plan.columns())),

@@ -10,8 +10,10 @@ use levada_sql::Columns;
 use levada_streams::OperatorOptions;
 
 use super::fixed_parts::{FixedPart, fixed_inputs, fixed_time};
-use super::plan::{Companions, Compiled, Function, Grouping, Kind, KindField, ResultForm, length_ms};
-use super::traits::{FailingUnit, OperatorInput, ResultMeaning, Routing, StreamTime, TimeUse, Traits, Wording};
+use super::plan::{Companions, CompiledOperator, Function, Grouping, Kind, KindField, ResultForm, length_ms};
+use super::properties::{
+    FailingUnit, OperatorInput, OperatorProperties, ResultMeaning, Routing, StreamTime, TimeUse, Wording,
+};
 use crate::fields::{Errors, WrongFields, check_ms, config_text};
 use crate::parts::InvalidDocument;
 
@@ -58,8 +60,8 @@ impl KindField for ProcessorStateful {
 }
 
 impl Kind for Stateful<'_> {
-    fn traits(&self) -> Traits {
-        Traits {
+    fn properties(&self) -> OperatorProperties {
+        OperatorProperties {
             input: OperatorInput::Event,
             time_use: TimeUse::Windows,
             routing: Routing::ByGroup,
@@ -97,13 +99,13 @@ impl Kind for Stateful<'_> {
         Ok(Grouping::Pointers)
     }
 
-    fn compile(&self) -> Result<Compiled<'_>, InvalidDocument> {
+    fn compile(&self) -> Result<CompiledOperator<'_>, InvalidDocument> {
         let StatefulSpec { grace_ms, ttl_ms, outputs, .. } = self.stateful;
         let aliases = TopicAliases {
             sources: self.spec.sources.iter().filter_map(|it| Some((it.topic.clone(), it.name.clone()?))).collect(),
             outputs: outputs.iter().map(|(name, _)| name.clone()).collect(),
         };
-        Ok(Compiled {
+        Ok(CompiledOperator {
             options: OperatorOptions::Stateful { grace_ms: length_ms(*grace_ms), ttl_ms: ttl_ms.map(length_ms) },
             function: Function::Stateful(aliases),
             form: ResultForm::Window { has_plain_key: self.operator.sink_key == SinkKey::Group },

@@ -5,8 +5,10 @@ use levada_metadata::{OperatorKind, ProcessorSpec};
 use levada_streams::OperatorOptions;
 
 use super::fixed_parts::{FixedPart, fixed_inputs, fixed_time};
-use super::plan::{Companions, Compiled, Function, Grouping, Kind, KindField, ResultForm};
-use super::traits::{FailingUnit, OperatorInput, ResultMeaning, Routing, StreamTime, TimeUse, Traits, Wording};
+use super::plan::{Companions, CompiledOperator, Function, Grouping, Kind, KindField, ResultForm};
+use super::properties::{
+    FailingUnit, OperatorInput, OperatorProperties, ResultMeaning, Routing, StreamTime, TimeUse, Wording,
+};
 use crate::fields::{Errors, WrongFields, check_rules};
 use crate::parts::{InvalidDocument, from_text, read_part, to_text};
 
@@ -43,8 +45,8 @@ impl KindField for ProcessorTable {
 }
 
 impl Kind for Table<'_> {
-    fn traits(&self) -> Traits {
-        Traits {
+    fn properties(&self) -> OperatorProperties {
+        OperatorProperties {
             input: OperatorInput::Row,
             time_use: TimeUse::Windows,
             routing: Routing::ByGroup,
@@ -68,8 +70,8 @@ impl Kind for Table<'_> {
         Ok(Grouping::Key)
     }
 
-    fn compile(&self) -> Result<Compiled<'_>, InvalidDocument> {
-        Ok(Compiled {
+    fn compile(&self) -> Result<CompiledOperator<'_>, InvalidDocument> {
+        Ok(CompiledOperator {
             options: OperatorOptions::Table { gives_old_rows: read_part::<ProcessorTable>(self.text)?.old_rows },
             function: Function::None,
             form: ResultForm::Table,

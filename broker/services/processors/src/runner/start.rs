@@ -135,7 +135,7 @@ impl Runner {
             Some(id) => {
                 let groups = internal_topic(processors, id).await?;
                 let regrouped =
-                    self.sources_of(&groups, Pipeline::regrouped(&operator_plan.spec, &operator_plan.traits)?);
+                    self.sources_of(&groups, Pipeline::regrouped(&operator_plan.spec, &operator_plan.properties)?);
                 if runs_here(processors, definition, TaskId::Regroup) {
                     let work = RegroupTask::new(layout.clone(), groups, operator_plan.clone(), &mut sources);
                     self.spawn(Task::new(plan.clone(), sources), |task| task.run(work));

@@ -14,7 +14,7 @@ pub(crate) struct Place {
     pub(crate) offset: Offset,
     /// An epoch in which the log had the block.
     pub(crate) leader_epoch: LeaderEpoch,
-    /// Of the block, which begins with its number. A log that was cut or restored can have another block at the offset.
+    /// The checksum of the block, which begins with its number. A log that was cut or restored can have another block at the offset.
     pub(crate) checksum: u32,
     /// As it was committed.
     pub(crate) note: Note,

@@ -68,7 +68,7 @@ pub(crate) struct NodeParts {
 
 /// The state of one operator task.
 pub(crate) struct Store {
-    /// Its partition of the input and of the change log.
+    /// The store's partition of the input and of the change log.
     pub(crate) index: PartitionIndex,
     pub(crate) progress: Arc<Progress>,
     /// None before the restore. Its file is opened, written and removed only with this lock.
@@ -89,9 +89,9 @@ pub(crate) struct OperatorState {
     pub(crate) is_current: bool,
     /// Whether it has rows that only the advance of stream time gives.
     pub(crate) waits_for_time: bool,
-    /// That of the last commit, for the present input.
+    /// The note of the last commit, for the present input.
     pub(crate) note: Note,
-    /// Of its last commit; none before the first one.
+    /// The place of the last commit; none before the first one.
     pub(crate) place: Option<Place>,
     pub(crate) saved: Option<SavedState>,
     /// The size of the commits that no file has.
@@ -231,7 +231,7 @@ impl Store {
         self.lock().await.is_some_and(|state| state.can_continue())
     }
 
-    /// Its partition of the change log.
+    /// The store's partition of the change log.
     pub(crate) fn log(&self) -> Arc<PartitionHandle> {
         self.shared.change_log.state().partition(self.index).expect("it has one for each task").clone()
     }

@@ -21,8 +21,8 @@ use super::double_counts::{unclean_warning, updates_warning};
 use crate::definition::{Definition, TaskId};
 use crate::document::wording::in_words_of;
 use crate::error::ProcessorError;
-use crate::kinds::traits::Wording;
-use crate::kinds::traits_of;
+use crate::kinds::properties::Wording;
+use crate::kinds::properties_of;
 use crate::registry::processors::Processors;
 use crate::state::positions::{Position, committed_counts};
 use crate::state::progress::Report;
@@ -142,8 +142,9 @@ impl Processors {
         // A regrouped record is read twice, so the sources and the internal topic each have their totals.
         let mut totals = [Counts::default(), Counts::default()];
         let mut warnings = Vec::new();
-        let effect =
-            traits_of(&definition.image.spec).map_or(Wording::WINDOWS, |traits| traits.wording).partition_behind;
+        let effect = properties_of(&definition.image.spec)
+            .map_or(Wording::WINDOWS, |properties| properties.wording)
+            .partition_behind;
         for (topic, partition, report) in reported {
             let mut counts = report.counts.clone();
             counts.findings.move_to(definition.image.version);

@@ -7,8 +7,8 @@ use levada_metadata::{EmitSpec, Image, OperatorKind, OperatorSpec, ProcessorSpec
 use levada_model::TopicName;
 
 use crate::definition::Definition;
-use crate::kinds::traits::ResultMeaning;
-use crate::kinds::{kind_of, traits_of};
+use crate::kinds::properties::ResultMeaning;
+use crate::kinds::{kind_of, properties_of};
 
 /// The warning for an aggregate that takes each update of an earlier aggregate for a new record.
 pub(crate) fn updates_warning(image: &Image, spec: &ProcessorSpec) -> Option<String> {
@@ -58,7 +58,10 @@ fn earlier_aggregates<'a>(image: &'a Image, topic: &'a TopicName) -> Vec<(&'a Pr
             match &spec.operator {
                 _ if spec.sql.after.as_ref().is_some_and(|after| !after.is_table) => (),
                 None => topics.extend(spec.sources.iter().map(|source| &source.topic)),
-                Some(operator) if traits_of(spec).is_some_and(|traits| traits.results == ResultMeaning::Aggregates) => {
+                Some(operator)
+                    if properties_of(spec)
+                        .is_some_and(|properties| properties.results == ResultMeaning::Aggregates) =>
+                {
                     found.push((spec, operator));
                 }
                 Some(_) => (),

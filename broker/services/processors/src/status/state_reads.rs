@@ -55,7 +55,7 @@ pub(crate) enum Purpose {
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct FoundWindows {
     pub(crate) entries: Vec<StateEntry>,
-    /// Of the last task that was read: its last commit, and whether its windows need merges.
+    /// The last commit of the last task that was read, and whether that task's windows need merges.
     pub(crate) commit: Option<(Note, bool)>,
 }
 
@@ -129,7 +129,7 @@ impl Processors {
             && call.tasks.iter().all(|task| definition.node_of(TaskId::Operator(*task)) == node);
         let operator_plan = OperatorPlan::new(&definition.image.spec, module_user(&self.engine, &definition.image))?;
         let mut operator_plan = operator_plan.filter(|_| is_here).ok_or_else(|| ProcessorError::busy(RESTORING))?;
-        if !operator_plan.traits.has_entries {
+        if !operator_plan.properties.has_entries {
             return Err(ProcessorError::Stateless(call.name));
         }
         let stores = self.stores(&definition).await?;

@@ -42,7 +42,7 @@ pub(crate) struct WriterWait {
     phase: Phase,
     /// The ends of the partitions that the next writer must reach, from the moment at which their phase began.
     ends: BTreeMap<PartitionKey, Offset>,
-    /// Of the writers that are done.
+    /// The pending rows of the writers that are done.
     pub(crate) pending: PendingRows,
 }
 

@@ -13,8 +13,8 @@ use levada_sql::syntax::{ColumnRole, parse_columns};
 
 use super::outcome::{BatchOutcome, InputRecord, Output, Rejection, StepError};
 use crate::document::{reads_stored, rows_of};
-use crate::kinds::traits::OperatorInput;
-use crate::kinds::traits_of;
+use crate::kinds::properties::OperatorInput;
+use crate::kinds::properties_of;
 
 /// What the steps of a source do with keys and values that have a schema.
 pub(super) struct Decoding {
@@ -45,7 +45,7 @@ impl Decoding {
     pub(super) fn keep_for_task(&mut self, spec: &ProcessorSpec) {
         // The readers of rows expect the declared formats.
         let forwards = !spec.has_state() && spec.sql.sink_row.is_none() && spec.sql.query.is_none();
-        let has_events = traits_of(spec).is_some_and(|traits| traits.input == OperatorInput::Event);
+        let has_events = properties_of(spec).is_some_and(|properties| properties.input == OperatorInput::Event);
         self.keeps_stored = forwards || has_events || spec.late_topic().is_some();
     }
 

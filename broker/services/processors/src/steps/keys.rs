@@ -13,7 +13,7 @@ use levada_sql::OverPlan;
 use levada_streams::{TIME_MS_MAX, group_key};
 
 use super::outcome::{BatchOutcome, Flaw, FlawKind, InputRecord, Output, RowRole};
-use crate::kinds::traits::TimeUse;
+use crate::kinds::properties::TimeUse;
 
 /// The key of the one group of an aggregate without `GROUP BY`.
 pub(crate) const ONE_GROUP: &str = "[]";

@@ -72,9 +72,9 @@ pub(super) struct Flaw {
 #[derive(Clone, Copy)]
 pub(crate) struct InputRecord {
     pub(crate) offset: Offset,
-    /// Its timestamp in the log.
+    /// The record's timestamp in the log.
     pub(crate) stored_at: Timestamp,
-    /// Its event time, if it has one.
+    /// The record's event time, if it has one.
     pub(crate) time: Option<Timestamp>,
 }
 
@@ -83,7 +83,7 @@ pub(crate) struct InputRecord {
 pub(crate) struct Output {
     /// The offset of its input.
     pub(crate) offset: Offset,
-    /// Its event time.
+    /// The output's event time.
     pub(crate) timestamp: Timestamp,
     /// The timestamp of its input in the log.
     pub(crate) stored_at: Timestamp,
@@ -134,7 +134,7 @@ pub(crate) struct Rejection {
 pub(crate) enum StepError {
     /// No record is the cause. A retry may succeed.
     Busy(String),
-    /// It failed, perhaps because of one record.
+    /// The work failed, perhaps because of one record.
     Failed(Rejection),
 }
 
@@ -225,7 +225,7 @@ impl Output {
         }
     }
 
-    /// Its record, as a task writes it to the topic of a user.
+    /// The output's record, as a task writes it to the topic of a user.
     pub(crate) fn as_stored(&self) -> &Record {
         self.stored.as_deref().unwrap_or(&self.record)
     }

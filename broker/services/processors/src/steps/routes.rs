@@ -43,11 +43,10 @@ impl RouteReader {
         let bytes = batch.sections.iter().map(|section| section.records.len()).sum();
         let column = self.column.clone();
         let batch = batch.clone();
-        let work = move || routes(&column, decoder.as_ref(), &batch);
         Ok(if has_schemas {
-            run_schema_work(who, bytes, work).await
+            run_schema_work(who, bytes, move || routes(&column, decoder.as_ref(), &batch)).await
         } else {
-            run_for(who, CpuWork::Parse, bytes, work).await
+            run_for(who, CpuWork::Parse, bytes, move || routes(&column, decoder.as_ref(), &batch)).await
         })
     }
 }

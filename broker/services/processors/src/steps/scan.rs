@@ -16,8 +16,8 @@ use levada_streams::group_key;
 
 use super::outcome::{BatchOutcome, InputRecord, Output, Rejection, StepError};
 use super::regrouped;
-use crate::kinds::traits::{OperatorInput, TimeUse, Traits};
-use crate::kinds::traits_of;
+use crate::kinds::properties::{OperatorInput, OperatorProperties, TimeUse};
+use crate::kinds::properties_of;
 pub(crate) use flaws::describe_field;
 
 /// Consecutive built-in steps, up to one that changes the value. They name pointers by their indexes in `pointers`.
@@ -35,7 +35,7 @@ pub(super) struct Scan {
     /// With their indexes in the document.
     steps: Vec<(usize, Step)>,
     end: End,
-    /// Of the aggregate at its end.
+    /// What the aggregate at the end of the scan does with the time.
     time_use: TimeUse,
     number: Option<usize>,
 }
@@ -77,7 +77,7 @@ impl Scan {
         // In a window, the timestamp of a tombstone would be a time of another clock.
         let keeps_tombstones = spec.operator.is_none()
             && spec.steps.iter().any(|step| matches!(step, ProcessorStep::Rekey(key) if key.is_of_key()));
-        let needs_json = traits_of(spec).is_some_and(|traits| traits.input == OperatorInput::Event);
+        let needs_json = properties_of(spec).is_some_and(|properties| properties.input == OperatorInput::Event);
         let mut scan = Self { keeps_tombstones, needs_json, ..Self::first() };
         if let Some((pointer, unit)) = spec.time_of(topic) {
             (scan.time, scan.time_unit) = (Some(scan.add(pointer)?), unit);
@@ -110,19 +110,19 @@ impl Scan {
     pub(super) fn end_with_group(
         mut self,
         spec: &OperatorSpec,
-        traits: &Traits,
+        properties: &OperatorProperties,
         group_by: Option<&KeyPointers>,
     ) -> Result<Self, JsonPointerError> {
         self.number = spec.kind.pointer().map(|pointer| self.add(pointer)).transpose()?;
-        self.time_use = traits.time_use;
-        self.needs_json = traits.input == OperatorInput::Event;
+        self.time_use = properties.time_use;
+        self.needs_json = properties.input == OperatorInput::Event;
         self.end = End::Group(group_by.map(|key| self.add_key(key)).transpose()?);
         Ok(self)
     }
 
     /// The scan of regrouped records, which have their group key.
-    pub(super) fn of_regrouped(spec: &OperatorSpec, traits: &Traits) -> Result<Self, JsonPointerError> {
-        Ok(Self { end: End::Regrouped, ..Self::first().end_with_group(spec, traits, None)? })
+    pub(super) fn of_regrouped(spec: &OperatorSpec, properties: &OperatorProperties) -> Result<Self, JsonPointerError> {
+        Ok(Self { end: End::Regrouped, ..Self::first().end_with_group(spec, properties, None)? })
     }
 
     /// Whether it gets the stored records.

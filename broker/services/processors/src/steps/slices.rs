@@ -17,7 +17,7 @@ use tokio::task::coop::consume_budget;
 pub(crate) const BATCH_TIME: Duration = Duration::from_millis(250);
 /// Work on so few bytes of records begins on the calling thread. The switch to another thread would cost more than the work.
 pub(crate) const BRIEF_BYTES_MAX: usize = 16 << 10;
-/// It ends there after this time, and begins again in a turn.
+/// A brief slice ends there after this time, and begins again in a turn.
 pub(crate) const BRIEF_TIME_MAX: Duration = Duration::from_micros(500);
 /// The records of a first slice, whose cost is not known.
 const FIRST_RECORDS: usize = 16;

@@ -15,7 +15,7 @@ impl Processors {
     /// Commits the first position in each partition of a source that has none: that of the metadata, or else `start` in a new
     /// source. Partitions that were added later begin at their start. Of several nodes, the first one decides.
     ///
-    /// It comes before the commits of a task, so that the coordinator knows the reset epoch.
+    /// This call comes before the commits of a task, so that the coordinator knows the reset epoch.
     pub(crate) async fn begin_positions(
         &self,
         definition: &Definition,

@@ -11,8 +11,8 @@ use levada_sql::plan::Declaration;
 
 use crate::document::is_table;
 use crate::kinds::join::join_of;
-use crate::kinds::traits::StreamTime;
-use crate::kinds::traits_of;
+use crate::kinds::properties::StreamTime;
+use crate::kinds::properties_of;
 use crate::parts::from_text;
 
 /// Finds out for a running task when one of its sources becomes mixed.
@@ -35,7 +35,9 @@ impl MixingWatch {
 
 /// Whether a document has stream time, and reads a stream that is mixed.
 pub(crate) fn has_mixed_source(image: &Image, spec: &ProcessorSpec) -> bool {
-    if traits_of(spec).is_none_or(|traits| traits.stream_time == StreamTime::Unused && !traits.has_rounds) {
+    if properties_of(spec)
+        .is_none_or(|properties| properties.stream_time == StreamTime::Unused && !properties.has_rounds)
+    {
         return false;
     }
     let mut readers = vec![spec];

@@ -32,7 +32,7 @@ use super::task::stage_rows::delete_before;
 use super::task::{Task, Turn, Work};
 use super::wall_clock::WallClock;
 use crate::definition::TaskId;
-use crate::kinds::traits::OperatorInput;
+use crate::kinds::properties::OperatorInput;
 use crate::operator::OperatorPlan;
 use crate::operator::aggregator::LoadedAggregator;
 use crate::registry::processors::Processors;
@@ -390,7 +390,8 @@ impl OperatorTask {
         let position = task.sources[0].position.next;
         let rows_max = self.rows_max.min(self.store.shared.node.memory.turn_windows_max());
         // A stateful module must not get the same random numbers for the next records of a batch, or for the next timers.
-        let moment = if operator_plan.traits.input == OperatorInput::Event { new_moment(processors) } else { moment };
+        let moment =
+            if operator_plan.properties.input == OperatorInput::Event { new_moment(processors) } else { moment };
         let output = self.store.run(self.state().await, &aggregator, moment, move |state, calls| {
             let outputs = &outputs[range];
             let began = work_clock();
@@ -407,7 +408,7 @@ impl OperatorTask {
         });
         let module = self.operator_plan.module().cloned();
         // The work of SQL can be interrupted, and a job that waits for a module can be dropped.
-        let output = match self.operator_plan.traits.input {
+        let output = match self.operator_plan.properties.input {
             OperatorInput::Number => output.await,
             OperatorInput::Record | OperatorInput::Event | OperatorInput::Row => {
                 task.plan.unless_too_slow(output).await?
@@ -427,7 +428,7 @@ impl OperatorTask {
             let retries = self.attempts < on_error.attempts;
             if retries || on_error.then == Then::Pause {
                 self.state().await.operator.undo();
-                let what = describe_failed(self.operator_plan.traits.failing_unit, row);
+                let what = describe_failed(self.operator_plan.properties.failing_unit, row);
                 let reason = format!("{what} failed: {error}");
                 let waiting = ProcessorWaiting { reason, offset: None, attempts: Some(self.attempts) };
                 return if retries { Ok(FoldOutcome::Retry(waiting)) } else { Err(Halt::failed(waiting.reason)) };

@@ -1,7 +1,7 @@
 //! The task that reads all partitions of a processor's sources, runs the steps, and writes each record to the partition of its
 //! group in an internal topic.
 //!
-//! It always takes the record with the earliest time among the next records of all partitions, so that reading history makes no
+//! The task always takes the record with the earliest time among the next records of all partitions, so that reading history makes no
 //! record late. All positions are in its one transaction, so an abort repeats all partitions together. No record waits for an empty
 //! partition; one that cannot be read stops the task. The steps of the partitions run at the same time (`read_ahead`). A
 //! [`StreamClock`] decides how far the task reads, and when new records advance stream time. `rounds`, `stream_time` and
@@ -85,6 +85,7 @@ impl RegroupTask {
         for index in &copied {
             sources.push(sources[*index].copy());
         }
+        let clock = new_clock(&operator_plan);
         Self {
             layout,
             groups,
@@ -96,7 +97,7 @@ impl RegroupTask {
             written: BTreeSet::new(),
             time_records_at: Instant::now(),
             named: Vec::new(),
-            clock: StreamClock::default(),
+            clock,
             round_wait: None,
             mixing: MixingWatch::default(),
             writer_check: WriterCheck::default(),
@@ -185,7 +186,7 @@ impl RegroupTask {
     /// Writes the earliest records of the batches, and moves the positions. Returns whether a record waits for the next round.
     async fn write_earliest(&mut self, task: &mut Task, processors: &Processors) -> Result<bool, Halt> {
         let mut queues: Vec<_> = self.batches.values().map(|batch| self.queue(task, batch)).collect();
-        let names_versions = self.operator_plan.traits.has_entries;
+        let names_versions = self.operator_plan.properties.has_entries;
         let origins: Vec<_> = self.batches.values().map(|it| QueueOrigin::new(task, it, names_versions)).collect();
         let bytes = queues.iter().map(|queue| size_of_val(&queue.outputs[queue.next..])).sum();
         let mut named = std::mem::take(&mut self.named);
@@ -231,7 +232,7 @@ impl Work for RegroupTask {
     async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         self.batches.clear();
         self.copy_ends = None;
-        self.clock = StreamClock::new(RoundOrder::EndsFirst, self.operator_plan.round_delay().unwrap_or_default());
+        self.clock = new_clock(&self.operator_plan);
         self.round_wait = None;
         self.writer_check = WriterCheck::default();
         self.wall_clock = self.operator_plan.has_wall_clock().then(WallClock::new);
@@ -320,4 +321,8 @@ impl Work for RegroupTask {
         }
         task.commit_positions(processors, self.layout.groups).await
     }
+}
+
+fn new_clock(operator_plan: &OperatorPlan) -> StreamClock<Instant> {
+    StreamClock::new(RoundOrder::EndsFirst, operator_plan.stream_delay())
 }

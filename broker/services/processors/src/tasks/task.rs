@@ -56,7 +56,7 @@ pub(crate) struct Plan {
     pub(crate) definition: Definition,
     /// The group with the positions.
     pub(crate) group: GroupName,
-    /// Its owner, as the user of its modules.
+    /// The processor's owner, as the user of its modules.
     pub(crate) user: ModuleUser,
     pub(crate) spec: Arc<ProcessorSpec>,
     pub(crate) sink: Arc<Topic>,

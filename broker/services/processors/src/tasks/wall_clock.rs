@@ -1,8 +1,11 @@
-//! When the stream time of a processor with the wall clock may jump to the present. The task that reads the sources decides it: a
+//! When the stream time of a processor with the wall clock may jump to the present. The task that reads the sources decides it: an
 //! operator task, or the regroup task.
 //!
 //! A *check* notes the present, waits for the writers of the sources, and notes the ends of the sources. When the task has reached
 //! these ends, no record from before that time is unread, in an open transaction, or still on its way through another processor.
+//!
+//! The check of mixed sources in [`StreamClock`](levada_streams::StreamClock) has another rule. That check vouches for a time that was
+//! read, so it stops before open transactions, considers the writers' pending rows, and never expires.
 
 use std::time::Duration;
 

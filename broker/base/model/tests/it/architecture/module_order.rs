@@ -154,7 +154,7 @@ const ORDERS: &[Order] = &[
         folder: "broker/services/processors/src/kinds",
         parent: &["kinds"],
         modules: &[
-            "traits",
+            "properties",
             "fixed_parts",
             "plan",
             "aggregate",

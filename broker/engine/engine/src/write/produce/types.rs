@@ -13,7 +13,7 @@ pub use levada_partition::Acks;
 /// How a repeated produce is recognized, so that it is stored once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Idempotence {
-    /// It is not: a retry is stored again.
+    /// The request is not idempotent: a retry is stored again.
     #[default]
     No,
     /// By an `Idempotency-Key` and the SHA-256 of the request's body.
@@ -27,7 +27,7 @@ pub enum Idempotence {
     Producer {
         /// The producer id.
         id: ProducerId,
-        /// Its epoch.
+        /// The producer's epoch.
         epoch: ProducerEpoch,
         /// The first record's sequence.
         sequence: Sequence,
@@ -49,7 +49,7 @@ pub struct ProduceRecord {
     pub record: Record,
     /// The producer's timestamp; none: the time now.
     pub timestamp: Option<Timestamp>,
-    /// Its partition; none: the partitioner chooses one.
+    /// The record's partition; none: the partitioner chooses one.
     pub partition: Option<PartitionIndex>,
 }
 
@@ -91,11 +91,11 @@ pub struct BatchesRequest {
 /// The location of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Placed {
-    /// Its partition.
+    /// The record's partition.
     pub partition: PartitionIndex,
-    /// Its offset; none with [`Acks::None`], and for the holder of a ticket.
+    /// The record's offset; none with [`Acks::None`], and for the holder of a ticket.
     pub offset: Option<Offset>,
-    /// Its stored timestamp.
+    /// The record's stored timestamp.
     pub timestamp: Timestamp,
 }
 

@@ -29,7 +29,7 @@ pub(super) struct WantedOutline {
 
 /// Why a partition has got no outline.
 pub(super) enum Obstacle {
-    /// Its records come from the store. The readers of the partition are notified when they are there.
+    /// The records come from the store. The readers of the partition are notified when they are there.
     Loading(Box<WantedOutline>),
     Failed(PartitionIndex, QueryError),
 }

@@ -13,7 +13,7 @@ use crate::error::ProcessorError;
 use crate::in_memory::groups::Groups;
 use crate::in_memory::tally::Tally;
 use crate::in_memory::types::{RunError, RunMode};
-use crate::kinds::traits::{OperatorInput, Routing};
+use crate::kinds::properties::{OperatorInput, Routing};
 use crate::steps::outcome::{BatchOutcome, Output};
 use crate::steps::regrouped::partition_of;
 use crate::steps::slices::SLICE;
@@ -102,7 +102,7 @@ impl State {
     fn process(&mut self, mut calls: Calls<'_>, rows_max: usize, tally: &mut Tally) -> Result<Outcome, RunError> {
         let merged = &self.merged;
         let is_bounded = self.is_bounded();
-        let input = self.operator_plan.traits.input;
+        let input = self.operator_plan.properties.input;
         let (count, rows_max) = match tally.trace {
             // With several timers in a call, their order would depend on the CPU time of the module.
             Some(_) if input == OperatorInput::Event => (1, 1),
@@ -158,9 +158,14 @@ impl State {
         if is_held && let Some(time) = records[..outcome.used].iter().map(|record| record.advances_to).max() {
             self.clock.note_held(time);
         }
-        let locate = &|output: &Output| tally.locate(merged.place_of(output.offset));
-        let mut counts = self.operator_plan.count_unused(outputs, &outcome, locate);
-        self.aggregator.count_faults(&outputs[..outcome.used], &tally.locate(merged.last), locate, &mut counts);
+        let mut counts =
+            self.operator_plan.count_unused(outputs, &outcome, &|output| tally.locate(merged.place_of(output.offset)));
+        self.aggregator.count_faults(
+            &outputs[..outcome.used],
+            &tally.locate(merged.last),
+            &|output| tally.locate(merged.place_of(output.offset)),
+            &mut counts,
+        );
         tally.counts.add(&counts);
         Ok(outcome)
     }
@@ -170,7 +175,7 @@ impl State {
     }
 
     fn task_of(&self, output: &Output) -> PartitionIndex {
-        let has_one_task = self.operator_plan.traits.routing == Routing::OneTask;
+        let has_one_task = self.operator_plan.properties.routing == Routing::OneTask;
         match self.mode {
             RunMode::DryRun { tasks, .. } if !has_one_task => partition_of(&output.group, tasks),
             _ => PartitionIndex(0),

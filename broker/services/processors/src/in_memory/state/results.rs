@@ -11,7 +11,7 @@ use levada_streams::{Calls, Outcome, Row};
 use super::{Results, State};
 use crate::in_memory::tally::{Cause, Subject, Tally};
 use crate::in_memory::types::RunError;
-use crate::kinds::traits::FailingUnit;
+use crate::kinds::properties::FailingUnit;
 use crate::operator::OperatorPlan;
 use crate::operator::emitted::complete_record;
 use crate::steps::keys::ONE_GROUP;
@@ -71,7 +71,7 @@ impl State {
             batch.sections.push(section);
         }
         for (row, error) in &outcome.failed {
-            let unit = self.operator_plan.traits.failing_unit;
+            let unit = self.operator_plan.properties.failing_unit;
             let timer = (unit == FailingUnit::Timer).then_some(row.timestamp);
             let subject = describe_failed(unit, row);
             let rejection = rejection(&self.operator_plan, error, format!("{subject} failed: {error}"));

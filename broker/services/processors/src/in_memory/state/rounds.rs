@@ -25,7 +25,7 @@ impl State {
         if self.queues.has_outputs() {
             return true;
         }
-        if self.clock.next_step().is_some() {
+        if self.clock.is_in_round() {
             self.end_round(now);
         }
         self.has_work()
@@ -40,16 +40,15 @@ impl State {
         Some(Instant::now() + idle_wait(operator, self.operator_plan.idle_at(operator)?, now))
     }
 
-    /// Whether the next records are held. The history of a mixed source is held too, until the first round ends.
+    /// Whether the next records are held.
     pub(super) fn holds_records(&self) -> bool {
         self.operator_plan.has_stream_time()
-            && (!self.clock.is_history()
-                || (self.clock.is_mixed() && !self.is_bounded() && self.state_bytes() < self.held_bytes_max))
+            && self.clock.holds_stage_records(|| !self.is_bounded() && self.state_bytes() < self.held_bytes_max)
     }
 
     /// Whether a new operator keeps its rows until the round ends.
     pub(super) fn is_bounded(&self) -> bool {
-        let can_continue = self.operator_plan.traits.collects_history;
+        let can_continue = self.operator_plan.properties.collects_history;
         self.clock.is_history()
             && (matches!(self.mode, RunMode::Bounded { .. }) || (self.mode == RunMode::Push && can_continue))
     }

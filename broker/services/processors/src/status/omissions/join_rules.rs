@@ -5,8 +5,8 @@ use levada_api::{JoinKindWord, RowKindWord};
 use levada_metadata::{Image, ProcessorSpec};
 
 use crate::kinds::join::{join_of, stream_table_of};
-use crate::kinds::traits::ResultMeaning;
-use crate::kinds::traits_of;
+use crate::kinds::properties::ResultMeaning;
+use crate::kinds::properties_of;
 
 /// The cause and the remedy.
 pub(super) fn join_doubt(image: &Image, spec: &ProcessorSpec) -> Option<&'static str> {
@@ -29,7 +29,7 @@ pub(super) fn join_doubt(image: &Image, spec: &ProcessorSpec) -> Option<&'static
 /// Whether any rows that a stage reads from a topic are no records of a stream.
 fn has_computed_rows(image: &Image, reader: &ProcessorSpec, topic: &str) -> bool {
     let Some(stage) = earlier_stage(image, reader, topic) else { return false };
-    match (traits_of(stage).map(|traits| traits.results), join_of(stage)) {
+    match (properties_of(stage).map(|properties| properties.results), join_of(stage)) {
         (Some(ResultMeaning::Aggregates | ResultMeaning::Ranks), _) => true,
         (_, Some(join)) if join.right.row.kind == RowKindWord::Table => {
             join.left.topics().any(|topic| has_computed_rows(image, stage, topic))

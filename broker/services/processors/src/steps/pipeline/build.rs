@@ -12,9 +12,9 @@ use levada_model::TopicName;
 use levada_sql::{Columns, OverPlan, RowCall, RowChain, RowJoin};
 
 use super::{Branch, ModuleStep, Pipeline, Stage};
-use crate::kinds::plan::Grouping;
-use crate::kinds::traits::{ResultMeaning, TimeUse, Traits};
-use crate::kinds::{kind_of, traits_of};
+use crate::kinds::plan::{CompiledOperator, Grouping};
+use crate::kinds::properties::{OperatorProperties, ResultMeaning, TimeUse};
+use crate::kinds::{kind_of, properties_of};
 use crate::parts::{InvalidDocument, read_part};
 use crate::steps::decoding::Decoding;
 use crate::steps::inputs::{Handover, Keys};
@@ -32,6 +32,31 @@ struct Builder {
 }
 
 impl Pipeline {
+    /// Compiles all parts of a document.
+    ///
+    /// # Errors
+    /// A JSON pointer to the first part that is invalid, and why it is.
+    pub(crate) fn check(document: &ProcessorSpec) -> Result<(), (String, String)> {
+        let steps = document.sources.iter().try_for_each(|source| Self::new(document, &source.topic).map(drop));
+        let all = steps.and_then(|()| match kind_of(document) {
+            Some(kind) => Self::after_operator(document, &kind.compile()?).map(drop),
+            None => Ok(()),
+        });
+        all.map_err(|error| (error.pointer, error.detail))
+    }
+
+    /// The steps for the results of a document's operator.
+    pub(crate) fn after_operator(
+        document: &ProcessorSpec,
+        operator: &CompiledOperator<'_>,
+    ) -> Result<Self, InvalidDocument> {
+        let columns = match &operator.columns {
+            Some(columns) => columns.clone(),
+            None => Self::columns_after_steps(document)?,
+        };
+        Self::of_results(document, columns, operator.steps)
+    }
+
     /// For the records of a source. Without state, the outputs are the records for the sink. Otherwise they have a group and a role.
     ///
     /// # Errors
@@ -57,17 +82,13 @@ impl Pipeline {
     ///
     /// # Errors
     /// When a pointer is invalid.
-    pub(crate) fn regrouped(spec: &OperatorSpec, traits: &Traits) -> Result<Self, InvalidDocument> {
-        let stages = vec![Stage::Scan(Scan::of_regrouped(spec, traits)?)];
+    pub(crate) fn regrouped(spec: &OperatorSpec, properties: &OperatorProperties) -> Result<Self, InvalidDocument> {
+        let stages = vec![Stage::Scan(Scan::of_regrouped(spec, properties)?)];
         Ok(Self::of_branches(vec![Branch { stages, step_count: 0 }]))
     }
 
     /// For the results of an operator, which have these columns: the steps that follow, and the sink's row.
-    pub(crate) fn of_results(
-        spec: &ProcessorSpec,
-        columns: Columns,
-        steps: &[ProcessorStep],
-    ) -> Result<Self, InvalidDocument> {
+    fn of_results(spec: &ProcessorSpec, columns: Columns, steps: &[ProcessorStep]) -> Result<Self, InvalidDocument> {
         let builder = Builder { stages: Vec::new(), step_count: 0, scan: Scan::default(), chain: None, columns };
         let mut builder = builder.add_steps(steps)?;
         if let Some(after) = &spec.sql.after {
@@ -82,7 +103,7 @@ impl Pipeline {
     }
 
     /// The columns of the rows after the steps of a document without a join.
-    pub(crate) fn columns_after_steps(spec: &ProcessorSpec) -> Result<Columns, InvalidDocument> {
+    fn columns_after_steps(spec: &ProcessorSpec) -> Result<Columns, InvalidDocument> {
         let first = Builder::of_document(spec, &spec.sources[0].topic)?.pop();
         Ok(first.map_or_else(Columns::open, |mut builder| builder.take_chain().columns()))
     }
@@ -131,7 +152,7 @@ impl Builder {
     /// The same for a document without inputs.
     fn of_source(spec: &ProcessorSpec, topic: &TopicName) -> Result<Self, InvalidDocument> {
         let scan = Scan::of_source(spec, topic)?;
-        let is_table = traits_of(spec).is_some_and(|traits| traits.results == ResultMeaning::Changes);
+        let is_table = properties_of(spec).is_some_and(|properties| properties.results == ResultMeaning::Changes);
         let begins_with_sql = matches!(spec.steps.first(), Some(ProcessorStep::Select(_) | ProcessorStep::Call { .. }));
         let builder = match &spec.sql.row {
             Some(row) => Self::of_row(scan, &read_part(row)?)?,
@@ -195,12 +216,12 @@ impl Builder {
     fn end_with_partition(
         mut self,
         operator: &OperatorSpec,
-        traits: &Traits,
+        properties: &OperatorProperties,
         plan: &OverPlan,
     ) -> Result<Branch, InvalidDocument> {
         let program = self.take_chain().into_partitions(plan.partition_names());
         let program = program.map_err(|error| InvalidDocument::from(error).at(operator.kind.field()))?;
-        self.stages.push(Stage::Keyed(Box::new(program), Keying::Group(traits.time_use)));
+        self.stages.push(Stage::Keyed(Box::new(program), Keying::Group(properties.time_use)));
         Ok(self.end())
     }
 
@@ -231,25 +252,25 @@ impl Builder {
     fn end_with_columns(
         mut self,
         operator: &OperatorSpec,
-        traits: &Traits,
+        properties: &OperatorProperties,
         group_by: Option<&KeyPointers>,
     ) -> Result<Branch, InvalidDocument> {
         let Some(columns) = self.chain.as_ref().and_then(|chain| group_columns(group_by?, &chain.columns())) else {
-            return self.end_with_pointers(operator, traits, group_by);
+            return self.end_with_pointers(operator, properties, group_by);
         };
         let program =
             self.take_chain().into_groups(&columns).map_err(|error| InvalidDocument::from(error).at("/group_by"))?;
-        self.stages.push(Stage::Keyed(Box::new(program), Keying::Group(traits.time_use)));
+        self.stages.push(Stage::Keyed(Box::new(program), Keying::Group(properties.time_use)));
         Ok(self.end())
     }
 
     fn end_with_pointers(
         mut self,
         operator: &OperatorSpec,
-        traits: &Traits,
+        properties: &OperatorProperties,
         group_by: Option<&KeyPointers>,
     ) -> Result<Branch, InvalidDocument> {
-        self.scan = mem::take(self.scan()).end_with_group(operator, traits, group_by)?;
+        self.scan = mem::take(self.scan()).end_with_group(operator, properties, group_by)?;
         Ok(self.end())
     }
 
@@ -290,18 +311,20 @@ fn branches(spec: &ProcessorSpec, topic: &TopicName) -> Result<Vec<Branch>, Inva
     let Some((operator, kind)) = spec.operator.as_ref().zip(kind_of(spec)) else {
         return end_each(spec, topic, |builder| builder.end_with_sink(spec));
     };
-    let traits = &kind.traits();
+    let properties = &kind.properties();
     let group_by = spec.group_by_of(topic);
     // An error in the steps is the earlier one.
     match kind.grouping().map_err(|error| Builder::of_document(spec, topic).err().unwrap_or(error))? {
-        Grouping::Pointers => end_each(spec, topic, |builder| builder.end_with_pointers(operator, traits, group_by)),
-        Grouping::Columns => end_each(spec, topic, |builder| builder.end_with_columns(operator, traits, group_by)),
+        Grouping::Pointers => {
+            end_each(spec, topic, |builder| builder.end_with_pointers(operator, properties, group_by))
+        }
+        Grouping::Columns => end_each(spec, topic, |builder| builder.end_with_columns(operator, properties, group_by)),
         Grouping::ChangesOfGroups => end_each(spec, topic, |builder| {
             let changes = Changes::new(group_by.map_or(&[], KeyPointers::as_slice))?;
             builder.end_with_changes(changes).map_err(|error| error.at("/aggregate/sql/subtract"))
         }),
         Grouping::Partitions(plan) => {
-            end_each(spec, topic, |builder| builder.end_with_partition(operator, traits, &plan))
+            end_each(spec, topic, |builder| builder.end_with_partition(operator, properties, &plan))
         }
         Grouping::ChangesOfPartitions(plan) => end_each(spec, topic, |builder| {
             builder.end_with_changes(Changes::OfPartitions(plan.clone())).map_err(|error| error.at("/rank/subtract"))
@@ -322,7 +345,7 @@ fn end_each(
 
 /// Whether the rows of the steps go only to a sink with a schema, at most through the state of a table.
 fn encodes_rows(spec: &ProcessorSpec) -> Result<bool, InvalidDocument> {
-    let passes_rows = traits_of(spec).is_none_or(|traits| traits.results == ResultMeaning::Changes);
+    let passes_rows = properties_of(spec).is_none_or(|properties| properties.results == ResultMeaning::Changes);
     Ok(passes_rows && spec.sql.after.is_none() && has_value_schema(spec)?)
 }
 

@@ -38,7 +38,7 @@ impl WrittenChanges {
 }
 
 impl Store {
-    /// Its partition of the change log, for a transaction.
+    /// The store's partition of the change log, for a transaction.
     pub(super) fn log_partition(&self) -> TopicPartition {
         TopicPartition { topic: self.shared.change_log.id(), partition: self.index }
     }

@@ -12,7 +12,7 @@ use levada_model::{Header, PartitionIndex, Record, Timestamp, dead_letter, limit
 use levada_streams::{Calls, GroupKey, LateRecord, Outcome, Row, sink_records};
 
 use super::result_output::ResultOutput;
-use crate::kinds::traits::FailingUnit;
+use crate::kinds::properties::FailingUnit;
 use crate::operator::OperatorPlan;
 use crate::registry::processors::Processors;
 use crate::steps::counts::Counts;
@@ -136,7 +136,7 @@ impl OperatorOutput {
             sink: (!operator_plan.has_result_steps())
                 .then(|| SinkRows::new(&outcome.rows, &plan.sink.state(), operator_plan.spec.sink_key, now)),
             late: late.collect(),
-            failing_unit: operator_plan.traits.failing_unit,
+            failing_unit: operator_plan.properties.failing_unit,
             unused: operator_plan.count_unused(outputs, &outcome, &|output| source_location(output, calls)),
             outcome,
         }

@@ -26,10 +26,10 @@ pub(super) struct RoundWait {
 impl RegroupTask {
     /// If the task reads in rounds, brings a round to its reading. Returns the turn if the task must wait for the writers.
     pub(super) async fn prepare_round(&mut self, task: &Task, processors: &Processors) -> Result<Option<Turn>, Halt> {
-        if self.operator_plan.round_delay().is_none() {
+        if !self.operator_plan.properties.has_rounds {
             return Ok(None);
         }
-        if self.clock.next_step().is_none() {
+        if !self.clock.is_in_round() {
             task.refresh_sources().await?;
             self.clock.begin_round(false);
         }

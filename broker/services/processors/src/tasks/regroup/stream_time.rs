@@ -70,7 +70,10 @@ impl RegroupTask {
                 self.release_time(task, processors).await?;
             }
             if let Some(lag) = self.writer_check.stopped_writer() {
-                return Err(Halt::Backoff(format!("{lag}, so {}", self.operator_plan.traits.wording.stopped_writer)));
+                return Err(Halt::Backoff(format!(
+                    "{lag}, so {}",
+                    self.operator_plan.properties.wording.stopped_writer
+                )));
             }
         }
         let next_step = self.clock.holds_any().then_some(HOLD_STEP);

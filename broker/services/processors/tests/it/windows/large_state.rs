@@ -16,9 +16,9 @@ use super::*;
 
 const LIMIT_BYTES: u64 = 100_000;
 const KEYS: usize = 200;
-/// Of each key.
+/// The number of windows of each key.
 const WINDOWS: usize = 22;
-/// It closes all windows of the other keys.
+/// The record that closes all windows of the other keys.
 const LAST_RECORD: &str = "z@1000";
 
 #[tokio::test]
@@ -234,9 +234,9 @@ async fn a_large_state_is_migrated_once_after_an_interruption_and_can_be_rolled_
 /// What a disk does with state files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
-    /// It reports that it has no space.
+    /// The disk reports that it has no space.
     Low,
-    /// It reports space, but a write finds none.
+    /// The disk reports space, but a write finds none.
     Full,
     Broken,
 }

@@ -125,7 +125,7 @@ fn a_backlog_after_a_downtime_fires_only_the_timer_of_a_real_silence() {
     }
 }
 
-/// It fills most of a batch, and has a key of its own.
+/// A record that fills most of a batch, and has a key of its own.
 fn large_record() -> Record {
     record("large", &json!({ "k": "large", "text": "x".repeat(900_000) }).to_string()).record
 }

@@ -1,8 +1,9 @@
-//! The properties in which kinds of operators differ. Other code decides by a property, and does not ask for the kind.
+//! The properties in which kinds of operators differ. Tasks and runs in memory decide by these properties. Only code that needs a
+//! part of one kind, such as the sides of a join or the pointer of a sum, asks for the kind.
 
 /// The properties of one operator. They follow from its kind and its document.
 #[derive(Clone, Copy)]
-pub(crate) struct Traits {
+pub(crate) struct OperatorProperties {
     pub(crate) input: OperatorInput,
     /// For the time of a record that has its group. The sides of a join and the rows of a table get theirs in the steps before.
     pub(crate) time_use: TimeUse,
