@@ -50,8 +50,8 @@ pub const SQL_TIME_PATTERN_BYTES_MAX: usize = 256;
 pub const SQL_AGGREGATE_CALL_BYTES_MAX: usize = 16 << 20;
 /// Most runs of queries on a node that scan stored records or keep state. The viewers of a shared run count once.
 pub const SQL_QUERIES_MAX: usize = 1_000;
-/// Most open named queries of tickets on a node. Each viewer counts, also of a shared run.
-pub const SQL_NAMED_QUERIES_MAX: usize = 200_000;
+/// Most clients that get the rows of a query on a node. Each viewer of a shared run counts.
+pub const SQL_VIEWERS_MAX: usize = 200_000;
 /// How long a shared run stays after its last viewer.
 pub const SQL_IDLE_RUN_MS: u64 = 30_000;
 /// Most shared runs without a viewer on a node. Beyond that, the oldest one ends.
@@ -60,7 +60,7 @@ pub const SQL_IDLE_RUNS_MAX: usize = 1_000;
 pub const SQL_BACKLOG_BYTES_MAX: usize = 8 << 20;
 /// Most bytes of current rows that a run with one viewer keeps for further viewers.
 pub const SQL_LONE_ROWS_BYTES_MAX: usize = 32 << 20;
-/// Most columns of one topic that a node indexes. A further one replaces the one that was not used for the longest time.
+/// Most columns of one topic that a node indexes for one principal. A further one replaces the one that was not used for the longest time.
 pub const SQL_INDEXED_COLUMNS_MAX: usize = 8;
 /// Most bytes of records that the index of a column keeps in memory, so that a query need not read them from the log.
 pub const SQL_INDEX_COPIES_BYTES_MAX: usize = 64 << 20;

@@ -49,9 +49,6 @@ impl QueryService {
             let reason = format!("it has {} values, and the ticket leaves {expected} to the page", params.len());
             return Err(HolderError::shown(QueryCause::Field { field: "params", reason }));
         }
-        let place = self.named_places.try_take(who);
-        let place =
-            place.map_err(|error| HolderError::shown(QueryCause::Busy(format!("{error}: end one, or try again"))))?;
         let mut request = SqlRequest { wait_ms, interval_ms, ..request_of(&query, params) };
         let image = self.engine.image();
         let key = image.access.settings.ticket_key.as_ref().expect("the key of tickets is never removed");
@@ -61,7 +58,7 @@ impl QueryService {
             request.from = None;
         }
         let lines = self.query(maker, request).await.map_err(|error| HolderError::of_query(error, &query.sql))?;
-        Ok(HolderLines::new(lines, name, query, secret, place))
+        Ok(HolderLines::new(lines, name, query, secret))
     }
 
     async fn plan_ticket_query(&self, who: &Principal, query: &TicketQuery) -> Result<(), QueryCause> {

@@ -56,7 +56,15 @@ pub(crate) struct KeyIndexes {
     pub(crate) memory: Memory,
     pub(crate) hasher: KeyHasher,
     /// The least recently used one is first.
-    indexes: Mutex<Vec<(Arc<Topic>, IndexForm, SharedIndex)>>,
+    indexes: Mutex<Vec<KnownIndex>>,
+}
+
+struct KnownIndex {
+    topic: Arc<Topic>,
+    form: IndexForm,
+    /// The name of the principal that has first used the index.
+    builder: Principal,
+    index: SharedIndex,
 }
 
 type SharedIndex = Arc<AsyncMutex<KeyIndex>>;
@@ -64,7 +72,7 @@ type LockedIndex = OwnedMutexGuard<KeyIndex>;
 
 /// The rows that a query needs. It may get more.
 #[derive(Clone, Copy)]
-pub(crate) enum Wanted<'a> {
+pub(crate) enum WantedRows<'a> {
     All,
     Keys(&'a [KeyHash]),
     /// Those with one of these values in the column of the index.
@@ -105,7 +113,7 @@ impl KeyIndexes {
         who: &Principal,
         topic: &Arc<Topic>,
         form: &IndexForm,
-        wanted: Wanted<'_>,
+        wanted: WantedRows<'_>,
     ) -> Result<Snapshot, QueryCause> {
         refresh_marks(topic.state_full().partitions()).await?;
         match self.try_find(who, topic, form, wanted).await {
@@ -140,7 +148,7 @@ impl KeyIndexes {
     /// Drops the least recently used index that is not in use. Returns whether there was one.
     pub(crate) fn drop_oldest(&self) -> bool {
         let mut indexes = self.indexes.lock();
-        let oldest = indexes.iter().position(|(.., index)| Arc::strong_count(index) == 1);
+        let oldest = indexes.iter().position(|known| Arc::strong_count(&known.index) == 1);
         oldest.map(|oldest| indexes.remove(oldest)).is_some()
     }
 
@@ -149,21 +157,21 @@ impl KeyIndexes {
         who: &Principal,
         topic: &Arc<Topic>,
         form: &IndexForm,
-        wanted: Wanted<'_>,
+        wanted: WantedRows<'_>,
     ) -> Result<Snapshot, QueryCause> {
-        let mut index = self.index_of(topic, form).lock_owned().await;
+        let mut index = self.index_of(who, topic, form).lock_owned().await;
         index.follow_partitions(topic)?;
         if index.partitions.iter().any(|it| it.reader.next < it.reader.partition.last_stable_offset()) {
             index = run_to_completion(self.clone().catch_up(who.clone(), topic.clone(), form.clone(), index)).await?;
         }
         match wanted {
-            Wanted::All => self.find_all(who, topic, index).await,
-            Wanted::Keys(keys) => {
+            WantedRows::All => self.find_all(who, topic, index).await,
+            WantedRows::Keys(keys) => {
                 let keys = keys.to_vec();
                 let (places, index) = self.read(who, topic, index, keys.len(), move |it| it.places_of(&keys)).await?;
                 Ok(Snapshot { places, pages: None, copies: Vec::new(), partitions: index.partitions.clone() })
             }
-            Wanted::Values(values) => self.find_values(who, topic, index, values).await,
+            WantedRows::Values(values) => self.find_values(who, topic, index, values).await,
         }
     }
 
@@ -179,14 +187,7 @@ impl KeyIndexes {
         let count = if index.file.is_some() { usize::MAX } else { index.candidate_count(&values) };
         let count_max = self.list_places_max();
         let name = topic.name().clone();
-        let read = move |index: &KeyIndex| {
-            let places = index.places_with(&values, count_max)?;
-            Ok(places.map(|places| match index.candidates.copies(&name, &values, &places) {
-                Some(copies) => (Vec::new(), copies),
-                None => (places, Vec::new()),
-            }))
-        };
-        match self.read(who, topic, index, count, read).await? {
+        match self.read(who, topic, index, count, move |it| it.rows_with(&name, &values, count_max)).await? {
             (Some((places, copies)), index) => {
                 Ok(Snapshot { places, pages: None, copies, partitions: index.partitions.clone() })
             }
@@ -204,11 +205,11 @@ impl KeyIndexes {
         read: impl FnOnce(&KeyIndex) -> Result<T, FileError> + Send + 'static,
     ) -> Result<(T, LockedIndex), QueryCause> {
         let has_file = index.file.is_some();
-        let read = move || (read(&index), index);
+        let job = move || (read(&index), index);
         let (found, mut index) = match (keys <= IN_PLACE_MAX, has_file) {
-            (true, false) => read(),
-            (true, true) => run_blocking(read).await,
-            (false, _) => self.processors.slices(who).run(read).await,
+            (true, false) => job(),
+            (true, true) => run_blocking(job).await,
+            (false, _) => self.processors.slices(who).run(job).await,
         };
         let found = found.map_err(|error| self.empty(&mut index, QueryCause::of_index(topic.name(), error)))?;
         Ok((found, index))
@@ -248,27 +249,27 @@ impl KeyIndexes {
     }
 
     /// After a change of its schemas, a topic gets a new index. Only that of the stored keys stays beside it.
-    fn index_of(&self, topic: &Arc<Topic>, form: &IndexForm) -> SharedIndex {
+    fn index_of(&self, who: &Principal, topic: &Arc<Topic>, form: &IndexForm) -> SharedIndex {
         self.drop_deleted();
         let mut indexes = self.indexes.lock();
-        let known = indexes.iter().rposition(|(known, its, _)| Arc::ptr_eq(known, topic) && its.is_for(form));
-        let index = match known.map(|known| indexes.remove(known)) {
-            Some((_, its, index)) if its.has_schemas_of(form) => index,
-            _ => Arc::new(AsyncMutex::new(KeyIndex::new(self.memory.for_index()))),
-        };
-        if form.column.is_some() {
-            let all = indexes.iter().enumerate().rev();
-            let mut columns = all.filter(|(_, (known, its, _))| Arc::ptr_eq(known, topic) && its.column.is_some());
-            if let Some((oldest, _)) = columns.nth(SQL_INDEXED_COLUMNS_MAX - 1) {
-                indexes.remove(oldest);
+        let at = indexes.iter().rposition(|known| Arc::ptr_eq(&known.topic, topic) && known.form.is_for(form));
+        let used = match at.map(|at| indexes.remove(at)) {
+            Some(known) if known.form.has_schemas_of(form) => known,
+            _ => {
+                if form.column.is_some() {
+                    make_room_for_column(&mut indexes, who, topic);
+                }
+                let index = Arc::new(AsyncMutex::new(KeyIndex::new(self.memory.for_index())));
+                KnownIndex { topic: topic.clone(), form: form.clone(), builder: who.without_login(), index }
             }
-        }
-        indexes.push((topic.clone(), form.clone(), index.clone()));
+        };
+        let index = used.index.clone();
+        indexes.push(used);
         index
     }
 
     fn drop_deleted(&self) {
-        self.indexes.lock().retain(|(topic, ..)| !topic.is_deleted());
+        self.indexes.lock().retain(|known| !known.topic.is_deleted());
     }
 
     /// Reads each partition up to the end that it has now.
@@ -299,7 +300,7 @@ impl KeyIndexes {
                 let mut form = form.keys.clone();
                 let is_small = records.batch.record_count() <= IN_PLACE_MAX && !index.must_sweep() && !form.decodes();
                 let add = move || {
-                    index.add(at, (&records, &routes), &mut form, &this.hasher);
+                    index.add(at, &records, &routes, &mut form, &this.hasher);
                     index
                 };
                 index = if is_small { add() } else { self.processors.slices(&who).run(add).await };
@@ -374,6 +375,15 @@ impl PlacePages {
 
     pub(crate) fn has_ended(&self) -> bool {
         self.scan.has_ended()
+    }
+}
+
+/// Drops only an index that the same principal has built, so that none takes the columns of the others.
+fn make_room_for_column(indexes: &mut Vec<KnownIndex>, who: &Principal, topic: &Arc<Topic>) {
+    let columns = indexes.iter().enumerate().rev().filter(|(_, known)| known.form.column.is_some());
+    let mut own = columns.filter(|(_, known)| Arc::ptr_eq(&known.topic, topic) && known.builder == *who);
+    if let Some((oldest, _)) = own.nth(SQL_INDEXED_COLUMNS_MAX - 1) {
+        indexes.remove(oldest);
     }
 }
 

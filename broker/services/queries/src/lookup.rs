@@ -11,7 +11,7 @@ use levada_threads::run_schema_work;
 use tokio::time::timeout;
 
 use crate::error::QueryCause;
-use crate::key_index::{IndexForm, KeyForm, Place, Wanted};
+use crate::key_index::{IndexForm, KeyForm, Place, WantedRows};
 use crate::service::QueryService;
 
 /// The last committed record of a key, as a read of one record; none if the key is missing or deleted. A key with a schema may be
@@ -50,7 +50,7 @@ async fn find(
     loop {
         let found = timeout(
             Duration::from_millis(SQL_INDEX_WAIT_MS),
-            service.indexes.find(who, topic, &of_index, Wanted::Keys(&keys)),
+            service.indexes.find(who, topic, &of_index, WantedRows::Keys(&keys)),
         );
         let Ok(found) = found.await else {
             return Err(QueryCause::Busy(format!("the key index of {} is being built; try again", topic.name())));

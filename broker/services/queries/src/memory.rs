@@ -7,6 +7,8 @@ use crate::error::QueryCause;
 
 /// A query may always have so much, so that large ones do not end the small ones.
 const FREE_BYTES: usize = 64 << 10;
+/// The same for a run without a place, of which a node has many more.
+const FREE_BYTES_WITHOUT_PLACE: usize = 4 << 10;
 
 /// The limit that they share.
 pub(crate) struct Memory(ByteBudget);
@@ -15,6 +17,7 @@ pub(crate) struct Memory(ByteBudget);
 pub(crate) struct Share {
     held: HeldBytes,
     bytes_max: usize,
+    free_bytes: usize,
 }
 
 impl Memory {
@@ -23,12 +26,12 @@ impl Memory {
     }
 
     pub(crate) fn for_query(&self, who: &Principal) -> Share {
-        Share { held: self.0.of(who).join(), bytes_max: self.query_bytes_max() }
+        Share { held: self.0.of(who).join(), bytes_max: self.query_bytes_max(), free_bytes: FREE_BYTES }
     }
 
     /// An index leaves the memory of one query.
     pub(crate) fn for_index(&self) -> Share {
-        Share { held: self.0.join(), bytes_max: self.0.bytes_max() - self.query_bytes_max() }
+        Share { held: self.0.join(), bytes_max: self.0.bytes_max() - self.query_bytes_max(), free_bytes: FREE_BYTES }
     }
 
     pub(crate) fn query_bytes_max(&self) -> usize {
@@ -60,6 +63,22 @@ impl Share {
         self.held.budget().is_exceeded()
     }
 
+    /// Notes that the limit of queries does not count the owner.
+    pub(crate) fn give_up_free_bytes(&mut self) {
+        self.free_bytes = FREE_BYTES_WITHOUT_PLACE;
+    }
+
+    /// Counts the memory only for the owner's principal from now on, and not for a subject of its tickets.
+    pub(crate) fn leave_subject(&mut self) {
+        let budget = self.held.budget();
+        if budget.owner().subject().is_some() {
+            let mut held = budget.of(&budget.owner().without_login()).join();
+            // The node has these bytes already.
+            let _ = held.set(self.held.bytes());
+            self.held = held;
+        }
+    }
+
     /// Sets the size. While the memory of the node is full, it calls `free`, which returns whether it has freed some.
     ///
     /// # Errors
@@ -74,7 +93,7 @@ impl Share {
             let detail = format!("{owner} needs more than {} bytes of memory: {remedy}", self.bytes_max);
             return Err(QueryCause::too_large(format!("{detail}, or raise --sql-memory-bytes")));
         }
-        let may_stay = bytes <= self.held.bytes().max(FREE_BYTES);
+        let may_stay = bytes <= self.held.bytes().max(self.free_bytes);
         // The budget lets one user exceed the limit, which no index may.
         let _ = self.held.set(bytes);
         while self.held.budget().is_exceeded() && free() {}

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use levada_api::SqlRequest;
+use levada_engine::EngineHandle;
 use levada_model::Principal;
 use levada_replication::RELEASE_4_LEVEL;
 use levada_sql::plan::{Plan, Settings, topics_to_sample};
@@ -16,6 +18,18 @@ use crate::service::QueryService;
 
 /// The plan of so short a query, with its parameters, usually costs less than the switch to another thread.
 const SHORT_TEXT_BYTES_MAX: usize = 1 << 10;
+
+/// All that the planner needs for one statement.
+#[derive(Clone)]
+struct PlanJob {
+    engine: EngineHandle,
+    who: Principal,
+    request: Arc<SqlRequest>,
+    statement: Arc<Statement>,
+    /// The value of the last `SET`.
+    set: Option<String>,
+    fields: Vec<(String, Vec<String>)>,
+}
 
 impl QueryService {
     /// Plans with all that any node has declared before the call. The plan comes with the warnings about the statement's text.
@@ -40,30 +54,10 @@ impl QueryService {
         let engine = self.engine.clone();
         let who = script.who.clone();
         let request = script.request.clone();
-        let statement = statement.clone();
         let set = script.start.clone();
-        let plan = move || {
-            let params = &request.params;
-            let start = request.from.clone();
-            let idle_ms = request.idle_ms;
-            let has_older_node = engine.image().nodes.feature_level() < RELEASE_4_LEVEL;
-            let settings =
-                Settings { params, start, idle_ms, now_ms: engine.now().0, sampled_fields: &fields, has_older_node };
-            let planned = catalog::plan(&engine, &who, &statement, &settings)?;
-            // `SET` does not apply to a bounded query, which would have no row after `latest`.
-            let planned = match set.filter(|_| !matches!(&planned.plan, Plan::Query(query) if !query.is_push)) {
-                Some(start) => catalog::plan(&engine, &who, &statement, &Settings { start: Some(start), ..settings })?,
-                None => planned,
-            };
-            // The holder of a ticket would take a warning about the text for missing records.
-            if who.acts_for_ticket() {
-                return Ok((planned, Vec::new()));
-            }
-            let warnings = [&statement.warnings, &statement.slips(), planned.plan.warnings()].concat();
-            Ok((planned, warnings))
-        };
+        let job = PlanJob { engine, who, request, statement: statement.clone(), set, fields };
         let slices = self.processors.slices(&script.who);
-        if is_short { slices.run_brief(plan).await } else { slices.run(plan).await }
+        if is_short { slices.run_brief(move || job.run()).await } else { slices.run(move || job.run()).await }
     }
 
     /// See [`Settings::sampled_fields`]. A topic that cannot be read has none.
@@ -83,5 +77,31 @@ impl QueryService {
             fields.push((topic, names));
         }
         fields
+    }
+}
+
+impl PlanJob {
+    fn run(self) -> Result<(Planned, Vec<String>), QueryCause> {
+        let Self { engine, who, request, statement, set, fields } = self;
+        let settings = Settings {
+            params: &request.params,
+            start: request.from.clone(),
+            idle_ms: request.idle_ms,
+            now_ms: engine.now().0,
+            sampled_fields: &fields,
+            has_older_node: engine.image().nodes.feature_level() < RELEASE_4_LEVEL,
+        };
+        let mut planned = catalog::plan(&engine, &who, &statement, &settings)?;
+        // `SET` does not apply to a bounded query, which would have no row after `latest`.
+        let is_bounded = matches!(&planned.plan, Plan::Query(query) if !query.is_push);
+        if set.is_some() && !is_bounded {
+            planned = catalog::plan(&engine, &who, &statement, &Settings { start: set, ..settings })?;
+        }
+        // The holder of a ticket would take a warning about the text for missing records.
+        if who.acts_for_ticket() {
+            return Ok((planned, Vec::new()));
+        }
+        let warnings = [&statement.warnings, &statement.slips(), planned.plan.warnings()].concat();
+        Ok((planned, warnings))
     }
 }

@@ -9,6 +9,7 @@ mod cursor;
 mod omissions;
 mod once;
 mod partition_part;
+mod preparation;
 mod results;
 mod sources;
 mod stages;
@@ -28,8 +29,8 @@ use tokio::time::timeout;
 use crate::error::QueryCause;
 use crate::lines::{LineSender, Permissions};
 use crate::memory::Share;
-use crate::prepared::Prepared;
-use crate::run::Run;
+use crate::prepared::PreparedQuery;
+use crate::run::{Run, STREAM_LAG_MAX};
 use crate::service::QueryService;
 pub(crate) use costs::explain;
 use results::Results;
@@ -45,15 +46,15 @@ const SMALL_ROWS_BYTES_MAX: usize = 64 << 10;
 struct Query {
     service: Arc<QueryService>,
     run: Arc<Run>,
-    /// Those of the only viewer, or what all viewers of a shared run have in common.
+    /// The permissions of the only viewer, or what all viewers of a shared run have in common.
     permissions: Arc<Permissions>,
     stages: Stages,
     results: Results,
     lines: LineSender,
-    /// The causes for which it has sent a warning.
+    /// The causes for which the run has sent a warning.
     warned: Vec<String>,
     share: Share,
-    /// While it scans or keeps state.
+    /// The run has a place while it scans or keeps state.
     place: Option<Place>,
 }
 
@@ -61,19 +62,25 @@ impl Query {
     /// A stream that begins at its end has all records that are stored after this returns. It may wait for the writers of the sources.
     async fn open(
         service: &Arc<QueryService>,
-        prepared: &Prepared,
+        prepared: &PreparedQuery,
         run: &Arc<Run>,
         permissions: Arc<Permissions>,
         cursor: Option<&str>,
     ) -> Result<Box<Self>, QueryCause> {
-        let Prepared { plan, specs, traits, wait, interval_ms, .. } = prepared;
+        let PreparedQuery { plan, specs, properties, wait, interval_ms, .. } = prepared;
         let who = &permissions.who;
-        // A viewer with a cursor is only behind, so all of them can come back at once after a restart.
-        let needs_place = !traits.is_push || traits.has_state || (traits.scans && cursor.is_none());
-        let place = if needs_place { Some(service.take_place(who).await?) } else { None };
-        let share = service.indexes.memory.for_query(who);
-        let mut stages = Stages::new(service, &permissions, (plan, specs.clone()), *wait, share.bytes_max()).await?;
+        let needs_place = !properties.is_push || properties.has_state || (properties.scans && cursor.is_none());
+        let mut place = if needs_place { Some(service.take_place(who).await?) } else { None };
+        let mut share = service.indexes.memory.for_query(who);
+        let mut stages = Stages::new(service, &permissions, plan, specs, *wait, share.bytes_max()).await?;
         stages.sources.open(cursor).await?;
+        // Most viewers with a cursor have missed little, and all of them come back at once after a restart.
+        if cursor.is_some() && stages.progress().lag > STREAM_LAG_MAX {
+            place = Some(service.take_place(who).await?);
+        }
+        if place.is_none() {
+            share.give_up_free_bytes();
+        }
         let backlog_bytes_max = SQL_BACKLOG_BYTES_MAX.min(share.bytes_max() / BACKLOG_PART);
         Ok(Box::new(Self {
             service: service.clone(),
@@ -118,15 +125,16 @@ impl Query {
             }
             // The future of a round is large, and most runs wait most of the time.
             Box::pin(self.run_round()).await?;
-            if !self.run.facts.traits.is_push {
+            if !self.run.facts.properties.is_push {
                 break;
             }
             // A row that compaction has replaced during the scan is in the next round.
             if self.stages.sources.take_missed_rows() {
                 continue;
             }
-            if !self.run.facts.traits.has_state {
+            if !self.run.facts.properties.has_state {
                 self.place = None;
+                self.share.give_up_free_bytes();
             }
             self.results.catch_up(&mut self.lines);
             self.results.write(&mut self.lines);
@@ -179,6 +187,10 @@ impl Query {
 
     /// Current rows and idle runs only save work, so they go before the run fails.
     async fn count_memory(&mut self) -> Result<(), QueryCause> {
+        // Otherwise the subject of the first viewer could end the run for all others.
+        if self.run.has_had_several_subjects() {
+            self.share.leave_subject();
+        }
         let needed = self.stages.memory_bytes() + self.results.memory_bytes();
         if !self.may_keep_rows(needed) {
             self.drop_rows().await;
@@ -198,7 +210,7 @@ impl Query {
     /// A single viewer must not pay much for others that may never come.
     fn may_keep_rows(&self, needed: usize) -> bool {
         let (rows, backlog) = self.run.kept_bytes();
-        let saves_scan = self.run.facts.traits.scans && rows <= SMALL_ROWS_BYTES_MAX;
+        let saves_scan = self.run.facts.properties.scans && rows <= SMALL_ROWS_BYTES_MAX;
         let is_cheap = saves_scan || (rows <= SQL_LONE_ROWS_BYTES_MAX && self.service.indexes.memory.is_half_free());
         let fits = rows + backlog <= self.share.bytes_max().saturating_sub(needed) / 2;
         rows == 0 || (fits && (is_cheap || self.run.usage().viewers > 1))

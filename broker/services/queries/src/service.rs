@@ -1,11 +1,12 @@
 //! The parts of this crate as a whole. Not here: the calls of clients (`calls`).
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use levada_engine::{EngineHandle, Place, Places};
 use levada_model::Principal;
 use levada_processors::ProcessorService;
-use levada_sql::limits::{SQL_NAMED_QUERIES_MAX, SQL_QUERIES_MAX};
+use levada_sql::limits::{SQL_QUERIES_MAX, SQL_VIEWERS_MAX};
 
 use crate::error::QueryCause;
 use crate::feed::Feeds;
@@ -23,8 +24,8 @@ pub struct QueryService {
     pub(crate) runs: Runs,
     /// One for each run that scans or keeps state.
     places: Places,
-    /// One for each viewer of a named query. Most of these need none of `places`.
-    pub(crate) named_places: Places,
+    /// One for each viewer. Most viewers need none of `places`.
+    viewer_places: Places,
 }
 
 /// Numbers for the metrics page.
@@ -58,7 +59,7 @@ impl QueryService {
             runs: Runs::default(),
             processors,
             places: Places::new(SQL_QUERIES_MAX, "queries of this node"),
-            named_places: Places::new(SQL_NAMED_QUERIES_MAX, "named queries of this node"),
+            viewer_places: Places::new(SQL_VIEWERS_MAX, "viewers of queries of this node"),
         })
     }
 
@@ -74,9 +75,13 @@ impl QueryService {
             match self.places.try_take(who) {
                 Ok(place) => return Ok(place),
                 Err(_) if self.runs.end_idle_state().await => (),
-                Err(error) => return Err(QueryCause::Busy(format!("{error}: end one, or try again"))),
+                Err(error) => return Err(refusal(&error)),
             }
         }
+    }
+
+    pub(crate) fn take_viewer_place(&self, who: &Principal) -> Result<Place, QueryCause> {
+        self.viewer_places.try_take(who).map_err(|error| refusal(&error))
     }
 
     /// Numbers for the metrics page.
@@ -95,4 +100,8 @@ impl QueryService {
             key_indexes: self.indexes.count() as u64,
         }
     }
+}
+
+fn refusal(error: &impl Display) -> QueryCause {
+    QueryCause::Busy(format!("{error}: end one, or try again"))
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use levada_access::QuerySecret;
 use levada_api::{HolderLine, SqlChunk, SqlLine};
-use levada_engine::Place;
 use levada_model::{Principal, TicketQuery, TopicName};
 use tokio::time::{Instant, timeout_at};
 
@@ -27,20 +26,13 @@ pub struct HolderLines {
     shows_keys: bool,
     has_warned: bool,
     progress_at: Instant,
-    _place: Place,
 }
 
 impl HolderLines {
-    pub(super) fn new(
-        lines: SqlLines,
-        name: String,
-        query: Arc<TicketQuery>,
-        secret: QuerySecret,
-        place: Place,
-    ) -> Self {
+    pub(super) fn new(lines: SqlLines, name: String, query: Arc<TicketQuery>, secret: QuerySecret) -> Self {
         let cursors = HolderCursors::new();
         let progress_at = Instant::now() + PROGRESS_INTERVAL;
-        Self { lines, name, query, secret, cursors, shows_keys: false, has_warned: false, progress_at, _place: place }
+        Self { lines, name, query, secret, cursors, shows_keys: false, has_warned: false, progress_at }
     }
 
     /// As [`SqlLines::next`].

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use levada_engine::{EngineHandle, FetchError, PartitionHandle, Topic};
-use levada_model::{Offset, PartitionIndex};
+use levada_extension::CallSection;
+use levada_model::{Offset, PartitionIndex, TopicName};
 use levada_processors::StoredRecords;
 use levada_sql::limits::SQL_INDEX_COPIES_BYTES_MAX;
 use levada_sql::{RouteValue, RoutedRecord};
@@ -19,6 +20,9 @@ use crate::reader::Reader;
 
 /// The copies of records take at most this part (1/N) of an index's memory.
 const COPIES_PART: usize = 4;
+
+/// The places of rows, or else copies of their records.
+type FoundRows = (Vec<Place>, Vec<CallSection>);
 
 pub(super) struct KeyIndex {
     /// With a file, only those that are later than the file's.
@@ -97,7 +101,8 @@ impl KeyIndex {
     pub(super) fn add(
         &mut self,
         at: usize,
-        (records, routes): (&StoredRecords, &[RoutedRecord]),
+        records: &StoredRecords,
+        routes: &[RoutedRecord],
         form: &mut KeyForm,
         hasher: &KeyHasher,
     ) {
@@ -144,7 +149,12 @@ impl KeyIndex {
 
     /// The rows with these values, in the order of partitions and offsets. None if there are more than `count_max` candidates. Blocks
     /// if the index has a file.
-    pub(super) fn places_with(&self, values: &[RouteValue], count_max: usize) -> Result<Option<Vec<Place>>, FileError> {
+    pub(super) fn rows_with(
+        &self,
+        topic: &TopicName,
+        values: &[RouteValue],
+        count_max: usize,
+    ) -> Result<Option<FoundRows>, FileError> {
         let in_memory = values.iter().flat_map(|value| self.candidates.of(*value));
         let mut candidates: Vec<_> = in_memory.map(|candidate| candidate.place).take(count_max + 1).collect();
         if let Some(file) = &self.file {
@@ -159,7 +169,10 @@ impl KeyIndex {
         candidates.sort_unstable_by_key(Place::at);
         let mut places = self.places_of(&keys)?;
         places.retain(|place| candidates.binary_search_by_key(&place.at(), Place::at).is_ok());
-        Ok(Some(places))
+        Ok(Some(match self.candidates.copies(topic, values, &places) {
+            Some(copies) => (Vec::new(), copies),
+            None => (places, Vec::new()),
+        }))
     }
 
     /// The rows of some keys, in the order of partitions and offsets. Blocks if the index has a file.

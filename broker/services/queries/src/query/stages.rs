@@ -88,7 +88,8 @@ impl Stages {
     pub(super) async fn new(
         service: &Arc<QueryService>,
         permissions: &Arc<Permissions>,
-        (plan, specs): (&QueryPlan, Vec<ProcessorSpec>),
+        plan: &QueryPlan,
+        specs: &[ProcessorSpec],
         wait: Duration,
         memory_bytes: usize,
     ) -> Result<Self, QueryCause> {
@@ -113,7 +114,7 @@ impl Stages {
                     Run::Once(OnceStage::new(operation, now, &service.processors.slices(&permissions.who)).await?);
                 stages.push(Stage {
                     run,
-                    sink: spec.sink,
+                    sink: spec.sink.clone(),
                     merges: false,
                     origins,
                     gives_history,
@@ -130,7 +131,7 @@ impl Stages {
                 engine.find_module(module).await?;
             }
             let mut run =
-                MemoryRun::new(engine, &service.processors.slices(&permissions.who), &user, &spec, mode).await?;
+                MemoryRun::new(engine, &service.processors.slices(&permissions.who), &user, spec, mode).await?;
             let mut origins = Vec::new();
             if gives_history {
                 run.give_history();
@@ -149,7 +150,7 @@ impl Stages {
                     continue;
                 }
                 let topic = engine.readable_topic(&permissions.who, &source.topic).await?;
-                let [reads_stored_keys, _] = reads_stored(&spec, &source.topic);
+                let [reads_stored_keys, _] = reads_stored(spec, &source.topic);
                 let term = RoutingTerm::of(&planned.document, source.topic.as_str());
                 let route = term.as_ref().filter(|term| can_route(&planned.document, term));
                 for role in run.roles(&source.topic) {
@@ -169,7 +170,7 @@ impl Stages {
             stages.push(Stage {
                 run: Run::Document(Box::new(run)),
                 merges: spec.operator.is_some(),
-                sink: spec.sink,
+                sink: spec.sink.clone(),
                 origins,
                 gives_history,
                 copies: VecDeque::new(),

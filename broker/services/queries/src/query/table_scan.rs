@@ -10,7 +10,7 @@ use levada_processors::ReadSize;
 use levada_sql::RoutingTerm;
 
 use crate::error::QueryCause;
-use crate::key_index::{IndexForm, IndexedPartition, KeyForm, KeyHasher, Place, PlacePages, Snapshot, Wanted};
+use crate::key_index::{IndexForm, IndexedPartition, KeyForm, KeyHasher, Place, PlacePages, Snapshot, WantedRows};
 use crate::service::QueryService;
 
 /// Two records that are further apart get a read each.
@@ -53,13 +53,13 @@ impl TableScan {
     ) -> Result<(Self, Vec<IndexedPartition>), QueryCause> {
         let hashes: Vec<_>;
         let (form, wanted) = match selection {
-            RowSelection::All => (IndexForm::of_keys(form), Wanted::All),
+            RowSelection::All => (IndexForm::of_keys(form), WantedRows::All),
             RowSelection::Keys(keys) => {
                 hashes = keys.iter().map(|key| service.indexes.hasher.hash(key)).collect();
-                (IndexForm::of_keys(form), Wanted::Keys(&hashes))
+                (IndexForm::of_keys(form), WantedRows::Keys(&hashes))
             }
             RowSelection::Term(RoutingTerm { column, values }) => {
-                (IndexForm::with_column(&service.engine, topic, form, column), Wanted::Values(values))
+                (IndexForm::with_column(&service.engine, topic, form, column), WantedRows::Values(values))
             }
         };
         let Snapshot { places, pages, copies, partitions } = service.indexes.find(who, topic, &form, wanted).await?;
@@ -151,7 +151,7 @@ impl TableScan {
     /// Continues with the later records of the keys whose records were removed. A key that has none is left out.
     async fn find_again(&mut self, service: &QueryService) -> Result<(), QueryCause> {
         let keys: Vec<_> = self.removed.iter().map(|place| place.key).collect();
-        let found = service.indexes.find(&self.who, &self.topic, &self.form, Wanted::Keys(&keys)).await?;
+        let found = service.indexes.find(&self.who, &self.topic, &self.form, WantedRows::Keys(&keys)).await?;
         let removed = std::mem::take(&mut self.removed);
         let is_new = |place: &Place| removed.binary_search_by_key(&place.at(), Place::at).is_err();
         self.places = found.places.into_iter().filter(is_new).collect();

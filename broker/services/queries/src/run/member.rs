@@ -5,7 +5,7 @@ use std::sync::Arc;
 use levada_api::{SqlChunk, SqlLine};
 
 use super::log::{Entry, Mark, Progress};
-use super::rows::KnownRows;
+use super::rows::RowList;
 use super::{OwnRun, Run, Sharing, State};
 use crate::error::QueryCause;
 
@@ -45,7 +45,7 @@ pub(crate) enum Step {
     /// Lines for this viewer.
     Chunk(SqlChunk),
     /// The viewer takes these last lines, and continues in a run of its own.
-    Leave { last: SqlChunk, own_run: OwnRun, cursor: Option<String>, known: Option<KnownRows> },
+    Leave { last: SqlChunk, own_run: OwnRun, cursor: Option<String>, known: Option<RowList> },
     /// No line follows.
     End(Option<QueryCause>),
 }
@@ -84,7 +84,7 @@ impl Member {
     }
 
     /// Waits for the next step. If the future is dropped, no line is lost.
-    pub(crate) async fn next(&mut self, size: &(dyn Fn() -> ChunkSize + Sync)) -> Step {
+    pub(crate) async fn next(&mut self, size: ChunkSize) -> Step {
         let run = self.run.clone();
         loop {
             // Before the step, so that no change comes in between.
@@ -102,7 +102,7 @@ impl Member {
         self.run.state.lock().failure()
     }
 
-    fn try_step(&mut self, run: &Run, size: &dyn Fn() -> ChunkSize) -> Option<Step> {
+    fn try_step(&mut self, run: &Run, size: ChunkSize) -> Option<Step> {
         let mut state = run.state.lock();
         let step = self.step(&mut state, size);
         let frees_task = state.held_since.is_some() && !state.is_held();
@@ -113,7 +113,7 @@ impl Member {
         step
     }
 
-    fn step(&mut self, state: &mut State, size: &dyn Fn() -> ChunkSize) -> Option<Step> {
+    fn step(&mut self, state: &mut State, size: ChunkSize) -> Option<Step> {
         if let Position::Log(next) = &mut self.position
             && state.log.has(*next)
         {
@@ -126,16 +126,16 @@ impl Member {
         if state.result.is_some() {
             return Some(Step::End(state.failure()));
         }
-        let is_stream = self.run.facts.traits.sharing == Sharing::Stream;
+        let is_stream = self.run.facts.properties.sharing == Sharing::Stream;
         match self.position {
             Position::Waiting if !state.is_open => Some(state.leave(SqlChunk::default(), None, None)),
             Position::Waiting if state.admitted < self.number => None,
             Position::Waiting if is_stream => Some(Step::Chunk(self.follow(state, SqlChunk::default()))),
-            Position::Waiting => Some(self.read_rows(state, state.rows.as_ref()?.last_change(), size())),
-            Position::Rows { known } => Some(self.read_rows(state, known, size())),
+            Position::Waiting => Some(self.read_rows(state, state.rows.as_ref()?.last_change(), size)),
+            Position::Rows { known } => Some(self.read_rows(state, known, size)),
             Position::Log(_) => Some(match self.mark.progress.cursor.take() {
                 Some(cursor) => state.leave(SqlChunk::default(), Some(cursor), None),
-                None => self.read_rows(state, self.mark.change, size()),
+                None => self.read_rows(state, self.mark.change, size),
             }),
         }
     }
@@ -158,9 +158,9 @@ impl Member {
             chunk.push_copy(line_type, line);
             self.mark.change = change;
         }
-        if self.mark.is_caught_up && self.run.facts.traits.sharing == Sharing::Table {
+        if self.mark.is_caught_up && self.run.facts.properties.sharing == Sharing::Table {
             chunk.push(&SqlLine::Warning { detail: MERGED.to_owned() });
-            return state.leave(chunk, None, Some(rows.to_known()));
+            return state.leave(chunk, None, Some(rows.to_list()));
         }
         if !self.mark.is_caught_up {
             chunk.push(&SqlLine::CaughtUp);
@@ -181,7 +181,7 @@ impl Member {
 }
 
 impl State {
-    fn leave(&self, last: SqlChunk, cursor: Option<String>, known: Option<KnownRows>) -> Step {
+    fn leave(&self, last: SqlChunk, cursor: Option<String>, known: Option<RowList>) -> Step {
         let own_run = self.own_run.clone().expect("only a run that has had two viewers loses one");
         Step::Leave { last, own_run, cursor, known }
     }

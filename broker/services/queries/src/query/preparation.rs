@@ -1,0 +1,104 @@
+//! Plans a `SELECT`, and computes the hashes by which equal requests and equal plans find each other. Not here: its run (`start`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use levada_model::{Principal, TopicName};
+use levada_processors::ProcessorSpec;
+use levada_sql::limits::{SQL_LISTED_TEXT_CHARS_MAX, SQL_WAIT_MS, SQL_WAIT_MS_MAX};
+use levada_sql::plan::{Plan, QueryPlan};
+use levada_sql::syntax::Statement;
+use serde_json::json;
+use tokio::sync::OnceCell;
+use tokio::time::Instant;
+
+use super::costs::{Costs, specs_of};
+use crate::error::QueryCause;
+use crate::key_index::KeyHash;
+use crate::prepared::PreparedQuery;
+use crate::run::Sharing;
+use crate::runs::Slot;
+use crate::script::Script;
+use crate::service::QueryService;
+
+/// Equal requests that come together wait for one plan.
+pub(super) async fn prepare_once(
+    service: &QueryService,
+    script: &Script,
+    statement: &Arc<Statement>,
+    slot: &Slot<Option<Arc<PreparedQuery>>>,
+) -> Result<Arc<PreparedQuery>, QueryCause> {
+    let mut known = slot.lock().await;
+    if let Some(prepared) = known.as_ref().filter(|prepared| prepared.is_current(&service.engine.image())) {
+        return Ok(prepared.clone());
+    }
+    Ok(known.insert(Arc::new(prepare(service, script, statement).await?)).clone())
+}
+
+pub(crate) async fn prepare(
+    service: &QueryService,
+    script: &Script,
+    statement: &Arc<Statement>,
+) -> Result<PreparedQuery, QueryCause> {
+    let (planned, slips) = service.plan_with_own_image(script, statement).await?;
+    let Plan::Query(plan) = planned.plan else { unreachable!("the statement is a SELECT") };
+    let specs = specs_of(&plan)?;
+    let request = &script.request;
+    let costs = Costs::new(&plan, &specs, &planned.image);
+    let properties = costs.properties(request.interval_ms);
+    let documents = costs.documents;
+    let mut prepared = PreparedQuery {
+        sql: script.text_of(statement).chars().take(SQL_LISTED_TEXT_CHARS_MAX).collect::<String>().into(),
+        topics: stored_topics(&plan, &specs).into(),
+        modules: specs.iter().flat_map(ProcessorSpec::modules).map(|module| module.name.clone()).collect(),
+        properties,
+        wait: Duration::from_millis(request.wait_ms.unwrap_or(SQL_WAIT_MS).min(SQL_WAIT_MS_MAX)),
+        interval_ms: request.interval_ms,
+        run_hash: None,
+        slips,
+        description: OnceCell::new(),
+        image: planned.image,
+        planned_at: Instant::now(),
+        plan: *plan,
+        specs,
+    };
+    if properties.sharing != Sharing::None && request.cursor.is_none() {
+        prepared.run_hash = Some(run_hash(service, &script.who, &prepared, &documents).await);
+    }
+    Ok(prepared)
+}
+
+fn stored_topics(plan: &QueryPlan, specs: &[ProcessorSpec]) -> Vec<TopicName> {
+    let mut topics: Vec<TopicName> = Vec::new();
+    for source in specs.iter().flat_map(|spec| &spec.sources) {
+        if plan.sources.iter().any(|named| named.topic == source.topic.as_str()) && !topics.contains(&source.topic) {
+            topics.push(source.topic.clone());
+        }
+    }
+    topics
+}
+
+pub(super) fn request_hash(service: &QueryService, script: &Script) -> KeyHash {
+    let request = serde_json::to_string(&*script.request).expect("plain data has a JSON form");
+    service.indexes.hasher.hash(format!("{}{request}", scope(&script.who)).as_bytes())
+}
+
+/// The documents have the parameters, and all that the query uses of declarations. So a replaced declaration gives another hash, as
+/// a new version of a module or a changed topic does.
+async fn run_hash(service: &QueryService, who: &Principal, prepared: &PreparedQuery, documents: &str) -> KeyHash {
+    let mut digests = Vec::new();
+    for module in prepared.specs.iter().flat_map(ProcessorSpec::modules) {
+        // The start of the run reports a missing module.
+        digests.push(service.engine.find_module(module).await.ok().map(|(_, version)| version.digest));
+    }
+    let topics = prepared.topics.iter().filter_map(|name| prepared.image.topics.get(name));
+    let topics: Vec<_> = topics.map(|topic| (topic.id, &topic.config)).collect();
+    let rest = json!([scope(who), digests, topics, prepared.wait, prepared.interval_ms]);
+    service.indexes.hasher.hash(format!("{rest}{documents}").as_bytes())
+}
+
+/// All that decides what a principal may see, apart from the end of its login. Only viewers with equal ones share a run. So each
+/// viewer gets the warnings that its own permissions allow.
+fn scope(who: &Principal) -> serde_json::Value {
+    who.read_login(|login| json!([who.as_str(), login.groups, login.ticket_topics, who.acts_for_ticket()]))
+}
