@@ -76,6 +76,27 @@ test('a broker at work', async ({ page, broker }) => {
   await traffic;
 });
 
+test('viewers', async ({ page, broker }) => {
+  const sql = `CREATE TABLE orders (id STRING PRIMARY KEY, customer INT, status STRING);
+    CREATE STREAM sales (shop INT, day DATE, total INT)`;
+  await broker.request('POST', '/v1/sql', { sql }, { Accept: 'application/json' });
+  const leave = new AbortController();
+  const responses = [];
+  for (const [sql, viewers] of [
+    ['SELECT id, status FROM orders WHERE customer = ? EMIT CHANGES', 140],
+    ['SELECT day, SUM(total) AS total FROM sales WHERE shop = ? GROUP BY day EMIT CHANGES', 6],
+    ['SELECT shop, COUNT(*) AS sales FROM sales GROUP BY shop EMIT CHANGES', 25],
+  ] as const) {
+    for (let viewer = 0; viewer < viewers; viewer++) {
+      const query = new URLSearchParams({ sql, params: sql.includes('?') ? `[${viewer}]` : '[]' });
+      responses.push(await fetch(`${broker.url}/v1/sql?${query}`, { signal: leave.signal }));
+    }
+  }
+  await page.goto('/ui/viewers');
+  await capture(page, 'viewers', `${responses.length} viewers`);
+  leave.abort();
+});
+
 test('a stateful processor and a trial', async ({ page, broker }) => {
   await prepareOrders(broker);
   await broker.produce(
