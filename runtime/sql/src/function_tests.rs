@@ -369,7 +369,7 @@ fn arrays_and_maps_may_be_json_and_have_nulls() {
         ARRAY_SORT(j->list) =>> [1.0,1,2,"a",null]
         ARRAY_JOIN(j->list) =>> "2,a,1.0,null,1"
         ARRAY_JOIN(ARRAY['a', 'b'], NULL) =>> "ab"
-        ARRAY_REMOVE(j->list, 1) =>> [2,"a",null]
+        ARRAY_REMOVE(j->list, 1) =>> [2,"a",null]: expected a number…
         ARRAY_REMOVE(ARRAY[1, NULL], NULL) =>> [1]
         SLICE(ARRAY[1, 2, 3], NULL, 2) =>> [1,2]
         SLICE(ARRAY[1, 2, 3], 3, 2) =>> []

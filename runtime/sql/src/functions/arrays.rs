@@ -1,13 +1,21 @@
 //! Functions of arrays and maps. Positions count from 1.
 
 use std::cmp::Ordering;
+use std::mem;
 use std::slice::from_ref;
 
 use super::conditions::extreme_of;
 use super::prepared::Prepared;
 use super::{Code, FunctionInfo, check_bytes, expect_types};
 use crate::call::{Arguments, Call, Function};
+use crate::coercion::Operand;
+use crate::comparison::{Side, compare};
+use crate::conversion::Conversion;
 use crate::error::SqlError;
+use crate::expression::{Bound, Node};
+use crate::faults::Faults;
+use crate::newer;
+use crate::syntax::Operator;
 use crate::time_order::warn_of_text_order;
 use crate::types::Type;
 use crate::value::{Failure, Value};
@@ -132,18 +140,63 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
     },
 ];
 
+/// The comparison of the elements of an array with the second argument of a call. It is that of `=`, but NULL equals NULL.
+pub(super) struct ElementTest {
+    /// What each element needs first.
+    conversion: Option<Conversion>,
+    element_label: String,
+    value_label: String,
+}
+
+impl ElementTest {
+    /// Checks that the second argument can be compared with elements of this type, and converts it.
+    pub(super) fn new(call: &mut Call<'_>, element: &Type) -> Result<Self, SqlError> {
+        let element_label = format!("an element of {}", call.operands[0].bound.label());
+        let value_label = call.operands[1].bound.label().to_owned();
+        let mut conversion = None;
+        match (element, call.ty(1).clone()) {
+            (Type::Json, ty) => {
+                let span = call.operands[1].span;
+                let value = mem::replace(&mut call.operands[1], Operand::null(span));
+                let bound = Bound::new(Type::Json, Node::Variable(0), &*element_label);
+                let test = Operand { bound, span }.test(Operator::Equal, value)?;
+                call.operands[1].bound = test.other;
+                conversion = test.conversion;
+                if ty.is_time() {
+                    newer::note_newest();
+                }
+            }
+            (Type::Null, _) => (),
+            // A conversion could only round a number.
+            (element, ty) if element.is_number() && (ty.is_number() || ty == Type::Json) => (),
+            (element, _) => call.expect(1, element)?,
+        }
+        Ok(Self { conversion, element_label, value_label })
+    }
+
+    pub(super) fn is_equal(&self, element: &Value<'_>, value: &Value<'_>, faults: &mut Faults) -> bool {
+        if element.is_null() || value.is_null() {
+            return element.compare(value).is_eq();
+        }
+        let converted = self.conversion.as_ref().map(|conversion| conversion.run(&self.element_label, element, faults));
+        let left = Side { value: converted.as_ref().unwrap_or(element), label: &self.element_label };
+        compare(Operator::Equal, left, Side { value, label: &self.value_label }, faults) == Some(true)
+    }
+}
+
 fn length(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.expect_array(0)?;
     Ok(Function::new(Type::Int, |args| Ok(Value::Int(args.array(0)?.len() as i64))))
 }
 
 fn contains(call: &mut Call<'_>) -> Result<Function, SqlError> {
-    array_and_element(call)?;
-    Ok(Function::new(Type::Boolean, |args| {
+    let element = call.expect_array(0)?;
+    let test = ElementTest::new(call, &element)?;
+    Ok(Function::new(Type::Boolean, move |args| {
         let values = args.array(0).unwrap_or_default();
         let wanted = args.value(1);
         spend_comparisons(args, values.len(), from_ref(&wanted))?;
-        Ok(Value::Boolean(values.iter().any(|value| value.compare(&wanted).is_eq())))
+        Ok(Value::Boolean(values.iter().any(|value| test.is_equal(value, &wanted, args.faults()))))
     }))
 }
 
@@ -217,11 +270,15 @@ fn extreme(call: &mut Call<'_>, wanted: Ordering) -> Result<Function, SqlError> 
 }
 
 fn remove(call: &mut Call<'_>) -> Result<Function, SqlError> {
-    Ok(Function::new(array_and_element(call)?, |args| {
+    let element = call.expect_array(0)?;
+    let test = ElementTest::new(call, &element)?;
+    Ok(Function::new(Type::Array(element.into()), move |args| {
         let values = args.array(0)?;
         let removed = args.value(1);
         spend_comparisons(args, values.len(), from_ref(&removed))?;
-        Ok(Value::Array(values.iter().filter(|value| value.compare(&removed).is_ne()).cloned().collect()))
+        Ok(Value::Array(
+            values.iter().filter(|value| !test.is_equal(value, &removed, args.faults())).cloned().collect(),
+        ))
     }))
 }
 
@@ -248,20 +305,6 @@ fn map_values(call: &mut Call<'_>) -> Result<Function, SqlError> {
     Ok(Function::new(Type::Array(call.expect_map(0)?.into()), |args| {
         Ok(Value::Array(args.map(0)?.iter().map(|(_, value)| value.clone()).collect()))
     }))
-}
-
-/// Checks that the second argument can be compared with the elements of the first, and returns the array's type.
-fn array_and_element(call: &mut Call<'_>) -> Result<Type, SqlError> {
-    let element = call.expect_array(0)?;
-    // Numbers and JSON scalars are compared as they are, so that one odd element does not fail the call.
-    let is_comparable = match (&element, call.ty(1)) {
-        (Type::Null, _) | (Type::Json, Type::String | Type::Boolean) => true,
-        (element, value) => (element.is_number() || *element == Type::Json) && value.is_number(),
-    };
-    if !is_comparable {
-        call.expect(1, &if element.is_number() && *call.ty(1) == Type::Json { Type::Json } else { element.clone() })?;
-    }
-    Ok(Type::Array(element.into()))
 }
 
 /// Adds to the work for the record, because each of so many comparisons may read all of the largest JSON among these values.

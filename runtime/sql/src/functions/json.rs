@@ -5,6 +5,7 @@ use std::collections::HashMap;
 
 use levada_model::json;
 
+use super::arrays::ElementTest;
 use super::{Code, FunctionInfo, MANY, check_bytes};
 use crate::call::{Arguments, Call, Function};
 use crate::cast::expected;
@@ -115,7 +116,9 @@ fn records(object: &str) -> Value<'static> {
 
 fn contains(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.expect(0, &Type::String)?;
-    Ok(Function::new(Type::Boolean, |args| {
+    // As in ksqlDB, a number is not equal to its text. But JSON has no times, so an element must be converted for a time.
+    let test = if call.ty(1).is_time() { Some(ElementTest::new(call, &Type::Json)?) } else { None };
+    Ok(Function::new(Type::Boolean, move |args| {
         let array = checked(args, 0).unwrap_or_default();
         let wanted = args.value(1).plain();
         if !array.starts_with('[') {
@@ -124,7 +127,10 @@ fn contains(call: &mut Call<'_>) -> Result<Function, SqlError> {
         if matches!(wanted, Value::Json(_)) {
             args.spend(json::elements(&array).count().saturating_mul(wanted.size_bytes()) / 64)?;
         }
-        let is_found = json::elements(&array).any(|it| Value::json(it).compare(&wanted).is_eq());
+        let is_found = json::elements(&array).map(Value::json).any(|element| match &test {
+            Some(test) => test.is_equal(&element, &wanted, args.faults()),
+            None => element.compare(&wanted).is_eq(),
+        });
         Ok(Value::Boolean(is_found))
     }))
 }

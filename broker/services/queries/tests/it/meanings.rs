@@ -111,6 +111,25 @@ fn a_number_in_another_unit_gets_a_warning_wherever_it_becomes_a_time() {
 }
 
 #[test]
+fn a_function_compares_an_element_of_json_as_the_equal_sign_does() {
+    on_one_node(async |node| {
+        let lists = json!({"s": [1_769_860_800], "ms": [1_769_860_800_000_i64], "iso": [null, "2026-01-31T13:00:00+01:00"], "n": ["7"]});
+        topic(&node, "x", &[lists]).await;
+        let table = "SELECT ARRAY_CONTAINS(s, NOON) AS v FROM x ⇒ [false] ! looks like seconds
+            SELECT ARRAY_LENGTH(ARRAY_REMOVE(s, NOON)) AS v FROM x ⇒ [1] ! looks like seconds
+            SELECT JSON_ARRAY_CONTAINS(s, NOON) AS v FROM x ⇒ [false] ! looks like seconds
+            SELECT ARRAY_LENGTH(ARRAY_INTERSECT(s, ARRAY[NOON])) AS v FROM x ⇒ [0] ! looks like seconds
+            SELECT ARRAY_CONTAINS(ms, NOON) AND ARRAY_CONTAINS(iso, NOON) AS v FROM x ⇒ [true]
+            SELECT JSON_ARRAY_CONTAINS(iso, NOON) AS v FROM x ⇒ [true]
+            SELECT ARRAY_CONTAINS(iso, '2026-01-31 12:00') AND ARRAY_CONTAINS(iso, ms[1]) AS v FROM x ⇒ [true]
+            SELECT ARRAY_REMOVE(iso, NOON) AS v FROM x ⇒ [[null]]
+            SELECT ARRAY_CONTAINS(iso, NULL) AND NOT ARRAY_CONTAINS(ms, NULL) AS v FROM x ⇒ [true]
+            SELECT ARRAY_CONTAINS(n, 7) AND n[1] = 7 AS v FROM x ⇒ [true]";
+        check(&node, &table.replace("NOON", "TIMESTAMP '2026-01-31 12:00:00'")).await;
+    });
+}
+
+#[test]
 fn times_in_text_have_the_order_of_times_or_a_warning_that_names_the_cast() {
     on_one_node(async |node| {
         let [earlier, later] = ["2026-10-25T02:30:00+02:00", "2026-10-25T02:10:00+01:00"];
