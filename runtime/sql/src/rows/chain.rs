@@ -1,6 +1,7 @@
 //! Compiles a source's `row` and the `select` steps after it. Not here: the end of a chain (`ends`).
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::mem;
 use std::ops::Range;
 
 use levada_api::{KeyFormatWord, ProcessorRow, RowKindWord, SelectStep};
@@ -64,6 +65,11 @@ pub struct RowChain {
     pub(super) writes_whole_rows: bool,
     /// The slots that are read for more than to pass them on.
     pub(super) operands: HashSet<usize>,
+    /// For each slot, the parts that are used or written with only the digits of their types. None for a source without a schema,
+    /// whose times lose their digits without a warning.
+    pub(super) cut_parts: Option<HashMap<usize, BTreeSet<Vec<String>>>>,
+    /// The fields that the expression which is being bound takes from its next column: `c` and `b` for `a->b->c`.
+    path: Vec<String>,
     /// The pseudo columns and the fields that expressions have named, with whether the name is exact.
     implicit: Vec<(Column, bool)>,
     /// The arrays of the select list that is being bound; none where `EXPLODE` is not allowed.
@@ -148,6 +154,9 @@ impl RowChain {
         (chain.reader.is_source, chain.reader.value) = (true, Some(value));
         chain.reader.decodes_payload = row.decodes_payload;
         chain.has_non_finite = row.format.value.schema_type().is_some();
+        if !chain.has_non_finite && !row.decodes_connect_types {
+            chain.cut_parts = None;
+        }
         match row.columns {
             Some(_) => chain.reader.value_columns = Some(values.start),
             None => chain.open(),
@@ -167,7 +176,7 @@ impl RowChain {
     /// The same chain for a source whose records are [whole rows](Self::writing_whole_rows).
     #[must_use]
     pub fn reading_whole_rows(self) -> Self {
-        Self { has_non_finite: true, ..self }
+        Self { has_non_finite: true, cut_parts: Some(HashMap::new()), ..self }
     }
 
     /// Begins with the JSON rows of an earlier step.
@@ -233,28 +242,46 @@ impl RowChain {
 
     /// Reads a column here, unless an earlier operation has it. So the columns of a row that `where` drops are never converted.
     pub(super) fn need(&mut self, slot: usize) {
-        self.operands.insert(slot);
-        self.pass(slot);
+        self.need_part(slot, Vec::new());
     }
 
-    /// The same for a column that is only written as JSON.
+    fn need_part(&mut self, slot: usize, path: Vec<String>) {
+        self.operands.insert(slot);
+        self.pass_part(slot, path);
+    }
+
+    /// Reads a column that is only written as JSON.
     pub(super) fn pass(&mut self, slot: usize) {
+        self.pass_part(slot, Vec::new());
+    }
+
+    fn pass_part(&mut self, slot: usize, path: Vec<String>) {
+        if let Some(parts) = &mut self.cut_parts {
+            parts.entry(slot).or_default().insert(path);
+        }
+        self.read(slot);
+    }
+
+    fn read(&mut self, slot: usize) {
         if let Some(unread) = self.slots[slot].take() {
             let load = Load { is_passed: self.has_non_finite, ..self.load(&unread) };
             self.operations.push(Operation::Load(slot, load));
         }
     }
 
-    /// The same for a sink with a schema. Returns a slot that also has what the record has beyond the column's type.
+    /// Reads a column for a sink with a schema. Returns a slot that also has what the record has beyond the column's type.
     pub(super) fn pass_whole(&mut self, from: usize) -> usize {
-        self.pass(from);
+        self.read(from);
         let load = self.operations.iter().find_map(|operation| match operation {
             Operation::Load(slot, load) if *slot == from && may_have_excess(&load.ty) => {
                 Some(load.with_type(load.ty.clone()))
             }
             _ => None,
         });
-        let Some(load) = load.filter(|_| self.has_non_finite) else { return from };
+        let Some(load) = load.filter(|_| self.has_non_finite) else {
+            self.pass(from);
+            return from;
+        };
         let slot = self.new_slot();
         self.operations.push(Operation::AddExcess { slot, from, load });
         slot
@@ -282,6 +309,8 @@ impl RowChain {
             has_non_finite: true,
             writes_whole_rows: false,
             operands: HashSet::new(),
+            cut_parts: Some(HashMap::new()),
+            path: Vec::new(),
             implicit: Vec::new(),
             explodes: None,
         }
@@ -315,7 +344,7 @@ impl RowChain {
             Place::Member(_) | Place::JsonValue => _ = self.reader.value.get_or_insert(ValueLayout::Object),
             _ => (),
         }
-        Load { place, ty: ty.clone(), label: excerpt(&Name::exact(name)), is_passed: false }
+        Load { place, ty: ty.clone(), label: excerpt(&Name::exact(name)), is_passed: false, cut_parts: BTreeSet::new() }
     }
 
     /// The column of `TIMESTAMP`, with the pattern of `TIMESTAMP_FORMAT`.
@@ -405,9 +434,9 @@ impl RowChain {
                     items.push(Item::Spread(Spread { slot, prefix, is_record: false }));
                 }
                 SelectItem::Value { value: Expr { kind: ExprKind::Column { source: None, name }, .. }, alias }
-                    if let Some(column) = self.column_with_doubles(name) =>
+                    if let Some(column) = self.column_with_excess(name) =>
                 {
-                    self.pass(column.slot);
+                    self.read(column.slot);
                     items.push(Item::Column(Column {
                         name: alias.as_ref().map_or(column.name, |it| it.text.clone()),
                         ..column
@@ -443,9 +472,9 @@ impl RowChain {
         }
     }
 
-    fn column_with_doubles(&self, name: &Name) -> Option<Column> {
+    fn column_with_excess(&self, name: &Name) -> Option<Column> {
         let column = self.named().nth(name.find(self.named().map(|column| &*column.name)).ok()??)?;
-        column.ty.contains(|ty| *ty == Type::Double).then(|| column.clone())
+        column.ty.contains(|ty| *ty == Type::Double || ty.is_time()).then(|| column.clone())
     }
 
     /// The columns and fields of the source that the chain reads, if all its columns at the end are used.
@@ -490,11 +519,18 @@ impl RowChain {
 
 impl Scope for RowChain {
     fn resolve(&mut self, expr: &Expr, is_in_lambda: bool) -> Result<Option<(usize, Type)>, SqlError> {
+        let mut path = mem::take(&mut self.path);
         match &expr.kind {
+            // The parameter of a lambda is not offered, so its path would stay for the next column.
+            ExprKind::Field { name, .. } if !is_in_lambda => {
+                path.push(name.text.clone());
+                self.path = path;
+                Ok(None)
+            }
             ExprKind::Column { source: Some(source), .. } => Err(unknown_source(source)),
             ExprKind::Column { name, .. } => {
                 let column = self.column(name)?;
-                self.need(column.slot);
+                self.need_part(column.slot, path);
                 Ok(Some((column.slot, column.ty)))
             }
             ExprKind::Call { name, arguments, .. } if name.is("EXPLODE") && arguments.len() == 1 && !is_in_lambda => {

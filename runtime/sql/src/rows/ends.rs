@@ -10,6 +10,7 @@ use crate::error::{Span, SqlError};
 use crate::expression::Bound;
 use crate::formats::{KeyLayout, NEEDS_COLUMNS, ValueLayout, encoded, invalid};
 use crate::syntax::{Expr, Name};
+use crate::types::Type;
 
 impl RowChain {
     /// Ends it with JSON rows. The key and the headers stay.
@@ -82,8 +83,12 @@ impl RowChain {
         for item in std::mem::take(&mut self.items) {
             match item {
                 Item::Column(Column { name, slot, .. }) => {
-                    self.pass(slot);
-                    let slot = if self.writes_whole_rows { self.pass_whole(slot) } else { slot };
+                    let slot = if self.writes_whole_rows {
+                        self.pass_whole(slot)
+                    } else {
+                        self.pass(slot);
+                        slot
+                    };
                     let mut start = vec![b','];
                     json::write_string(&name, &mut start);
                     start.push(b':');
@@ -107,6 +112,11 @@ impl RowChain {
         for operation in &mut self.operations {
             if let Operation::Load(slot, load) = operation {
                 load.is_passed &= !self.operands.contains(slot);
+                if let Some(parts) = &mut self.cut_parts
+                    && load.ty.contains(Type::is_time)
+                {
+                    load.cut_parts = parts.remove(slot).unwrap_or_default();
+                }
             }
         }
         let Self { reader, operations, steps, slots, .. } = self;

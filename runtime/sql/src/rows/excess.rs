@@ -1,15 +1,20 @@
 //! What a decoded value can have beyond the types of SQL: NaN, a time outside of the calendar or its day, digits below a millisecond,
 //! and the order of a map. Such a part must not cost a column its other parts, and a column that is only passed on keeps it.
+//! A time that loses digits gets a warning.
 
 use std::borrow::Cow;
 
 use levada_model::Timestamp;
-use levada_model::json::{self, Choice};
+use levada_model::json::{self, Choice, differs_only_by_case};
 
+use crate::faults::Faults;
 use crate::time_order::has_iso_day;
 use crate::time_units::Doubts;
 use crate::types::Type;
 use crate::value::{Failure, Value};
+
+const CUT_TIME: &str = "whose digits below a millisecond are cut off: to keep them, declare it as BIGINT if it is a time of \
+                        Debezium, and otherwise as STRING";
 
 /// The first part that has become NULL, with its failure.
 pub(super) type Lost<'a> = Option<(Value<'a>, Failure)>;
@@ -80,6 +85,40 @@ pub(super) fn with_excess<'a>(value: &Value<'a>, ty: &Type, written: &'a str) ->
             Value::Struct(members.collect())
         }
         _ => value.clone(),
+    }
+}
+
+/// Warns if a time in the JSON of a column has more digits than its type. `path` names the part of the column that is used, with
+/// the outermost field last.
+#[inline]
+pub(super) fn warn_of_cut_time(column: &str, ty: &Type, written: &str, path: &[String], faults: &mut Faults) {
+    if let Some(time) = find_cut_time(written, ty, path) {
+        faults.doubt(&format!("a time in {column}"), CUT_TIME, &Value::json(time));
+    }
+}
+
+fn find_cut_time<'a>(written: &'a str, ty: &Type, path: &[String]) -> Option<&'a str> {
+    match (written.as_bytes().first()?, ty) {
+        (b'"', Type::Time | Type::Timestamp) => has_finer_digits(written.split_once('.')?.1).then_some(written),
+        _ if !ty.contains(Type::is_time) => None,
+        (b'[', Type::Array(ty)) => json::elements(written).find_map(|json| find_cut_time(json, ty, &[])),
+        (b'{', Type::Map(ty)) => json::members(written).find_map(|(_, json)| find_cut_time(json, ty, &[])),
+        (b'{', Type::Struct(fields)) => json::members(written).find_map(|(name, json)| {
+            let rest = match path.split_last() {
+                Some((used, rest)) if differs_only_by_case(used, &name) => rest,
+                Some(_) => return None,
+                None => path,
+            };
+            // A long struct has few texts with a point, so this test saves most searches for a field.
+            if !json.contains('.') {
+                return None;
+            }
+            fields
+                .iter()
+                .filter(|field| differs_only_by_case(&field.0, &name))
+                .find_map(|field| find_cut_time(json, &field.1, rest))
+        }),
+        _ => None,
     }
 }
 

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use levada_model::json::{self, Choice, JsonError};
 
-use super::excess::{read_rest, subject_of_part};
+use super::excess::{read_rest, subject_of_part, warn_of_cut_time};
 use crate::binder::Scope;
 use crate::cast::expected;
 use crate::error::SqlError;
@@ -131,6 +131,7 @@ impl RowDecoder {
                 }
                 rest.unwrap_or_default()
             });
+            warn_of_cut_time(name, ty, member.value, &[], faults);
             next = index + 1;
         });
         if scanned.is_err() {

@@ -2,6 +2,7 @@
 //! Not here: how it runs (`run`).
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use levada_api::WindowBoundWord;
@@ -55,6 +56,8 @@ pub(super) struct Load {
     pub(super) label: String,
     /// Whether no expression uses it, so that it can keep NaN and the infinities, which no `DOUBLE` has.
     pub(super) is_passed: bool,
+    /// The parts whose times lose their digits below a millisecond, as paths with the outermost field last.
+    pub(super) cut_parts: BTreeSet<Vec<String>>,
 }
 
 #[derive(Clone)]
@@ -159,7 +162,7 @@ pub(super) enum GroupEnd {
 impl Load {
     /// The same place, read as another type.
     pub(super) fn with_type(&self, ty: Type) -> Self {
-        Self { place: self.place.clone(), ty, label: self.label.clone(), is_passed: false }
+        Self { place: self.place.clone(), ty, label: self.label.clone(), is_passed: false, cut_parts: BTreeSet::new() }
     }
 }
 

@@ -10,7 +10,7 @@ use levada_extension::{CallBatch, CallHeader, CallRecord, MalformedRecord};
 use levada_model::json::{self, Choice};
 use levada_model::{Offset, Timestamp};
 
-use super::excess::{read_rest, subject_of_part, with_excess};
+use super::excess::{read_rest, subject_of_part, warn_of_cut_time, with_excess};
 use super::fields::Found;
 use super::group_rows::GroupRow;
 use super::outcome::{Draft, Outputs, RowOutcome, RowRejection};
@@ -220,6 +220,7 @@ impl<'a> Run<'a> {
             match operation {
                 Operation::Load(slot, load) => {
                     self.slots[*slot] = self.load_column(load).unwrap_or_else(|failure| self.load_rest(load, failure));
+                    self.warn_of_cut_times(load);
                 }
                 Operation::AddExcess { slot, from, load } => {
                     self.slots[*slot] = match self.example(load) {
@@ -325,6 +326,18 @@ impl<'a> Run<'a> {
             self.faults.fail(&subject_of_part(&load.label, &load.ty), failure, &part);
         }
         rest
+    }
+
+    #[inline]
+    fn warn_of_cut_times(&mut self, load: &Load) {
+        for path in &load.cut_parts {
+            let written = match load.place {
+                Place::Member(index) if let Ok(Some(json)) = self.found[index].get() => *json,
+                Place::JsonValue => self.json,
+                _ => return,
+            };
+            warn_of_cut_time(&load.label, &load.ty, written, path, &mut self.faults);
+        }
     }
 
     /// The JSON of a column, if it is a payload that its schema changes.

@@ -50,7 +50,9 @@ fn a_change_of_debezium_has_one_meaning_in_each_format() {
             "{} FROM {topic} WHERE after->ts < TIMESTAMP '2025-01-01 00:00:00'",
             MEANINGS.replace("ROW", "after")
         );
-        assert_eq!(server.select(&query), ["2026,2024-02-29T01:02:03.123,3.14159,20.50"], "{format}");
+        let printed = server.levada(&["sql", "--output=csv", &format!("SELECT {query}")]);
+        assert!(printed.err.contains("below a millisecond are cut off"), "{printed:?}");
+        assert_eq!(printed.ok().lines().nth(1), Some("2026,2024-02-29T01:02:03.123,3.14159,20.50"), "{format}");
 
         let copy = format!(
             "CREATE STREAM {topic}2 WITH (VALUE_FORMAT='{format}', VALUE_SCHEMA_ID={id}) AS SELECT * FROM {topic}"

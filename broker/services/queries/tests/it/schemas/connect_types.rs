@@ -1,4 +1,4 @@
-//! The logical types of Kafka Connect during an upgrade.
+//! The logical types of Kafka Connect: their digits below a millisecond, and an upgrade.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -9,10 +9,60 @@ use levada_model::SchemaType;
 use levada_replication::{FEATURE_LEVEL, RELEASE_4_LEVEL};
 use serde_json::json;
 
-use super::{avro, encode};
-use crate::support::Cluster;
+use super::{avro, encode, stored};
+use crate::support::{Cluster, on_one_node, warnings_of};
 
 const MICROSECONDS: i64 = 1_709_168_523_123_456;
+
+const CUT: &str = "below a millisecond are cut off";
+
+#[test]
+fn a_time_that_loses_digits_gets_a_warning_and_an_exact_copy_gets_none() {
+    on_one_node(async |node| {
+        node.create_stream("x", 1).await;
+        let micros = json!({"type": "long", "connect.name": "io.debezium.time.MicroTimestamp"});
+        let inner = json!({"type": "record", "name": "P", "fields": [{"name": "id", "type": "int"}, {"name": "ts", "type": micros}]});
+        let of_day = json!({"type": "long", "connect.name": "io.debezium.time.MicroTime"});
+        let schema = avro(&[("us", micros.clone()), ("whole", micros), ("opens", of_day), ("p", inner)]);
+        let id = register(&node, "x-value", SchemaType::Avro, &schema).await;
+        let value = json!({"us": MICROSECONDS, "whole": MICROSECONDS - 456, "opens": 1_001, "p": {"id": 1, "ts": MICROSECONDS}});
+        encode(&node, "x", [None, Some(id)], &[("k", &value.to_string())]).await;
+        node.sql("CREATE STREAM s WITH (KAFKA_TOPIC='x', VALUE_FORMAT='AVRO')").await;
+        node.sql("CREATE STREAM exact (us BIGINT) WITH (KAFKA_TOPIC='x', VALUE_FORMAT='AVRO')").await;
+        let mut wrong = Vec::new();
+        for (query, is_cut) in [
+            ("SELECT * FROM s", true),
+            ("SELECT COUNT(DISTINCT us) FROM x", true),
+            ("SELECT opens, COUNT(*) FROM s GROUP BY opens", true),
+            ("SELECT p->id FROM s WHERE p->ts < NOW()", true),
+            ("SELECT p FROM s", true),
+            ("SELECT whole, p->id FROM s", false),
+            ("SELECT p->id, COUNT(*) FROM x GROUP BY p->id", false),
+            ("SELECT COUNT(DISTINCT us) FROM exact", false),
+        ] {
+            let lines = node.sql(query).await;
+            if warnings_of(&lines).iter().any(|warning| warning.contains(CUT)) != is_cut {
+                wrong.push(format!("{query}: {:?}", warnings_of(&lines)));
+            }
+        }
+        let same = format!("WITH (VALUE_SCHEMA_ID={})", id.0);
+        for (sink, with, query, is_cut) in [
+            ("a", &*same, "SELECT * FROM s WHERE p->id = 1", false),
+            ("b", &*same, "SELECT us, whole, opens, p FROM s", false),
+            ("c", &*same, "SELECT * FROM s QUALIFY ROW_NUMBER() OVER (PARTITION BY us ORDER BY ROWTIME) <= 1", true),
+            ("d", "WITH (VALUE_FORMAT='JSON')", "SELECT * FROM s", true),
+        ] {
+            node.sql(&format!("CREATE STREAM {sink} {with} AS {query}")).await;
+            let is_exact = stored(&node, sink).await[0].value == stored(&node, "x").await[0].value;
+            let described = format!("{:?}", node.sql("SHOW QUERIES").await);
+            if is_exact == is_cut || described.contains(CUT) != is_cut {
+                wrong.push(format!("{query} into {sink}: exact is {is_exact}, and {described}"));
+            }
+            node.sql(&format!("DROP STREAM {sink}")).await;
+        }
+        assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    });
+}
 
 #[test]
 fn a_query_from_before_the_upgrade_keeps_its_groups_and_a_new_one_reads_the_unit() {
