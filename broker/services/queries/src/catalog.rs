@@ -21,7 +21,7 @@ use levada_sql::syntax::{Statement, differs_only_by_case};
 use serde_json::{Value, json};
 
 use crate::error::QueryCause;
-use crate::shapes::type_of;
+use crate::shapes::{fine_times, type_of};
 
 /// The end of the JSON text of each view. So a statement tells views from streams and tables without parsing them.
 const VIEW_END: &str = r#","is_view":true}"#;
@@ -258,9 +258,17 @@ impl plan::Catalog for Catalog<'_> {
         let schema = schema.map_err(|error| format!("the schema {id} cannot be used: {error}"))?;
         let message = named.full_name.clone().filter(|_| schema.kind() == SchemaType::Protobuf);
         let found = schema.message(message.as_deref()).map_err(|error| format!("in the schema {id}, {error}"))?;
-        let stored_type = type_of(&schema.shape(found));
+        let stored = schema.shape(found);
+        let stored_type = type_of(&stored);
         let has_connect_types = part == RecordPart::Value && self.has_connect_types();
-        let sql_type = if has_connect_types { type_of(&schema.connect_shape(found)) } else { stored_type.clone() };
-        Ok(Some(SchemaFacts { id: id.0, kind: schema.kind(), message, sql_type, stored_type }))
+        let shape = if has_connect_types { schema.connect_shape(found) } else { stored };
+        Ok(Some(SchemaFacts {
+            id: id.0,
+            kind: schema.kind(),
+            message,
+            sql_type: type_of(&shape),
+            stored_type,
+            fine_times: fine_times(&shape),
+        }))
     }
 }

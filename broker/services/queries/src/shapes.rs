@@ -1,6 +1,7 @@
 //! The types of SQL for the values of a schema, and the other way round.
 
 use levada_engine::Shape;
+use levada_model::{ConnectType, TimeUnit};
 use levada_sql::Type;
 use levada_sql::limits::{SQL_COLUMNS_MAX, SQL_DEPTH_MAX};
 
@@ -29,6 +30,23 @@ pub(crate) fn shape_of(sql_type: &Type) -> Shape {
         Type::Array(element) => Shape::Array(shape_of(element).into()),
         Type::Map(value) => Shape::Map(shape_of(value).into()),
         Type::Struct(fields) => Shape::Struct(fields.iter().map(|(name, ty)| (name.clone(), shape_of(ty))).collect()),
+    }
+}
+
+/// The fields of a record that have a time of Debezium in microseconds or nanoseconds.
+pub(crate) fn fine_times(shape: &Shape) -> Vec<String> {
+    let Shape::Struct(fields) = shape else { return Vec::new() };
+    fields.iter().filter(|field| has_fine_time(&field.1)).map(|field| field.0.clone()).collect()
+}
+
+fn has_fine_time(shape: &Shape) -> bool {
+    match shape {
+        Shape::Connect(connect) => {
+            matches!(connect.kind, ConnectType::Time(unit) | ConnectType::Timestamp(unit) if unit > TimeUnit::Milliseconds)
+        }
+        Shape::Array(part) | Shape::Map(part) => has_fine_time(part),
+        Shape::Struct(fields) => fields.iter().any(|field| has_fine_time(&field.1)),
+        _ => false,
     }
 }
 

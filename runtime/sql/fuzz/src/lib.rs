@@ -124,6 +124,13 @@ impl Catalog for Examples {
         }
         let fields = [("id", Type::BigInt), ("weight", Type::Double), ("sent", Type::Timestamp)];
         let sql_type = Type::Struct(fields.map(|(name, sql_type)| (name.to_owned(), sql_type)).into());
-        Ok(Some(SchemaFacts { id: 1, kind: SchemaType::Avro, message: None, stored_type: sql_type.clone(), sql_type }))
+        Ok(Some(SchemaFacts {
+            id: 1,
+            kind: SchemaType::Avro,
+            message: None,
+            stored_type: sql_type.clone(),
+            sql_type,
+            fine_times: Vec::new(),
+        }))
     }
 }

@@ -62,6 +62,8 @@ pub struct SchemaFacts {
     pub sql_type: Type,
     /// The same with the stored form of each logical type of Kafka Connect. Columns of both types can be written.
     pub stored_type: Type,
+    /// The fields that have a time of Debezium in microseconds or nanoseconds.
+    pub fine_times: Vec<String>,
 }
 
 /// What the properties of a declaration say about its schemas.

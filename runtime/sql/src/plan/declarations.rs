@@ -173,7 +173,9 @@ fn with_query(
     complete_row(create, properties, &columns, &mut declaration.row)?;
     let schemas = schemas::written(declaration, &columns, Choice::Own, catalog, create.name.span)?;
     let sink = (queries::sink_row(&tree, &declaration.row, settings), &schemas);
-    let query = queries::persistent((tree, &declaration.name), declaration, sink, properties, settings, query.span)?;
+    let mut query =
+        queries::persistent((tree, &declaration.name), declaration, sink, properties, settings, query.span)?;
+    query.warnings.extend(schemas::cut_time_warning(&query.sources, &schemas, catalog));
     Ok((query, schemas))
 }
 

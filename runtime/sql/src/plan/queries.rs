@@ -78,7 +78,8 @@ pub(super) fn insert(
     let schemas = Box::new(schemas::written(&target, &columns, Choice::LatestOrOwn, catalog, name.span)?);
     let row = SinkRow { key, format: target.row.format, ..timed_row(&target.row, settings) };
     let row = Some(row).filter(|row| *row != SinkRow::default());
-    let query = persistent((tree, &processor), &target, (row, &schemas), properties, settings, query.span)?;
+    let mut query = persistent((tree, &processor), &target, (row, &schemas), properties, settings, query.span)?;
+    query.warnings.extend(schemas::cut_time_warning(&query.sources, &schemas, catalog));
     Ok(Plan::InsertQuery { name: target.name, topic: target.topic, query, schemas })
 }
 

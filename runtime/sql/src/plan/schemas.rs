@@ -5,7 +5,7 @@ use levada_api::{KeyFormatWord, ProcessorRow, RowFormat, RowKindWord, SinkRow, S
 use levada_model::{RecordPart, SchemaType};
 
 use super::catalog::{Catalog, Column, Declaration, NamedSchema, NamedSchemas, SchemaFacts};
-use super::types::{NewSchema, WrittenSchema, WrittenSchemas};
+use super::types::{NewSchema, QuerySource, WrittenSchema, WrittenSchemas};
 use crate::error::{Span, SqlError};
 use crate::formats::Layout;
 use crate::syntax::{ColumnDefinition, ColumnRole, List, Name};
@@ -130,11 +130,17 @@ pub(super) fn written(
                 }
                 let full_name = named.full_name.unwrap_or_else(|| FULL_NAMES[part as usize].to_owned());
                 let new = NewSchema { kind, full_name, sql_type: sql_type.clone() };
-                (SchemaFacts { id: 0, kind, message: None, stored_type: sql_type.clone(), sql_type }, Some(new))
+                let stored_type = sql_type.clone();
+                (SchemaFacts { id: 0, kind, message: None, sql_type, stored_type, fine_times: Vec::new() }, Some(new))
             }
         };
+        // Protobuf's times have nanoseconds, and those of a new JSON Schema are text.
+        let has_units = kind == SchemaType::Avro || (kind == SchemaType::Json && new.is_none());
+        let coarse = own.iter().find(|column| has_units && has_time(column) && !schema.has_fine_time(column));
+        let coarse_time = coarse.map(|column| column.name.clone());
         let written: Vec<_> = if is_record { columns.iter().collect() } else { own };
-        schemas[part as usize] = Some(WrittenSchema { sink: sink_schema(&schema, &written, is_record), new });
+        schemas[part as usize] =
+            Some(WrittenSchema { sink: sink_schema(&schema, &written, is_record), new, coarse_time });
     }
     Ok(schemas)
 }
@@ -146,7 +152,7 @@ pub(super) fn of_undeclared_key(
     span: Span,
 ) -> Result<Option<WrittenSchema>, SqlError> {
     let schema = source_schema(target, RecordPart::Key, catalog, span)?;
-    Ok(schema.map(|schema| WrittenSchema { sink: sink_schema(&schema, &[], false), new: None }))
+    Ok(schema.map(|schema| WrittenSchema { sink: sink_schema(&schema, &[], false), new: None, coarse_time: None }))
 }
 
 /// The schemas that a declaration without a query registers.
@@ -166,10 +172,40 @@ pub(super) fn for_missing_subjects(
     Ok(missing)
 }
 
+/// The warning for a query that may copy a time of Debezium to a field with fewer digits. No record gets a warning for that, because
+/// a copy keeps its digits until the engine encodes it.
+pub(super) fn cut_time_warning(
+    sources: &[QuerySource],
+    schemas: &WrittenSchemas,
+    catalog: &dyn Catalog,
+) -> Option<String> {
+    let written = schemas[RecordPart::Value as usize].as_ref()?;
+    let column = Name::exact(written.coarse_time.as_ref()?);
+    sources.iter().find_map(|source| {
+        let declaration = if source.is_declared { catalog.declaration(&source.name) } else { None };
+        let named = declaration.as_ref().map(|it| it.named_schema(RecordPart::Value)).unwrap_or_default();
+        let schema = catalog.schema(&source.topic, RecordPart::Value, &named).ok()??;
+        let fine = match declaration.filter(|it| it.row.columns.is_some()) {
+            _ if schema.id == written.sink.id => return None,
+            Some(it) => it.written_columns().ok()?.into_iter().find(|it| has_time(it) && schema.has_fine_time(it))?.name,
+            None => schema.fine_times.first()?.clone(),
+        };
+        Some(format!(
+            "{fine} of {} has a time whose digits below a millisecond are cut off in a field of milliseconds, which {column} may \
+             get: to keep them, declare that time as BIGINT, or set VALUE_SCHEMA_ID to a schema with its unit",
+            source.name
+        ))
+    })
+}
+
+fn has_time(column: &Column) -> bool {
+    column.sql_type.contains(|part| matches!(part, Type::Time | Type::Timestamp))
+}
+
 /// The lines of `EXPLAIN` for the schemas of a sink.
 pub(super) fn describe(schemas: &WrittenSchemas) -> String {
     let lines = RecordPart::BOTH.into_iter().zip(schemas).filter_map(|(part, schema)| {
-        let WrittenSchema { sink, new } = schema.as_ref()?;
+        let WrittenSchema { sink, new, .. } = schema.as_ref()?;
         Some(match new {
             Some(new) => format!("Encode each {part} with the {} schema that the statement registers\n", new.kind),
             None => format!("Encode each {part} with the schema {}\n", sink.id),
@@ -199,6 +235,10 @@ impl SchemaFacts {
     /// None unless its values are records.
     fn fields(&self) -> &[(String, Type)] {
         if let Type::Struct(fields) = &self.sql_type { fields } else { &[] }
+    }
+
+    fn has_fine_time(&self, column: &Column) -> bool {
+        self.field(&column.name).is_some_and(|field| self.fine_times.contains(&field.0))
     }
 
     fn field(&self, column: &str) -> Option<&(String, Type)> {

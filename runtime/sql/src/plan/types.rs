@@ -166,6 +166,8 @@ pub struct WrittenSchema {
     pub sink: SinkSchema,
     /// What to register.
     pub new: Option<NewSchema>,
+    /// The first column with a time whose field may have only milliseconds.
+    pub(super) coarse_time: Option<String>,
 }
 
 /// A schema in which every field may be null.

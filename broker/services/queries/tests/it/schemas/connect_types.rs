@@ -39,6 +39,10 @@ fn a_time_that_loses_digits_gets_a_warning_and_an_exact_copy_gets_none() {
             ("SELECT whole, p->id FROM s", false),
             ("SELECT p->id, COUNT(*) FROM x GROUP BY p->id", false),
             ("SELECT COUNT(DISTINCT us) FROM exact", false),
+            ("CREATE STREAM e WITH (VALUE_FORMAT='AVRO') AS SELECT * FROM x", true),
+            ("CREATE STREAM f AS SELECT us AS at FROM s", true),
+            ("CREATE STREAM g AS SELECT us, NOW() AS at FROM exact", false),
+            ("CREATE STREAM h WITH (VALUE_FORMAT='PROTOBUF') AS SELECT us FROM s", false),
         ] {
             let lines = node.sql(query).await;
             if warnings_of(&lines).iter().any(|warning| warning.contains(CUT)) != is_cut {
@@ -52,9 +56,9 @@ fn a_time_that_loses_digits_gets_a_warning_and_an_exact_copy_gets_none() {
             ("c", &*same, "SELECT * FROM s QUALIFY ROW_NUMBER() OVER (PARTITION BY us ORDER BY ROWTIME) <= 1", true),
             ("d", "WITH (VALUE_FORMAT='JSON')", "SELECT * FROM s", true),
         ] {
-            node.sql(&format!("CREATE STREAM {sink} {with} AS {query}")).await;
+            let created = node.sql(&format!("CREATE STREAM {sink} {with} AS {query}")).await;
             let is_exact = stored(&node, sink).await[0].value == stored(&node, "x").await[0].value;
-            let described = format!("{:?}", node.sql("SHOW QUERIES").await);
+            let described = format!("{created:?} {:?}", node.sql("SHOW QUERIES").await);
             if is_exact == is_cut || described.contains(CUT) != is_cut {
                 wrong.push(format!("{query} into {sink}: exact is {is_exact}, and {described}"));
             }
