@@ -8,6 +8,7 @@ mod bounds;
 mod catalog;
 mod clock;
 mod declarations;
+mod equalities;
 mod expectations;
 mod explain;
 mod grouping;
@@ -76,7 +77,11 @@ fn plan_expanded(statement: &Statement, catalog: &dyn Catalog, settings: &Settin
         views::reject_as_target(name, catalog)?;
     }
     Ok(match &statement.kind {
-        StatementKind::Select(query) => Plan::Query(queries::transient(query, catalog, settings)?.into()),
+        StatementKind::Select(query) => {
+            let mut plan = queries::transient(query, catalog, settings)?;
+            plan.stages.iter_mut().for_each(|stage| equalities::test_equalities_first(&mut stage.document));
+            Plan::Query(plan.into())
+        }
         StatementKind::Create(create) => Plan::Create(declarations::create(create, catalog, settings)?.into()),
         StatementKind::CreateFunction(create) => Plan::CreateFunction {
             declaration: declarations::function(create)?,

@@ -212,7 +212,8 @@ impl Acceptor {
         let client = Arc::new(Client::new(remote, local, stream.is_tls(), stream.client_identity()));
         let info = ConnectionInfo { remote, node_key: stream.node_key(), client, permit, phase: self.phase.clone() };
         let io = TokioIo::new(WatchedStream::new(stream, Arc::clone(&activity)));
-        let service = service_fn(|request| self.respond(request, &info, &activity, Busy::begin(&activity)));
+        // hyper keeps room for this future as long as the connection lives. A stream needs that room only for its start.
+        let service = service_fn(|request| Box::pin(self.respond(request, &info, &activity, Busy::begin(&activity))));
         let mut connection = pin!(self.http.serve_connection(io, service).with_upgrades());
         let mut is_draining = false;
         loop {

@@ -8,13 +8,13 @@ mod router;
 mod seat;
 mod tail;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use levada_engine::{EngineHandle, Fetched, Isolation, Topic, refresh_marks};
-use levada_model::limits::FEED_BYTES_MAX;
+use levada_engine::{EngineHandle, Fetched, Isolation, Places, Topic, refresh_marks};
+use levada_model::limits::{FEED_BYTES_MAX, FEED_COLUMNS_MAX};
 use levada_model::{Offset, Principal, TopicId};
 use levada_sql::RoutingTerm;
 use levada_threads::spawn_task;
@@ -24,6 +24,7 @@ use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::timeout;
 
+use crate::weak_map::WeakMap;
 use router::{Router, SeatId};
 use tail::{Tail, TailEnd};
 
@@ -42,7 +43,7 @@ const SEATS_MIN: usize = 2;
 /// The feeds of all topics that have viewers.
 pub struct Feeds {
     engine: EngineHandle,
-    feeds: Mutex<HashMap<TopicId, Weak<Feed>>>,
+    feeds: WeakMap<TopicId, Feed>,
     /// The number of feeds that have a task. Each gets an equal part of the memory.
     running: Arc<AtomicUsize>,
 }
@@ -52,6 +53,8 @@ struct Feed {
     engine: EngineHandle,
     topic: Arc<Topic>,
     running: Arc<AtomicUsize>,
+    /// One for each router, because each computes its column for all records.
+    columns: Places,
     /// Wakes the task.
     woken: Arc<Notify>,
     state: Mutex<State>,
@@ -82,7 +85,7 @@ enum Interruption {
 
 impl Feeds {
     pub(crate) fn new(engine: EngineHandle) -> Self {
-        Self { engine, feeds: Mutex::default(), running: Arc::default() }
+        Self { engine, feeds: WeakMap::default(), running: Arc::default() }
     }
 
     /// A seat that gets all committed records of a topic; none if the topic was deleted. `woken` is notified when the seat has news.
@@ -91,10 +94,15 @@ impl Feeds {
         Some(self.routed_seat(&self.engine.topic_by_id(topic)?, None, woken))
     }
 
-    /// The same for a query. With a term, the seat passes the records that cannot change the query's rows.
-    pub(crate) fn routed_seat(&self, topic: &Arc<Topic>, term: Option<&RoutingTerm>, woken: &Arc<Notify>) -> Seat {
+    /// The same for a query. With a term, the seat passes the records that cannot change the rows of this principal's query.
+    pub(crate) fn routed_seat(
+        &self,
+        topic: &Arc<Topic>,
+        route: Option<(&RoutingTerm, &Principal)>,
+        woken: &Arc<Notify>,
+    ) -> Seat {
         let feed = self.feed_of(topic);
-        let seat = Seat::new(&feed, term, woken);
+        let seat = Seat::new(&feed, route, woken);
         let mut state = feed.state.lock();
         if state.seat_count >= SEATS_MIN && !std::mem::replace(&mut state.has_task, true) {
             spawn_task(&Handle::current(), feed.clone().run());
@@ -103,22 +111,14 @@ impl Feeds {
     }
 
     fn feed_of(&self, topic: &Arc<Topic>) -> Arc<Feed> {
-        let mut feeds = self.feeds.lock();
-        if let Some(feed) = feeds.get(&topic.id()).and_then(Weak::upgrade) {
-            return feed;
-        }
-        if feeds.len() == feeds.capacity() {
-            feeds.retain(|_, feed| feed.strong_count() > 0);
-        }
-        let feed = Arc::new(Feed {
+        self.feeds.get_or_insert_with(topic.id(), || Feed {
             engine: self.engine.clone(),
             topic: topic.clone(),
             running: self.running.clone(),
+            columns: Places::new(FEED_COLUMNS_MAX, "routing columns of the topic"),
             woken: Arc::default(),
             state: Mutex::default(),
-        });
-        feeds.insert(topic.id(), Arc::downgrade(&feed));
-        feed
+        })
     }
 }
 
@@ -224,10 +224,11 @@ impl Feed {
     /// Unpacks the records, and computes each routing column once.
     async fn prepare(&self, fetched: Fetched) -> Result<FedRead, Interruption> {
         let mut read = FedRead::unpack(self.topic.name(), fetched).await;
-        let readers: Vec<_> = self.state.lock().routers.iter().map(|router| router.reader().clone()).collect();
+        let readers: Vec<_> =
+            self.state.lock().routers.iter().map(|router| (router.reader().clone(), router.payer().clone())).collect();
         let Some(batch) = read.batch(self.engine.moment(None)) else { return Ok(read) };
-        for reader in readers {
-            let routes = reader.read(&Principal::broker(), &batch).await.map_err(|_| Interruption::Busy)?;
+        for (reader, payer) in readers {
+            let routes = reader.read(&payer, &batch).await.map_err(|_| Interruption::Busy)?;
             read.add_routes(reader.column(), routes);
         }
         Ok(read)

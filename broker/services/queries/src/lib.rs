@@ -30,6 +30,7 @@ mod service;
 mod shapes;
 mod statements;
 mod versions;
+mod weak_map;
 
 pub use error::{QueryCause, QueryError};
 pub use feed::{FedRead, Feeds, Seat};

@@ -8,11 +8,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use levada_api::{ProcessorDocument, ProcessorRow, ProcessorStep};
-use levada_extension::CallBatch;
+use levada_extension::{CallBatch, CallSection};
 use levada_model::{Offset, Timestamp};
 
 use super::chain::RowChain;
-use super::program::{GroupEnd, KeyEnd, RowProgram, ValueEnd};
+use super::program::{GroupEnd, KeyEnd, Operation, Place, RowProgram, ValueEnd};
 use super::source_rows;
 use crate::binder::bind;
 use crate::conversion::Conversion;
@@ -61,9 +61,9 @@ pub enum Route {
 /// A record with its route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RoutedRecord {
-    /// Its offset.
+    /// The offset of the record.
     pub offset: Offset,
-    /// Its route.
+    /// The queries that must see the record.
     pub route: Route,
     /// The hash of the key of the row that it replaces. None in a stream, and with [`Route::All`].
     pub key: Option<u64>,
@@ -80,9 +80,9 @@ impl RoutingTerm {
     fn in_condition(condition: &Expr, row: &ProcessorRow) -> Option<Self> {
         let column = match &condition.kind {
             ExprKind::And(terms) => return terms.iter().find_map(|term| Self::in_condition(term, row)),
-            ExprKind::Binary { operator: Operator::Equal, left, .. } if is_column(left) => left,
-            ExprKind::Binary { operator: Operator::Equal, right, .. } if is_column(right) => right,
-            ExprKind::In { value, is_negated: false, .. } if is_column(value) => value,
+            ExprKind::Binary { operator: Operator::Equal, left, .. } if left.is_plain_read() => left,
+            ExprKind::Binary { operator: Operator::Equal, right, .. } if right.is_plain_read() => right,
+            ExprKind::In { value, is_negated: false, .. } if value.is_plain_read() => value,
             _ => return None,
         };
         let (conversion, constants) = compared_with(bind(condition, &mut RowChain::of_source(row).ok()?).ok()?)?;
@@ -107,7 +107,11 @@ impl RoutingColumn {
         }
         let text = Bound::new(Type::String, Node::Call(Box::new(key_text), vec![bound]), "");
         let group = GroupEnd::Slots(chain.compute(vec![text]));
-        let program = chain.into_program(KeyEnd::Unchanged, ValueEnd::Arguments(0..0), group);
+        let mut program = chain.into_program(KeyEnd::Unchanged, ValueEnd::Arguments(0..0), group);
+        if !needs_value(&program) {
+            program.reader.value = None;
+            program.reader.time = None;
+        }
         Some(Self(Arc::new(CompiledColumn { row: row.clone(), text: column.to_string(), conversion, program })))
     }
 
@@ -117,12 +121,24 @@ impl RoutingColumn {
         &self.0.row
     }
 
+    /// Whether the column needs the value of a record. If not, a broken value has the route of its key or its header.
+    #[must_use]
+    pub fn reads_value(&self) -> bool {
+        self.0.program.reader.value.is_some()
+    }
+
     /// The routes of decoded records of one partition, in their order. A record that is missing there has [`Route::All`]. None if the
     /// batch is malformed or too large; its parts may succeed.
     #[must_use]
     pub fn routes(&self, batch: &CallBatch) -> Option<Vec<RoutedRecord>> {
         let program = &self.0.program;
-        let outcome = program.run(batch).ok().filter(|outcome| !outcome.is_too_large)?;
+        let routes_tombstones = !self.reads_value() && !program.reader.is_table;
+        let outcome = if routes_tombstones && batch.records().flatten().any(|record| record.value.is_none()) {
+            program.run(&without_values(batch)?)
+        } else {
+            program.run(batch)
+        };
+        let outcome = outcome.ok().filter(|outcome| !outcome.is_too_large)?;
         let routes = outcome.outputs.iter().map(|output| {
             let offset = output.offset;
             let route = match &output.group {
@@ -171,13 +187,31 @@ impl RouteValue {
     }
 }
 
-/// Whether it is a column, or a field of one.
-fn is_column(expr: &Expr) -> bool {
-    match &expr.kind {
-        ExprKind::Column { .. } => true,
-        ExprKind::Field { value, .. } => is_column(value),
-        _ => false,
+/// A header of a table's row can change, and only the whole record says whether it replaces the row.
+fn needs_value(program: &RowProgram) -> bool {
+    program.operations.iter().any(|operation| match operation {
+        Operation::Load(_, load) => match load.place {
+            Place::KeyColumn(_) | Place::KeyText => false,
+            Place::Header(_) => program.reader.is_table,
+            _ => true,
+        },
+        Operation::Compute(..) => false,
+        _ => true,
+    })
+}
+
+/// The same records with empty values, because a stream skips a tombstone before it reads the key. None if one is malformed.
+fn without_values(batch: &CallBatch) -> Option<CallBatch> {
+    let mut sections = Vec::new();
+    for section in &batch.sections {
+        let mut records = Vec::new();
+        for record in section.read() {
+            let record = record.ok()?;
+            record.write_with([record.key, Some(&[])], &[], &mut records);
+        }
+        sections.push(CallSection { records: records.into(), ..section.clone() });
     }
+    Some(CallBatch { moment: batch.moment, sections })
 }
 
 /// For `=` or `IN` on a column: the conversion of the column, and the constants with which its result is compared. They come from

@@ -15,6 +15,17 @@ impl Statement {
 }
 
 impl Expr {
+    /// Whether it only reads a column: the column itself, a field of it, or the text of its bytes, as that of a header.
+    pub(crate) fn is_plain_read(&self) -> bool {
+        match &self.kind {
+            ExprKind::Field { value, .. } => value.is_plain_read(),
+            ExprKind::Call { name, arguments, .. } if name.is("FROM_BYTES") => {
+                matches!(&arguments[..], [bytes, Self { kind: ExprKind::String(_), .. }] if bytes.is_plain_read())
+            }
+            kind => matches!(kind, ExprKind::Column { .. }),
+        }
+    }
+
     /// Conditions that together mean this one: each equality at the start of an `AND`, and then the rest. A row that fails one of them
     /// needs no column of the later ones.
     pub(crate) fn into_filters(self) -> Vec<Self> {
@@ -39,17 +50,10 @@ fn reorder(query: &mut Query) {
 fn is_equality(term: &Expr) -> bool {
     match &term.kind {
         ExprKind::Binary { operator: Operator::Equal, left, right } => {
-            (is_column(left) && is_value(right)) || (is_value(left) && is_column(right))
+            (left.is_plain_read() && is_value(right)) || (is_value(left) && right.is_plain_read())
         }
-        ExprKind::In { value, list, is_negated: false } => is_column(value) && list.iter().all(is_value),
+        ExprKind::In { value, list, is_negated: false } => value.is_plain_read() && list.iter().all(is_value),
         _ => false,
-    }
-}
-
-fn is_column(expr: &Expr) -> bool {
-    match &expr.kind {
-        ExprKind::Field { value, .. } => is_column(value),
-        kind => matches!(kind, ExprKind::Column { .. }),
     }
 }
 

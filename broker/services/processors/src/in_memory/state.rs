@@ -28,7 +28,8 @@ pub(super) struct State {
     mode: RunMode,
     merges: bool,
     /// One operator, or in a dry run one for each task that has had a record.
-    operators: BTreeMap<PartitionIndex, Operator>,
+    /// Each is boxed, because the map has room for eleven values from the start.
+    operators: BTreeMap<PartitionIndex, Box<Operator>>,
     /// The groups that replace the operator of a query's `GROUP BY`.
     groups: Option<Groups>,
     pub(super) queues: InputQueues,
@@ -85,7 +86,7 @@ impl State {
     }
 
     pub(super) fn state_bytes(&self) -> usize {
-        self.operators.values().map(Operator::memory_bytes).chain(self.groups.iter().map(Groups::memory_bytes)).sum()
+        self.operators.values().map(|it| it.memory_bytes()).chain(self.groups.iter().map(Groups::memory_bytes)).sum()
     }
 
     /// The memory of the outputs that the operator has not taken.

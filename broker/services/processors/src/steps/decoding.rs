@@ -8,8 +8,8 @@ use levada_engine::{Decoder, EngineHandle, SchemaFault, Wanted, keep_stored};
 use levada_extension::{CallBatch, CallSection, MalformedRecord};
 use levada_metadata::ProcessorSpec;
 use levada_model::{ClusterError, Offset, TopicName, limits};
-use levada_sql::Type;
 use levada_sql::syntax::{ColumnRole, parse_columns};
+use levada_sql::{RoutingColumn, Type};
 
 use super::outcome::{BatchOutcome, InputRecord, Output, Rejection, StepError};
 use crate::document::{reads_stored, rows_of};
@@ -35,9 +35,11 @@ impl Decoding {
         (!topic.is_internal()).then(|| Self { topic: topic.clone(), decoded, wanted, keeps_stored: false })
     }
 
-    /// For a topic that is read only as this row.
-    pub(super) fn of_row(topic: &TopicName, row: &ProcessorRow) -> Self {
-        let decoded = row.format.reads_stored().map(|is_stored| !is_stored);
+    /// For a topic of which only this column is read.
+    pub(super) fn of_column(topic: &TopicName, column: &RoutingColumn) -> Self {
+        let row = column.row();
+        let [is_key_stored, is_value_stored] = row.format.reads_stored();
+        let decoded = [!is_key_stored, !is_value_stored && column.reads_value()];
         Self { topic: topic.clone(), decoded, wanted: Some(Arc::new(wanted_by_row(row))), keeps_stored: false }
     }
 

@@ -22,7 +22,7 @@ impl RouteReader {
     /// For a topic that the column's row describes.
     #[must_use]
     pub fn new(engine: &EngineHandle, topic: &TopicName, column: &RoutingColumn) -> Self {
-        let decoding = Arc::new(Decoding::of_row(topic, column.row()));
+        let decoding = Arc::new(Decoding::of_column(topic, column));
         Self { engine: engine.clone(), column: column.clone(), decoding }
     }
 
@@ -39,14 +39,12 @@ impl RouteReader {
     #[boxed]
     pub async fn read(&self, who: &Principal, batch: &CallBatch) -> Result<Vec<RoutedRecord>, ClusterError> {
         let decoder = self.decoding.decoder(&self.engine, batch).await?;
-        let has_schemas = decoder.is_some();
         let bytes = batch.sections.iter().map(|section| section.records.len()).sum();
         let column = self.column.clone();
         let batch = batch.clone();
-        Ok(if has_schemas {
-            run_schema_work(who, bytes, move || routes(&column, decoder.as_ref(), &batch)).await
-        } else {
-            run_for(who, CpuWork::Parse, bytes, move || routes(&column, decoder.as_ref(), &batch)).await
+        Ok(match decoder {
+            Some(decoder) => run_schema_work(who, bytes, move || routes(&column, Some(&decoder), &batch)).await,
+            None => run_for(who, CpuWork::Parse, bytes, move || routes(&column, None, &batch)).await,
         })
     }
 }

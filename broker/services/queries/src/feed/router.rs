@@ -11,7 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use levada_model::{Offset, PartitionIndex};
+use levada_engine::Place;
+use levada_model::{Offset, PartitionIndex, Principal};
 use levada_processors::{ReadSize, RouteReader};
 use levada_sql::{Route, RouteValue, RoutedRecord};
 use tokio::sync::Notify;
@@ -26,40 +27,49 @@ const KEY_BYTES: usize = 80;
 /// The number of a seat in its feed.
 pub(super) type SeatId = u64;
 
-type Wanted = BTreeSet<(PartitionIndex, Offset)>;
+type WantedOffsets = BTreeSet<(PartitionIndex, Offset)>;
 
 /// The viewers of a topic whose terms have one column.
 pub(super) struct Router {
     reader: RouteReader,
-    viewers: BTreeMap<SeatId, Viewer>,
+    viewers: BTreeMap<SeatId, RoutedSeat>,
     by_value: BTreeSet<(RouteValue, SeatId)>,
     by_key: BTreeSet<(u64, SeatId)>,
+    _column: Place,
 }
 
-struct Viewer {
+struct RoutedSeat {
+    who: Principal,
     woken: Arc<Notify>,
-    /// Sorted.
+    /// The number of the last read for which the viewer was woken.
+    woken_for: Option<u64>,
+    /// The values of the term, sorted.
     values: Box<[RouteValue]>,
-    /// The keys that it holds, each with the offset of its last record that has one of the values.
+    /// The keys that the viewer holds, each with the offset of the key's last record that has one of the values.
     keys: BTreeMap<(u64, PartitionIndex), Offset>,
     membership: Membership,
 }
 
 enum Membership {
-    /// With the offsets that it wants, from its positions to the ends of the tail.
-    Joined(Wanted),
-    /// It wants no offset between its positions and these.
+    /// The offsets that the viewer wants, from its positions to the ends of the tail.
+    Joined(WantedOffsets),
+    /// The viewer wants no offset between its positions and these.
     Left(Vec<(PartitionIndex, Offset)>),
 }
 
 /// Seats.
 impl Router {
-    pub(super) fn new(reader: RouteReader) -> Self {
-        Self { reader, viewers: BTreeMap::new(), by_value: BTreeSet::new(), by_key: BTreeSet::new() }
+    pub(super) fn new(reader: RouteReader, column: Place) -> Self {
+        Self { reader, viewers: BTreeMap::new(), by_value: BTreeSet::new(), by_key: BTreeSet::new(), _column: column }
     }
 
     pub(super) fn reader(&self) -> &RouteReader {
         &self.reader
+    }
+
+    /// The principal for whom the feed computes the column: that of the oldest seat.
+    pub(super) fn payer(&self) -> &Principal {
+        &self.viewers.values().next().expect("a router ends with its last seat").who
     }
 
     /// What wakes each viewer.
@@ -76,10 +86,17 @@ impl Router {
     }
 
     /// Adds a viewer that has not joined. Its values must be sorted.
-    pub(super) fn add(&mut self, seat: SeatId, values: &[RouteValue], woken: &Arc<Notify>) {
+    pub(super) fn add(&mut self, seat: SeatId, values: &[RouteValue], who: &Principal, woken: &Arc<Notify>) {
         self.by_value.extend(values.iter().map(|value| (*value, seat)));
         let membership = Membership::Left(Vec::new());
-        let viewer = Viewer { woken: woken.clone(), values: values.into(), keys: BTreeMap::new(), membership };
+        let viewer = RoutedSeat {
+            who: who.clone(),
+            woken: woken.clone(),
+            woken_for: None,
+            values: values.into(),
+            keys: BTreeMap::new(),
+            membership,
+        };
         self.viewers.insert(seat, viewer);
     }
 
@@ -152,7 +169,10 @@ impl Router {
                 }
             }
             if let Some(wanted) = tail.and_then(|tail| self.wanted_in(tail, seat, positions)) {
-                viewer_mut(&mut self.viewers, seat).membership = Membership::Joined(wanted);
+                let viewer = viewer_mut(&mut self.viewers, seat);
+                viewer.membership = Membership::Joined(wanted);
+                // A new tail numbers its reads from the start.
+                viewer.woken_for = None;
             }
         }
         let (Some(tail), Membership::Joined(wanted)) = (tail, &mut viewer_mut(&mut self.viewers, seat).membership)
@@ -215,7 +235,7 @@ impl Router {
     }
 
     /// Routes the records of the tail after the positions for one viewer. None if that is not possible.
-    fn wanted_in(&mut self, tail: &Tail, seat: SeatId, positions: &Positions) -> Option<Wanted> {
+    fn wanted_in(&mut self, tail: &Tail, seat: SeatId, positions: &Positions) -> Option<WantedOffsets> {
         let viewer = viewer_mut(&mut self.viewers, seat);
         let mut wanted = BTreeSet::new();
         for (read, next) in tail.reads_after(positions)? {
@@ -234,8 +254,8 @@ impl Router {
     }
 }
 
-impl Viewer {
-    /// Notes offsets of the read that the tail gets next, if it has joined.
+impl RoutedSeat {
+    /// Notes offsets of the read that the tail gets next, if the viewer has joined.
     fn want(&mut self, partition: PartitionIndex, offsets: &[Offset], tail: &Tail, woken: &mut Vec<Arc<Notify>>) {
         let Membership::Joined(wanted) = &mut self.membership else { return };
         if wanted.len() + offsets.len() > WANTED_MAX {
@@ -243,12 +263,12 @@ impl Viewer {
         } else {
             wanted.extend(offsets.iter().map(|offset| (partition, *offset)));
         }
-        if woken.last().is_none_or(|last| !Arc::ptr_eq(last, &self.woken)) {
+        if self.woken_for.replace(tail.next_number()) != Some(tail.next_number()) {
             woken.push(self.woken.clone());
         }
     }
 
-    /// Keeps how far it may skip, because its positions may be seconds behind those of the feed.
+    /// Keeps how far the viewer may skip, because its positions may be seconds behind those of the feed.
     fn leave(&mut self, tail: &Tail) {
         let Membership::Joined(wanted) = &self.membership else { return };
         let until = tail.ends().map(|(it, end)| (it, first_wanted(wanted, it).map_or(end, |first| first.min(end))));
@@ -274,7 +294,7 @@ impl Viewer {
         }
     }
 
-    /// For a record that it has read. One that has its value is the last record of the key, or is before that one.
+    /// Releases the key of a record that the viewer has read, unless this record or a later one has the viewer's value.
     fn release(
         &mut self,
         at: PartitionIndex,
@@ -293,10 +313,10 @@ impl Viewer {
     }
 }
 
-fn viewer_mut(viewers: &mut BTreeMap<SeatId, Viewer>, seat: SeatId) -> &mut Viewer {
+fn viewer_mut(viewers: &mut BTreeMap<SeatId, RoutedSeat>, seat: SeatId) -> &mut RoutedSeat {
     viewers.get_mut(&seat).expect("a viewer stays until its seat is dropped")
 }
 
-fn first_wanted(wanted: &Wanted, partition: PartitionIndex) -> Option<Offset> {
+fn first_wanted(wanted: &WantedOffsets, partition: PartitionIndex) -> Option<Offset> {
     wanted.range((partition, Offset(0))..=(partition, Offset(u64::MAX))).next().map(|(_, offset)| *offset)
 }

@@ -7,7 +7,6 @@ use std::time::Duration;
 use levada_api::RowKindWord;
 use levada_engine::Fetched;
 use levada_extension::{CallBatch, CallSection};
-use levada_model::limits::FEED_COLUMNS_MAX;
 use levada_model::{Backoff, Offset, PartitionIndex, Principal};
 use levada_processors::{ReadSize, RouteReader};
 use levada_sql::RoutingTerm;
@@ -41,20 +40,20 @@ enum SeatKind {
 
 /// For all viewers.
 impl Seat {
-    pub(super) fn new(feed: &Arc<Feed>, term: Option<&RoutingTerm>, woken: &Arc<Notify>) -> Self {
+    pub(super) fn new(feed: &Arc<Feed>, route: Option<(&RoutingTerm, &Principal)>, woken: &Arc<Notify>) -> Self {
         let mut state = feed.state.lock();
         state.seat_count += 1;
         state.last_seat += 1;
         let id = state.last_seat;
-        let kind = match term.and_then(|term| Some((term, router_for(feed, &mut state, term)?))) {
-            Some((term, router)) => {
-                router.add(id, &term.values, woken);
+        let kind = match route {
+            Some((term, who)) if let Some(router) = router_for(feed, &mut state, term, who) => {
+                router.add(id, &term.values, who, woken);
                 match term.column.row().kind {
                     RowKindWord::Stream => SeatKind::RoutedStream,
                     RowKindWord::Table => SeatKind::RoutedTable,
                 }
             }
-            None => {
+            _ => {
                 state.unrouted.insert(id, woken.clone());
                 SeatKind::Unrouted
             }
@@ -126,8 +125,8 @@ impl Seat {
             Some(router) => router.skip(self.id, tail.as_ref(), positions),
             None => tail.as_ref()?.reads_after(positions).is_some(),
         };
-        let tail = tail.as_ref().filter(|tail| is_fed && tail.has_partitions_of(positions))?;
-        Some(tail.ends().map(|(_, end)| end).collect())
+        let tail = tail.as_ref()?;
+        (is_fed && tail.has_partitions_of(positions)).then(|| tail.ends().map(|(_, end)| end).collect())
     }
 
     /// The first records in some offsets that the query must see, with the offset after them. None if it must read the log itself.
@@ -185,8 +184,10 @@ impl Seat {
     }
 
     fn router<'a>(&self, routers: &'a mut [Router]) -> Option<&'a mut Router> {
+        if !self.is_routed() {
+            return None;
+        }
         match routers {
-            _ if !self.is_routed() => None,
             [only] => Some(only),
             _ => routers.iter_mut().find(|router| router.has(self.id)),
         }
@@ -208,14 +209,14 @@ impl Drop for Seat {
     }
 }
 
-/// The router for the column of a term. None if the feed has too many, because each one reads all records.
-fn router_for<'a>(feed: &Feed, state: &'a mut State, term: &RoutingTerm) -> Option<&'a mut Router> {
-    let known = state.routers.iter().position(|router| *router.reader().column() == term.column);
-    let index = known.unwrap_or(state.routers.len());
-    if known.is_none() && index < FEED_COLUMNS_MAX {
-        state.routers.push(Router::new(RouteReader::new(&feed.engine, feed.topic.name(), &term.column)));
+/// The router for the column of a term. None if that would be a column too many, for the feed or for the principal.
+fn router_for<'a>(feed: &Feed, state: &'a mut State, term: &RoutingTerm, who: &Principal) -> Option<&'a mut Router> {
+    if let Some(known) = state.routers.iter().position(|router| *router.reader().column() == term.column) {
+        return state.routers.get_mut(known);
     }
-    state.routers.get_mut(index)
+    let place = feed.columns.try_take(who).ok()?;
+    state.routers.push(Router::new(RouteReader::new(&feed.engine, feed.topic.name(), &term.column), place));
+    state.routers.last_mut()
 }
 
 /// Adds the first reads that are within the offsets and the size. Returns the offset after them; none if there is no such read.

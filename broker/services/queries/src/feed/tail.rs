@@ -8,12 +8,15 @@ use std::time::Duration;
 use levada_engine::{Fetched, Isolation, PartitionHandle, Sections, TopicState};
 use levada_extension::{CallBatch, CallSection, Moment};
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, Principal, Record, Timestamp, TopicName};
-use levada_sql::{RoutedRecord, RoutingColumn};
+use levada_sql::{Route, RoutedRecord, RoutingColumn};
 use levada_threads::{CpuWork, run_for};
 use tokio::time::Instant;
 
 /// How long a read stays, if the memory suffices.
 const AGE_MAX: Duration = Duration::from_secs(5);
+/// Most records of one read that go to all routed viewers. Such a record gives only a warning, and one writer of many must not make all
+/// viewers leave the feed.
+const FOR_ALL_MAX: usize = 16;
 /// The memory of a read besides its records: its allocations, and its entries in the tail.
 const READ_OVERHEAD_BYTES: usize = 1 << 10;
 
@@ -27,11 +30,11 @@ pub struct FedRead {
     fetched: Fetched,
     /// The unpacked records; none if they are too large, or malformed.
     sections: Option<Vec<CallSection>>,
-    /// Each of them alone, if it has routes.
+    /// Each record alone, if the read has routes.
     records: Vec<StoredRecord>,
     routes: Vec<(RoutingColumn, Vec<RoutedRecord>)>,
     forms: OnceLock<Box<dyn Any + Send + Sync>>,
-    /// Its place among all reads of the tail.
+    /// The place of this read among all reads of the tail.
     number: u64,
     read_at: Instant,
 }
@@ -81,7 +84,7 @@ impl FedRead {
         }
     }
 
-    /// Its stored batches. They do not count as memory for reads.
+    /// The stored batches. They do not count as memory for reads.
     #[must_use]
     pub fn fetched(&self) -> &Fetched {
         &self.fetched
@@ -93,7 +96,7 @@ impl FedRead {
         self.fetched.batches.iter().map(|batch| batch.bytes().len()).sum()
     }
 
-    /// What a protocol has made of it for all viewers, such as its text. [`Seat::count_form`](super::Seat::count_form) counts that memory.
+    /// What a protocol has made of this read for all viewers, such as its text. [`Seat::count_form`](super::Seat::count_form) counts that memory.
     ///
     /// # Panics
     /// If an earlier call had another type.
@@ -102,12 +105,14 @@ impl FedRead {
         self.forms.get_or_init(|| Box::new(T::default())).downcast_ref().expect("one protocol has the forms")
     }
 
-    /// Its records, in the form for the steps of a query.
+    /// The records, in the form for the steps of a query.
     pub(super) fn batch(&self, moment: Moment) -> Option<CallBatch> {
         Some(CallBatch { moment, sections: self.sections.clone()? })
     }
 
-    pub(super) fn add_routes(&mut self, column: &RoutingColumn, routes: Vec<RoutedRecord>) {
+    pub(super) fn add_routes(&mut self, column: &RoutingColumn, mut routes: Vec<RoutedRecord>) {
+        let for_all = routes.iter_mut().filter(|record| record.route == Route::All);
+        for_all.skip(FOR_ALL_MAX).for_each(|record| record.route = Route::Nobody);
         if self.routes.is_empty() {
             let stored = self.sections.iter().flatten().flat_map(CallSection::read).flatten();
             self.records = stored.filter_map(|it| Some((it.offset, it.timestamp, it.to_record().ok()?))).collect();
@@ -186,9 +191,14 @@ impl Tail {
         behind.map(|tail| TailEnd { partition: tail.partition.clone(), next: tail.end }).collect()
     }
 
+    /// The number that the next read gets.
+    pub(super) fn next_number(&self) -> u64 {
+        self.first_number + self.reads.len() as u64
+    }
+
     /// Adds a read that begins at the end of its partition.
     pub(super) fn push(&mut self, mut read: FedRead) {
-        read.number = self.first_number + self.reads.len() as u64;
+        read.number = self.next_number();
         let bytes = read.memory_bytes();
         let read = Arc::new(read);
         let tail = self.partition_mut(read.fetched.partition);

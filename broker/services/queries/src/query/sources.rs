@@ -3,6 +3,7 @@
 //! A *source* is a topic as one stage reads it. It has several *parts*: one for each partition, and one for the scan of
 //! a table's current rows. `start` makes the parts, and `rounds` decides how far each round reads them.
 
+mod key_filter;
 mod rounds;
 mod seats;
 mod start;
@@ -26,6 +27,7 @@ use crate::feed::Seat;
 use crate::lines::Permissions;
 use crate::service::QueryService;
 
+pub(super) use key_filter::KeyFilter;
 pub(crate) use seats::can_route;
 
 /// The cause of the warning that a writer is behind.
@@ -86,6 +88,8 @@ pub(super) struct Source {
     pub(super) reads_stored_keys: bool,
     /// Only a push query has one.
     pub(super) seat: Option<Seat>,
+    /// For the records that the query reads itself.
+    pub(super) key_filter: Option<Box<KeyFilter>>,
     /// Whether it has got its first parts.
     pub(super) is_open: bool,
 }
@@ -164,7 +168,7 @@ impl Sources {
     pub(super) async fn read(&mut self, part: usize, size: ReadSize) -> Result<Option<CallBatch>, QueryCause> {
         let Part { source, kind } = &mut self.parts[part];
         let source = &self.sources[*source];
-        let batch = match kind {
+        let mut batch = match kind {
             PartKind::Scan(None) => None,
             PartKind::Scan(Some(scan)) => {
                 let batch = scan.read(&self.service, size).await?;
@@ -196,6 +200,9 @@ impl Sources {
         }
         if source.role != InputRole::Copy {
             self.read += batch.as_ref().map_or(0, CallBatch::record_count) as u64;
+        }
+        if let Some((filter, batch)) = source.key_filter.as_ref().zip(batch.as_mut()) {
+            filter.apply(&self.permissions.who, batch).await;
         }
         Ok(batch)
     }

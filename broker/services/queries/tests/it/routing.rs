@@ -180,6 +180,62 @@ fn a_record_without_a_route_warns_every_viewer_and_an_excluded_one_is_not_examin
 }
 
 #[test]
+fn a_term_outside_of_a_view_an_inner_query_or_a_look_up_is_tested_first() {
+    on_one_node(async |node| {
+        node.create_stream("s", 1).await;
+        node.create_table("t", 1).await;
+        node.sql("CREATE STREAM s (c STRING, n INT, item STRING) WITH (KAFKA_TOPIC='s')").await;
+        node.sql("CREATE TABLE t (id STRING PRIMARY KEY, name STRING) WITH (KAFKA_TOPIC='t')").await;
+        node.sql("CREATE VIEW v AS SELECT c AS customer, n FROM s WHERE n > 0").await;
+        node.write("t", &[("k", r#"{"name":"fig"}"#, 1)]).await;
+        let mut viewers = Vec::new();
+        for sql in [
+            "SELECT n FROM v WHERE customer = 'ana'",
+            "SELECT n FROM (SELECT c, n, 100 / (n - 2) AS q FROM s) WHERE q < 0 AND c IN ('ana', 'eve')",
+            "SELECT s.n AS n FROM s JOIN t ON s.item = t.id WHERE s.c = 'ana'",
+            "SELECT n FROM (SELECT item AS c, c AS item, n FROM s) WHERE item = 'ana'",
+        ] {
+            let explained = node.sql(&format!("EXPLAIN {sql} EMIT CHANGES")).await[0].to_string();
+            assert!(explained.contains("only the new records of s with its c"), "{explained}");
+            viewers.push((sql, watch_alone(&node, &format!("{sql} EMIT CHANGES")).await));
+        }
+        let values = [("ben", json!("text")), ("ben", json!(2)), ("ana", json!(1))];
+        let records = values.map(|(c, n)| record_at("", &json!({ "c": c, "n": n, "item": "k" }).to_string(), 2));
+        produce(&node, "s", records.into()).await;
+        for (sql, mut viewer) in viewers {
+            assert_eq!(viewer.lines_within(2_000).await, [json!({ "type": "row", "row": { "n": 1 } })], "{sql}");
+        }
+        let computed = "SELECT n FROM (SELECT UCASE(c) AS c, n FROM s) WHERE c = 'ANA'";
+        assert_eq!(node.rows(computed).await, [json!({ "n": 1 })]);
+    });
+}
+
+#[test]
+fn a_broken_value_warns_only_the_viewers_of_its_key() {
+    on_one_node(async |node| {
+        node.create_stream("s", 1).await;
+        node.sql("CREATE STREAM s (c STRING KEY, p STRING) WITH (KAFKA_TOPIC='s')").await;
+        let sql = "SELECT p FROM s WHERE c = 'ana'";
+        let mut routed = watch(&node, &format!("{sql} EMIT CHANGES")).await;
+        let mut writer = watch(&node, "SELECT p FROM s WHERE c = 'ben' EMIT CHANGES").await;
+        let mut alone = watch_alone(&node, &format!("{sql} EMIT CHANGES")).await;
+        for _ in 0..2 {
+            node.write("s", &[("ben", "", 1), ("ben", "{x", 1), ("ana", r#"{"p":"fig"}"#, 1)]).await;
+            for viewer in [&mut routed, &mut alone] {
+                assert_eq!(viewer.lines_within(100).await, [json!({ "type": "row", "row": { "p": "fig" } })]);
+            }
+        }
+        assert_eq!(warnings_of(&writer.lines_within(100).await).len(), 2);
+        let end = node.sql(sql).await.pop().expect("it ends");
+        assert_eq!((&end["rows"], &end["skipped"]), (&json!(2), &json!(0)));
+
+        node.sql("CREATE STREAM h (shop BYTES HEADER('shop'), p STRING) WITH (KAFKA_TOPIC='s')").await;
+        let end = node.sql("SELECT p FROM h WHERE FROM_BYTES(shop, 'utf8') = '7'").await.pop().expect("it ends");
+        assert_eq!((&end["rows"], &end["skipped"]), (&json!(0), &json!(0)));
+    });
+}
+
+#[test]
 fn the_cursor_of_a_viewer_without_rows_follows_the_topic() {
     on_one_node(async |node| {
         node.create_stream("s", 1).await;

@@ -245,6 +245,7 @@ const ORDERS: &[Order] = &[
         modules: &[
             "error",
             "memory",
+            "weak_map",
             "reader",
             "key_index",
             "feed",

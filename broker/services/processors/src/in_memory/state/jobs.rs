@@ -125,8 +125,8 @@ impl State {
         }
         let task = with_backlog.unwrap_or_else(|| self.task_of(&outputs[0]));
         let operator = self.operators.entry(task).or_insert_with(|| match is_bounded {
-            true => Operator::bounded(self.operator_plan.options, self.merges),
-            false => Operator::new(self.operator_plan.options, self.merges),
+            true => Box::new(Operator::bounded(self.operator_plan.options, self.merges)),
+            false => Box::new(Operator::new(self.operator_plan.options, self.merges)),
         });
         operator.set_plan_rows_max(rows_max);
         // The operator has no change log that an older node could read.

@@ -1,0 +1,112 @@
+//! Lets a bounded or push query test `column = value` on its source first, also if the term stands outside of a view, an inner query or
+//! the look-up of a table. The query is then routed and indexed by that term, and an excluded row reaches no other expression.
+//!
+//! The term also stays in its place. A persistent query keeps its steps, because its documents are stored.
+
+use levada_api::{ProcessorDocument, ProcessorStep, RowKindWord, SelectStep};
+
+use super::trees::{condition_text, conjuncts, is_constant};
+use crate::syntax::{Expr, ExprKind, Name, Operator, SelectItem, parse_expression, parse_select_list};
+
+/// Copies the equalities of a document's steps to the first step that has their columns.
+pub(super) fn test_equalities_first(document: &mut ProcessorDocument) {
+    copy_to_start(&mut document.steps, Vec::new());
+    for input in &mut document.inputs {
+        copy_to_start(&mut input.steps, Vec::new());
+    }
+    let Some(join) = &mut document.join else { return };
+    let mut of_stream = Vec::new();
+    // In a join of two streams, the rows that the term excludes advance stream time. And a table needs its deletions.
+    if (join.left.row.kind, join.right.row.kind) == (RowKindWord::Stream, RowKindWord::Table)
+        && let (Some(ProcessorStep::Select(first)), Some(ProcessorStep::Select(last))) =
+            (document.steps.first(), join.left.steps.last())
+    {
+        // Only a name in the list of the left side is not one of the right side.
+        let items = items_of(last).unwrap_or_default();
+        of_stream = equalities(first);
+        of_stream.retain_mut(|term| column_mut(term).is_some_and(|name| named_item(&items, name).is_some()));
+    }
+    copy_to_start(&mut join.left.steps, of_stream);
+    copy_to_start(&mut join.right.steps, Vec::new());
+}
+
+/// `terms` are on the rows after the last step. Those of outer queries come first.
+fn copy_to_start(steps: &mut [ProcessorStep], mut terms: Vec<Expr>) {
+    for (index, step) in steps.iter_mut().enumerate().rev() {
+        let ProcessorStep::Select(step) = step else {
+            terms.clear();
+            continue;
+        };
+        terms.retain_mut(|term| rename_to_input(term, step).is_some());
+        if index > 0 {
+            terms.extend(equalities(step));
+        } else if !terms.is_empty() {
+            terms.extend(conditions(step));
+            step.condition = condition_text(std::mem::take(&mut terms));
+        }
+    }
+}
+
+fn conditions(step: &SelectStep) -> Vec<Expr> {
+    step.condition.iter().flat_map(|text| conjuncts(parse_expression(text).expect("a printed tree parses"))).collect()
+}
+
+fn equalities(step: &SelectStep) -> Vec<Expr> {
+    let mut terms = conditions(step);
+    terms.retain_mut(|term| column_mut(term).is_some());
+    terms
+}
+
+/// Gives the column of a term the name that it has before a step. None unless the step passes that column unchanged.
+fn rename_to_input(term: &mut Expr, step: &SelectStep) -> Option<()> {
+    if step.columns.is_none() {
+        return Some(());
+    }
+    let items = items_of(step)?;
+    let name = column_mut(term)?;
+    if let Some(value) = named_item(&items, name) {
+        *name = value.as_column()?.clone();
+        return Some(());
+    }
+    matches!(items[..], [SelectItem::All { .. }]).then_some(())
+}
+
+fn items_of(step: &SelectStep) -> Option<Vec<SelectItem>> {
+    parse_select_list(step.columns.as_deref()?).ok()
+}
+
+/// The expression of the item with this name.
+fn named_item<'a>(items: &'a [SelectItem], name: &Name) -> Option<&'a Expr> {
+    let named = items.iter().filter_map(|item| match item {
+        SelectItem::Value { value, alias } => Some((&*alias.as_ref().or(value.as_column())?.text, value)),
+        SelectItem::All { .. } | SelectItem::Fields { .. } => None,
+    });
+    let (names, values): (Vec<&str>, Vec<&Expr>) = named.unzip();
+    // Beside a `*`, a name that differs in case may be that of another column.
+    let has_all_names = names.len() == items.len();
+    let found = name.find(names.iter().copied()).ok()??;
+    (has_all_names || names[found] == name.text).then(|| values[found])
+}
+
+/// The column of `column = constant` or `column IN (constants)`.
+fn column_mut(term: &mut Expr) -> Option<&mut Name> {
+    let column = match &mut term.kind {
+        ExprKind::Binary { operator: Operator::Equal, left, right } => match (is_constant(left), is_constant(right)) {
+            (false, true) => left,
+            (true, false) => right,
+            _ => return None,
+        },
+        ExprKind::In { value, list, is_negated: false } => list.iter().all(is_constant).then_some(value)?,
+        _ => return None,
+    };
+    if column.is_plain_read() { read_name(column) } else { None }
+}
+
+fn read_name(read: &mut Expr) -> Option<&mut Name> {
+    match &mut read.kind {
+        ExprKind::Column { name, .. } => Some(name),
+        ExprKind::Field { value, .. } => read_name(value),
+        ExprKind::Call { arguments, .. } => read_name(arguments.first_mut()?),
+        _ => None,
+    }
+}
