@@ -89,10 +89,7 @@ pub struct NamedQuery {
     /// A value for each of its `page_params`, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub params: Vec<Box<RawValue>>,
-    /// As in a [`SqlRequest`](crate::SqlRequest).
-    #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
-    pub wait_ms: Option<u64>,
-    /// As in a [`SqlRequest`](crate::SqlRequest).
+    /// As in a [`SqlRequest`](crate::SqlRequest), but rounded up to one of a few values, so that viewers share runs.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     pub interval_ms: Option<u64>,
     /// The `cursor` of a `progress` line of the same query with the same values.
@@ -103,8 +100,8 @@ pub struct NamedQuery {
 /// Parameters are equal if their texts are.
 impl PartialEq for NamedQuery {
     fn eq(&self, other: &Self) -> bool {
-        let Self { name, params, wait_ms, interval_ms, cursor } = self;
-        (name, cursor, *wait_ms, *interval_ms) == (&other.name, &other.cursor, other.wait_ms, other.interval_ms)
+        let Self { name, params, interval_ms, cursor } = self;
+        (name, cursor, *interval_ms) == (&other.name, &other.cursor, other.interval_ms)
             && params.iter().map(|value| value.get()).eq(other.params.iter().map(|value| value.get()))
     }
 }

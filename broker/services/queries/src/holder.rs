@@ -9,10 +9,9 @@ mod lines;
 use std::sync::Arc;
 
 use levada_api::{NamedQuery, SqlChunk, SqlRequest};
-use levada_model::{DenialCause, Denied, Operation, Principal, Resource, TicketQuery, TopicName};
-use levada_processors::{ProcessorError, to_spec};
+use levada_model::{DenialCause, Denied, Operation, Principal, Resource, TicketQuery};
 use levada_sql::SqlError;
-use levada_sql::plan::{Plan, QueryPlan};
+use levada_sql::limits::SQL_INTERVAL_MS_MAX;
 use levada_sql::syntax::parse_statements;
 use levada_threads::boxed;
 use serde_json::value::RawValue;
@@ -22,6 +21,9 @@ use crate::script::{Script, check_fields};
 use crate::service::QueryService;
 pub use error::HolderError;
 pub use lines::HolderLines;
+
+/// The values of `interval_ms` for a page. Each one has its own shared run, so a page must not choose freely.
+const INTERVALS_MS: [u64; 10] = [0, 100, 200, 500, 1_000, 5_000, 15_000, 60_000, 600_000, SQL_INTERVAL_MS_MAX];
 
 impl QueryService {
     /// Plans the query of a new ticket, with `NULL` for the values of the page, and checks that `who` may run it.
@@ -39,7 +41,7 @@ impl QueryService {
     /// See [`HolderError`].
     #[boxed]
     pub async fn run_named(self: &Arc<Self>, who: &Principal, request: NamedQuery) -> Result<HolderLines, HolderError> {
-        let NamedQuery { name, params, wait_ms, interval_ms, cursor } = request;
+        let NamedQuery { name, params, interval_ms, cursor } = request;
         let Some((maker, query)) = who.ticket_query(&name) else {
             self.engine.access().reject(Denied::new(who, Operation::Read, Resource::Cluster, DenialCause::Ticket));
             return Err(HolderError::NoQuery(name));
@@ -49,7 +51,8 @@ impl QueryService {
             let reason = format!("it has {} values, and the ticket leaves {expected} to the page", params.len());
             return Err(HolderError::shown(QueryCause::Field { field: "params", reason }));
         }
-        let mut request = SqlRequest { wait_ms, interval_ms, ..request_of(&query, params) };
+        let interval_ms = Some(rounded_interval(interval_ms.unwrap_or(0)));
+        let mut request = SqlRequest { interval_ms, ..request_of(&query, params) };
         let image = self.engine.image();
         let key = image.access.settings.ticket_key.as_ref().expect("the key of tickets is never removed");
         let secret = key.query_secret(who.as_str(), &request.sql, request.params.iter().map(|value| value.get()));
@@ -70,22 +73,13 @@ impl QueryService {
         }
         check_fields(&request, &statements)?;
         let script = Script { who: who.clone(), request, lines: SqlChunk::default(), is_partial: false, start: None };
-        let (planned, _) = self.plan(&script, &Arc::new(statements.remove(0))).await?;
-        if let Plan::Query(plan) = planned.plan { self.authorize_plan(who, &plan) } else { Ok(()) }
+        crate::query::check(self, &script, &Arc::new(statements.remove(0))).await
     }
+}
 
-    fn authorize_plan(&self, who: &Principal, plan: &QueryPlan) -> Result<(), QueryCause> {
-        for topic in plan.sources.iter().filter_map(|source| TopicName::new(&source.topic).ok()) {
-            self.engine.access().authorize(who, Operation::Read, Resource::Topic(&topic))?;
-        }
-        for stage in &plan.stages {
-            let spec = to_spec(&stage.document, String::new()).map_err(ProcessorError::Document)?;
-            for module in spec.modules() {
-                self.engine.access().authorize(who, Operation::Read, Resource::Module(&module.name))?;
-            }
-        }
-        Ok(())
-    }
+/// The next of [`INTERVALS_MS`]. A value beyond all of them stays, and is rejected later.
+fn rounded_interval(ms: u64) -> u64 {
+    INTERVALS_MS.into_iter().find(|step| *step >= ms).unwrap_or(ms)
 }
 
 /// The request with the ticket's values, and those of the page in the gaps. A missing one is `NULL`.

@@ -13,7 +13,7 @@ use levada_processors::WriterLag;
 
 use crate::error::{QueryCause, QueryError};
 use crate::run::ChunkSize;
-pub(crate) use sender::LineSender;
+pub(crate) use sender::{LineSender, SILENCE_MAX};
 pub(crate) use viewer::Viewer;
 
 /// A chunk is full when it has so many lines, or so many bytes.

@@ -33,9 +33,10 @@ use crate::prepared::PreparedQuery;
 use crate::run::{Run, STREAM_LAG_MAX};
 use crate::service::QueryService;
 pub(crate) use costs::explain;
+pub(crate) use cursor::Cursor;
 use results::Results;
 use stages::Stages;
-pub(crate) use start::start;
+pub(crate) use start::{check, start};
 
 /// The lines for slow viewers take at most this part (1/N) of a query's memory.
 const BACKLOG_PART: usize = 8;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use levada_engine::{
     CreateTopic, Engine, FetchError, FetchRequest, Fetched, Isolation, ProduceRecord, ProduceRequest, Produced,
-    ReadForm, StartPosition, TopicDescription,
+    ReadForm, StartPosition, TicketScope, TopicDescription,
 };
 use levada_model::{Offset, PartitionIndex, Principal, Record, TopicName};
 use serde_json::Value;
@@ -109,4 +109,9 @@ pub async fn try_all(
         found.extend(values(&fetched));
         from = fetched.next_offset.0;
     }
+}
+
+/// What a ticket allows that only reads these topics.
+pub fn ticket_scope(topics: &[&str]) -> TicketScope {
+    TicketScope { topics: topics.iter().copied().map(name).collect(), ..TicketScope::default() }
 }

@@ -35,7 +35,10 @@ mod wait;
 pub use self::wait::{LONG, PATIENCE, Pace, Wait, eventually, patiently, pause_between_checks, poll_times, until};
 #[cfg(feature = "engine")]
 pub use self::{
-    calls::{all, create, fetch, me, name, offsets, p, produce, read_from, record, request, set, to, try_all, values},
+    calls::{
+        all, create, fetch, me, name, offsets, p, produce, read_from, record, request, set, ticket_scope, to, try_all,
+        values,
+    },
     cluster::{Cluster, ClusterOf, random_seed},
     gate::Gate,
     network::{Call, Calls, Effect, Noise, Process, RuleId, address},

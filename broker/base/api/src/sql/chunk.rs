@@ -4,6 +4,7 @@ use levada_model::json::{self, in_one_line};
 
 use super::{SqlLine, SqlLineType};
 
+const KEYED_ROW_START: &[u8] = br#"{"type":"row","key":"#;
 const DELETE_START: &[u8] = br#"{"type":"delete","key":"#;
 
 /// Some lines of a response to SQL.
@@ -52,6 +53,15 @@ impl SqlChunk {
         self.end_line(line_type);
     }
 
+    /// Adds a row or a deletion of another chunk, with `new_key` of its [key](Self::key_of). A row without a key stays as it is.
+    pub fn push_with_key(&mut self, line_type: SqlLineType, line: &[u8], new_key: impl FnOnce(&[u8]) -> String) {
+        let Some(key) = Self::key_of(line) else { return self.push_copy(line_type, line) };
+        let start = if line_type == SqlLineType::Delete { DELETE_START } else { KEYED_ROW_START };
+        self.text.extend_from_slice(start);
+        json::write_string(&new_key(key), &mut self.text);
+        self.push_copy(line_type, &line[start.len() + key.len()..]);
+    }
+
     /// Adds the deletion of the row with this [key](Self::key_of).
     pub fn push_delete_of(&mut self, key_json: &[u8]) {
         self.text.extend_from_slice(DELETE_START);
@@ -63,7 +73,7 @@ impl SqlChunk {
     /// The key of a table's row or deletion, as a JSON string with its quotes. The line must be from a chunk.
     #[must_use]
     pub fn key_of(line: &[u8]) -> Option<&[u8]> {
-        let rest = line.strip_prefix(br#"{"type":"row","key":"#).or_else(|| line.strip_prefix(DELETE_START))?;
+        let rest = line.strip_prefix(KEYED_ROW_START).or_else(|| line.strip_prefix(DELETE_START))?;
         let mut end = 1;
         while *rest.get(end)? != b'"' {
             end += if rest[end] == b'\\' { 2 } else { 1 };
@@ -167,6 +177,20 @@ mod tests {
             }
         }
         assert_eq!(SqlChunk::key_of(br#"{"type":"row","row":{"key":"b"}}"#), None);
+    }
+
+    #[test]
+    fn a_new_key_replaces_all_of_the_old_one() {
+        let [old, expected] = [r#"\","row":{}\"#, "new"].map(|key| {
+            let mut lines = SqlChunk::default();
+            lines.push_row(Some(key), br#"{"key":"a"}"#);
+            lines.push_delete(key);
+            lines.push_row(None, br#"{"key":"a"}"#);
+            lines
+        });
+        let mut new = SqlChunk::default();
+        old.iter().for_each(|(line_type, line)| new.push_with_key(line_type, line, |_| "new".to_owned()));
+        assert!(new.iter().eq(expected.iter()));
     }
 
     #[test]

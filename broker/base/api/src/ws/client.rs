@@ -208,7 +208,6 @@ impl<'f> Members<'f> {
         let request = NamedQuery {
             name,
             params: self.take("params")?.unwrap_or_default(),
-            wait_ms: self.take_whole("wait_ms")?,
             interval_ms: self.take_whole("interval_ms")?,
             cursor: self.take("cursor")?,
         };

@@ -94,6 +94,13 @@ impl Meter {
         limit.and_then(|limit| usize::try_from(limit.get()).ok()).map_or(max_bytes, |limit| limit.min(max_bytes))
     }
 
+    /// The most bytes of one request of a subject: its share of one second. A larger debt would stop its principal, and the other
+    /// subjects. None for any other client, and without that quota.
+    #[must_use]
+    pub fn request_bytes_max(&self) -> Option<u64> {
+        self.subject.as_ref()?.quotas.get(Quota::BytesIn).map(NonZeroU64::get)
+    }
+
     /// Counts requests or bytes.
     pub fn charge(&self, quota: Quota, amount: usize) {
         self.subtract(quota, amount as f64);

@@ -24,11 +24,11 @@ use crate::write::produce::{Idempotence, ProduceRecord, ProduceRequest};
 /// What a new ticket allows, and for whom.
 #[derive(Clone, Debug, Default)]
 pub struct TicketScope {
-    /// It reads all records of these.
+    /// The topics of which the holder reads all records.
     pub topics: Vec<TopicName>,
     /// The user of the page.
     pub subject: Option<String>,
-    /// Its queries and writes. Each run of a query checks its text and its permissions.
+    /// The queries and writes. Each run of a query checks its text and its permissions.
     pub rights: TicketRights,
 }
 
@@ -128,31 +128,26 @@ impl TicketScope {
             ("queries", queries.len(), TICKET_QUERIES_MAX),
             ("writes", writes.len(), TICKET_WRITES_MAX),
         ];
-        let rule = if counts.iter().all(|(_, count, _)| *count == 0) {
-            format!("a ticket needs 1 to {TICKET_TOPICS_MAX} topics, or queries, or writes")
-        } else if let Some((what, count, max)) = counts.iter().find(|(_, count, max)| count > max) {
-            format!("the ticket has {count} {what}: expected at most {max}")
-        } else if let Some(name) = queries.keys().find(|name| !is_query_name(name)) {
-            format!(
-                "invalid name {:?} of a query: expected 1 to {TICKET_QUERY_NAME_BYTES_MAX} characters of A-Z a-z 0-9 . _ -",
-                echo(name)
-            )
-        } else if self.subject.as_deref().is_some_and(|subject| !is_subject(subject)) {
-            format!(
-                "invalid subject: expected 1 to {TICKET_SUBJECT_BYTES_MAX} bytes without control characters, and no # at the start"
-            )
-        } else {
-            // The signed ticket is longer still, so a huge text is rejected before it is copied.
-            let text_bytes = queries.values().map(|query| query.sql.len()).sum();
-            return if text_bytes > TICKET_BYTES_MAX { Err(too_long(text_bytes)) } else { Ok(()) };
-        };
-        Err(AccessError::invalid(rule))
-    }
-}
-
-impl From<Vec<TopicName>> for TicketScope {
-    fn from(topics: Vec<TopicName>) -> Self {
-        Self { topics, ..Self::default() }
+        if counts.iter().all(|(_, count, _)| *count == 0) {
+            return Err(AccessError::invalid(format!(
+                "a ticket needs 1 to {TICKET_TOPICS_MAX} topics, or queries, or writes"
+            )));
+        }
+        if let Some((what, count, max)) = counts.iter().find(|(_, count, max)| count > max) {
+            return Err(AccessError::invalid(format!("the ticket has {count} {what}: expected at most {max}")));
+        }
+        if let Some(name) = queries.keys().find(|name| !is_query_name(name)) {
+            let rule = format!("1 to {TICKET_QUERY_NAME_BYTES_MAX} characters of A-Z a-z 0-9 . _ -");
+            return Err(AccessError::invalid(format!("invalid name {:?} of a query: expected {rule}", echo(name))));
+        }
+        if self.subject.as_deref().is_some_and(|subject| !is_subject(subject)) {
+            let rule =
+                format!("1 to {TICKET_SUBJECT_BYTES_MAX} bytes without control characters, and no # at the start");
+            return Err(AccessError::invalid(format!("invalid subject: expected {rule}")));
+        }
+        // The signed ticket is longer still, so a huge text is rejected before it is copied.
+        let text_bytes = queries.values().map(|query| query.sql.len()).sum();
+        if text_bytes > TICKET_BYTES_MAX { Err(too_long(text_bytes)) } else { Ok(()) }
     }
 }
 

@@ -20,6 +20,14 @@ pub(crate) fn quota_exceeded(error: &QuotaExceeded) -> Problem {
     problem.with(|m| m.retry_after_ms = Some(u32::try_from(error.wait.as_millis()).unwrap_or(u32::MAX).into()))
 }
 
+/// A request of a ticket that is larger than its subject may send at once: 413.
+pub(crate) fn too_large_for_subject(bytes_max: u64) -> Problem {
+    let detail = format!(
+        "the quota of the ticket allows only requests with a known length of at most {bytes_max} bytes; send less at once"
+    );
+    Problem::new(ErrorCode::BodyTooLarge, detail).limited("bytes per request of a ticket", bytes_max)
+}
+
 /// A principal that has its share of the connections: 429, as at its quota of connections.
 pub(crate) fn no_connection(error: &NoPlace) -> Problem {
     let problem = Problem::new(ErrorCode::QuotaExceeded, format!("{error}; close a connection"));

@@ -72,7 +72,7 @@ struct FieldParams {
 ///
 /// The body may also be the text alone, as `application/sql`. The other fields are then query parameters, as for `GET /v1/sql`.
 ///
-/// The holder of a ticket runs one of its named queries with the JSON fields `name`, `params`, `cursor`, `wait_ms` and `interval_ms`.
+/// The holder of a ticket runs one of its named queries with the JSON fields `name`, `params`, `cursor` and `interval_ms`.
 #[utoipa::path(post, path = "/v1/sql", operation_id = "run_sql", tag = "SQL",
     request_body(content((SqlRequest = "application/json"), (String = "application/sql"))),
     responses(
@@ -102,7 +102,7 @@ async fn run_sql(
         return Err(unsupported_media_type(&headers, &[JSON, SQL]).into());
     }
     // An `INSERT` has its records in the text.
-    let request = Throttle::admit(&backend.engine, &who, Quota::BytesIn)?.count_request(request);
+    let request = Throttle::admit_body(&backend.engine, &who, request)?;
     Throttle::admit(&backend.engine, &who, Quota::BytesOut)?;
     if who.subject().is_some() {
         if is_text {
@@ -139,7 +139,7 @@ async fn run_sql(
 #[utoipa::path(get, path = "/v1/sql", operation_id = "run_query", tag = "SQL",
     params(
         ("sql" = Option<String>, Query, description = "The query. It is required, unless there is a `name`"),
-        ("name" = Option<String>, Query, description = "The name of a query in the ticket. Not with `sql`, `from` or `idle_ms`"),
+        ("name" = Option<String>, Query, description = "The name of a query in the ticket. Not with `sql`, `from`, `idle_ms` or `wait_ms`"),
         FieldParams,
         ("Last-Event-ID" = Option<String>, Header, description = "Event streams only: the `id` of the last received event"),
     ),
@@ -163,16 +163,13 @@ async fn run_query(
 ) -> Result<Response, ProblemResponse> {
     let sql = params.text("sql");
     let name = params.text("name");
+    if name.is_some() && (sql.is_some() || ["from", "idle_ms", "wait_ms"].into_iter().any(|field| params.has(field))) {
+        let detail = "a page cannot set sql, from, idle_ms or wait_ms of a named query: leave them out";
+        return Err(Problem::new(ErrorCode::InvalidParameter, detail).into());
+    }
     let mut request = read_fields(&mut params)?;
     params.finish()?;
     let framing = Framing::accepted(&headers)?;
-    if name.is_some() && (sql.is_some() || request.from.is_some() || request.idle_ms.is_some()) {
-        return Err(Problem::new(
-            ErrorCode::InvalidParameter,
-            "the ticket sets sql, from and idle_ms of a named query: leave them out",
-        )
-        .into());
-    }
     match last_event_id(&headers).filter(|_| framing == Framing::Events) {
         Some(END_ID) => return Ok(StatusCode::NO_CONTENT.into_response()),
         Some(cursor) => (request.from, request.cursor) = (None, Some(cursor.to_owned())),
@@ -181,8 +178,8 @@ async fn run_query(
     let request = match (sql, name) {
         (Some(sql), _) => QueryRequest::Own(SqlRequest { sql, ..request }),
         (None, Some(name)) => {
-            let SqlRequest { params, wait_ms, interval_ms, cursor, .. } = request;
-            QueryRequest::Named(NamedQuery { name, params, wait_ms, interval_ms, cursor })
+            let SqlRequest { params, interval_ms, cursor, .. } = request;
+            QueryRequest::Named(NamedQuery { name, params, interval_ms, cursor })
         }
         (None, None) => {
             return Err(Problem::new(ErrorCode::InvalidParameter, "the query parameter sql is required").into());

@@ -11,6 +11,7 @@ use axum::body::Body;
 use axum::extract::{FromRequestParts, Request};
 use axum::response::Response;
 use bytes::Bytes;
+use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::request::Parts;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use levada_access::{Quota, QuotaExceeded};
@@ -18,7 +19,7 @@ use levada_engine::Engine;
 use levada_model::Principal;
 use tokio::time::sleep;
 
-use crate::problems::access::quota_exceeded;
+use crate::problems::access::{quota_exceeded, too_large_for_subject};
 use crate::response::ProblemResponse;
 use crate::state::{AppState, Caller, HasQuota};
 
@@ -57,10 +58,19 @@ impl Throttle {
     /// Lets a request begin whose body is no stream, and counts that body if the principal had a quota when the request arrived.
     ///
     /// # Errors
-    /// 429 if the balance of incoming bytes is used up.
+    /// 429 if the balance of incoming bytes is used up, and 413 if the body is too large for the subject of a ticket.
     pub(super) fn admit_body(engine: &Engine, who: &Principal, request: Request) -> Result<Request, ProblemResponse> {
         if request.extensions().get::<HasQuota>().is_none() {
             return Ok(request);
+        }
+        if who.subject().is_some()
+            && let Some(bytes_max) = engine.meter(who).request_bytes_max()
+        {
+            let length =
+                request.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
+            if length.is_some_and(|length| length > bytes_max) || request.headers().contains_key(TRANSFER_ENCODING) {
+                return Err(too_large_for_subject(bytes_max).into());
+            }
         }
         Ok(Self::admit(engine, who, Quota::BytesIn)?.count_request(request))
     }

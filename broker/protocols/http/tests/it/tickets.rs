@@ -182,6 +182,7 @@ async fn a_page_runs_a_named_query_with_its_own_values_while_the_token_is_valid(
         ("name=sales&params=[%22x%22]", "invalid-sql", "is INT"),
         ("name=sales&params=[0]&from=earliest", "invalid-parameter", "leave them out"),
         ("name=sales&params=[0]&sql=SELECT%201", "invalid-parameter", "leave them out"),
+        ("name=sales&params=[0]&wait_ms=1", "invalid-parameter", "leave them out"),
         ("name=other", "denied", "the query other"),
         ("sql=SELECT%201", "denied", "a ticket only"),
     ] {

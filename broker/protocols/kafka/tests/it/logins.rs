@@ -7,6 +7,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use levada_access::{
     ExternalIdentity, JwtVerifier, LoginError, SCRAM_ITERATIONS, ScramKeys, ScramMechanism, SecretKind, Token,
 };
+use levada_engine::TicketScope;
 use levada_kafka::messages::{api_versions, metadata, sasl_handshake};
 use levada_kafka::sasl::{ScramStart, scram_end};
 use levada_kafka::{ErrorCode, TestClient};
@@ -144,8 +145,8 @@ async fn a_failed_login_gets_the_reason_and_closes_the_connection() {
     let [(_, valid), (_, expired), (id, revoked)] =
         [broker.token("a", None).await, broker.token("a", Some(1)).await, broker.token("a", None).await];
     broker.engine.revoke_token(&Principal::operator(), id).await.expect("it exists");
-    let ticket =
-        broker.engine.create_ticket(&Principal::named("a"), vec![name("t")].into(), 1_000).await.expect("a ticket");
+    let scope = TicketScope { topics: vec![name("t")], ..TicketScope::default() };
+    let ticket = broker.engine.create_ticket(&Principal::named("a"), scope, 1_000).await.expect("a ticket");
     broker.clock.advance(1);
     for (mechanism, message, reason) in [
         ("OAUTHBEARER", bearer_message(&expired), "has expired"),

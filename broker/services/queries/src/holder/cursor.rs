@@ -1,11 +1,12 @@
 //! The cursor that the holder of a ticket gets: the query's own cursor with numbers of a fixed width, encrypted. So neither its text
 //! nor its length says how many records others have written.
 
-use std::fmt::Write;
-
 use levada_access::QuerySecret;
 use levada_engine::random;
 use levada_model::limits::CURSOR_CHARS_MAX;
+use levada_model::{Offset, PartitionIndex};
+
+use crate::query::Cursor;
 
 /// Encrypts the cursors of one viewer.
 pub(super) struct HolderCursors {
@@ -22,12 +23,11 @@ impl HolderCursors {
 
     /// None if the query has no cursor, or if it would be too long for a request.
     pub(super) fn seal(&mut self, secret: &QuerySecret) -> Option<String> {
-        let mut parts = self.position.as_ref()?.split('.');
-        let mut bytes = u128::from_str_radix(parts.next()?, 16).ok()?.to_be_bytes().to_vec();
-        for part in parts {
-            let (partition, next) = part.split_once('-')?;
-            bytes.extend(partition.parse::<u32>().ok()?.to_be_bytes());
-            bytes.extend(next.parse::<u64>().ok()?.to_be_bytes());
+        let Cursor { topic, positions } = Cursor::parse(self.position.as_ref()?)?;
+        let mut bytes = topic.to_be_bytes().to_vec();
+        for (partition, next) in positions {
+            bytes.extend(partition.0.to_be_bytes());
+            bytes.extend(next.0.to_be_bytes());
         }
         self.nonce = self.nonce.wrapping_add(1);
         let [nonce @ .., _, _, _, _] = self.nonce.to_le_bytes();
@@ -43,10 +43,8 @@ pub(super) fn open(secret: &QuerySecret, text: &str) -> Option<String> {
     }
     let bytes = secret.open_cursor(text)?;
     let (topic, positions) = bytes.split_first_chunk()?;
-    let mut cursor = format!("{:032x}", u128::from_be_bytes(*topic));
-    for &[a, b, c, d, next @ ..] in positions.as_chunks::<12>().0 {
-        write!(cursor, ".{}-{}", u32::from_be_bytes([a, b, c, d]), u64::from_be_bytes(next))
-            .expect("a string takes any text");
-    }
-    Some(cursor)
+    let positions = positions.as_chunks::<12>().0.iter().map(|&[a, b, c, d, next @ ..]| {
+        (PartitionIndex(u32::from_be_bytes([a, b, c, d])), Offset(u64::from_be_bytes(next)))
+    });
+    Some(Cursor { topic: u128::from_be_bytes(*topic), positions: positions.collect() }.to_string())
 }

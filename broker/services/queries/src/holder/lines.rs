@@ -1,19 +1,16 @@
-//! The only way from the lines of a named query to the holder of the ticket. Each line is written again as a [`HolderLine`], or dropped.
+//! The only way from the lines of a named query to the holder of the ticket. Only rows and deletions pass. Each other line is written
+//! again as a [`HolderLine`], or dropped.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use levada_access::QuerySecret;
-use levada_api::{HolderLine, SqlChunk, SqlLine};
+use levada_api::{HolderLine, SqlChunk, SqlLine, SqlLineType};
 use levada_model::{Principal, TicketQuery, TopicName};
 use tokio::time::{Instant, timeout_at};
 
 use super::cursor::HolderCursors;
 use super::error::HolderError;
-use crate::lines::SqlLines;
-
-/// Without other lines, `progress` comes at this interval. The query's own lines would show when others write.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(9);
+use crate::lines::{SILENCE_MAX, SqlLines};
 
 /// The lines of a named query. Dropping it ends the query.
 pub struct HolderLines {
@@ -25,13 +22,14 @@ pub struct HolderLines {
     /// Whether the rows have the columns of their key, so that the key is no secret.
     shows_keys: bool,
     has_warned: bool,
+    /// When `progress` comes without other lines. The query's own lines would show when others write.
     progress_at: Instant,
 }
 
 impl HolderLines {
     pub(super) fn new(lines: SqlLines, name: String, query: Arc<TicketQuery>, secret: QuerySecret) -> Self {
         let cursors = HolderCursors::new();
-        let progress_at = Instant::now() + PROGRESS_INTERVAL;
+        let progress_at = Instant::now() + SILENCE_MAX;
         Self { lines, name, query, secret, cursors, shows_keys: false, has_warned: false, progress_at }
     }
 
@@ -79,19 +77,13 @@ impl HolderLines {
 
     fn rewrite(&mut self, chunk: &SqlChunk, shown: &mut SqlChunk) {
         let mut hasher = None;
-        for (_, line) in chunk.iter() {
-            match HolderLine::of_change(line) {
-                Some(change @ (HolderLine::Row { key: Some(key), .. } | HolderLine::Delete { key }))
-                    if !self.shows_keys =>
-                {
-                    let hash = hasher.get_or_insert_with(|| self.secret.key_hasher())(key);
-                    match change {
-                        HolderLine::Row { row, .. } => HolderLine::Row { key: Some(hash.as_bytes()), row }.write(shown),
-                        _ => HolderLine::Delete { key: hash.as_bytes() }.write(shown),
-                    }
-                }
-                Some(change) => change.write(shown),
-                None => self.rewrite_other(serde_json::from_slice(line).expect("a chunk has only valid lines"), shown),
+        for (line_type, line) in chunk.iter() {
+            if !matches!(line_type, SqlLineType::Row | SqlLineType::Delete) {
+                self.rewrite_other(serde_json::from_slice(line).expect("a chunk has only valid lines"), shown);
+            } else if self.shows_keys {
+                shown.push_copy(line_type, line);
+            } else {
+                shown.push_with_key(line_type, line, |key| hasher.get_or_insert_with(|| self.secret.key_hasher())(key));
             }
         }
     }
@@ -125,6 +117,6 @@ impl HolderLines {
 
     fn write_progress(&mut self, shown: &mut SqlChunk) {
         HolderLine::Progress { cursor: self.cursors.seal(&self.secret).as_deref() }.write(shown);
-        self.progress_at = Instant::now() + PROGRESS_INTERVAL;
+        self.progress_at = Instant::now() + SILENCE_MAX;
     }
 }

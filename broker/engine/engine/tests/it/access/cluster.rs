@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32};
 
 use levada_engine::{AccessError, ConsumerHeartbeat, KafkaSubscription, LoginMode, TransactionOutcome};
 use levada_harness::modules::start_cluster;
-use levada_harness::{Cluster, simulate};
+use levada_harness::{Cluster, simulate, ticket_scope};
 use levada_model::NodeId;
 use levada_replication::{FEATURE_LEVEL, RELEASE_3_LEVEL};
 
@@ -33,7 +33,7 @@ fn a_token_and_its_ticket_work_at_once_at_every_node_and_end_at_once() {
         let (info, secret) = token(&cluster.node(2), "a", None).await;
         let logins = [1, 2, 3].map(|node| log_in(&cluster.node(node), &secret).expect("a login"));
         let ticket =
-            cluster.node(3).create_ticket(&logins[2], vec![name("t")].into(), 60_000).await.expect("a ticket").secret;
+            cluster.node(3).create_ticket(&logins[2], ticket_scope(&["t"]), 60_000).await.expect("a ticket").secret;
         let node = cluster.node(1);
         let who = log_in(&cluster.node(1), &ticket).expect("a login");
         let poll = tokio::spawn(async move {

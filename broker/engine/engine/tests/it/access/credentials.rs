@@ -2,7 +2,7 @@
 
 use levada_access::{Credential, Verifier};
 use levada_engine::{AccessOptions, LoginMode, OpenError, RecentLogin, new_operator_token};
-use levada_harness::simulate;
+use levada_harness::{simulate, ticket_scope};
 use levada_model::CredentialId;
 use levada_model::limits::{LOGIN_CODE_LIFETIME_MS, SESSION_LIFETIME_MS, TOKENS_MAX};
 
@@ -186,8 +186,8 @@ fn a_ticket_reads_only_its_topics_and_only_while_its_maker_may() {
         grant(&node, "a", "read topic *, write topic *").await;
         let (info, secret) = token(&node, "a", None).await;
         let maker = log_in(&node, &secret).expect("a login");
-        let short = node.create_ticket(&maker, vec![name("t")].into(), 1).await.expect("a ticket").secret;
-        let ticket = node.create_ticket(&maker, vec![name("t")].into(), 60_000).await.expect("a ticket").secret;
+        let short = node.create_ticket(&maker, ticket_scope(&["t"]), 1).await.expect("a ticket").secret;
+        let ticket = node.create_ticket(&maker, ticket_scope(&["t"]), 60_000).await.expect("a ticket").secret;
         bench.clock.advance(1);
         assert_eq!(log_in(&node, &short), Err(LoginError::Expired));
         let who = present(&node, Presented::Ticket(ticket.expose())).expect("a login");
@@ -196,7 +196,7 @@ fn a_ticket_reads_only_its_topics_and_only_while_its_maker_may() {
         let only = "a ticket only reads its own topics";
         assert_denied(node.fetch(&who, &name("u"), p(0), from_start()).await, only);
         assert_denied(send(&node, &who, "t", "v").await, only);
-        assert_denied(node.create_ticket(&who, vec![name("t")].into(), 1).await, only);
+        assert_denied(node.create_ticket(&who, ticket_scope(&["t"]), 1).await, only);
         assert_denied(node.create_token(&who, new_token("a", None)).await, only);
         assert_denied(node.create_session(&who).await, only);
         assert_denied(node.init_producer(&who).await, only);
@@ -212,7 +212,7 @@ fn without_a_login_a_ticket_is_still_only_a_ticket() {
     simulate(1, async {
         let (node, bench) = open(&["t", "u"]).await;
         let ticket =
-            node.create_ticket(&Principal::anonymous(), vec![name("t")].into(), 1).await.expect("a ticket").secret;
+            node.create_ticket(&Principal::anonymous(), ticket_scope(&["t"]), 1).await.expect("a ticket").secret;
         let who = log_in(&node, &ticket).expect("a login");
         node.fetch(&who, &name("t"), p(0), from_start()).await.expect("a read");
         assert_denied(node.fetch(&who, &name("u"), p(0), from_start()).await, "a ticket only reads");
@@ -239,9 +239,9 @@ fn a_restart_keeps_all_that_is_stored_and_ends_the_operator_token_with_its_ticke
         let (revoked, revoked_secret) = token(&node, "a", None).await;
         let who = log_in(&node, &secret).expect("a login");
         let cookie = node.create_session(&who).await.expect("a session").secret;
-        let ticket = node.create_ticket(&who, vec![name("t")].into(), 60_000).await.expect("a ticket").secret;
+        let ticket = node.create_ticket(&who, ticket_scope(&["t"]), 60_000).await.expect("a ticket").secret;
         let of_operator =
-            node.create_ticket(&by_operator, vec![name("t")].into(), 60_000).await.expect("a ticket").secret;
+            node.create_ticket(&by_operator, ticket_scope(&["t"]), 60_000).await.expect("a ticket").secret;
         node.revoke_token(&who, revoked.id).await.expect("it is revoked");
         let before = node.describe_access(&by_operator);
 

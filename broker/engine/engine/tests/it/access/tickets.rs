@@ -1,7 +1,7 @@
 //! Tickets with a subject in a cluster: their feature level, their writes at any node, and the audit topic.
 
 use levada_engine::{AccessError, TicketScope};
-use levada_harness::{Cluster, simulate, to};
+use levada_harness::{Cluster, simulate, ticket_scope, to};
 use levada_model::{NodeId, TicketWrite};
 use levada_replication::{FEATURE_LEVEL, RELEASE_4_LEVEL};
 
@@ -25,7 +25,7 @@ fn a_ticket_with_a_subject_waits_for_the_older_node_and_one_with_only_topics_doe
         let cluster = cluster.await;
         let refused = cluster.node(2).create_ticket(&operator(), scope_of("ana"), 60_000).await;
         assert_eq!(refused.err(), Some(AccessError::OlderNode(NodeId(1))));
-        cluster.node(2).create_ticket(&operator(), vec![name("t")].into(), 60_000).await.expect("a ticket");
+        cluster.node(2).create_ticket(&operator(), ticket_scope(&["t"]), 60_000).await.expect("a ticket");
     });
 }
 

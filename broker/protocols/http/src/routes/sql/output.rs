@@ -31,9 +31,9 @@ pub(in crate::routes) enum QueryRequest {
 
 /// The lines for a client.
 pub(in crate::routes) enum QueryLines {
-    /// Of statements that the client has sent.
+    /// The lines of statements that the client has sent.
     Own(Box<SqlLines>),
-    /// Of a query that its ticket names.
+    /// The lines of a query that the client's ticket names.
     Named(Box<HolderLines>),
 }
 

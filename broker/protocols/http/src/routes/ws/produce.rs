@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use levada_access::{Quota, QuotaExceeded};
+use levada_access::Quota;
 use levada_api::{AcksWord, FrameId, Problem, Produce, ServerFrame, parse_record_list};
 use levada_engine::{Encoding, Engine, ProduceRequest};
 use levada_model::{Principal, TopicName};
 use levada_threads::{CpuWork, run_for};
 
 use crate::metrics::Metrics;
-use crate::problems::access::quota_exceeded;
+use crate::problems::access::{quota_exceeded, too_large_for_subject};
 use crate::problems::{produce, topic_name};
 use crate::routes::produce::options::engine_acks;
 use crate::routes::produce::{encoding, placements};
@@ -36,12 +36,9 @@ pub(super) async fn begin(
     frame_bytes: usize,
 ) -> (PendingProduce, usize) {
     let Produce { id, topic, acks, records } = produce;
-    let begun = match admit(engine, who, frame_bytes) {
+    let begun = match admit(engine, metrics, who, frame_bytes) {
         Ok(()) => begin_records(engine, who, &topic, acks, records).await,
-        Err(exceeded) => {
-            metrics.quota_exceeded(exceeded.quota);
-            Err(quota_exceeded(&exceeded))
-        }
+        Err(problem) => Err(problem),
     };
     let (accepted, count) = match begun {
         Ok(accepted) => accepted,
@@ -80,10 +77,15 @@ async fn begin_records(
 }
 
 /// Counts a frame as a request with its bytes. A rejected one does not count, so that its retry passes after the wait.
-fn admit(engine: &Engine, who: &Principal, frame_bytes: usize) -> Result<(), QuotaExceeded> {
+fn admit(engine: &Engine, metrics: &Metrics, who: &Principal, frame_bytes: usize) -> Result<(), Problem> {
     let meter = engine.meter(who);
-    meter.check(Quota::Requests)?;
-    meter.check(Quota::BytesIn)?;
+    if let Some(bytes_max) = meter.request_bytes_max().filter(|bytes_max| frame_bytes as u64 > *bytes_max) {
+        return Err(too_large_for_subject(bytes_max));
+    }
+    if let Err(exceeded) = meter.check(Quota::Requests).and_then(|()| meter.check(Quota::BytesIn)) {
+        metrics.quota_exceeded(exceeded.quota);
+        return Err(quota_exceeded(&exceeded));
+    }
     meter.charge(Quota::Requests, 1);
     meter.charge(Quota::BytesIn, frame_bytes);
     Ok(())

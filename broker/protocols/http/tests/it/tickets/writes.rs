@@ -146,12 +146,21 @@ async fn a_subject_that_uses_up_the_quota_of_bytes_stops_only_itself() {
     let greedy = ticket_of(&shop, "greedy").await;
     let modest = ticket_of(&shop, "modest").await;
     broker.json(Method::PATCH, "/v1/quotas/shop", &json!({ "bytes_in_per_second": 1_000 })).await.expect(200);
-    post(broker, VALUES, &greedy, &json!("x".repeat(50_000))).await.expect(200);
-    broker.clock.advance(1_000);
-    post(broker, VALUES, &greedy, &json!(1)).await.expect(429);
+    let large = json!("x".repeat(800));
+    assert_eq!(post(broker, VALUES, &greedy, &large).await.expect(413).json()["limit_value"], 750);
+    post(broker, "/v1/sql", &greedy, &large).await.expect(413);
+    let mut socket = open_socket(broker, &greedy).await;
+    socket.send(json!({ "type": "produce", "id": 1, "topic": "clicks", "records": [{ "value": large }] })).await;
+    assert_eq!(socket.refusal().await.1, "body-too-large");
+
+    // The largest debt that one subject can cause.
+    for status in [200, 200, 429] {
+        post(broker, VALUES, &greedy, &json!("x".repeat(740))).await.expect(status);
+    }
     post(broker, VALUES, &modest, &json!("x".repeat(300))).await.expect(200);
     // All subjects together have only the reserve, until the principal's debt is paid.
     post(broker, VALUES, &modest, &json!(1)).await.expect(429);
     broker.clock.advance(1_000);
+    broker.json_as(&shop.token, Method::POST, VALUES, &json!(1)).await.expect(200);
     post(broker, VALUES, &modest, &json!(1)).await.expect(200);
 }

@@ -54,7 +54,11 @@ fn no_object_has_a_secret_and_a_restore_keeps_principals_and_grants_but_no_token
         let (_, token) = node.create_token(&operator(), new).await.expect("a token");
         let who = node.authenticate(Presented::Bearer(token.expose()), RequestSource::default()).expect("it logs in");
         let session = node.create_session(&who).await.expect("a session").secret;
-        let ticket = node.create_ticket(&operator(), vec![name("t")].into(), 60_000).await.expect("a ticket").secret;
+        let ticket = node
+            .create_ticket(&operator(), levada_harness::ticket_scope(&["t"]), 60_000)
+            .await
+            .expect("a ticket")
+            .secret;
         let keys = BTreeMap::from([(DirectoryId(levada_threads::random_id()), Fingerprint::of(b"a node's key"))]);
         let invite =
             TrustChange::Invite { secret: Fingerprint::of(b"an invitation"), now: START, expires: Timestamp(i64::MAX) };

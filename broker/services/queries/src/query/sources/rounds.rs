@@ -13,11 +13,12 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{Begin, Part, PartKind, Source, Sources};
 use crate::error::QueryCause;
+use crate::lines::SILENCE_MAX;
 use crate::query::partition_part::PartitionPart;
 
 /// How often a routed query without records has a round, so that its cursor follows the topic. It is a little less than the longest
 /// time between two `progress` lines.
-const SKIP_INTERVAL: Duration = Duration::from_millis(8_900);
+const SKIP_INTERVAL: Duration = SILENCE_MAX.saturating_sub(Duration::from_millis(100));
 
 /// When the rounds of a query with these sources wait for the writers.
 pub(super) fn order(sources: &[Source], has_join: bool) -> RoundOrder {

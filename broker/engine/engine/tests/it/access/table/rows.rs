@@ -17,7 +17,7 @@ use levada_fake_host::module;
 use levada_harness::modules::{named, of};
 use levada_harness::processors::{called, failing, spec};
 use levada_harness::queues::{Worker, accepting, queue_of, receiving};
-use levada_harness::{START, name, p, record, request};
+use levada_harness::{START, name, p, record, request, ticket_scope};
 use levada_log::NewBatch;
 use levada_model::{
     Compatibility, InstanceId, LeaderEpoch, NodeId, Offset, Operation, RegistryMode, SchemaId, Sequence,
@@ -320,7 +320,7 @@ fn cluster() -> Vec<Row> {
         "" => w.create_session(who).await;
         "" => w.end_session(who).await;
         "" => w.create_login_code(who);
-        "read topic t, read topic in" => w.create_ticket(who, vec![name("t"), name("in")].into(), 1_000).await;
+        "read topic t, read topic in" => w.create_ticket(who, ticket_scope(&["t", "in"]), 1_000).await;
     }
 }
 
