@@ -102,7 +102,7 @@ impl MemoryRun {
             (pipelines.collect::<Result<Vec<_>, _>>(), OperatorPlan::new(&own_spec, own_user))
         };
         let (pipelines, operator_plan) = slices.run_brief(compile).await;
-        let mut steps = Vec::new();
+        let mut steps = Vec::with_capacity(spec.sources.len());
         for (source, pipeline) in spec.sources.iter().zip(pipelines?) {
             steps.push((source.topic.clone(), Steps::new(engine, user, Arc::new(pipeline), is_dry_run).await?));
         }

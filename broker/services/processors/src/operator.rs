@@ -45,7 +45,7 @@ pub(crate) struct OperatorPlan {
     pub(crate) user: ModuleUser,
     pub(crate) aggregator: AggregatorSource,
     form: ResultForm,
-    stream_table: Option<ProcessorJoin>,
+    stream_table: Option<Box<ProcessorJoin>>,
 }
 
 impl OperatorPlan {
@@ -66,7 +66,7 @@ impl OperatorPlan {
             user,
             aggregator: AggregatorSource::new(&spec.kind, compiled.function),
             form: compiled.form,
-            stream_table: stream_table_of(document),
+            stream_table: stream_table_of(document).map(Box::new),
         }))
     }
 
@@ -173,7 +173,7 @@ impl OperatorPlan {
 
     /// The join, if a stream looks up a table in it.
     pub(crate) fn stream_table(&self) -> Option<&ProcessorJoin> {
-        self.stream_table.as_ref()
+        self.stream_table.as_deref()
     }
 
     fn count_not_numbers(&self, outputs: &[Output], locate: Locate<'_>, counts: &mut Counts) {

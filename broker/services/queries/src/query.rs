@@ -183,7 +183,7 @@ impl Query {
                 () = stages.wait_for_news(results.due_at()) => {}
             }
         };
-        lines.during(work).await;
+        lines.during(pin!(work)).await;
     }
 
     /// Current rows and idle runs only save work, so they go before the run fails.

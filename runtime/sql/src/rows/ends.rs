@@ -119,6 +119,8 @@ impl RowChain {
                 }
             }
         }
+        // Each viewer of a push query keeps its programs.
+        self.operations.shrink_to_fit();
         let Self { reader, operations, steps, slots, .. } = self;
         RowProgram { reader, slots: slots.len(), operations, steps, key, value, group, group_rows: None, time: None }
     }

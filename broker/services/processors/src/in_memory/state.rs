@@ -31,7 +31,7 @@ pub(super) struct State {
     /// Each is boxed, because the map has room for eleven values from the start.
     operators: BTreeMap<PartitionIndex, Box<Operator>>,
     /// The groups that replace the operator of a query's `GROUP BY`.
-    groups: Option<Groups>,
+    groups: Option<Box<Groups>>,
     pub(super) queues: InputQueues,
     merged: Merged,
     size: SliceSize,
@@ -55,7 +55,7 @@ impl State {
             mode,
             merges,
             operators: BTreeMap::new(),
-            groups: has_groups.then(Groups::default),
+            groups: has_groups.then(Box::default),
             queues: InputQueues::new(has_groups),
             merged: Merged::default(),
             size: SliceSize::FIRST,
@@ -86,7 +86,11 @@ impl State {
     }
 
     pub(super) fn state_bytes(&self) -> usize {
-        self.operators.values().map(|it| it.memory_bytes()).chain(self.groups.iter().map(Groups::memory_bytes)).sum()
+        self.operators
+            .values()
+            .map(|it| it.memory_bytes())
+            .chain(self.groups.as_deref().map(Groups::memory_bytes))
+            .sum()
     }
 
     /// The memory of the outputs that the operator has not taken.

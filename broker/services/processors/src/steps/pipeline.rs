@@ -65,7 +65,10 @@ pub(crate) struct SteppedInput {
 }
 
 impl Pipeline {
-    fn of_branches(branches: Vec<Branch>) -> Self {
+    fn of_branches(mut branches: Vec<Branch>) -> Self {
+        // Each viewer of a push query keeps its pipelines.
+        branches.shrink_to_fit();
+        branches.iter_mut().for_each(|branch| branch.stages.shrink_to_fit());
         Self { branches, decoding: None, sql_size: Mutex::new(SliceSize::MAX) }
     }
 

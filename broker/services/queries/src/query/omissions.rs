@@ -61,7 +61,8 @@ impl Omissions {
                 return pending().await;
             }
             self.is_outdated = true;
-            self.check().await;
+            // The future of a check is large, and a query keeps this one while it waits.
+            Box::pin(self.check()).await;
         }
     }
 }

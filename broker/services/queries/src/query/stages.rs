@@ -94,8 +94,8 @@ impl Stages {
         memory_bytes: usize,
     ) -> Result<Self, QueryCause> {
         let engine = &service.engine;
-        let mut stages = Vec::<Stage>::new();
-        let mut sources = Vec::new();
+        let mut stages = Vec::<Stage>::with_capacity(plan.stages.len());
+        let mut sources = Vec::with_capacity(plan.sources.len());
         let woken = Arc::new(Notify::new());
         let user = engine.module_user(&permissions.who, permissions.topics.clone());
         if !permissions.modules.is_empty() {

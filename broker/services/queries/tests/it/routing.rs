@@ -195,7 +195,7 @@ fn a_term_outside_of_a_view_an_inner_query_or_a_look_up_is_tested_first() {
             "SELECT s.n AS n FROM s JOIN t ON s.item = t.id WHERE s.c = 'ana'",
             "SELECT n FROM (SELECT item AS c, c AS item, n FROM s) WHERE item = 'ana'",
         ] {
-            let explained = node.sql(&format!("EXPLAIN {sql} EMIT CHANGES")).await[0].to_string();
+            let explained = json!(node.rows(&format!("EXPLAIN {sql} EMIT CHANGES")).await).to_string();
             assert!(explained.contains("only the new records of s with its c"), "{explained}");
             viewers.push((sql, watch_alone(&node, &format!("{sql} EMIT CHANGES")).await));
         }

@@ -31,7 +31,7 @@ pub(super) async fn serve(
     state: AppState,
     who: Principal,
     client: String,
-    request: QueryRequest,
+    request: Box<QueryRequest>,
     renewals: watch::Receiver<()>,
     mut channels: Channels,
 ) {
@@ -44,7 +44,7 @@ async fn run(
     state: &AppState,
     who: &Principal,
     client: String,
-    request: QueryRequest,
+    request: Box<QueryRequest>,
     mut renewals: watch::Receiver<()>,
     channels: &mut Channels,
 ) -> Option<Vec<Outgoing>> {
@@ -54,8 +54,8 @@ async fn run(
         state.metrics().quota_exceeded(exceeded.quota);
         return Some(queue.fail(quota_exceeded(&exceeded)));
     }
-    // The start may wait for writers, and the session must not wait for it with its commands.
-    let mut starting = std::pin::pin!(QueryLines::start(queries, who, request, FieldsIn::Json));
+    // The start may wait for writers, and the session must not wait for it with its commands. Its future is large, so it is freed.
+    let mut starting = Box::pin(QueryLines::start(queries, who, *request, FieldsIn::Json));
     let started = loop {
         tokio::select! {
             started = &mut starting => break started,
@@ -64,6 +64,7 @@ async fn run(
             },
         }
     };
+    drop(starting);
     let mut output = match started {
         Ok(lines) => QueryOutput::new(lines, channels.throttle.clone()),
         Err(problem) => return Some(queue.fail(problem)),

@@ -395,7 +395,7 @@ impl Session {
             self.state.clone(),
             self.who.clone(),
             self.client.to_string(),
-            request,
+            Box::new(request),
             self.login.renewals(),
             channels,
         ));

@@ -23,7 +23,7 @@ impl State {
     pub(in crate::in_memory) fn has_work(&self) -> bool {
         self.merged.used < self.merged.origins.len()
             || self.task_with_backlog().is_some()
-            || (!self.clock.is_history() && self.groups.as_ref().is_some_and(Groups::has_rows))
+            || (!self.clock.is_history() && self.groups.as_deref().is_some_and(Groups::has_rows))
             || self.owes_one_row()
     }
 
