@@ -19,7 +19,7 @@ impl Cursor {
     /// The cursor that has printed this text; none if the text is damaged.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('.');
-        let topic = u128::from_str_radix(parts.next()?, 16).ok()?;
+        let topic = u128::from_str_radix(parts.next().filter(|id| id.len() == 32)?, 16).ok()?;
         let positions = parts.map(|part| {
             let (partition, next) = part.split_once('-')?;
             Some((PartitionIndex(partition.parse().ok()?), Offset(next.parse().ok()?)))
