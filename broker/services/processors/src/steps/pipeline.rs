@@ -47,7 +47,7 @@ pub(crate) struct Versions {
     user: ModuleUser,
     engine: EngineHandle,
     /// The schemas of one batch; see [`Pipeline::with_schemas`].
-    decoder: Option<Decoder>,
+    decoder: Option<Box<Decoder>>,
 }
 
 /// The result of the steps for the first records of a batch.
@@ -129,7 +129,7 @@ impl Pipeline {
         let Some(decoding) = &self.decoding else { return Ok(versions.clone()) };
         match decoding.decoder(&versions.engine, batch).await {
             Ok(None) => Ok(versions.clone()),
-            Ok(decoder) => Ok(Arc::new(Versions { decoder, ..Versions::clone(versions) })),
+            Ok(decoder) => Ok(Arc::new(Versions { decoder: decoder.map(Box::new), ..Versions::clone(versions) })),
             Err(error) => {
                 Err(format!("this node lacks a schema that the records name, and cannot ask for it: {error}"))
             }
@@ -277,7 +277,7 @@ impl Pipeline {
 
     /// Runs the steps on a whole batch, on this thread. The versions are [with its schemas](Self::with_schemas).
     pub(crate) fn judge(&self, versions: &Versions, batch: CallBatch) -> Result<BatchOutcome, StepError> {
-        match self.decoding.as_ref().zip(versions.decoder.as_ref()) {
+        match self.decoding.as_ref().zip(versions.decoder.as_deref()) {
             Some((decoding, decoder)) => {
                 decoding.judge(decoder.clone(), &batch, &|it| self.judge_decoded(versions, it))
             }

@@ -64,7 +64,7 @@ struct Stage {
 
 enum Run {
     Document(Box<MemoryRun>),
-    Once(OnceStage),
+    Once(Box<OnceStage>),
 }
 
 /// Where an input of a stage comes from.
@@ -110,8 +110,8 @@ impl Stages {
                 let earlier =
                     spec.sources.iter().filter_map(|source| stages.iter().position(|it| it.sink == source.topic));
                 let origins = earlier.map(Origin::Stage).collect();
-                let run =
-                    Run::Once(OnceStage::new(operation, now, &service.processors.slices(&permissions.who)).await?);
+                let run = OnceStage::new(operation, now, &service.processors.slices(&permissions.who)).await?;
+                let run = Run::Once(Box::new(run));
                 stages.push(Stage {
                     run,
                     sink: spec.sink.clone(),
