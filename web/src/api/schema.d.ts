@@ -1822,7 +1822,7 @@ export interface paths {
          *
          *     The body may also be the text alone, as `application/sql`. The other fields are then query parameters, as for `GET /v1/sql`.
          *
-         *     The holder of a ticket runs one of its named queries with the JSON fields `name`, `params`, `cursor`, `wait_ms` and `interval_ms`.
+         *     The holder of a ticket runs one of its named queries with the JSON fields `name`, `params`, `cursor` and `interval_ms`.
          */
         post: operations["run_sql"];
         delete?: never;
@@ -22425,7 +22425,7 @@ export interface operations {
             query?: {
                 /** @description The query. It is required, unless there is a `name` */
                 sql?: string;
-                /** @description The name of a query in the ticket. Not with `sql`, `from` or `idle_ms` */
+                /** @description The name of a query in the ticket. Not with `sql`, `from`, `idle_ms` or `wait_ms` */
                 name?: string;
                 /** @description A JSON array with a value for each `?` */
                 params?: string;

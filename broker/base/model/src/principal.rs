@@ -26,7 +26,7 @@ struct Identity {
     name: Box<str>,
     login: RwLock<Login>,
     source: RequestSource,
-    /// That of the first login. A renewal keeps it.
+    /// The subject of the first login. A renewal keeps the subject.
     subject: Option<TicketSubject>,
     /// If this is the holder of a ticket with a subject: who runs the ticket's queries and writes.
     maker: Option<Principal>,

@@ -175,7 +175,7 @@ pub enum Command {
     RegroupProcessor {
         /// The processor.
         name: ProcessorName,
-        /// Its present layout, with an id for the new topic, and the positions at which the operator tasks have stopped.
+        /// The present layout, with an id for the new topic, and the positions at which the operator tasks have stopped.
         layout: StateLayout,
     },
     /// Pauses a processor, or resumes it.

@@ -13,7 +13,7 @@ const FIELD_NUMBER_MAX: u64 = (1 << 29) - 1;
 enum Block<'a> {
     /// A message, a group or an `extend`.
     Fields(Declared<'a>),
-    /// Its fields belong to the block around it.
+    /// A oneof, whose fields belong to the block around it.
     Oneof,
     Other,
 }
