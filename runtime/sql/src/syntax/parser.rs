@@ -157,7 +157,10 @@ impl<'a> Parser<'a> {
 
     /// Whether these keywords and symbols come next. Spaces separate them.
     pub(super) fn is_at(&self, phrase: &str) -> bool {
-        phrase.split(' ').enumerate().all(|(index, word)| self.ahead(index).is(word))
+        // Nearly all tests fail, and this finds that without splitting the phrase.
+        let next = self.peek().text.as_bytes();
+        phrase.as_bytes().get(..next.len()).is_some_and(|start| start.eq_ignore_ascii_case(next))
+            && phrase.split(' ').enumerate().all(|(index, word)| self.ahead(index).is(word))
     }
 
     /// Takes the phrase if it comes next.
