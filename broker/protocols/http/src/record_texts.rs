@@ -9,7 +9,7 @@ use bytes::Bytes;
 use levada_api::{Rendering, ValueForm};
 use levada_engine::{Fetched, Positions};
 use levada_model::limits::READ_RECORDS_MAX;
-use levada_model::{HeldBytes, Offset, PartitionIndex, TopicName};
+use levada_model::{HeldBytes, Offset, PartitionIndex, Principal, TopicName};
 use levada_threads::{CpuWork, run_for, run_schema_work};
 use tokio::sync::OnceCell;
 
@@ -60,16 +60,17 @@ pub(crate) struct TextSlice {
     _memory: Arc<HeldBytes>,
 }
 
-/// Runs work that writes the records of a read, on another thread if they are many.
+/// Runs a principal's work that writes the records of a read, on another thread if they are many.
 pub(crate) async fn run_writing<T: Send + 'static>(
+    who: &Principal,
     fetched: &Fetched,
     write: impl FnOnce(Fetched) -> T + Clone + Send + 'static,
 ) -> T {
     let bytes = fetched.unpacking_bytes().min(READ_TEXT_BYTES_MAX);
     let own = fetched.clone();
     match fetched.decoder {
-        Some(_) => run_schema_work(&fetched.owner(), bytes, move || write(own)).await,
-        None => run_for(&fetched.owner(), CpuWork::Parse, bytes, move || write(own)).await,
+        Some(_) => run_schema_work(who, bytes, move || write(own)).await,
+        None => run_for(who, CpuWork::Parse, bytes, move || write(own)).await,
     }
 }
 

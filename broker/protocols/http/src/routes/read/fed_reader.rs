@@ -19,6 +19,9 @@ use crate::record_texts::{Events, ReadTexts, RecordObjects, TextRead, run_writin
 /// How long a read that must not wait for new records waits for a feed that is behind.
 const FEED_WAIT: Duration = Duration::from_millis(100);
 
+/// Reads of so few stored bytes do not count as memory for reads.
+const UNCOUNTED_BYTES_MAX: usize = 4 << 10;
+
 /// Reads whole topics.
 pub(crate) struct FedReader {
     /// Has the positions.
@@ -97,7 +100,10 @@ impl FedReader {
         let objects = cell.get_or_init(|| {
             Box::pin(async move {
                 let topic = self.permissions.topics[part.topic].clone();
-                let objects = run_writing(read.fetched(), move |it| RecordObjects::write(it, &topic, form)).await?;
+                let objects = run_writing(&self.permissions.who, read.fetched(), move |it| {
+                    RecordObjects::write(it, &topic, form)
+                })
+                .await?;
                 self.seats[part.topic].count_form(read, objects.memory_bytes());
                 Some(Arc::new(objects))
             })
@@ -119,7 +125,8 @@ impl FedReader {
         let events = read.forms::<ReadTexts>().events[rendering.form as usize].get_or_init(|| {
             Box::pin(async move {
                 let before = before.clone();
-                let events = run_writing(read.fetched(), move |it| write(it, before, rendering)).await?;
+                let events =
+                    run_writing(&self.permissions.who, read.fetched(), move |it| write(it, before, rendering)).await?;
                 self.seats[part.topic].count_form(read, events.text.len());
                 Some(events)
             })
@@ -152,10 +159,12 @@ impl FedReader {
         if reads.is_empty() {
             return Some(Vec::new());
         }
-        let held = Arc::new(self.hold(reads.iter().map(|(_, read, _)| read.stored_bytes()).sum())?);
+        let bytes: usize = reads.iter().map(|(_, read, _)| read.stored_bytes()).sum();
+        // All viewers would count the same few bytes, in one counter.
+        let held = if bytes > UNCOUNTED_BYTES_MAX { Some(Arc::new(self.hold(bytes)?)) } else { None };
         let mut parts = Vec::with_capacity(reads.len());
         for (topic, read, from) in reads {
-            let mut fetched = Fetched { from, held: Some(Arc::clone(&held)), ..read.fetched().clone() };
+            let mut fetched = Fetched { from, held: held.clone(), ..read.fetched().clone() };
             fetched.batches.retain(|batch| batch.header().next_offset() > from);
             self.log.pass(topic, fetched.partition, fetched.next_offset);
             if !fetched.is_empty() {
