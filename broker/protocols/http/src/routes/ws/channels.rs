@@ -45,7 +45,8 @@ pub(super) struct Delivery {
 /// The subscription's ends of the channels.
 pub(super) struct Channels {
     pub(super) id: FrameId,
-    pub(super) commands: mpsc::Receiver<Command>,
+    /// Each command is boxed, because the channel has room for 32 values from the start.
+    pub(super) commands: mpsc::Receiver<Box<Command>>,
     pub(super) outbox: mpsc::Sender<Delivery>,
     pub(super) throttle: Throttle,
     /// Counts the subscription in the metrics.

@@ -179,7 +179,7 @@ impl Member {
             tokio::select! {
                 biased;
                 denial = &mut self.denial => return self.failed(denial.into()),
-                command = channels.commands.recv() => match command {
+                command = channels.commands.recv() => match command.map(|boxed| *boxed) {
                     Some(Command::Credit(credit)) => self.out.grant(credit),
                     Some(Command::Commit(cursor)) => {
                         if let Err(problem) = self.commit(&cursor).await {

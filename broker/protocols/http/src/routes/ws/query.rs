@@ -59,7 +59,7 @@ async fn run(
     let started = loop {
         tokio::select! {
             started = &mut starting => break started,
-            command = channels.commands.recv() => if let Some(last) = queue.on_command(command?) {
+            command = channels.commands.recv() => if let Some(last) = queue.on_command(*command?) {
                 return Some(last);
             },
         }
@@ -80,7 +80,7 @@ async fn run(
                 Ok(chunk) => (queue.chunk, queue.next) = (chunk, 0),
                 Err(problem) => return Some(queue.fail(problem)),
             },
-            command = channels.commands.recv() => if let Some(last) = queue.on_command(command?) {
+            command = channels.commands.recv() => if let Some(last) = queue.on_command(*command?) {
                 return Some(last);
             },
             permit = channels.outbox.reserve(), if queue.has_frame() => {

@@ -82,13 +82,13 @@ pub(super) struct Session {
     client: Arc<str>,
     limits: WsLimits,
     times: WsTimes,
-    subscriptions: HashMap<FrameId, mpsc::Sender<Command>>,
+    subscriptions: HashMap<FrameId, mpsc::Sender<Box<Command>>>,
     /// The tasks of subscriptions; some may still be ending.
     tasks: JoinSet<()>,
     outbox: mpsc::Sender<Delivery>,
     deliveries: mpsc::Receiver<Delivery>,
     /// A command for a subscription whose channel is full; nothing is read until it is sent.
-    waiting_command: Option<(mpsc::Sender<Command>, Command)>,
+    waiting_command: Option<(mpsc::Sender<Box<Command>>, Box<Command>)>,
     produces: FuturesOrdered<PendingProduce>,
     /// Bytes of pending produces, and of their responses.
     produce_bytes: usize,
@@ -428,7 +428,7 @@ impl Session {
             let detail = format!("subscription {id} does not exist");
             return Err(bad_frame(id, ErrorCode::UnknownSubscription, detail));
         };
-        match commands.try_send(command) {
+        match commands.try_send(Box::new(command)) {
             // A subscription that has just ended sends its last frame itself.
             Ok(()) | Err(mpsc::error::TrySendError::Closed(_)) => {}
             Err(mpsc::error::TrySendError::Full(command)) => self.waiting_command = Some((commands.clone(), command)),
@@ -455,7 +455,7 @@ async fn until_gone(socket: &mut Socket) {
 }
 
 /// Waits until the subscription's channel is not full, and sends the command.
-async fn send_waiting(waiting: &mut Option<(mpsc::Sender<Command>, Command)>) {
+async fn send_waiting(waiting: &mut Option<(mpsc::Sender<Box<Command>>, Box<Command>)>) {
     let Some((commands, _)) = waiting else { return };
     let commands = commands.clone();
     let permit = commands.reserve().await;

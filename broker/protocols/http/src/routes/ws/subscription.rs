@@ -159,7 +159,7 @@ impl Subscription {
             tokio::select! {
                 biased;
                 denial = &mut self.denial => return Some(self.out.fail(denied(&denial))),
-                command = channels.commands.recv() => match command? {
+                command = channels.commands.recv() => match *command? {
                     Command::Credit(credit) => self.out.grant(credit),
                     Command::Commit(_) => {
                         let detail = "the subscription has no group, so it cannot commit";

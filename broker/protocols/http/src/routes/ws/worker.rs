@@ -91,7 +91,7 @@ impl Worker {
         self.receiving = None;
         // A client may acknowledge and close at once. Its records must not return because their locks expired first.
         while let Ok(command) = channels.commands.try_recv() {
-            if let Command::Acknowledge(request) = command {
+            if let Command::Acknowledge(request) = *command {
                 self.acknowledge(*request);
             }
         }
@@ -119,7 +119,7 @@ impl Worker {
                     }
                     permit.send(channels.delivery(std::mem::take(&mut self.ready)));
                 }
-                command = channels.commands.recv(), if takes_commands => match command? {
+                command = channels.commands.recv(), if takes_commands => match *command? {
                     Command::Credit(credit) => self.credit.add(credit),
                     Command::Acknowledge(request) => self.acknowledge(*request),
                     Command::Commit(_) => {
