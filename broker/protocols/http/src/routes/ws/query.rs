@@ -55,7 +55,7 @@ async fn run(
         return Some(queue.fail(quota_exceeded(&exceeded)));
     }
     // The start may wait for writers, and the session must not wait for it with its commands. Its future is large, so it is freed.
-    let mut starting = Box::pin(QueryLines::start(queries, who, *request, FieldsIn::Json));
+    let mut starting = Box::pin(async move { QueryLines::start(queries, who, *request, FieldsIn::Json).await });
     let started = loop {
         tokio::select! {
             started = &mut starting => break started,
@@ -91,6 +91,7 @@ async fn run(
                 if has_ended {
                     return None;
                 }
+                queue.free_sent_chunk();
             }
         }
     }
@@ -131,6 +132,14 @@ impl LineQueue {
     /// Whether the line `end` was taken.
     fn has_ended(&self) -> bool {
         self.is_empty() && self.chunk.iter().next_back().is_some_and(|(line_type, _)| line_type == SqlLineType::End)
+    }
+
+    /// Frees the chunk if all its lines are sent. The next chunk may come much later.
+    fn free_sent_chunk(&mut self) {
+        if self.is_empty() {
+            self.chunk = SqlChunk::default();
+            self.next = 0;
+        }
     }
 
     fn has_frame(&self) -> bool {
