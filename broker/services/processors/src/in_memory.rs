@@ -221,9 +221,9 @@ impl MemoryRun {
             };
         }
         let moment = self.moment();
-        let Some(operator) = &mut self.operator else { return Ok(RunStep::Ended) };
+        let Some(operator) = &mut self.operator else { return Ok(self.end_round()) };
         if !has_work && !operator.state.lock().prepare(&|index| self.inputs[index].is_open(), moment.time) {
-            return Ok(RunStep::Ended);
+            return Ok(self.end_round());
         }
         let state = operator.state.clone();
         let tally = self.tally.clone();
@@ -248,6 +248,18 @@ impl MemoryRun {
         }
         operator.causes = causes;
         Ok(RunStep::Gave(Vec::new()))
+    }
+
+    /// Frees the spare room of the lists. A node has up to 100,000 runs that wait for their next round.
+    fn end_round(&mut self) -> RunStep {
+        self.inputs.shrink_to_fit();
+        self.inputs.iter_mut().for_each(|input| input.batches.shrink_to_fit());
+        if let Some(operator) = &mut self.operator {
+            operator.results.shrink_to_fit();
+            operator.causes = Vec::new();
+            operator.state.lock().queues.shrink_to_fit();
+        }
+        RunStep::Ended
     }
 
     /// Groups need all records anyway, and a read that ends inside a stored batch makes the next one read that batch again.

@@ -48,6 +48,11 @@ impl InputQueues {
         self.queued_bytes.push(0);
     }
 
+    pub(super) fn shrink_to_fit(&mut self) {
+        self.queues.shrink_to_fit();
+        self.queued_bytes.shrink_to_fit();
+    }
+
     pub(super) fn ahead_ms(&self, input: usize) -> i64 {
         self.queues[input].ahead_ms
     }

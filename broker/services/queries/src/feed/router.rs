@@ -221,6 +221,10 @@ impl Router {
             }
         }
         routes.iter().for_each(|route| _ = wanted.remove(&(partition, route.offset)));
+        if wanted.is_empty() {
+            // A set that has become empty keeps its last node.
+            *wanted = WantedOffsets::new();
+        }
         routes.iter().for_each(|route| viewer.release(partition, route, seat, &mut self.by_key));
         (next > offsets.start).then_some((records, next))
     }

@@ -117,6 +117,7 @@ impl Sources {
         self.sources[source].is_open = true;
         let parts = readers.into_iter().map(PartitionPart::new);
         self.parts.extend(parts.map(|part| Part { source, kind: PartKind::Partition(part) }));
+        self.parts.shrink_to_fit();
     }
 
     /// The partitions of a source that have no part.
