@@ -23,7 +23,7 @@ pub(crate) struct Steps {
     /// Whether the last slice was short enough for the calling thread.
     was_brief: bool,
     /// Whose quota its modules wait for. None without modules, and in a dry run, which would keep its place meanwhile.
-    payer: Option<ModuleUser>,
+    payer: Option<Box<ModuleUser>>,
 }
 
 impl Steps {
@@ -47,7 +47,7 @@ impl Steps {
             versions,
             size,
             was_brief: true,
-            payer: (has_modules && !is_dry_run).then(|| user.clone()),
+            payer: (has_modules && !is_dry_run).then(|| Box::new(user.clone())),
         })
     }
 

@@ -18,7 +18,7 @@ const ALL: Range<Offset> = Offset(0)..Offset(u64::MAX);
 pub(crate) struct Tally {
     pub(crate) counts: Counts,
     /// Only for a dry run.
-    pub(crate) trace: Option<Trace>,
+    pub(crate) trace: Option<Box<Trace>>,
     /// For each input that has had records, where the last ones came from.
     partitions: Vec<Option<(TopicName, PartitionIndex)>>,
 }
@@ -77,7 +77,7 @@ impl Cause {
 
 impl Tally {
     pub(super) fn new(is_dry_run: bool) -> Self {
-        Self { counts: Counts::default(), trace: is_dry_run.then(Trace::default), partitions: Vec::new() }
+        Self { counts: Counts::default(), trace: is_dry_run.then(Box::default), partitions: Vec::new() }
     }
 
     pub(super) fn note_partition(&mut self, input: usize, partition: (TopicName, PartitionIndex)) {

@@ -49,8 +49,8 @@ enum OperatorModule {
 pub(crate) struct LoadedAggregator {
     source: AggregatorSource,
     who: Principal,
-    version: Option<(Arc<dyn ModuleVersion>, ModuleUser)>,
-    trial: Option<Trial>,
+    version: Option<(Arc<dyn ModuleVersion>, Box<ModuleUser>)>,
+    trial: Option<Box<Trial>>,
     /// The aggregator of a plan, once it is created. It gathers the expressions that fail.
     sql: Arc<OnceLock<Arc<SqlAggregator>>>,
     over: Arc<OnceLock<Arc<OverRows>>>,
@@ -101,8 +101,9 @@ impl AggregatorSource {
             let number = digest.and_then(|digest| engine.image().modules.get(&module.name)?.number_of(digest));
             module.version = number.or(module.version);
             let version = engine.load_module(&module).await.map_err(|error| format!("module {module}: {error}"))?;
-            loaded.trial = user.trial(named, &*version).await.map_err(|error| format!("module {module}: {error}"))?;
-            loaded.version = Some((version, user.clone()));
+            let trial = user.trial(named, &*version).await.map_err(|error| format!("module {module}: {error}"))?;
+            loaded.trial = trial.map(Box::new);
+            loaded.version = Some((version, Box::new(user.clone())));
         }
         Ok(loaded)
     }
@@ -189,7 +190,9 @@ impl LoadedAggregator {
     /// Why the module cannot be used now.
     pub(crate) fn create(&self) -> Result<Arc<dyn Aggregator>, String> {
         let module = self.source.module.as_ref().zip(self.version()).map(|(module, version)| {
-            module.create(&**version, self.trial.as_ref()).map_err(|error| format!("module {}: {error}", module.name()))
+            module
+                .create(&**version, self.trial.as_deref())
+                .map_err(|error| format!("module {}: {error}", module.name()))
         });
         Ok(match (&self.source.plan, module.transpose()?) {
             (Some(SqlPlan::Over(plan)), _) => self.over.get_or_init(|| Arc::new(OverRows::new(plan.clone()))).clone(),
