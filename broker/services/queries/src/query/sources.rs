@@ -53,7 +53,7 @@ pub(super) struct Sources {
     pub(super) keyless: u64,
     /// Offsets that were damaged, or removed before they were read.
     lost: u64,
-    writer_lag: Option<WriterLag>,
+    writer_lag: Option<Box<WriterLag>>,
 }
 
 /// What is the same for all sources of a query.

@@ -109,7 +109,7 @@ impl Sources {
             Ok(pending) => Some((began, pending)),
             Err(lag) => {
                 // The warning names the first writer that was behind.
-                self.writer_lag.get_or_insert(lag);
+                self.writer_lag.get_or_insert_with(|| Box::new(lag));
                 None
             }
         }
