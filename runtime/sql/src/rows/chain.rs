@@ -162,7 +162,7 @@ impl RowChain {
             None => chain.open(),
         }
         if let Some((column, pattern)) = chain.find_time(row.timestamp.as_deref(), row.timestamp_format.as_deref())? {
-            chain.reader.time = Some((chain.load_time(&column, pattern.is_some()), pattern));
+            chain.reader.time = Some((Box::new(chain.load_time(&column, pattern.is_some())), pattern));
         }
         Ok(chain)
     }

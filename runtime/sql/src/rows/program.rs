@@ -46,7 +46,7 @@ pub(super) struct Reader {
     /// Whether the member `payload` is read with the `schema` beside it.
     pub(super) decodes_payload: bool,
     pub(super) fields: Fields,
-    pub(super) time: Option<(Load, Option<TimePattern>)>,
+    pub(super) time: Option<(Box<Load>, Option<TimePattern>)>,
 }
 
 /// A column that is read from the record.
