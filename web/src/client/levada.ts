@@ -44,8 +44,8 @@ abstract class Connection {
   /** Counts the calls of `close`, so that a response is ignored if its connection was closed meanwhile. */
   #closes = 0;
   #subscribed = false;
-  /** Whether the socket has got another ticket since it was opened. */
-  #hasRenewed = false;
+  /** The last ticket that the socket has got after it was opened. */
+  #renewedTicket?: string;
   #unhandled = 0;
   #failures = 0;
   #refusals = 0;
@@ -111,7 +111,7 @@ abstract class Connection {
 
   #open(ticket?: string) {
     const address = addressOf(this.#options, 'ws');
-    this.#hasRenewed = false;
+    this.#renewedTicket = undefined;
     // Unlike a query, a protocol does not appear in the logs of proxies.
     const protocols = ticket ? ['levada.v1', `levada.token.${ticket}`] : ['levada.v1'];
     const socket = new WebSocket(address.replace(/^http/, 'ws'), protocols);
@@ -157,7 +157,7 @@ abstract class Connection {
   }
 
   #renew(token: string) {
-    this.#hasRenewed = true;
+    this.#renewedTicket = token;
     this.#socket?.send(JSON.stringify({ type: 'authenticate', token }));
   }
 
@@ -176,10 +176,13 @@ abstract class Connection {
   }
 
   #fail(problem: Problem) {
-    // A new ticket ends a query whose parameters have changed. The next connection runs the new query.
-    const isReplaced = problem.status === 403 && this.#hasRenewed;
+    // A renewed ticket ends a query whose parameters have changed. If the cause is a lost permission, the 403 comes again.
+    if (problem.status === 403 && this.#renewedTicket) {
+      this.close();
+      return this.#open(this.#renewedTicket);
+    }
     const needsTicket = problem.status === 401 && this.#options.ticket;
-    if (problem.retryable || isReplaced || needsTicket || this.canStartAgain(problem)) this.#reconnect();
+    if (problem.retryable || needsTicket || this.canStartAgain(problem)) this.#reconnect();
     else this.#end(problem);
   }
 
