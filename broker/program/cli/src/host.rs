@@ -1,9 +1,10 @@
 //! Opens the module host. It compiles modules in a separate process, which is this program with a hidden command.
 
-use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::{fs, io};
 
 use clap::Args;
 use levada_host::{Compiler, CompilerPriority, Host, HostOptions, ModuleTimeLimits};
@@ -109,6 +110,12 @@ pub(crate) fn open(data_dir: &Path, limits: &Limits) -> Result<Arc<dyn ModuleHos
     Ok(Arc::new(host))
 }
 
+/// In an emulator such as valgrind, [`RUNNING_PROGRAM`] is the emulator's file, although the link has this program's name.
 fn own_program() -> io::Result<PathBuf> {
-    if Path::new(RUNNING_PROGRAM).exists() { Ok(RUNNING_PROGRAM.into()) } else { std::env::current_exe() }
+    let Ok(running) = fs::metadata(RUNNING_PROGRAM) else {
+        return std::env::current_exe();
+    };
+    let named = std::env::current_exe()?;
+    let is_emulated = fs::metadata(&named).is_ok_and(|file| file.ino() != running.ino());
+    Ok(if is_emulated { named } else { RUNNING_PROGRAM.into() })
 }

@@ -4,6 +4,7 @@
 
 mod cluster;
 mod http;
+mod instructions;
 mod measuring;
 mod modules;
 mod scale;
@@ -11,7 +12,7 @@ mod store;
 mod streams;
 mod viewers;
 
-const SUBJECTS: [(&str, fn()); 7] = [
+const SUBJECTS: [(&str, fn()); 8] = [
     ("http", http::run),
     ("streams", streams::run),
     ("modules", modules::run),
@@ -19,6 +20,7 @@ const SUBJECTS: [(&str, fn()); 7] = [
     ("scale", scale::run),
     ("store", store::run),
     ("viewers", viewers::run),
+    ("instructions", instructions::run),
 ];
 
 fn main() {

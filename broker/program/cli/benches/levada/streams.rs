@@ -7,8 +7,8 @@
 //! another build of the program.
 
 pub(crate) mod cases;
-mod modules;
-mod sql;
+pub(crate) mod modules;
+pub(crate) mod sql;
 mod sql_latency;
 mod state;
 

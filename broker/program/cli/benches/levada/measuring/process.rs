@@ -17,6 +17,8 @@ pub(crate) struct Server {
     child: Child,
     /// The port it listens on.
     pub(crate) port: u16,
+    /// What it printed when it was ready.
+    pub(crate) first_line: String,
     /// Seconds from its start until it said that it is ready.
     pub(crate) ready_seconds: f64,
 }
@@ -44,7 +46,11 @@ impl Server {
         let mut output = BufReader::new(child.stdout.take().expect("it was asked for"));
         output.read_line(&mut line).expect("the server says its port");
         let port = port(&line).unwrap_or_else(|| panic!("the server said {line:?} instead of its port"));
-        Self { child, port, ready_seconds: start.elapsed().as_secs_f64() }
+        Self { child, port, first_line: line, ready_seconds: start.elapsed().as_secs_f64() }
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
     }
 
     /// Processor time so far, of all its threads.

@@ -14,7 +14,7 @@ use crate::measuring::process::program;
 /// About one gap in 400 between the orders of a customer is this long.
 const SILENCE_MS: u64 = 30_000;
 
-const JAVASCRIPT: Language = Language {
+pub(crate) const JAVASCRIPT: Language = Language {
     name: "js",
     file: "module.js",
     sum: "import { aggregator as made } from './levada/levada.js';
@@ -58,7 +58,7 @@ Module, Stateful = stateful(handle, fields=[])",
 };
 
 /// A language of `levada module new`, with the code of two modules.
-struct Language {
+pub(crate) struct Language {
     name: &'static str,
     /// The file of a project that has the code.
     file: &'static str,
@@ -133,7 +133,7 @@ fn alerts(values: &[String]) -> u64 {
 impl Language {
     /// The module of a new project, whose code `source` replaces.
     #[expect(clippy::disallowed_methods, reason = "not a file of the broker")]
-    fn build(&self, dir: &Path, world: &str, source: Option<&str>) -> Vec<u8> {
+    pub(crate) fn build(&self, dir: &Path, world: &str, source: Option<&str>) -> Vec<u8> {
         let mut new = program();
         new.args(["module", "new", "m", "--world", world, "--lang", self.name, "--output", "json", "--dir"]).arg(dir);
         let project: Value = serde_json::from_slice(&new.output().expect("it runs").stdout).expect("a project");

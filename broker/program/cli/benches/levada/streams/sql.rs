@@ -17,8 +17,8 @@ const FIELDS: &str = "customer STRING, shop STRING, time BIGINT, amount BIGINT";
 const PAID: &str = "SELECT i.id AS id, i.customer AS customer, p.amount AS amount";
 
 /// The statements for a persistent query, with the names that the processors of all measurements have.
-struct Persistent {
-    create: String,
+pub(crate) struct Persistent {
+    pub(crate) create: String,
     drop: String,
 }
 
@@ -35,9 +35,13 @@ pub(crate) fn select(setting: &Setting<'_>) {
 pub(crate) fn aggregate(setting: &Setting<'_>) {
     let loaded = with_orders(&Setting { records: setting.records / 2, ..*setting });
     let count = json!({ "group_by": { "json": "/customer" }, "aggregate": { "count": {} } });
-    let query =
-        Persistent::new("TABLE", "SELECT customer, COUNT(*) AS n, SUM(amount) AS total FROM orders GROUP BY customer");
-    compare(&loaded, "SQL: COUNT and SUM, 10,000 keys", &query, ("built-in count", &count), loaded.values.len() as u64);
+    compare(
+        &loaded,
+        "SQL: COUNT and SUM, 10,000 keys",
+        &totals(),
+        ("built-in count", &count),
+        loaded.values.len() as u64,
+    );
 }
 
 /// Each order has one customer, and each invoice one payment. The rates count the records of both sides.
@@ -139,8 +143,12 @@ impl Persistent {
 /// A broker with the stream `orders`.
 pub(crate) fn with_orders(setting: &Setting<'_>) -> Loaded {
     let loaded = Loaded::new(setting);
-    run(&loaded.broker, &format!("CREATE STREAM orders (id STRING, {FIELDS}) WITH (KAFKA_TOPIC='in')"));
+    declare_orders(&loaded.broker);
     loaded
+}
+
+pub(crate) fn declare_orders(broker: &Broker) {
+    run(broker, &format!("CREATE STREAM orders (id STRING, {FIELDS}) WITH (KAFKA_TOPIC='in')"));
 }
 
 /// Runs statements that return no rows.
@@ -159,12 +167,16 @@ fn to_total(row: &Value) -> Option<(&str, (u64, u64))> {
     Some((row["customer"].as_str()?, (row["n"].as_u64()?, row["total"].as_u64()?)))
 }
 
-fn stream_join() -> Persistent {
+pub(crate) fn totals() -> Persistent {
+    Persistent::new("TABLE", "SELECT customer, COUNT(*) AS n, SUM(amount) AS total FROM orders GROUP BY customer")
+}
+
+pub(crate) fn stream_join() -> Persistent {
     Persistent::new("STREAM", &format!("{PAID} FROM invoices i JOIN payments p WITHIN 10 SECONDS ON i.id = p.id"))
 }
 
 /// Two topics, each as a stream and as a table.
-fn declare_pairs(broker: &Broker) {
+pub(crate) fn declare_pairs(broker: &Broker) {
     for name in ["invoice", "payment"] {
         run(broker, &format!("CREATE STREAM {name}s (id STRING KEY, {FIELDS})"));
         run(
@@ -174,7 +186,7 @@ fn declare_pairs(broker: &Broker) {
     }
 }
 
-fn store_pairs(broker: &Broker, values: &[String]) {
+pub(crate) fn store_pairs(broker: &Broker, values: &[String]) {
     store_by_id(broker, "invoices", values);
     store_by_id(broker, "payments", values);
 }
