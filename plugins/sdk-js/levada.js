@@ -107,7 +107,7 @@ export function filter(options) {
 export function transform(options) {
   return transformModule(options, (records, config, call) => {
     const verdicts = records.map((record) => options.transform(record, config, call));
-    return { tag: 'each', val: JSON.stringify(verdicts) };
+    return { tag: 'each', val: toJson(verdicts) };
   });
 }
 
@@ -180,13 +180,13 @@ export function stateful(options) {
   const handle = (json, timeMs, seed) =>
     run((config) => {
       const call = { timeMs: Number(timeMs), seed: BigInt(seed) };
-      return JSON.stringify(JSON.parse(json).map((event) => reaction(options.handle(event, config, call) ?? NO_CHANGE)));
+      return toJson(JSON.parse(json).map((event) => reaction(options.handle(event, config, call) ?? NO_CHANGE)));
     }, String(seed), json);
   const migrate = (fromVersion, json) =>
     run((config) => {
       if (fromVersion === (options.stateVersion ?? 0)) return json;
       if (!options.migrate) unsupported();
-      return JSON.stringify(JSON.parse(json).map((old) => {
+      return toJson(JSON.parse(json).map((old) => {
         const state = options.migrate(fromVersion, old, config);
         if (state === undefined || state === null) throw new Error(`migrate returned ${state}, but must return the new state`);
         return checkedState(state);
@@ -231,9 +231,33 @@ function reaction(result) {
 
 function checkedState(state) {
   if (typeof state === 'number' && state - state !== 0) throw new Error(`the state is ${state}, but must be JSON`);
-  const kind = state?.constructor;
-  if (kind === Map || kind === Set || kind === Promise) throw new Error(`the state is a ${kind.name}, but must be JSON`);
   return state;
+}
+
+// JSON.stringify writes these as {}, at any depth. It asks each object for `toJSON`, so a getter finds them without a search. The getter
+// fails only within `toJson`: a module may write them with a replacer, or give them a `toJSON`.
+let isWritingResult = false;
+for (const kind of [Set, Map, WeakSet, WeakMap, Promise, RegExp, ArrayBuffer].filter((kind) => !('toJSON' in kind.prototype))) {
+  Object.defineProperty(kind.prototype, 'toJSON', {
+    configurable: true,
+    get() {
+      if (!isWritingResult) return undefined;
+      throw new Error(`a state or a result has a value of type ${kind.name}, but must be JSON; use an array or an object`);
+    },
+    set(value) {
+      Object.defineProperty(this, 'toJSON', { value, writable: true, configurable: true });
+    },
+  });
+}
+
+// The JSON of what a module has returned.
+function toJson(result) {
+  isWritingResult = true;
+  try {
+    return JSON.stringify(result);
+  } finally {
+    isWritingResult = false;
+  }
 }
 
 // Records and groups read their parts only on demand, so `{ ...record }` would copy none. A step that takes the group, or a module that
@@ -591,7 +615,7 @@ function answerGroups({ bytes, view, textAt, count, start, Group, parsed }, answ
 
 // Returns the JSON of a value, or undefined if the group has no row. A finite number stays one, which is much faster.
 function answerOf(value) {
-  return typeof value === 'number' && value - value === 0 ? value : JSON.stringify(value);
+  return typeof value === 'number' && value - value === 0 ? value : toJson(value);
 }
 
 const NOT_ASCII = /[^\0-\x7f]/;

@@ -40,12 +40,28 @@ test('what JSON would silently change is an error', () => {
   for (const timer of [NaN, Infinity, new Date('never'), '1000', true, {}, 2 ** 53]) {
     assert.throws(() => resultOf({ timer }), failure(/^the timer is .*, but must be a Date or milliseconds/), String(timer));
   }
-  for (const state of [NaN, -Infinity, new Set(), new Map(), Promise.resolve()]) {
+  for (const state of [NaN, -Infinity]) {
     assert.throws(() => resultOf({ state }), failure(/^the state is .*, but must be JSON/), String(state));
   }
   for (const result of [Promise.resolve({}), [{ value: 1 }], 'drop', false]) {
     assert.throws(() => resultOf(result), failure(/^handle returned .*, but must return/), String(result));
   }
+});
+
+test('what JSON would write as {} is an error at any depth of a state or an output', () => {
+  for (const value of [new Set([1]), new Map(), new WeakSet(), Promise.resolve(), /a/, new (class extends Map {})()]) {
+    for (const result of [{ state: value }, { state: { seen: [value] } }, { emit: [{ value: { value } }] }]) {
+      assert.throws(() => resultOf(result), failure(/has a value of type \w+, but must be JSON/), String(value));
+    }
+  }
+  assert.throws(() => migrate(started({ stateVersion: 2, migrate: () => ({ seen: new Set() }) }), 1, [0]), failure(/type Set/));
+});
+
+test('a module can write a Set with its own toJSON or replacer', () => {
+  const own = Object.assign(new Set([1]), { toJSON: () => [1] });
+  const replaced = () => JSON.stringify(new Set([2]), (_, value) => (value instanceof Set ? [...value] : value));
+  const [result] = handle(started({ handle: () => ({ state: [own, replaced()] }) }), [{ key: 'a', time: 1 }]);
+  assert.deepEqual(result, { state: [[1], '[2]'] });
 });
 
 test('an async function is rejected when the module is created, in every world', () => {
