@@ -29,7 +29,7 @@ pub(crate) struct InstanceSlot(Arc<Budget>);
 pub(crate) struct BudgetExhausted;
 
 /// The module version and config that an idle instance has.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(crate) struct InstanceKey {
     /// The number that a version has while it is loaded.
     pub(crate) version: u64,
@@ -85,11 +85,18 @@ fn reserve(counter: &AtomicUsize, amount: usize, max: usize) -> Result<(), Budge
         .map_err(|_| BudgetExhausted)
 }
 
+impl InstanceKey {
+    /// A config with rules has up to a megabyte, and each call looks for its instance. So the addresses are compared first.
+    fn is_same(&self, other: &Self) -> bool {
+        self.version == other.version && (Arc::ptr_eq(&self.config, &other.config) || self.config == other.config)
+    }
+}
+
 impl IdleInstances {
     /// Removes and returns the most recently used instance with this key: its memory is most likely in the CPU's caches.
     pub(crate) fn take(&self, key: &InstanceKey) -> Option<Instance> {
         let mut instances = self.instances.lock();
-        let at = instances.iter().rposition(|(own, _)| own == key)?;
+        let at = instances.iter().rposition(|(own, _)| own.is_same(key))?;
         instances.remove(at).map(|(_, instance)| instance)
     }
 
@@ -108,11 +115,11 @@ impl IdleInstances {
         oldest.is_some()
     }
 
-    /// Ends the instances of a version.
-    pub(crate) fn end_version(&self, version: u64) {
+    /// Ends the instances whose key passes a test.
+    pub(crate) fn end_where(&self, is_unused: impl Fn(&InstanceKey) -> bool) {
         let mut instances = self.instances.lock();
         let all = std::mem::take(&mut *instances).into_iter();
-        let (ended, rest): (VecDeque<_>, VecDeque<_>) = all.partition(|(key, _)| key.version == version);
+        let (ended, rest): (VecDeque<_>, VecDeque<_>) = all.partition(|(key, _)| is_unused(key));
         *instances = rest;
         drop(instances);
         drop(ended);

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use levada_converter::module_config;
 use levada_extension::{ModuleBusy, ModuleConfigError, ModuleDigest, ModuleLoadError, StopCause};
-use levada_model::limits::{MODULE_CONFIG_BYTES_MAX, MODULE_REASON_BYTES_MAX};
+use levada_model::limits::MODULE_REASON_BYTES_MAX;
 use parking_lot::Mutex;
 
 use crate::compiler::{Task, TaskError};
@@ -29,10 +29,6 @@ impl Schema {
 
     /// Checks a config. If the check does not end in time, this is the module's error.
     pub(crate) fn check(&self, host: &Inner, config: &str) -> Result<(), ModuleConfigError> {
-        if config.len() > MODULE_CONFIG_BYTES_MAX {
-            let detail = format!("it has {} bytes; at most {MODULE_CONFIG_BYTES_MAX} are allowed", config.len());
-            return Err(ModuleConfigError::Schema { detail });
-        }
         let Some(schema) = &self.text else { return module_config::parse(config).map(drop).map_err(schema_error) };
         let digest = ModuleDigest::of(config.as_bytes());
         if let Some(known) = self.checked.lock().get(&digest) {

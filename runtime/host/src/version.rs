@@ -204,6 +204,10 @@ impl ModuleVersion for Version {
         self.extension(ModuleWorld::Stateful, config).map(stateful::stateful)
     }
 
+    fn end_instances(&self, config: &str) {
+        self.host.idle.end_where(|key| key.version == self.number && *key.config == *config);
+    }
+
     fn dry_run(&self) -> Result<Arc<dyn ModuleVersion>, ModuleLoadError> {
         let pre = self.host.load_metered(self.description.digest)?;
         Ok(self.with_template(self.host.template(pre, Meter::Instructions)))
@@ -220,7 +224,7 @@ impl ModuleVersion for Version {
 
 impl Drop for Version {
     fn drop(&mut self) {
-        self.host.idle.end_version(self.number);
+        self.host.idle.end_where(|key| key.version == self.number);
     }
 }
 

@@ -80,8 +80,8 @@ pub use processors::{
     ProcessorLogLine, ProcessorOutput, ProcessorOver, ProcessorQuery, ProcessorRank, ProcessorReset, ProcessorRow,
     ProcessorSink, ProcessorSource, ProcessorState, ProcessorStateful, ProcessorStep, ProcessorTable, ProcessorTask,
     ProcessorTime, ProcessorWindow, RecordPartWord, RecordWord, ResetProcessor, RowDifference, RowFormat, RowKindWord,
-    SelectStep, SessionWindow, SinkKeyWord, SinkRow, SinkSchema, SlidingWindow, SqlAggregate, StateEntry, StatePage,
-    TaskStandby, TaskWaiting, ThenWord, TransformStep, TumblingWindow, ValueFormatWord, WindowBoundWord,
+    RulesByTopic, SelectStep, SessionWindow, SinkKeyWord, SinkRow, SinkSchema, SlidingWindow, SqlAggregate, StateEntry,
+    StatePage, TaskStandby, TaskWaiting, ThenWord, TransformStep, TumblingWindow, ValueFormatWord, WindowBoundWord,
     WindowExplanation,
 };
 pub use queues::{

@@ -16,7 +16,7 @@ pub use aggregation::{
 };
 pub use document::{
     FilterStep, GuaranteeWord, MapStep, OnError, ProcessorDocument, ProcessorSink, ProcessorSource, ProcessorStep,
-    ProcessorTime, RecordWord, ThenWord, TransformStep,
+    ProcessorTime, RecordWord, RulesByTopic, ThenWord, TransformStep,
 };
 pub use dry_run::{DryRunFailure, DryRunLogLine, DryRunProcessor, ProcessorDryRun, RowDifference};
 pub use joins::{JoinKindWord, JoinSide, ProcessorJoin, WindowBoundWord};

@@ -173,6 +173,9 @@ pub trait ModuleVersion: Send + Sync {
     /// If the module is not stateful, or rejects the config.
     fn stateful(&self, config: &str) -> Result<Arc<dyn Stateful>, ModuleConfigError>;
 
+    /// Ends the idle instances that have this config, to free their memory. A later call with the config starts a new instance.
+    fn end_instances(&self, _config: &str) {}
+
     /// A copy of the module for one dry run. It has its own new instances, log and statistics, and counts instructions. A call
     /// that can be divided fails with [`Deadline`](crate::StopCause::Deadline) if it has so many that one record may be too slow. The
     /// same calls have the same results, logs and instructions on every machine, unless they are near a time limit. Drop it after the

@@ -323,6 +323,10 @@ pub const MODULE_COUNTERS_MAX: usize = 64;
 pub const MODULE_COUNTER_NAME_BYTES_MAX: usize = 64;
 /// Longest config of a module, as JSON text.
 pub const MODULE_CONFIG_BYTES_MAX: usize = 64 << 10;
+/// Most bytes of the current rules in a `rules_topic`: their keys and values together. A module gets them besides its config.
+pub const MODULE_RULES_BYTES_MAX: usize = 1 << 20;
+/// Most memory for the rules while a processor reads a `rules_topic`. Rules that later records delete count until they are deleted.
+pub const MODULE_RULES_READ_BYTES_MAX: usize = 16 << 20;
 /// Longest schema of a module's config.
 pub const MODULE_SCHEMA_BYTES_MAX: usize = 64 << 10;
 /// Most records that a transform may emit for one record, or a stateful module for one event.

@@ -135,6 +135,9 @@ pub struct StatefulSpec {
     pub module: ModuleRef,
     /// Its config as JSON text.
     pub config: String,
+    /// The topic with its rules. The config then has the member `rules`, without any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rules_topic: Option<TopicName>,
     /// The clock of its timers. The state depends on it.
     pub clock: Clock,
     /// How long a timer waits for earlier records, in stream time.

@@ -128,6 +128,15 @@ pub enum ProcessorStep {
         /// Its config as JSON text.
         config: String,
     },
+    /// A module with rules from a topic. It is no field of `Transform`, because older nodes ignore unknown fields there.
+    TransformWithRules {
+        /// Which.
+        module: ModuleRef,
+        /// Its config as JSON text. It has the member `rules`, without any.
+        config: String,
+        /// The topic with its rules.
+        rules_topic: TopicName,
+    },
     /// Filters rows and computes columns with SQL. It has the step's object as JSON text.
     Select(String),
     /// Adds the result of a module to each row, as a column.
@@ -341,11 +350,21 @@ impl ProcessorSpec {
         })
     }
 
+    /// The topics with the rules of its modules, each once.
+    #[must_use]
+    pub fn rules_topics(&self) -> BTreeSet<&TopicName> {
+        let of_stateful = self.stateful().and_then(|stateful| stateful.rules_topic.as_ref());
+        self.all_steps().filter_map(ProcessorStep::rules_topic).chain(of_stateful).collect()
+    }
+
     fn transforms(&self) -> impl Iterator<Item = (&ModuleRef, &str)> {
+        self.all_steps().filter_map(ProcessorStep::module)
+    }
+
+    fn all_steps(&self) -> impl Iterator<Item = &ProcessorStep> {
         let of_inputs = self.sql.inputs.iter().flat_map(|input| &input.steps);
         let after = self.sql.after.iter().flat_map(|after| &after.steps);
-        let steps = of_inputs.chain(self.join_steps().into_iter().flatten()).chain(&self.steps).chain(after);
-        steps.filter_map(ProcessorStep::module)
+        of_inputs.chain(self.join_steps().into_iter().flatten()).chain(&self.steps).chain(after)
     }
 }
 
@@ -354,8 +373,16 @@ impl ProcessorStep {
     #[must_use]
     pub fn module(&self) -> Option<(&ModuleRef, &str)> {
         match self {
-            Self::Transform { module, config } | Self::Call { module, config, .. } => Some((module, config)),
+            Self::Transform { module, config }
+            | Self::TransformWithRules { module, config, .. }
+            | Self::Call { module, config, .. } => Some((module, config)),
             Self::Filter { .. } | Self::Map { .. } | Self::Rekey(_) | Self::Select(_) => None,
         }
+    }
+
+    /// The topic with the rules of its module.
+    #[must_use]
+    pub fn rules_topic(&self) -> Option<&TopicName> {
+        if let Self::TransformWithRules { rules_topic, .. } = self { Some(rules_topic) } else { None }
     }
 }

@@ -98,6 +98,11 @@ impl<E: FromModule + ?Sized> Extension<E> {
         &self.module
     }
 
+    /// The config, as JSON text.
+    pub fn config(&self) -> &str {
+        &self.config
+    }
+
     /// Checks whether the active version has this extension point and accepts the config. Returns its digest. During a trial, the
     /// previous version must do so too, except for a read.
     #[boxed]
@@ -108,6 +113,12 @@ impl<E: FromModule + ?Sized> Extension<E> {
         work: ModuleWork,
     ) -> Result<ModuleDigest, ModuleError> {
         let version = modules.version(&self.module).await?;
+        // Not in the host: the rules of a processor's module make its config longer.
+        if self.config.len() > limits::MODULE_CONFIG_BYTES_MAX {
+            let detail =
+                format!("it has {} bytes; at most {} are allowed", self.config.len(), limits::MODULE_CONFIG_BYTES_MAX);
+            return Err(config_error(self.module.clone(), ModuleConfigError::Schema { detail }));
+        }
         let digest = version.describe().digest;
         let user = modules.user(who, Arc::default()).of_config(self.config_hash);
         let trial = match work {

@@ -7,6 +7,7 @@ mod history;
 mod module;
 mod processor;
 mod report;
+mod rules;
 mod slots;
 mod types;
 

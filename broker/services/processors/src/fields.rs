@@ -12,6 +12,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::parts::to_text;
+use crate::rules_config::with_empty_rules;
 
 /// JSON pointers into a document, each with what is wrong there.
 pub(crate) type WrongFields = Vec<(String, String)>;
@@ -45,6 +46,20 @@ impl Errors {
         self.value_of(pointer, ModuleRef::new(name))
     }
 
+    /// The config of the module at a pointer, with its rules topic. With such a topic, the config gets empty rules.
+    pub(crate) fn config(
+        &mut self,
+        pointer: &str,
+        config: Option<&RawValue>,
+        rules_topic: Option<&str>,
+    ) -> Option<(String, Option<TopicName>)> {
+        let config = config_text(config);
+        let Some(rules_topic) = rules_topic else { return Some((config, None)) };
+        let rules_topic = self.topic(&format!("{pointer}/rules_topic"), rules_topic);
+        let config = self.value_of(&format!("{pointer}/config"), with_empty_rules(&config));
+        Some((config?, Some(rules_topic?)))
+    }
+
     /// Checks the name of a source or an output. The name of a source is its topic by default, so all follow the rule for topics.
     pub(crate) fn check_name(&mut self, pointer: &str, name: &str) {
         if TopicName::new(name).is_err() {
@@ -67,10 +82,14 @@ impl Errors {
             Read::Filter(filter) => self.filter(&format!("{pointer}/filter"), filter)?,
             Read::Map(step) => map(step),
             Read::Rekey(key) => ProcessorStep::Rekey(key_pointers(key)),
-            Read::Transform(step) => ProcessorStep::Transform {
-                module: self.module(&format!("{pointer}/transform/module"), &step.module)?,
-                config: config_text(step.config.as_deref()),
-            },
+            Read::Transform(step) => {
+                let at = format!("{pointer}/transform");
+                let module = self.module(&format!("{at}/module"), &step.module)?;
+                match self.config(&at, step.config.as_deref(), step.rules_topic.as_deref())? {
+                    (config, None) => ProcessorStep::Transform { module, config },
+                    (config, Some(rules_topic)) => ProcessorStep::TransformWithRules { module, config, rules_topic },
+                }
+            }
             Read::Select(step) => ProcessorStep::Select(to_text(&step)),
             Read::Call(step) => ProcessorStep::Call {
                 module: self.module(&format!("{pointer}/call/module"), &step.module)?,

@@ -14,6 +14,7 @@ mod error;
 mod fields;
 mod kinds;
 mod parts;
+mod rules_config;
 mod stats;
 mod stored_queries;
 mod task_error;

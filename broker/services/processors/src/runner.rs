@@ -23,7 +23,7 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 
 use crate::definition::{Definition, TaskId};
-use crate::document::permissions::{describe_cycle, source_topics, why_denied};
+use crate::document::permissions::{describe_cycle, read_topics, why_denied};
 use crate::registry::control::Control;
 use crate::registry::processors::Processors;
 use crate::registry::runner_notices::{Notice, NotifyRunner};
@@ -299,7 +299,7 @@ impl Runner {
 
     fn log(&self, level: LogLevel, message: &str) {
         if let Some(processors) = self.processors.upgrade() {
-            let topics = self.current.as_ref().map(|current| source_topics(&current.image.spec));
+            let topics = self.current.as_ref().map(|current| read_topics(&current.image.spec));
             self.control.log.write(processors.engine.now(), level, message, topics);
         }
     }

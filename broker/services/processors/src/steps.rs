@@ -12,6 +12,7 @@ pub(crate) mod outcome;
 pub(crate) mod pipeline;
 pub(crate) mod regrouped;
 pub(crate) mod routes;
+pub(crate) mod rules;
 pub(crate) mod scan;
 pub(crate) mod slices;
 pub(crate) mod stored_records;

@@ -123,7 +123,14 @@ pub struct ProcessorDocument {
     #[serde(default, deserialize_with = "time", skip_serializing_if = "Option::is_none")]
     #[schema(ignore)]
     pub until: Option<i64>,
+    /// Only in dry runs: changes of the rules to try.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(ignore, value_type = Option<Value>)]
+    pub rules: Option<RulesByTopic>,
 }
+
+/// For each rules topic, keys with their JSON values. The value `null` deletes a rule.
+pub type RulesByTopic = BTreeMap<String, BTreeMap<String, Option<Box<RawValue>>>>;
 
 /// A topic to read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -264,6 +271,11 @@ pub struct TransformStep {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub config: Option<Box<RawValue>>,
+    /// A compacted topic with at most 1 MiB of current rules. The module gets their keys and JSON values as the member `rules` of
+    /// its config. The steps of a webhook have no rules.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub rules_topic: Option<String>,
 }
 
 /// The topic for the results. The key of a record selects its partition; for rows of an aggregate, the group key does.

@@ -27,6 +27,10 @@ pub struct DryRunProcessor {
     /// 1970, or a date as text.
     #[schema(nullable = false, value_type = Option<Value>)]
     pub until: Option<Box<RawValue>>,
+    /// Changes of the rules to try, such as `{"fraud.rules":{"limit":500,"old":null}}`: for each `rules_topic`, keys with their
+    /// new values; `null` deletes a rule. The run is compared with one that has today's rules, so this excludes `compare_with`.
+    #[schema(nullable = false, value_type = Option<Object>)]
+    pub rules: Option<Box<RawValue>>,
 }
 
 /// The result of a dry run of a processor.
@@ -35,7 +39,7 @@ pub struct ProcessorDryRun {
     /// Number of records that were read.
     pub records_in: u64,
     /// The records for the sink and the outputs. Each has the `topic` that would get it, and the partition and offset of the
-    /// record that it was made from. With `compare_with`: only those that differ.
+    /// record that it was made from. With `compare_with` or `rules`: only those that differ.
     #[schema(value_type = Vec<ReadRecord>)]
     pub rows: Vec<Box<RawValue>>,
     /// Records and timers that failed.
@@ -48,7 +52,7 @@ pub struct ProcessorDryRun {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub warning: Option<String>,
-    /// Only with `compare_with`: the rows that differ. Of an aggregate, the last rows of each key and window are compared.
+    /// Only with `compare_with` or `rules`: the rows that differ. Of an aggregate, the last rows of each key and window are compared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub differences: Option<Vec<RowDifference>>,
@@ -82,7 +86,7 @@ pub struct RowDifference {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<ReadRecord>)]
     pub row: Option<Box<RawValue>>,
-    /// The row of `compare_with`; absent if it writes none.
+    /// The row of `compare_with`, or with today's rules; absent if it writes none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<ReadRecord>)]
     pub compared: Option<Box<RawValue>>,

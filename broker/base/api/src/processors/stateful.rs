@@ -20,6 +20,11 @@ pub struct ProcessorStateful {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, value_type = Option<Object>)]
     pub config: Option<Box<RawValue>>,
+    /// A compacted topic with at most 1 MiB of current rules. The module gets their keys and JSON values as the member `rules` of
+    /// its config.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub rules_topic: Option<String>,
     /// The clock of its timers; `event` if it is absent.
     #[serde(default)]
     pub clock: ClockWord,

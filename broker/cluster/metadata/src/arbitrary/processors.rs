@@ -53,6 +53,7 @@ impl Draw<'_> {
             kind = OperatorKind::Stateful(StatefulSpec {
                 module: module.clone(),
                 config: self.text(),
+                rules_topic: None,
                 clock: Clock::Event,
                 grace_ms: 0,
                 ttl_ms: self.maybe(|_| 1),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use levada_access::{Subject, SubjectKind};
+use levada_api::RulesByTopic;
 use levada_engine::{Forecast, Lag};
 use levada_extension::LogPage;
 use levada_metadata::{Image, ProcessorSpec, StartPosition, StateLayout};
@@ -291,8 +292,13 @@ impl ProcessorService {
             return Err(ProcessorError::Closing);
         }
         self.processors.check(who, &spec).await?;
+        let mut changed_rules = RulesByTopic::new();
         let compared = match compare_with {
             None => None,
+            Some(CompareWith::RulesBefore(changes)) => {
+                changed_rules = changes;
+                Some(spec.clone())
+            }
             Some(CompareWith::Document(other)) => Some(*other),
             Some(CompareWith::Active(name)) => {
                 self.authorize_processor(who, Operation::Read, &name).await?;
@@ -316,6 +322,7 @@ impl ProcessorService {
             &spec,
             Span { from, max_records, until },
             compared.as_ref(),
+            changed_rules,
         )
         .await?;
         Ok(ProcessorDryRun {

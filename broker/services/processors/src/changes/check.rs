@@ -31,6 +31,8 @@ use crate::steps::pipeline::Pipeline;
 const INTERNAL: &str = "it is the broker's own topic";
 const OLDER_NODE: &str = "a node of the cluster does not know this yet: upgrade all nodes first";
 const CYCLE: &str = "it is also a source, so the processor would read its own records again and again";
+const RULES_ONLY_FOR_PROCESSORS: &str =
+    "only the modules of a processor have rules: run this step in a processor, and deliver the records of its sink";
 
 /// Checks that a document is valid, and that everything in it exists. Returns the active versions of its modules. A dry run needs
 /// no permission for the outputs, so they count as existing if `who` may not see them. So does `new_topic`, which is created together
@@ -51,6 +53,11 @@ pub(crate) async fn check(
     }
     if spec.sql.schema_field.is_some()
         && let Some(node) = engine.image().nodes.first_below(RELEASE_4_LEVEL)
+    {
+        return Err(ProcessorError::OlderNode(node));
+    }
+    if !spec.rules_topics().is_empty()
+        && let Some(node) = engine.image().nodes.first_below(RELEASE_5_LEVEL)
     {
         return Err(ProcessorError::OlderNode(node));
     }
@@ -84,6 +91,7 @@ pub(crate) async fn check(
         sql::reject_payloads(spec, &mut wrong);
     }
     check_topics(engine, who, spec, new_topic, &mut wrong);
+    check_rules_topics(engine, spec, &mut wrong);
     sql::check_sink_schemas(engine, who, spec, &mut wrong).await;
     let checked = check_modules(engine, who, spec, &mut wrong).await?;
     if wrong.is_empty() { Ok(checked) } else { Err(ProcessorError::Document(wrong)) }
@@ -96,6 +104,7 @@ pub(crate) async fn check_steps(
     spec: &ProcessorSpec,
 ) -> Result<Vec<(ModuleRef, ModuleDigest)>, ProcessorError> {
     let mut wrong = check_values(spec);
+    wrong.extend(rules_fields(spec).into_iter().map(|(at, _)| (at, RULES_ONLY_FOR_PROCESSORS.to_owned())));
     if wrong.is_empty() {
         let spec = spec.clone();
         wrong.extend(run_for(who, CpuWork::Parse, usize::MAX, move || Pipeline::check(&spec)).await.err());
@@ -105,8 +114,8 @@ pub(crate) async fn check_steps(
 }
 
 fn names_unknown_topic(engine: &EngineHandle, spec: &ProcessorSpec) -> bool {
-    let mut topics = spec.sources.iter().map(|source| &source.topic).chain(spec.sinks()).chain(spec.late_topic());
-    topics.any(|topic| engine.topic(topic).is_none())
+    let topics = spec.sources.iter().map(|source| &source.topic).chain(spec.sinks()).chain(spec.late_topic());
+    topics.chain(spec.rules_topics()).any(|topic| engine.topic(topic).is_none())
 }
 
 fn check_topics(
@@ -150,6 +159,31 @@ fn check_topics(
         Then::DeadLetter(Some(_)) | Then::Skip | Then::Pause => None,
     };
     wrong.extend(letters.map(|detail| ("/on_error/topic".to_owned(), detail)));
+}
+
+fn check_rules_topics(engine: &EngineHandle, spec: &ProcessorSpec, wrong: &mut WrongFields) {
+    for (at, name) in rules_fields(spec) {
+        let detail = match engine.topic(name) {
+            _ if name.is_internal() => INTERNAL.to_owned(),
+            // Its next records would wait for its own open transaction.
+            _ if spec.outputs().contains(name) => {
+                "the processor also writes it: write the rules in another processor".to_owned()
+            }
+            None => format!("there is no topic {name}"),
+            Some(topic) if topic.state().config.cleanup.compact => continue,
+            Some(_) => format!("retention would delete the rules in {name}: set its cleanup.policy to compact"),
+        };
+        wrong.push((at, detail));
+    }
+}
+
+/// The fields that name a rules topic, each with its JSON pointer.
+fn rules_fields(spec: &ProcessorSpec) -> Vec<(String, &TopicName)> {
+    let steps = all_steps(spec).into_iter();
+    let of_steps = steps.filter_map(|(at, step)| Some((format!("{at}/transform/rules_topic"), step.rules_topic()?)));
+    let of_stateful =
+        spec.stateful().and_then(|it| Some(("/stateful/rules_topic".to_owned(), it.rules_topic.as_ref()?)));
+    of_steps.chain(of_stateful).collect()
 }
 
 /// Why a processor that reads `sources` cannot write to this topic.
@@ -319,7 +353,10 @@ fn check_values(spec: &ProcessorSpec) -> WrongFields {
             ProcessorStep::Filter { pointer, .. } => check_pointer(&format!("{at}/filter/json"), pointer, &mut wrong),
             ProcessorStep::Map { pick, set } => check_map(&format!("{at}/map"), pick.as_deref(), set, &mut wrong),
             ProcessorStep::Rekey(key) => check_key(&format!("{at}/rekey/json"), key, &mut wrong),
-            ProcessorStep::Transform { .. } | ProcessorStep::Select(_) | ProcessorStep::Call { .. } => {}
+            ProcessorStep::Transform { .. }
+            | ProcessorStep::TransformWithRules { .. }
+            | ProcessorStep::Select(_)
+            | ProcessorStep::Call { .. } => {}
         }
     }
     if let Some(operator) = &spec.operator {

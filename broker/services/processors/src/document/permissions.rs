@@ -14,9 +14,9 @@ use crate::error::ProcessorError;
 /// Checks one operation of a principal.
 type Check<'a> = &'a dyn Fn(Operation, Resource<'_>) -> Result<(), Denied>;
 
-/// Checks the permission to read the sources.
+/// Checks the permission to read the sources and the rules.
 pub(crate) fn check_sources(spec: &ProcessorSpec, check: Check<'_>) -> Result<(), Denied> {
-    source_topics(spec).iter().try_for_each(|topic| check(Operation::Read, Resource::Topic(topic)))
+    read_topics(spec).iter().try_for_each(|topic| check(Operation::Read, Resource::Topic(topic)))
 }
 
 /// Checks the permissions to run a document without storing anything.
@@ -76,10 +76,15 @@ pub(crate) fn describe_cycle(engine: &EngineHandle, who: &Principal, cycle: &Cyc
 
 /// The owner of a processor, as the user of its modules.
 pub(crate) fn module_user(engine: &EngineHandle, processor: &ProcessorImage) -> ModuleUser {
-    engine.module_user(&engine.owner(&processor.owner), source_topics(&processor.spec))
+    engine.module_user(&engine.owner(&processor.owner), read_topics(&processor.spec))
 }
 
-/// The topics whose records a processor sees.
+/// The topics that a processor's log, state and errors may quote: its sources and its rules topics.
+pub(crate) fn read_topics(spec: &ProcessorSpec) -> Arc<[TopicName]> {
+    source_topics(spec).iter().chain(spec.rules_topics()).cloned().collect()
+}
+
+/// The topics whose records a processor processes.
 pub(crate) fn source_topics(spec: &ProcessorSpec) -> Arc<[TopicName]> {
     match &spec.sql.query {
         Some(query) => query.topics.iter().cloned().collect(),

@@ -1,5 +1,5 @@
 //! Explains a window: it reads the records between the window's offsets again, lists those that belong to it, and computes its
-//! value once more. It uses the present steps and modules, so the values can differ after a change of them.
+//! value once more. It uses the present steps, modules and rules, so the values can differ after a change of them.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use levada_model::{ModuleDigest, ModuleName, Offset, Principal, ProcessorName, T
 use levada_streams::{Calls, ProcessError, Recomputation, StateQuery};
 
 use super::history::History;
+use super::rules::RunRules;
 use super::slots::DryRunSlots;
 use super::types::Explanation;
 use crate::error::ProcessorError;
@@ -49,13 +50,13 @@ pub(crate) async fn explain_window(
     if image.spec.modules().next().is_some() {
         user.check_quota()?;
     }
+    let spec = RunRules::read(engine, who, &[&*image.spec]).await?.put_into(&image.spec).await?;
     let from = window_start;
     let to = window_start;
     let limit = limits::EXPLAINED_RECORDS_MAX;
     let query = StateQuery { key: Some(key.clone()), from, to, limit, ..StateQuery::default() };
     let mut found = processors.find_windows(name, query).await?;
-    let (Some((note, needs_merge)), Some(operator_plan)) =
-        (found.commit, OperatorPlan::new(&image.spec, user.clone())?)
+    let (Some((note, needs_merge)), Some(operator_plan)) = (found.commit, OperatorPlan::new(&spec, user.clone())?)
     else {
         return Err(ProcessorError::Stateless(name.clone()));
     };
@@ -90,7 +91,7 @@ pub(crate) async fn explain_window(
 
     let pipeline = match history.topic.name().is_internal() {
         true => Pipeline::regrouped(&operator_plan.spec, &operator_plan.properties),
-        false => Pipeline::new(&image.spec, history.topic.name()),
+        false => Pipeline::new(&spec, history.topic.name()),
     };
     let steps = Steps::new(engine, &user, Arc::new(pipeline?), true).await?;
     let aggregator = load_aggregator(engine, &operator_plan, note.aggregator(), true).await?;

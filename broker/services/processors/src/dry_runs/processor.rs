@@ -2,6 +2,7 @@
 //! as a new processor has tasks, and they get the records in the order in which a regroup task writes them. So the same records are
 //! late. `idle_ms` has no effect here, and the wall clock does not jump to the present: only records and `until` move stream time.
 
+use levada_api::RulesByTopic;
 use levada_engine::{EngineHandle, FetchError, ModuleUser};
 use levada_metadata::{ProcessorSpec, StartPosition};
 use levada_model::limits::{
@@ -12,6 +13,7 @@ use levada_threads::{CpuWork, run_for};
 
 use super::history::History;
 use super::report::Report;
+use super::rules::RunRules;
 use super::types::ProcessorDryRun;
 use crate::error::ProcessorError;
 use crate::in_memory::{DRY_RUN_MOMENT, MemoryRun, RunError, RunMode, RunStep};
@@ -32,7 +34,7 @@ pub(crate) struct Span {
     pub(crate) until: Option<Timestamp>,
 }
 
-/// Runs a document that was checked. A document to compare with gets the same records.
+/// Runs a document that was checked. A document to compare with gets the same records, and today's rules without the changes.
 pub(crate) async fn dry_run_processor(
     engine: &EngineHandle,
     slices: &Slices,
@@ -40,18 +42,25 @@ pub(crate) async fn dry_run_processor(
     spec: &ProcessorSpec,
     Span { from, max_records, until }: Span,
     compared: Option<&ProcessorSpec>,
+    changed_rules: RulesByTopic,
 ) -> Result<ProcessorDryRun, ProcessorError> {
     let specs: Vec<_> = [spec].into_iter().chain(compared).collect();
     let user = &engine.dry_run_user(who);
     if specs.iter().any(|spec| spec.modules().next().is_some()) {
         user.check_quota()?;
     }
+    let rules = RunRules::read(engine, who, &specs).await?;
+    let compared = match compared {
+        Some(compared) => Some(rules.put_into(compared).await?),
+        None => None,
+    };
+    let spec = &rules.changed(changed_rules).await?.put_into(spec).await?;
     let mut max_records = max_records.min(DRY_RUN_RECORDS_MAX);
     let mut truncated = false;
     loop {
         let histories = read_sources(engine, who, &specs, from, max_records).await.map_err(fetch_error)?;
         let report = run_document((engine, slices), user, spec, &histories, until).await?;
-        let Some(compared) = compared else { return check_until(until, &[&report]).map(|()| report.result) };
+        let Some(compared) = &compared else { return check_until(until, &[&report]).map(|()| report.result) };
         let other = run_document((engine, slices), user, compared, &histories, until).await?;
         check_until(until, &[&report, &other])?;
         if !report.result.truncated && !other.result.truncated {

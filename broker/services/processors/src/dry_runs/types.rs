@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_api::{DryRunFailure, ExplainedRecord};
+use levada_api::{DryRunFailure, ExplainedRecord, RulesByTopic};
 use levada_extension::{LogLevel, LogLine, ModuleCallError, ModuleWorld, Verdict};
 use levada_metadata::{ProcessorSpec, StartPosition};
 use levada_model::{
@@ -190,6 +190,8 @@ pub enum CompareWith {
     Active(ProcessorName),
     /// This one.
     Document(Box<ProcessorSpec>),
+    /// The same document with today's rules. The document that is tried has these changes of its rules.
+    RulesBefore(RulesByTopic),
 }
 
 /// The records and modules that made the value of a window.

@@ -14,7 +14,7 @@ use super::plan::{Companions, CompiledOperator, Function, Grouping, Kind, KindFi
 use super::properties::{
     FailingUnit, OperatorInput, OperatorProperties, ResultMeaning, Routing, StreamTime, TimeUse, Wording,
 };
-use crate::fields::{Errors, WrongFields, check_ms, config_text};
+use crate::fields::{Errors, WrongFields, check_ms};
 use crate::parts::InvalidDocument;
 
 pub(super) struct Stateful<'a> {
@@ -35,15 +35,18 @@ impl KindField for ProcessorStateful {
     fn convert(&self, document: &ProcessorDocument, errors: &mut Errors) -> Option<OperatorKind> {
         check_combination(document, self, errors);
         let module = errors.module("/stateful/module", &self.module);
+        let config = errors.config("/stateful", self.config.as_deref(), self.rules_topic.as_deref());
         let mut outputs = Vec::new();
         for (name, output) in &self.outputs {
             let at = format!("/stateful/outputs/{}", pointer_token(name));
             errors.check_name(&at, name);
             outputs.extend(errors.topic(&format!("{at}/topic"), &output.topic).map(|topic| (name.clone(), topic)));
         }
+        let (config, rules_topic) = config?;
         Some(OperatorKind::Stateful(StatefulSpec {
             module: module?,
-            config: config_text(self.config.as_deref()),
+            config,
+            rules_topic,
             clock: match self.clock {
                 ClockWord::Event => Clock::Event,
                 ClockWord::Wall => Clock::Wall,

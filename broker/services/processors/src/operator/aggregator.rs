@@ -8,7 +8,7 @@ use levada_extension::{
     Aggregator, ModuleConfigError, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, NativeAggregator,
     Stateful, StatefulAggregator, TopicAliases,
 };
-use levada_metadata::OperatorKind;
+use levada_metadata::{OperatorKind, StatefulSpec};
 use levada_model::{ModuleRef, Principal};
 use levada_replication::RELEASE_4_LEVEL;
 use levada_sql::{AggregatePlan, Fault, OverPlan, OverRows, SqlAggregator};
@@ -17,6 +17,7 @@ use crate::kinds::plan::Function;
 use crate::steps::counts::Counts;
 use crate::steps::findings::WarningRule;
 use crate::steps::outcome::{Locate, Output};
+use crate::steps::rules::{ModuleRules, RulesError, WithRules};
 use crate::steps::slices::Slices;
 
 /// What an aggregator is made of.
@@ -27,6 +28,8 @@ pub(crate) struct AggregatorSource {
     /// For final rows of sliding windows: the one that replaces it when all nodes can read its accumulators.
     exact: Option<Arc<dyn Aggregator>>,
     module: Option<Arc<OperatorModule>>,
+    /// Only a stateful module has rules.
+    rules: Option<Arc<ModuleRules<dyn Stateful>>>,
     plan: Option<SqlPlan>,
 }
 
@@ -51,6 +54,7 @@ pub(crate) struct LoadedAggregator {
     who: Principal,
     version: Option<(Arc<dyn ModuleVersion>, Box<ModuleUser>)>,
     trial: Option<Box<Trial>>,
+    with_rules: Option<Arc<WithRules<dyn Stateful>>>,
     /// The aggregator of a plan, once it is created. It gathers the expressions that fail.
     sql: Arc<OnceLock<Arc<SqlAggregator>>>,
     over: Arc<OnceLock<Arc<OverRows>>>,
@@ -58,7 +62,8 @@ pub(crate) struct LoadedAggregator {
 
 impl AggregatorSource {
     pub(crate) fn new(kind: &OperatorKind, function: Function) -> Self {
-        let mut source = Self { native: NativeAggregator::Count.build(), exact: None, module: None, plan: None };
+        let mut source =
+            Self { native: NativeAggregator::Count.build(), exact: None, module: None, rules: None, plan: None };
         let mut aliases = None;
         match function {
             Function::None | Function::Module => (),
@@ -71,6 +76,9 @@ impl AggregatorSource {
             Function::Over(plan) => source.plan = Some(SqlPlan::Over(plan)),
         }
         source.module = kind.module().map(|(module, config)| Arc::new(OperatorModule::new(module, config, aliases)));
+        if let OperatorKind::Stateful(StatefulSpec { module, config, rules_topic: Some(topic), .. }) = kind {
+            source.rules = Some(Arc::new(ModuleRules::new(module, config, topic)));
+        }
         source
     }
 
@@ -90,6 +98,7 @@ impl AggregatorSource {
             who: user.who().clone(),
             version: None,
             trial: None,
+            with_rules: None,
             sql: Arc::default(),
             over: Arc::default(),
         };
@@ -156,11 +165,12 @@ impl OperatorModule {
         &self,
         version: &dyn ModuleVersion,
         trial: Option<&Trial>,
+        with_rules: Option<&WithRules<dyn Stateful>>,
     ) -> Result<Arc<dyn Aggregator>, ModuleConfigError> {
         match self {
             Self::Aggregator(extension) => extension.create(version),
             Self::Stateful(extension, names) => Ok(Arc::new(StatefulAggregator {
-                module: extension.create_on_trial(version, trial)?,
+                module: with_rules.map_or(extension, |it| &it.extension).create_on_trial(version, trial)?,
                 names: names.clone(),
             })),
         }
@@ -171,6 +181,14 @@ impl LoadedAggregator {
     /// The version of its module.
     pub(crate) fn version(&self) -> Option<&Arc<dyn ModuleVersion>> {
         self.version.as_ref().map(|(version, _)| version)
+    }
+
+    /// The same with the current rules of its module. Before this call they are empty, which is enough to read or test the state.
+    pub(crate) async fn with_current_rules(mut self, engine: &EngineHandle) -> Result<Self, RulesError> {
+        if let (Some(rules), Some((version, user))) = (&self.source.rules, &self.version) {
+            self.with_rules = Some(Box::pin(rules.current(engine, user, version, self.trial.as_deref())).await?);
+        }
+        Ok(self)
     }
 
     /// The same with separate instances of its module. Blocks.
@@ -191,7 +209,7 @@ impl LoadedAggregator {
     pub(crate) fn create(&self) -> Result<Arc<dyn Aggregator>, String> {
         let module = self.source.module.as_ref().zip(self.version()).map(|(module, version)| {
             module
-                .create(&**version, self.trial.as_deref())
+                .create(&**version, self.trial.as_deref(), self.with_rules.as_deref())
                 .map_err(|error| format!("module {}: {error}", module.name()))
         });
         Ok(match (&self.source.plan, module.transpose()?) {

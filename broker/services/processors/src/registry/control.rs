@@ -34,6 +34,8 @@ pub(crate) struct Control {
     pub(crate) failed_elsewhere: Mutex<Option<(Definition, Failure)>>,
     /// The operator tasks of this node that have not checked the groups of their first batch yet.
     pub(crate) unchecked: WatchedValue<BTreeSet<PartitionIndex>>,
+    /// For each task of this node whose rules cannot be used, by its first partition: the reason.
+    pub(crate) rules_faults: Mutex<BTreeMap<PartitionKey, String>>,
     pub(crate) log: LineLog,
 }
 
@@ -59,12 +61,18 @@ impl Control {
             stores: WatchedValue::new(None),
             failed_elsewhere: Mutex::default(),
             unchecked: WatchedValue::default(),
+            rules_faults: Mutex::default(),
             log: LineLog::default(),
         }
     }
 
+    /// A processor whose tasks wait for mended rules counts as failed, like one whose owner lacks a permission.
     pub(crate) fn state(&self) -> ProcessorState {
-        self.status.read(|status| status.state.clone())
+        let state = self.status.read(|status| status.state.clone());
+        match (state, self.rules_faults.lock().values().next()) {
+            (ProcessorState::Running, Some(reason)) => ProcessorState::Failed { reason: reason.clone(), at: None },
+            (state, _) => state,
+        }
     }
 
     /// Why tasks start later.

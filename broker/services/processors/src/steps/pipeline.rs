@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_engine::{Decoder, EngineHandle, ModuleUser, TimeSlice, Trial};
+use levada_engine::{Decoder, EngineHandle, ModuleUser, TimeSlice};
 use levada_extension::{CallBatch, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork};
 use levada_model::{ModuleRef, Offset, run_while};
 use levada_sql::AggregatePlan;
@@ -22,8 +22,9 @@ use super::decoding::Decoding;
 use super::input::Input;
 use super::keys::Keying;
 use super::outcome::{BatchOutcome, Rejection, StepError};
+use super::rules::RulesError;
 use super::slices::{BATCH_TIME, SliceSize, Slices, work_clock};
-use branch::{Branch, ModuleStep, Stage, note_times};
+use branch::{Branch, ModuleStep, Stage, StepSetup, note_times};
 pub(crate) use build::steps_at;
 
 /// After this time, the steps of SQL give up on a batch of several records. It is then processed in parts.
@@ -43,7 +44,7 @@ pub(crate) struct Pipeline {
 #[derive(Clone)]
 pub(crate) struct Versions {
     steps: Vec<Arc<dyn ModuleVersion>>,
-    trials: Vec<Option<Trial>>,
+    setups: Vec<StepSetup>,
     user: ModuleUser,
     engine: EngineHandle,
     /// The schemas of one batch; see [`Pipeline::with_schemas`].
@@ -98,23 +99,38 @@ impl Pipeline {
         self.modules().map(|step| step.extension.module()).zip(&versions.steps)
     }
 
-    /// The active versions of the modules.
+    /// The active versions of the modules, with their current rules. A caller reads its records first, so that they see all older
+    /// rules.
     ///
     /// # Errors
     /// Why one cannot be used now.
     pub(crate) async fn versions(&self, engine: &EngineHandle, user: &ModuleUser) -> Result<Arc<Versions>, String> {
+        self.load(engine, user).await.map(Arc::new).map_err(RulesError::into_wait_reason)
+    }
+
+    /// Checks that the modules accept their current rules.
+    pub(crate) async fn check_rules(&self, engine: &EngineHandle, user: &ModuleUser) -> Result<(), RulesError> {
+        self.load(engine, user).await.map(drop)
+    }
+
+    async fn load(&self, engine: &EngineHandle, user: &ModuleUser) -> Result<Versions, RulesError> {
         let steps = Vec::new();
-        let trials = Vec::new();
-        let mut versions = Versions { steps, trials, user: user.clone(), engine: engine.clone(), decoder: None };
+        let setups = Vec::new();
+        let mut versions = Versions { steps, setups, user: user.clone(), engine: engine.clone(), decoder: None };
         for step in self.modules() {
             let module = step.extension.module();
-            let version = engine.load_module(module).await.map_err(|error| format!("module {module}: {error}"))?;
-            versions
-                .trials
-                .push(user.trial(module, &*version).await.map_err(|error| format!("module {module}: {error}"))?);
+            let version = engine.load_module(module).await;
+            let version = version.map_err(|error| RulesError::Busy(format!("module {module}: {error}")))?;
+            let trial = user.trial(module, &*version).await;
+            let trial = trial.map_err(|error| RulesError::Busy(format!("module {module}: {error}")))?;
+            let with_rules = match &step.rules {
+                Some(rules) => Some(Box::pin(rules.current(engine, user, &version, trial.as_ref())).await?),
+                None => None,
+            };
+            versions.setups.push(StepSetup { trial, with_rules });
             versions.steps.push(version);
         }
-        Ok(Arc::new(versions))
+        Ok(versions)
     }
 
     /// The same versions, with the schemas that the records of a batch have.
@@ -253,7 +269,8 @@ impl Pipeline {
     fn judge_slice(&self, versions: &Versions, batch: CallBatch) -> StepResult {
         let cpu = || versions.steps.first().map_or(Duration::ZERO, |version| version.thread_cpu());
         let all = batch.record_count();
-        let first_records = self.modules().map(|step| step.extension.first_call_records()).min().unwrap_or(all);
+        let steps = self.modules().zip(&versions.setups);
+        let first_records = steps.map(|(step, setup)| step.configured(setup).first_call_records()).min().unwrap_or(all);
         let mut slice = TimeSlice::new(&cpu, batch, first_records);
         let mut done = BatchOutcome::new(self.step_count());
         let mut records = 0;
@@ -299,8 +316,7 @@ impl Pipeline {
 
     fn judge_branches(&self, versions: &Versions, batch: CallBatch) -> Result<BatchOutcome, StepError> {
         let (last, others) = self.branches.split_last().expect("a pipeline has a branch");
-        let mut versions =
-            versions.steps.iter().zip(&versions.trials).map(|(version, trial)| (&**version, trial.as_ref()));
+        let mut versions = versions.steps.iter().map(|version| &**version).zip(&versions.setups);
         let mut earlier = Vec::new();
         for branch in others {
             let own: Vec<_> = versions.by_ref().take(branch.modules().count()).collect();
@@ -344,7 +360,7 @@ impl Versions {
         let versions = self.steps.iter().map(|version| engine.dry_run_version(&**version));
         Ok(Arc::new(Self {
             steps: versions.collect::<Result<_, _>>()?,
-            trials: vec![None; self.steps.len()],
+            setups: self.setups.iter().map(|setup| StepSetup { trial: None, ..setup.clone() }).collect(),
             ..self.clone()
         }))
     }

@@ -166,7 +166,7 @@ fn origins(task: &Task, batch: &Batch, outputs: &[&Output]) -> Origins {
         ProcessorStep::Filter { .. } | ProcessorStep::Rekey(_) => false,
         ProcessorStep::Map { .. } => copies_fields(step),
         ProcessorStep::Select(text) => !from_text::<SelectStep>(text).is_some_and(|select| keeps_places(&select)),
-        ProcessorStep::Transform { .. } | ProcessorStep::Call { .. } => true,
+        ProcessorStep::Transform { .. } | ProcessorStep::TransformWithRules { .. } | ProcessorStep::Call { .. } => true,
     });
     Origins::Records { all: outputs.iter().map(|output| inputs.get(&output.offset).cloned()).collect(), may_move }
 }

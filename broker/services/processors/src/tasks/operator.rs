@@ -42,6 +42,7 @@ use crate::state::commit_note::UsedModule;
 use crate::state::stores::{OperatorState, StateGuard, Store};
 use crate::steps::outcome::{BatchOutcome, Output, Rejection};
 use crate::steps::regrouped::partition_of;
+use crate::steps::rules::RulesError;
 use crate::steps::slices::{BATCH_TIME, SliceSize, work_clock};
 use crate::task_error::Halt;
 use crate::types::ProcessorWaiting;
@@ -175,6 +176,11 @@ impl Work for OperatorTask {
         self.store.commit(task, processors, &self.modules).await?;
         self.delete_read_records(&task.sources[0], processors).await;
         Ok(())
+    }
+
+    async fn check_rules(&mut self, processors: &Processors) -> Result<(), RulesError> {
+        self.load_with_rules(processors).await?;
+        self.operator_plan.after.check_rules(&processors.engine, &self.operator_plan.user).await
     }
 
     async fn close(&mut self, _: &mut Task) {
@@ -508,7 +514,12 @@ impl OperatorTask {
     }
 
     async fn load(&self, processors: &Processors) -> Result<LoadedAggregator, Halt> {
-        self.operator_plan.load(&processors.engine, self.digest).await.map_err(Halt::Backoff)
+        self.load_with_rules(processors).await.map_err(|error| Halt::Backoff(error.into_wait_reason()))
+    }
+
+    async fn load_with_rules(&self, processors: &Processors) -> Result<LoadedAggregator, RulesError> {
+        let aggregator = self.operator_plan.load(&processors.engine, self.digest).await.map_err(RulesError::Busy)?;
+        aggregator.with_current_rules(&processors.engine).await
     }
 }
 

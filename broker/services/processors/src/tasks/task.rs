@@ -9,6 +9,7 @@ mod bisection;
 mod commit_pace;
 pub(crate) mod commit_session;
 mod read_ahead;
+mod rules_check;
 pub(crate) mod source;
 pub(crate) mod stage_rows;
 
@@ -29,13 +30,14 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::definition::Definition;
-use crate::document::permissions::source_topics;
+use crate::document::permissions::read_topics;
 use crate::document::wording::in_words_of;
 use crate::registry::batch_places::{BatchPermit, BatchPermits};
 use crate::registry::control::Control;
 use crate::registry::processors::Processors;
 use crate::state::positions::{Position, committed_counts};
 use crate::steps::findings::{Findings, Warning, WarningRule};
+use crate::steps::rules::RulesError;
 use crate::task_error::{Halt, TaskEnd};
 use crate::types::ProcessorWaiting;
 use commit_pace::CommitPace;
@@ -87,6 +89,11 @@ pub(crate) trait Work {
     /// Commits the work, and reports it.
     async fn commit(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt>;
 
+    /// Checks that the modules after the steps accept their current rules.
+    async fn check_rules(&mut self, _: &Processors) -> Result<(), RulesError> {
+        Ok(())
+    }
+
     /// Follows each `open`, when the task ends or starts again. Forgets what is not committed.
     async fn close(&mut self, task: &mut Task) {
         task.sources.iter().for_each(|source| source.progress.lock().position = None);
@@ -116,12 +123,15 @@ pub(crate) struct Task {
     pace: CommitPace,
     /// From the end of a wait until the commit of the records that have ended it, with the number of turns that may still pass.
     expected_commit: Option<(ExpectedCommit, u32)>,
+    /// None if no module of the processor has rules.
+    next_rules_check: Option<Instant>,
 }
 
 impl Task {
     pub(crate) fn new(plan: Arc<Plan>, sources: Vec<Source>) -> Self {
         let pace = CommitPace::new(Duration::from_millis(plan.spec.commit_interval_ms));
-        Self { plan, sources, session: CommitSession::default(), pace, expected_commit: None }
+        let next_rules_check = (!plan.spec.rules_topics().is_empty()).then(Instant::now);
+        Self { plan, sources, session: CommitSession::default(), pace, expected_commit: None, next_rules_check }
     }
 
     /// Runs until it is stopped or cannot continue.
@@ -156,6 +166,7 @@ impl Task {
             }
         };
         self.set_waiting(None);
+        self.report_rules(None);
         end
     }
 
@@ -247,7 +258,13 @@ impl Task {
         self.pace.take_change();
         self.check_topics()?;
         let processors = self.plan.processors.upgrade().ok_or(Halt::Shutdown)?;
-        work.open(self, &processors).await?;
+        if let Err(halt) = work.open(self, &processors).await {
+            // A migration of the state needs the rules.
+            if matches!(halt, Halt::Backoff(_)) {
+                self.check_rules(work, &processors).await?;
+            }
+            return Err(halt);
+        }
         drop(processors);
         self.refresh_sources().await?;
         let mut backoff = BACKOFF;
@@ -326,7 +343,10 @@ impl Task {
         let turn = match checked
             .and_then(|()| Ok(self.plan.sinks().try_for_each(|sink| processors.engine.check_disks(sink))?))
         {
-            Ok(()) => work.take_turn(self, processors).await,
+            Ok(()) => match self.check_rules(work, processors).await {
+                Ok(()) => work.take_turn(self, processors).await,
+                Err(halt) => Err(halt),
+            },
             Err(halt) => Err(halt),
         };
         if self.session.has_work() || self.sources.iter().any(|source| source.has_changed(&processors.engine)) {
@@ -464,6 +484,7 @@ impl Task {
             () = self.session.commit_wanted() => {}
             () = self.plan.stopped() => {}
             () = reached(self.pace.next_commit()) => {}
+            () = reached(self.next_rules_check) => {}
             () = reached(wait_max.map(|wait| Instant::now() + wait)) => {}
         }
     }
@@ -504,7 +525,7 @@ impl Plan {
     pub(crate) fn log(&self, level: LogLevel, message: &str) {
         if let Some(processors) = self.processors.upgrade() {
             let message = in_words_of(&self.spec, message);
-            self.control.log.write(processors.engine.now(), level, &message, Some(source_topics(&self.spec)));
+            self.control.log.write(processors.engine.now(), level, &message, Some(read_topics(&self.spec)));
         }
     }
 

@@ -2,7 +2,7 @@
 
 use axum::extract::{FromRequest, Request};
 use levada_api::media::JSON;
-use levada_api::{ErrorCode, Problem, ProcessorDocument, strict};
+use levada_api::{ErrorCode, Problem, ProcessorDocument, RulesByTopic, strict};
 use levada_model::Timestamp;
 use levada_processors::{ProcessorSpec, to_spec};
 use serde_json::value::RawValue;
@@ -22,6 +22,7 @@ pub(super) struct Document {
     pub(super) max_records: Option<u64>,
     pub(super) compare_with: Option<Box<RawValue>>,
     pub(super) until: Option<Timestamp>,
+    pub(super) rules: Option<RulesByTopic>,
 }
 
 impl Document {
@@ -32,10 +33,12 @@ impl Document {
             ("/max_records", self.max_records.is_some()),
             ("/compare_with", self.compare_with.is_some()),
             ("/until", self.until.is_some()),
+            ("/rules", self.rules.is_some()),
         ];
         match options.into_iter().find(|(_, is_present)| *is_present) {
             Some((pointer, _)) => {
-                Err(problems::invalid_field(pointer, "only a dry run has this field; a source has a start"))
+                let instead = if pointer == "/rules" { "a module has a rules_topic" } else { "a source has a start" };
+                Err(problems::invalid_field(pointer, format!("only a dry run has this field; {instead}")))
             }
             None => Ok(self.spec),
         }
@@ -57,7 +60,7 @@ impl FromRequest<AppState> for DocumentBody {
 /// Removes the options of a dry run from the expected fields in the error for an unknown field.
 pub(super) fn without_option_names(mut problem: Problem) -> Problem {
     for detail in problem.errors.iter_mut().map(|error| &mut error.detail).chain([&mut problem.detail]) {
-        *detail = detail.replace(", `from`, `max_records`, `compare_with`, `until`", "");
+        *detail = detail.replace(", `from`, `max_records`, `compare_with`, `until`, `rules`", "");
     }
     problem
 }
@@ -71,6 +74,6 @@ pub(super) fn read(body: &[u8]) -> Result<Document, Problem> {
     let document = serde_json::from_slice::<&RawValue>(body);
     let document = document.map_err(|error| Problem::new(ErrorCode::InvalidJson, error.to_string()))?;
     let spec = to_spec(&read, document.get().to_owned()).map_err(problems::processors::document)?;
-    let ProcessorDocument { from, max_records, compare_with, until, .. } = read;
-    Ok(Document { spec, from, max_records, compare_with, until: until.map(Timestamp) })
+    let ProcessorDocument { from, max_records, compare_with, until, rules, .. } = read;
+    Ok(Document { spec, from, max_records, compare_with, until: until.map(Timestamp), rules })
 }

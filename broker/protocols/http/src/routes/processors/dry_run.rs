@@ -26,12 +26,14 @@ use crate::state::{AppState, Caller, OpenProcessors};
 const RECORDS_DEFAULT: u64 = 1_000;
 /// Enough for a response without the entries of its lists.
 const ENVELOPE_BYTES: usize = 256;
+const RULES_EXCLUDE_COMPARISON: &str = "a dry run with rules is compared with today's rules: remove compare_with, or name another rules_topic in the document";
 
 /// Try a document
 ///
 /// Returns the records that the processor would write for stored records of its sources. Nothing is stored. The document may be
 /// another than the processor's, and the processor need not exist. An aggregate and a stateful module begin with an empty
 /// state. With `compare_with`, it returns the rows that differ: try `NAME@2` of a module against `active` before you activate it.
+/// With `rules`, it returns the rows that these changes of the rules would alter.
 #[utoipa::path(post, path = "/v1/processors/{processor}/dry-run", operation_id = "dry_run_processor", tag = "Processors",
     params(
         ("processor" = String, Path, description = "The name of a processor"),
@@ -51,10 +53,14 @@ pub(super) async fn dry_run(
     ReadQuota(throttle): ReadQuota,
     DocumentBody(document): DocumentBody,
 ) -> Result<Response, ProblemResponse> {
-    let Document { spec, from, max_records, compare_with, until } = document;
-    let compare_with = match compare_with {
-        Some(json) => Some(run_for(&who, CpuWork::Parse, json.get().len(), move || compared(&json, name)).await?),
-        None => None,
+    let Document { spec, from, max_records, compare_with, until, rules } = document;
+    let compare_with = match (compare_with, rules) {
+        (Some(_), Some(_)) => return Err(invalid_field("/rules", RULES_EXCLUDE_COMPARISON).into()),
+        (None, Some(changes)) => Some(CompareWith::RulesBefore(changes)),
+        (Some(json), None) => {
+            Some(run_for(&who, CpuWork::Parse, json.get().len(), move || compared(&json, name)).await?)
+        }
+        (None, None) => None,
     };
     let from = from.as_deref().map_or(Ok(StartPosition::Earliest), |text| {
         named_start(text).ok_or_else(|| invalid_field("/from", START_RULE))

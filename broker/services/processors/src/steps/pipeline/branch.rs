@@ -2,6 +2,8 @@
 //!
 //! Not here: which stages a document has (`build`), and on which thread and on how many records they run (`pipeline`).
 
+use std::sync::Arc;
+
 use levada_engine::{Extension, Trial, judge};
 use levada_extension::{
     CallBatch, CallRecord, CallSection, MalformedRecord, ModuleCallError, ModuleVersion, OutputRoom, Transform, Verdict,
@@ -12,6 +14,7 @@ use levada_sql::{RowCall, RowOutcome, RowOutput, RowProgram};
 use crate::steps::inputs::Handover;
 use crate::steps::keys::{Changes, Keying};
 use crate::steps::outcome::{BatchOutcome, InputRecord, Output, Rejection, StepError};
+use crate::steps::rules::{ModuleRules, WithRules};
 use crate::steps::scan::Scan;
 
 /// The steps of a document, or of one side of its join.
@@ -37,11 +40,20 @@ pub(super) enum Stage {
 /// A step that is a module.
 pub(super) struct ModuleStep {
     pub(super) index: usize,
+    /// Not called if the module has rules: each batch then brings the extension with its rules.
     pub(super) extension: Extension<dyn Transform>,
+    pub(super) rules: Option<Box<ModuleRules<dyn Transform>>>,
 }
 
-/// The version of one step's module, with its trial.
-pub(super) type VersionOfStep<'a> = (&'a dyn ModuleVersion, Option<&'a Trial>);
+/// What a batch has for one step, besides the version of its module.
+#[derive(Clone)]
+pub(super) struct StepSetup {
+    pub(super) trial: Option<Trial>,
+    pub(super) with_rules: Option<Arc<WithRules<dyn Transform>>>,
+}
+
+/// The version of one step's module, with its trial and its rules.
+pub(super) type VersionOfStep<'a> = (&'a dyn ModuleVersion, &'a StepSetup);
 
 impl Branch {
     pub(super) fn judge<'a>(
@@ -89,6 +101,11 @@ impl Branch {
 }
 
 impl ModuleStep {
+    /// The module with the config that a batch uses.
+    pub(super) fn configured<'a>(&'a self, setup: &'a StepSetup) -> &'a Extension<dyn Transform> {
+        setup.with_rules.as_deref().map_or(&self.extension, |with_rules| &with_rules.extension)
+    }
+
     /// As [`Scan::run`].
     fn run(
         &self,
@@ -116,8 +133,8 @@ impl ModuleStep {
         Ok(outputs)
     }
 
-    fn verdicts(&self, (version, trial): VersionOfStep<'_>, batch: &CallBatch) -> Result<Vec<Verdict>, StepError> {
-        let transform = self.extension.create_on_trial(version, trial);
+    fn verdicts(&self, (version, setup): VersionOfStep<'_>, batch: &CallBatch) -> Result<Vec<Verdict>, StepError> {
+        let transform = self.configured(setup).create_on_trial(version, setup.trial.as_ref());
         let transform = transform.map_err(|error| StepError::Busy(format!("{}: {error}", self.extension.module())))?;
         judge(&*transform, batch).map_err(|fault| self.error(fault))
     }

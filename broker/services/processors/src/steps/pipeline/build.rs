@@ -19,6 +19,7 @@ use crate::parts::{InvalidDocument, read_part};
 use crate::steps::decoding::Decoding;
 use crate::steps::inputs::{Handover, Keys};
 use crate::steps::keys::{Changes, Keying};
+use crate::steps::rules::ModuleRules;
 use crate::steps::scan::Scan;
 
 /// The steps so far. Either `scan` or `chain` takes the next ones.
@@ -189,10 +190,11 @@ impl Builder {
                 self.stages.push(Stage::Scan(scan));
                 self.columns = self.columns.opened();
             }
-            ProcessorStep::Transform { module, config } => {
+            ProcessorStep::Transform { module, config } | ProcessorStep::TransformWithRules { module, config, .. } => {
                 self.end_pass();
-                self.stages
-                    .push(Stage::Module(ModuleStep { index, extension: Extension::new(module.clone(), config) }));
+                let extension = Extension::new(module.clone(), config);
+                let rules = step.rules_topic().map(|topic| Box::new(ModuleRules::new(module, config, topic)));
+                self.stages.push(Stage::Module(ModuleStep { index, extension, rules }));
                 self.columns = self.columns.opened();
             }
             ProcessorStep::Select(text) => {
@@ -204,10 +206,8 @@ impl Builder {
                 self.end_pass();
                 let call = RowCall::new(index, &read_part::<CallStep>(text)?, &self.columns)?;
                 self.columns = call.columns();
-                self.stages.push(Stage::Call(
-                    ModuleStep { index, extension: Extension::new(module.clone(), config).emitting(Emits::One) },
-                    Box::new(call),
-                ));
+                let extension = Extension::new(module.clone(), config).emitting(Emits::One);
+                self.stages.push(Stage::Call(ModuleStep { index, extension, rules: None }, Box::new(call)));
             }
         }
         Ok(())

@@ -88,6 +88,7 @@ pub(super) fn counting(after_ms: Option<i64>) -> StatefulSpec {
 /// The module `script`, whose output `side` is the topic `late`.
 fn scripted() -> StatefulSpec {
     StatefulSpec {
+        rules_topic: None,
         module: of("script"),
         config: "{}".to_owned(),
         clock: Clock::Event,
