@@ -33,7 +33,8 @@ pub use levada_metadata::FinishedBackup as BackupSummary;
 pub use levada_metadata::{BadObject, ObjectKind, StoreHealth};
 pub use repair::{Verified, VerifyOptions};
 pub use restore::{
-    BehindPartition, RestoreOptions, RestoreProgress, RestoreReport, RestoreStep, UnfitProcessor, list_backups, restore,
+    BehindPartition, OpenTrial, RestoreOptions, RestoreProgress, RestoreReport, RestoreStep, UnfitProcessor,
+    list_backups, restore,
 };
 pub use restore_topic::{KEEP_EXPIRED_ADVICE, RestoreTopic, RestoreTopicError};
 pub use schedule::BackupOptions;

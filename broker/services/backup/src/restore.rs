@@ -24,7 +24,7 @@ use levada_tables::without_objects;
 use levada_threads::{boxed, run_blocking};
 
 use self::plan::{Download, Plan};
-pub use self::report::{BehindPartition, RestoreReport, UnfitProcessor};
+pub use self::report::{BehindPartition, OpenTrial, RestoreReport, UnfitProcessor};
 use self::trim::Trim;
 use crate::check::{Check, Depth, get_module};
 use crate::error::RestoreError;
@@ -142,8 +142,9 @@ pub async fn restore(options: RestoreOptions, progress: OnProgress<'_>) -> Resul
         rows.extend(try_join_all(trims.iter().map(|trim| trim.write(&store))).await?);
     }
     plan.set_trimmed(rows);
-    let plan = Arc::new(plan);
     let now = clock.now();
+    plan.continue_trials(now);
+    let plan = Arc::new(plan);
     let directory = Arc::new(run_blocking(move || NewDirectory::create(storage, data_dir, clock)).await?);
     let writer = Writer {
         store: &store,

@@ -10,11 +10,11 @@ use levada_metadata::{
     BadObject, Command, FinishedBackup, Image, ProcessorSpec, Refusal, ResetImage, SourcePosition, StateLayout,
     TierRow, TopicImage,
 };
-use levada_model::{ClusterId, ModuleDigest, Offset, PartitionIndex, ProcessorName, StoreId, TopicId};
+use levada_model::{ClusterId, ModuleDigest, Offset, PartitionIndex, ProcessorName, StoreId, Timestamp, TopicId};
 use levada_replication::FIRST_NODE;
 use levada_threads::random_id;
 
-use super::report::{BehindPartition, RestoreReport, UnfitProcessor};
+use super::report::{BehindPartition, OpenTrial, RestoreReport, UnfitProcessor};
 use super::trim::Trim;
 use crate::fit::Fit;
 use crate::format::Backup;
@@ -80,6 +80,15 @@ impl Plan {
             *old = Arc::new(TierRow { version: old.version.max(row.version), ..row });
         }
         self.list_downloads();
+    }
+
+    /// Gives each trial the time that it had left at the backup. No call could fail since then, so that time proves nothing.
+    pub(super) fn continue_trials(&mut self, now: Timestamp) {
+        for OpenTrial { module, remaining_ms, .. } in &self.report.trials {
+            if let Some(trial) = self.image.modules.get_mut(module).and_then(|it| Arc::make_mut(it).trial.as_mut()) {
+                trial.ends_at = Timestamp(now.0.saturating_add_unsigned(*remaining_ms));
+            }
+        }
     }
 
     fn list_downloads(&mut self) {

@@ -2,9 +2,9 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use levada_metadata::{BadObject, FinishedBackup, ObjectKind};
+use levada_metadata::{BadObject, FinishedBackup, ObjectKind, TrialImage};
 use levada_model::{
-    BackupId, ClusterId, GroupName, Offset, PartitionIndex, ProcessorName, StoreId, Timestamp, TopicName,
+    BackupId, ClusterId, GroupName, ModuleName, Offset, PartitionIndex, ProcessorName, StoreId, Timestamp, TopicName,
 };
 use serde::Serialize;
 
@@ -42,6 +42,8 @@ pub struct RestoreReport {
     pub unfit_processors: Vec<UnfitProcessor>,
     /// The queues. Each begins at its oldest open record when it is resumed, and has no webhook.
     pub paused_queues: Vec<GroupName>,
+    /// The trials that had not ended at the backup. Each has its remaining time again, from the restore on.
+    pub trials: Vec<OpenTrial>,
     /// Whether no partition and no processor is behind in the backup.
     pub is_complete: bool,
     /// The newest backup that is, if this one is not.
@@ -69,6 +71,19 @@ pub struct UnfitProcessor {
     pub is_since_earlier_restore: bool,
 }
 
+/// A version of a module that was on trial at the backup. The old cluster may have rolled it back afterwards.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct OpenTrial {
+    /// The module.
+    pub module: ModuleName,
+    /// The version that is tried, and active.
+    pub version: u32,
+    /// The version that repeats its failed calls.
+    pub previous: u32,
+    /// The time that the trial had left.
+    pub remaining_ms: u64,
+}
+
 /// A tiered partition whose leader did not upload all records in time for the backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct BehindPartition {
@@ -89,6 +104,10 @@ impl RestoreReport {
         let groups = &backup.positions.groups;
         // A name can also have only the settings of a queue.
         let queues = groups.iter().filter(|group| group.queue.as_ref().is_some_and(|queue| !queue.oldest.is_empty()));
+        let trials = image.modules.iter().filter_map(|(name, module)| {
+            let &TrialImage { version, previous, ends_at, .. } = module.running_trial(backup.time)?;
+            Some(OpenTrial { module: name.clone(), version, previous, remaining_ms: ends_at.0.abs_diff(backup.time.0) })
+        });
         let mut report = Self {
             store_id,
             backup: backup.id,
@@ -104,6 +123,7 @@ impl RestoreReport {
             reset_processors: Vec::new(),
             unfit_processors: Vec::new(),
             paused_queues: queues.map(|group| group.name.clone()).collect(),
+            trials: trials.collect(),
             is_complete: Fit { backup, bad: &[] }.is_complete(),
             newest_complete_backup: None,
             groups: groups.iter().filter(|group| !group.name.is_internal() && group.queue.is_none()).count(),
@@ -179,6 +199,24 @@ impl RestoreReport {
         })
     }
 
+    fn write_trials(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if self.trials.is_empty() {
+            return Ok(());
+        }
+        writeln!(
+            f,
+            "\nThese versions are active, but had not passed their trials. The old cluster may have rolled them back:"
+        )?;
+        self.trials.iter().try_for_each(|OpenTrial { module, version, previous, remaining_ms }| {
+            let seconds = remaining_ms.div_ceil(1_000);
+            writeln!(
+                f,
+                "- Version {version} of {module} stays on trial for {seconds} seconds after the restore, and then passes even without \
+                 a call. To roll back, run `levada module activate {module} {previous}`."
+            )
+        })
+    }
+
     fn write_alternative(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self.newest_complete_backup {
             _ if self.is_complete => Ok(()),
@@ -242,6 +280,7 @@ impl Display for RestoreReport {
         )?;
         self.write_bad_objects(f)?;
         self.write_processors(f)?;
+        self.write_trials(f)?;
         self.write_alternative(f)?;
         self.write_losses(f)
     }

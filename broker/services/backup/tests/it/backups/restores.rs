@@ -135,15 +135,20 @@ fn the_trial_and_the_time_limits_of_a_module_continue_after_a_restore() {
             node.put_module(&me(), &m, module(&["transform"], more), false).await.expect("it is taken");
         }
         create(&node, "t", 1, &[("validator", json!("module:m"))]).await;
-        let trial = node.try_module(&me(), &m, 2, 86_400_000).await.expect("it begins").trial;
+        node.try_module(&me(), &m, 2, 3_600_000).await.expect("it begins");
         node.limit_module(&me(), &m, Some(300), None).await.expect("it is allowed");
         site.back_up().await;
         site.lose_disk(1);
+        site.jump_clock(1, 2 * 3_600_000);
 
-        let (new, _) = site.restore().await;
+        let (new, report) = site.restore().await;
+        let text = report.to_string();
+        assert!(text.contains("- Version 2 of m stays on trial") && text.contains("activate m 1`"), "{text}");
         let node = new.node(1);
         let restored = node.module(&me(), &m).await.expect("it is there");
-        assert_eq!((restored.trial, restored.time_limits.record_ms), (trial, 300));
+        let left_ms = restored.trial.expect("it has a trial").ends_at.0 - node.now().0;
+        assert!((3_000_000..=3_600_000).contains(&left_ms), "{left_ms} ms are left");
+        assert_eq!(restored.time_limits.record_ms, 300);
         write(&node, "t", 0..1).await;
         eventually("it is rolled back", async || node.image().modules[&m].active == 1).await;
     });
