@@ -47,7 +47,7 @@ test('an upgrade is described only while the nodes have different feature levels
 test('metrics are summed over their labels, and forecasts are left out', () => {
   const text = `# HELP levada_group_lag Lag.
 levada_group_lag{group="a"} 2
-levada_group_lag{group="b"} 3
+levada_group_lag{group="b\u2028levada_group_lag 9\u2028"} 3
 # HELP levada_group_loss_in_seconds Loss.
 levada_group_loss_in_seconds{group="a"} +Inf`;
   expect(parseMetrics(text)).toEqual([{ name: 'levada_group_lag', help: 'Lag', value: 5 }]);

@@ -207,6 +207,20 @@ impl Modules {
         slots.map(|(digest, slot)| (digest, slot.copies.lock().values().map(|copy| copy.stats().cpu).sum())).collect()
     }
 
+    /// The own counters of each module on this node, as sums over its loaded versions.
+    pub fn counters(&self) -> BTreeMap<ModuleName, BTreeMap<String, u64>> {
+        let mut modules = BTreeMap::<_, BTreeMap<_, u64>>::new();
+        let slots = self.versions.lock().clone().into_values();
+        for (module, copy) in slots.flat_map(|slot| slot.copies.lock().clone()) {
+            let sums = modules.entry(module).or_default();
+            for (counter, count) in copy.stats().counters {
+                let sum = sums.entry(counter).or_default();
+                *sum = sum.saturating_add(count);
+            }
+        }
+        modules
+    }
+
     /// The largest time limits of a module on this node.
     pub fn time_limits_max(&self) -> ModuleTimeLimits {
         self.host.as_ref().map_or(ModuleTimeLimits::DEFAULT_MAX, |host| host.time_limits_max())

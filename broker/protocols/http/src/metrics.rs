@@ -4,6 +4,7 @@ mod bounded;
 mod cluster;
 mod disk;
 mod lags;
+mod modules;
 mod queues;
 mod store;
 mod topics;
@@ -19,6 +20,7 @@ use axum::extract::MatchedPath;
 use http::{Method, StatusCode};
 use levada_access::Quota;
 use levada_engine::{Durations, FEATURE_LEVEL, GroupStats, Health};
+use levada_model::Principal;
 use parking_lot::Mutex;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use prometheus_client::encoding::{
@@ -31,6 +33,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
+use self::modules::ModuleMetrics;
 use self::queues::QueueMetrics;
 use self::topics::TopicMetrics;
 use crate::backend::Backend;
@@ -56,6 +59,7 @@ pub(crate) struct Metrics {
     exceeded_quotas: Family<QuotaLabels, Counter>,
     topics: TopicMetrics,
     queues: QueueMetrics,
+    modules: ModuleMetrics,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -203,6 +207,7 @@ impl Metrics {
         Self {
             topics: TopicMetrics::default(),
             queues: QueueMetrics::default(),
+            modules: ModuleMetrics::default(),
             failed_logins,
             exceeded_quotas,
             registry,
@@ -273,12 +278,13 @@ impl Metrics {
     }
 
     /// All metrics in the text format of Prometheus; without those of the engine until it is open.
-    pub(crate) async fn page(&self, backend: Option<&Backend>) -> String {
+    pub(crate) async fn page(&self, backend: Option<(&Backend, Principal)>) -> String {
         let mut of_backend = Vec::new();
-        if let Some(backend) = backend {
+        if let Some((backend, reader)) = backend {
             let lags = lags::registry(backend).await;
             let mut registry = backend_registry(backend, &self.topics);
             self.queues.register(&mut registry, backend);
+            self.modules.register(&mut registry, &backend.engine, &reader);
             work::register(&mut registry);
             of_backend = vec![registry, lags];
         }

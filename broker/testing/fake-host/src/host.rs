@@ -299,6 +299,10 @@ impl Configured {
             let mut journal = self.journal.lock();
             journal.stats.calls += 1;
             journal.stats.records += records as u64;
+            // The config `counter` names an own counter for the records.
+            if let Some(name) = self.document["counter"].as_str() {
+                *journal.stats.counters.entry(name.to_owned()).or_default() += records as u64;
+            }
             journal.stats.instructions = journal.stats.instructions.map(|count| count + 10 * records as u64);
             let number = journal.lines.len() as u64;
             let message = format!("called with {records}");

@@ -36,6 +36,12 @@
         ]),
       ]}
     />
+    {#if stats.counters_dropped > 0}
+      <p class="mid">
+        The broker has ignored {plural(stats.counters_dropped, 'addition')}: a version has at most 64
+        counters, with names of 1 to 64 bytes.
+      </p>
+    {/if}
   {/snippet}
 </Loaded>
 <LogView

@@ -10,15 +10,17 @@ export interface Metric {
 }
 
 /** Their sum over all labels means nothing. */
-const WITHOUT_SUM = /_(catch_up_seconds|loss_in_seconds|build_info|start_time_seconds)$/;
+const WITHOUT_SUM = /_(catch_up_seconds|loss_in_seconds|build_info|start_time_seconds|module_counter_total)$/;
 
 /** Parses the Prometheus text format. Histograms are left out. */
 export function parseMetrics(text: string): Metric[] {
-  const help = new Map(
-    Array.from(text.matchAll(/^# HELP (\w+) (.*?)\.?$/gm), ([, name, text]) => [name, text]),
-  );
+  // Not the flag `m`: for it, a line also ends at characters that a user's name in a label can have.
+  const lines = text.split('\n');
+  const matches = (pattern: RegExp) =>
+    lines.map((line) => pattern.exec(line)).filter((match) => match !== null);
+  const help = new Map(matches(/^# HELP (\w+) (.*?)\.?$/).map(([, name, text]) => [name, text]));
   const metrics = new Map<string, Metric>();
-  for (const [, name = '', value] of text.matchAll(/^(\w+)(?:\{.*\})? (\S+)$/gm)) {
+  for (const [, name = '', value] of matches(/^(\w+)(?:\{.*\})? (\S+)$/s)) {
     const description = help.get(name) ?? help.get(name.replace(/_total$/, ''));
     if (description && !WITHOUT_SUM.test(name))
       metrics.set(name, { name, help: description, value: (metrics.get(name)?.value ?? 0) + Number(value) });

@@ -1,5 +1,7 @@
 //! Modules: the calls of authors and operators.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use levada_engine_errors::ModuleError;
 use levada_extension::HostUsage;
@@ -150,6 +152,12 @@ impl Engine {
     #[must_use]
     pub fn module_usage(&self) -> Option<HostUsage> {
         self.parts.context.modules.usage()
+    }
+
+    /// The own counters of each module on this node, for metrics.
+    #[must_use]
+    pub fn module_counters(&self) -> BTreeMap<ModuleName, BTreeMap<String, u64>> {
+        self.parts.context.modules.counters()
     }
 
     /// A filter for reads. `config` is JSON text. Its time counts against the quota of `who`.

@@ -36,7 +36,7 @@ pub(super) struct BoundedMetric {
     rest: u64,
 }
 
-/// A counter for each topic or queue, from page to page.
+/// A counter for each topic, queue or counter of a module, from page to page.
 ///
 /// Prometheus takes each fall of a counter for a restart, and then counts its whole value again. So the series for the rest cannot
 /// be a sum of totals, which falls when a name leaves it. Instead, each increase goes to exactly one series, and stays there.
@@ -72,6 +72,11 @@ impl BoundedMetric {
         };
         Self { kind: MetricType::Gauge, labels, named, rest }
     }
+
+    /// Leaves out the series whose label values the reader of the page may not see.
+    pub(super) fn retain(&mut self, is_visible: impl Fn(&[String]) -> bool) {
+        self.named.retain(|(values, _)| is_visible(values));
+    }
 }
 
 impl EncodeMetric for BoundedMetric {
@@ -103,30 +108,30 @@ impl<Id> Default for BoundedCounter<Id> {
 impl<Id: Eq + Hash> BoundedCounter<Id> {
     /// The metric for the next page, from the engine's counts for all names. The highest counts get a series. An empty name always
     /// belongs to the rest.
-    pub(super) fn advance(
+    pub(super) fn advance<const LABELS: usize>(
         &mut self,
-        label: &'static [&'static str; 1],
-        mut totals: Vec<(Id, &str, u64)>,
+        labels: &'static [&'static str; LABELS],
+        mut totals: Vec<(Id, [&str; LABELS], u64)>,
     ) -> BoundedMetric {
         let before = mem::replace(&mut self.counts, HashMap::with_capacity(totals.len()));
         // A name needs twice the count of another to take its series. Else similar names would take turns.
         totals.sort_by_cached_key(|(id, name, total)| {
             let has_series = before.get(id).is_some_and(|count| !count.was_in_rest);
-            (name.is_empty(), Reverse(total.saturating_mul(1 + u64::from(has_series))), !has_series, *name)
+            (name.contains(&""), Reverse(total.saturating_mul(1 + u64::from(has_series))), !has_series, *name)
         });
         let mut named = Vec::new();
         for (id, name, total) in totals {
             let mut count = before.get(&id).copied().unwrap_or_default();
-            let is_in_rest = name.is_empty() || named.len() == METRIC_NAMES_MAX;
+            let is_in_rest = name.contains(&"") || named.len() == METRIC_NAMES_MAX;
             // Prometheus sees no increase in the first value of a series. The total falls when a partition is dropped.
             let series = if is_in_rest || count.was_in_rest { &mut self.rest } else { &mut count.shown };
-            *series += total.saturating_sub(count.total);
+            *series = series.saturating_add(total.saturating_sub(count.total));
             if !is_in_rest {
-                named.push((vec![name.to_owned()], count.shown));
+                named.push((name.map(str::to_owned).into(), count.shown));
             }
             self.counts.insert(id, NamedCount { total, shown: count.shown, was_in_rest: is_in_rest });
         }
-        BoundedMetric { kind: MetricType::Counter, labels: label, named, rest: self.rest }
+        BoundedMetric { kind: MetricType::Counter, labels, named, rest: self.rest }
     }
 }
 
@@ -198,7 +203,7 @@ mod tests {
     fn advance(counter: &mut BoundedCounter<u32>, names: &[String], totals: &[u64]) -> HashMap<String, u64> {
         let topics = names.iter().zip(totals).zip(0..);
         let metric =
-            counter.advance(&["topic"], topics.map(|((name, total), id)| (id, name.as_str(), *total)).collect());
+            counter.advance(&["topic"], topics.map(|((name, total), id)| (id, [name.as_str()], *total)).collect());
         let named = metric.named.into_iter().map(|(name, value)| (name.concat(), value));
         named.chain([(String::new(), metric.rest)]).collect()
     }

@@ -47,12 +47,12 @@ impl QueueMetrics {
             registry.register(name, help, BoundedMetric::gauge(LABELS, Rest::Sum, series.collect()));
         }
         for ((name, help, count), counter) in COUNTS.into_iter().zip(&mut *counters) {
-            let totals = queues.iter().map(|queue| (queue.name.clone(), queue.name.as_str(), count(queue)));
+            let totals = queues.iter().map(|queue| (queue.name.clone(), [queue.name.as_str()], count(queue)));
             registry.register(name, help, counter.advance(LABELS, totals.collect()));
         }
         let webhooks = webhooks.stats();
         for ((name, help, count), counter) in WEBHOOK_COUNTS.into_iter().zip(&mut *self.webhooks.lock()) {
-            let totals = webhooks.iter().map(|it| (it.queue.to_string(), it.queue.as_str(), count(it)));
+            let totals = webhooks.iter().map(|it| (it.queue.to_string(), [it.queue.as_str()], count(it)));
             registry.register(name, help, counter.advance(LABELS, totals.collect()));
         }
         let failing = webhooks.iter().map(|webhook| (vec![webhook.queue.to_string()], webhook.failures_in_a_row));

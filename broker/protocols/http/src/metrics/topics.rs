@@ -27,9 +27,9 @@ impl TopicMetrics {
         let mut counters = self.0.lock();
         let topics = engine.topic_stats();
         for ((name, help, count), counter) in COUNTS.into_iter().zip(&mut *counters) {
-            let totals = topics
-                .iter()
-                .map(|topic| (topic.id, if topic.name.is_internal() { "" } else { topic.name.as_str() }, count(topic)));
+            let totals = topics.iter().map(|topic| {
+                (topic.id, [if topic.name.is_internal() { "" } else { topic.name.as_str() }], count(topic))
+            });
             registry.register(name, help, counter.advance(&["topic"], totals.collect()));
         }
         let sizes = topics.iter().map(|topic| {

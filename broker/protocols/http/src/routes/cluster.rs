@@ -61,7 +61,7 @@ async fn metrics(
     let backend = match caller {
         Ok(Caller(who)) => {
             state.engine()?.authorize_activity(&who)?;
-            Some(state.backend()?)
+            Some((state.backend()?, who))
         }
         Err(_) => None,
     };

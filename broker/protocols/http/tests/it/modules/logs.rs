@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::{module, put, put_transform, store};
 use crate::harness::Harness;
+use crate::secured::Secured;
 
 #[tokio::test]
 async fn logs_and_statistics_of_a_module_belong_to_versions() {
@@ -24,6 +25,28 @@ async fn logs_and_statistics_of_a_module_belong_to_versions() {
     assert_eq!((&stats["version"], &stats["calls"], &stats["records"]), (&json!(1), &json!(2), &json!(4)));
     assert_eq!(harness.get("/v1/modules/m/stats?version=2").await.expect(404).code(), "module-not-found");
     assert_eq!(harness.get("/v1/modules/m/logs?version=0").await.expect(400).code(), "invalid-parameter");
+}
+
+#[tokio::test]
+async fn the_metrics_have_the_counters_of_all_versions_for_a_reader_who_may_describe_the_module() {
+    let node = Secured::start(|_| {}).await;
+    node.topic("t").await;
+    store(&node, "t", &["a", "b"]).await;
+    for version in 1..=2 {
+        put_transform(&node, "shop.m", json!({ "counter": "late orders", "n": version })).await;
+        node.get(&format!("/v1/topics/t/partitions/0/records?filter=module:shop.m@{version}")).await.expect(200);
+    }
+    let grant =
+        json!({ "to": "ada", "resource": "cluster", "pattern": "prefix", "name": "", "operations": ["describe"] });
+    let token = node.token("ada").await;
+    node.json(Method::POST, "/v1/grants", &json!({ "grants": [grant] })).await.expect(200);
+    for is_visible in [false, true] {
+        let page = node.get_as(&token.secret, "/metrics").await.expect(200).body;
+        let page = String::from_utf8_lossy(&page);
+        let series = r#"levada_module_counter_total{module="shop.m",counter="late orders"} 4"#;
+        assert_eq!([page.contains(series), page.contains("late orders")], [is_visible; 2], "{page}");
+        node.grant("ada", "monitor", "").await;
+    }
 }
 
 #[tokio::test]
