@@ -115,7 +115,30 @@ test('a queue is found from other pages, and is paused, reset and deleted', asyn
 });
 
 testWithSite.describe(() => {
-  testWithSite.use({ serve: '--webhook-allow localhost' });
+  testWithSite.use({ serve: '--webhook-allow localhost --webhook-reply-allow localhost' });
+
+  testWithSite('a webhook stores replies, and keeps them in a later edit', async ({ page, broker, site }) => {
+    site.server.on('request', (_, response) => response.end('{"city":"Porto"}'));
+    await broker.produce('jobs', [{ value: 7 }]);
+    await broker.createTopic('places');
+    await broker.request('PUT', '/v1/queues/geocoder', { topic: 'jobs' });
+    const save = page.getByRole('button', { name: 'Save webhook' });
+
+    await page.goto('/ui/queues/geocoder?tab=webhook&edit=1');
+    await page.getByLabel('URL', { exact: true }).fill(site.url.replace('localhost', '127.0.0.1'));
+    await page.getByLabel('Reply topic').fill('places');
+    await page.getByLabel('A reply has').selectOption('true');
+    await save.click();
+    await expect(page.getByRole('note')).toContainText('--webhook-reply-allow');
+    await page.getByLabel('URL', { exact: true }).fill(site.url);
+    await save.click();
+    await expect(page.locator('h1')).toHaveText('geocoder has finished all records');
+    await page.getByRole('link', { name: 'Edit webhook' }).click();
+    await save.click();
+    await expect(page.getByText('stores replies with their records')).toBeVisible();
+    await page.getByRole('link', { name: 'places' }).click();
+    await expect(page.getByText('Porto').first()).toBeVisible();
+  });
 
   testWithSite('a webhook shows its secret once, and its last failure', async ({ page, broker, site }) => {
     const requests: Record<string, unknown>[] = [];

@@ -161,7 +161,7 @@ codes! {
     InvalidReplicas = "invalid-replicas", 422, final, "The nodes cannot be the replicas of the partition.";
     InvalidOffset = "invalid-offset", 422, final, "An offset is outside of the allowed range.";
     NoDeadLetters = "no-dead-letters", 422, final, "The topic cannot have dead letters.";
-    AddressNotAllowed = "address-not-allowed", 422, final, "No entry of --webhook-allow allows the URL.";
+    AddressNotAllowed = "address-not-allowed", 422, final, "No entry of --webhook-allow, or for replies of --webhook-reply-allow, allows the URL.";
     InvalidRecord = "invalid-record", 422, final, "A record is invalid.";
     KeyRequired = "key-required", 422, final, "The topic is compacted, so every record needs a key.";
     RecordRejected = "record-rejected", 422, final, "The topic's validator rejected a record.";

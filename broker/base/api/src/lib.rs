@@ -97,7 +97,7 @@ pub use record_answer::{
 pub use record_in::{
     InvalidRecords, PartSchema, RecordIn, parse_execute, parse_record, parse_record_list, parse_records,
 };
-pub use record_out::{DecodedPart, RecordOut, Rendering, ValueForm, write_pair};
+pub use record_out::{DecodedPart, RecordOut, Rendering, ValueForm, write_member, write_pair};
 pub use record_query::{AcksWord, FormatWord, IsolationWord, ResultsWord, UnknownWord};
 pub use record_schema::{
     Aborted, ExecuteBody, ExecuteRecord, Gap, GapCause, GroupRecord, PartitionRecords, ProduceBody, ProduceRecord,

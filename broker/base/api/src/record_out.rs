@@ -143,6 +143,20 @@ pub fn write_pair(out: &mut Vec<u8>, key: Option<&[u8]>, value: Option<&[u8]>, r
     out.push(b'}');
 }
 
+/// Appends bytes as one member of an object: JSON as `name`, other UTF-8 as `name_text`, the rest as `name_base64`. A comma comes first.
+pub fn write_member(out: &mut Vec<u8>, name: &str, bytes: &[u8]) {
+    if let Ok(json) = json::check(bytes) {
+        write_name(out, name, "");
+        out.extend_from_slice(json.as_bytes());
+    } else if let Ok(text) = std::str::from_utf8(bytes) {
+        write_name(out, name, "_text");
+        json::write_string(text, out);
+    } else {
+        write_name(out, name, "_base64");
+        write_base64(out, bytes);
+    }
+}
+
 #[inline]
 fn write_name(out: &mut Vec<u8>, part: &str, suffix: &str) {
     for piece in [",\"", part, suffix, "\":"] {

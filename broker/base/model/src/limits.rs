@@ -455,6 +455,10 @@ pub const WEBHOOK_TIMEOUT_MS_DEFAULT: u64 = 15_000;
 pub const WEBHOOK_TIMEOUT_MS_MAX: u64 = 300_000;
 /// Most bytes of the URL of a webhook, and of all its headers together.
 pub const WEBHOOK_TEXT_BYTES_MAX: usize = 8 << 10;
+/// Largest body of a response that a webhook stores as a reply.
+pub const WEBHOOK_RESPONSE_BYTES_MAX: usize = 256 << 10;
+/// Most bytes of all replies for one record, if the steps of a webhook make several requests of the record.
+pub const WEBHOOK_REPLIES_BYTES_MAX: usize = 16 << 20;
 /// Largest frame of a Kafka Produce request (Kafka's `socket.request.max.bytes`).
 pub const KAFKA_PRODUCE_BYTES_MAX: usize = 100 << 20;
 /// Largest frame of any other Kafka request.

@@ -61,4 +61,4 @@ pub use topics::Topics;
 pub use trial::{Rollback, TrialImage};
 pub use upkeep::REPLICA_SETTINGS;
 pub use uses::{ModuleSetting, ModuleUse, module_uses, topic_modules};
-pub use webhook::{WebhookBody, WebhookImage};
+pub use webhook::{WebhookBody, WebhookImage, WebhookReplies};

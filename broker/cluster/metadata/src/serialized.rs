@@ -107,6 +107,7 @@ impl Command {
             }
             Self::CreateTopic { follows_confluent: true, .. } => LEVEL_15_FORMAT,
             Self::RestoreTopic(spec) if spec.follows_confluent => LEVEL_15_FORMAT,
+            Self::PutWebhook { webhook, .. } if webhook.replies.is_some() => LEVEL_15_FORMAT,
             Self::PutWebhook { .. }
             | Self::DeleteWebhook { .. }
             | Self::RollBackModule { cause: Rollback::Failure { by: ModuleUse::Webhook(_), .. }, .. } => {

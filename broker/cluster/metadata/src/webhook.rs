@@ -36,6 +36,19 @@ pub struct WebhookImage {
     pub secret: Secret,
     /// The secret before the last change, and the time until which it signs too.
     pub old_secret: Option<(Secret, Timestamp)>,
+    /// Where it stores the responses, from feature level 15 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replies: Option<WebhookReplies>,
+}
+
+/// How a webhook stores the responses of its server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WebhookReplies {
+    /// The topic that gets a reply for each response.
+    pub topic: TopicName,
+    /// Whether a reply also has the record.
+    pub with_record: bool,
 }
 
 /// What the request of a webhook contains.

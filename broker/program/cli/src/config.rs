@@ -113,6 +113,10 @@ pub(crate) struct ServeFlags {
     #[arg(long, env = "LEVADA_WEBHOOK_ALLOW", value_name = "ENTRY", value_delimiter = ',')]
     #[serde(skip_serializing_if = "Option::is_none")]
     webhook_allow: Option<Vec<String>>,
+    /// What webhooks with a `reply_topic` may call, in the form of `webhook-allow`. Their owners can read the responses of these servers.
+    #[arg(long, env = "LEVADA_WEBHOOK_REPLY_ALLOW", value_name = "ENTRY", value_delimiter = ',')]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    webhook_reply_allow: Option<Vec<String>>,
     /// Largest request body in bytes, after decompression. [default: 16777216]
     #[arg(long, env = "LEVADA_MAX_BODY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -407,6 +411,7 @@ pub(crate) struct ServeConfig {
     pub(crate) allowed_hosts: Vec<String>,
     pub(crate) allowed_origins: Vec<String>,
     pub(crate) webhook_allow: Vec<String>,
+    pub(crate) webhook_reply_allow: Vec<String>,
     pub(crate) max_body_bytes: usize,
     pub(crate) max_module_bytes: usize,
     pub(crate) modules: bool,
@@ -477,8 +482,18 @@ pub(crate) struct ServeConfig {
 
 impl Default for ServeConfig {
     fn default() -> Self {
-        let NodeOptions { data_dir, shutdown_timeout, webhook_allow, engine, server, kafka, cluster, store, .. } =
-            NodeOptions::default();
+        let NodeOptions {
+            data_dir,
+            shutdown_timeout,
+            webhook_allow,
+            webhook_reply_allow,
+            engine,
+            server,
+            kafka,
+            cluster,
+            store,
+            ..
+        } = NodeOptions::default();
         Self {
             data_dir,
             listen: server.listen,
@@ -491,6 +506,7 @@ impl Default for ServeConfig {
             allowed_hosts: server.allowed_hosts,
             allowed_origins: server.allowed_origins,
             webhook_allow,
+            webhook_reply_allow,
             max_body_bytes: server.max_body_bytes,
             max_module_bytes: server.max_module_bytes,
             modules: true,

@@ -186,6 +186,7 @@ impl ServeConfig {
             },
             jwt: None,
             webhook_allow: self.webhook_allow.clone(),
+            webhook_reply_allow: self.webhook_reply_allow.clone(),
             store: StoreSettings::default(),
             tls: TlsSettings {
                 is_self_signed: self.tls.is_some(),

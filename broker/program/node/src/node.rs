@@ -22,7 +22,7 @@ use levada_processors::ProcessorService;
 use levada_queries::QueryService;
 use levada_tables::TableService;
 use levada_threads::boxed;
-use levada_webhooks::{AllowEntry, WebhookService};
+use levada_webhooks::{AllowedAddresses, WebhookService};
 use thiserror::Error;
 use tokio::sync::{SetOnce, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
@@ -268,7 +268,7 @@ fn open(
     options: EngineOptions,
     settings: &EngineSettings,
     backups: BackupOptions,
-    allowed: Vec<AllowEntry>,
+    allowed: AllowedAddresses,
 ) -> Result<Backend, OpenError> {
     let (engine, (processors, backup_service, tables, webhooks)) = Engine::open_with_all(options, |engine| {
         let processors = Arc::new(ProcessorService::new(engine.clone(), settings.streams_memory_bytes as u64));

@@ -7,7 +7,7 @@ use levada_engine::{GroupOptions, LoginMode, TRANSACTION_TIMEOUT_MS_CEILING, Wat
 use levada_http::{OptionError, ServerOptions};
 use levada_kafka::KafkaOptions;
 use levada_model::limits::{COMPACTION_MEMORY_BYTES, PARTITIONS_MAX, PRODUCER_EXPIRATION_MS, TRANSACTION_TIMEOUT_MS};
-use levada_webhooks::AllowEntry;
+use levada_webhooks::{AllowEntry, AllowedAddresses};
 
 use crate::cluster_settings::ClusterSettings;
 use crate::jwt_keys::JwtSettings;
@@ -38,6 +38,8 @@ pub struct NodeOptions {
     pub jwt: Option<JwtSettings>,
     /// What webhooks may call; without entries, nothing.
     pub webhook_allow: Vec<String>,
+    /// The same for webhooks that store replies.
+    pub webhook_reply_allow: Vec<String>,
     /// The TLS for clients.
     pub tls: TlsSettings,
     /// The settings of the engine.
@@ -101,6 +103,7 @@ impl Default for NodeOptions {
             auth: Auth::default(),
             jwt: None,
             webhook_allow: Vec::new(),
+            webhook_reply_allow: Vec::new(),
             tls: TlsSettings::default(),
             engine: EngineSettings::default(),
             server: ServerOptions { max_connections: default_connections(), ..ServerOptions::default() },
@@ -172,13 +175,12 @@ impl NodeOptions {
         Ok(Some(options).filter(|options| !options.endpoints.is_empty()))
     }
 
-    /// The checked entries of `--webhook-allow`.
-    pub(crate) fn webhook_entries(&self) -> Result<Vec<AllowEntry>, OptionError> {
-        let entries = self.webhook_allow.iter().map(|entry| {
-            let parsed = entry.trim().parse::<AllowEntry>();
-            parsed.map_err(|error| OptionError::new("--webhook-allow", entry, error.to_string()))
-        });
-        entries.collect()
+    /// The checked entries of what webhooks may call.
+    pub(crate) fn webhook_entries(&self) -> Result<AllowedAddresses, OptionError> {
+        Ok(AllowedAddresses {
+            without_replies: allow_entries("--webhook-allow", &self.webhook_allow)?,
+            with_replies: allow_entries("--webhook-reply-allow", &self.webhook_reply_allow)?,
+        })
     }
 
     /// Checks the options of the node and of all its parts.
@@ -224,6 +226,14 @@ impl EngineSettings {
         OptionError::check_time_in("--group-initial-rebalance-delay-ms", delay, delays)?;
         OptionError::check_time("--offsets-retention-ms", self.offsets_retention)
     }
+}
+
+fn allow_entries(flag: &'static str, entries: &[String]) -> Result<Vec<AllowEntry>, OptionError> {
+    let entries = entries.iter().map(|entry| {
+        let parsed = entry.trim().parse::<AllowEntry>();
+        parsed.map_err(|error| OptionError::new(flag, entry, error.to_string()))
+    });
+    entries.collect()
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 use std::sync::Arc;
 
+use levada_metadata::WebhookImage;
 use reqwest::Url;
 use thiserror::Error;
 
@@ -78,7 +79,23 @@ pub struct AllowEntry {
 )]
 pub struct AllowEntryError;
 
-/// All entries of a node. Without one, no address is allowed.
+/// What the webhooks of a node may call.
+#[derive(Clone, Debug, Default)]
+pub struct AllowedAddresses {
+    /// The entries of `--webhook-allow`.
+    pub without_replies: Vec<AllowEntry>,
+    /// The entries of `--webhook-reply-allow`.
+    pub with_replies: Vec<AllowEntry>,
+}
+
+/// What a webhook does with the bodies of responses. To read a server's responses is more than to post to it, so each has its own flag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Responses {
+    Discarded,
+    Stored,
+}
+
+/// All entries of one flag. Without one, no address is allowed.
 #[derive(Clone, Debug)]
 pub(crate) struct AllowList(pub(crate) Arc<[AllowEntry]>);
 
@@ -100,6 +117,30 @@ enum Hosts {
 struct Network {
     first: IpAddr,
     prefix_bits: u32,
+}
+
+impl AllowedAddresses {
+    pub(crate) fn list(&self, responses: Responses) -> AllowList {
+        let entries = match responses {
+            Responses::Discarded => &self.without_replies,
+            Responses::Stored => &self.with_replies,
+        };
+        AllowList(entries.as_slice().into())
+    }
+}
+
+impl Responses {
+    pub(crate) fn of(webhook: &WebhookImage) -> Self {
+        if webhook.replies.is_some() { Self::Stored } else { Self::Discarded }
+    }
+
+    /// The flag that lists the addresses.
+    pub(crate) fn flag(self) -> &'static str {
+        match self {
+            Self::Discarded => "--webhook-allow",
+            Self::Stored => "--webhook-reply-allow",
+        }
+    }
 }
 
 impl AllowList {

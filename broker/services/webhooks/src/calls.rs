@@ -12,10 +12,11 @@ use levada_processors::{ProcessorError, RecordSteps};
 use levada_replication::{RELEASE_4_LEVEL, RELEASE_5_LEVEL};
 use levada_threads::boxed;
 
+use crate::addresses::Responses;
 use crate::client::check_url;
-use crate::document::{describe, origin_of, replaces_own_header, to_image};
+use crate::document::{describe, level_15_field, origin_of, to_image};
 use crate::error::WebhookError;
-use crate::permissions::{check_owner, check_reads};
+use crate::permissions::{check_owner, check_permissions};
 use crate::service::{ReadWebhookError, WebhookService};
 
 /// How long a description waits for the node of the sender.
@@ -26,8 +27,8 @@ impl WebhookService {
     /// has generated it.
     ///
     /// # Errors
-    /// Without Alter on the queue, or if the caller or the owner may not read the queue, its topic or a module. When the document is
-    /// wrong, or its address is not allowed.
+    /// Without Alter on the queue, or if the caller or the owner may not read the queue, its topic or a module, or write the
+    /// replies. When the document is wrong, or its address is not allowed.
     #[boxed]
     pub async fn put_webhook(
         &self,
@@ -47,15 +48,24 @@ impl WebhookService {
             let old = image.webhooks.get(queue);
             let (webhook, url) =
                 to_image(&document, old.map(|old| &**old), (who.without_login(), topic), engine.now())?;
-            if let Some(node) = image.nodes.first_below(RELEASE_5_LEVEL).filter(|_| replaces_own_header(&webhook)) {
-                let reason =
-                    format!("the version of node {node} cannot send your Content-Type or User-Agent; upgrade it first");
-                return Err(WebhookError::Document(vec![("/headers".to_owned(), reason)]));
+            if let Some((node, (field, feature))) =
+                image.nodes.first_below(RELEASE_5_LEVEL).zip(level_15_field(&webhook))
+            {
+                let reason = format!("the version of node {node} cannot {feature}; upgrade it first");
+                return Err(WebhookError::Document(vec![(field.to_owned(), reason)]));
             }
-            check_reads(queue, &webhook, &|operation, resource| engine.access().authorize(who, operation, resource))?;
+            check_permissions(queue, &webhook, &|operation, resource| {
+                engine.access().authorize(who, operation, resource)
+            })?;
             check_owner(engine, queue, &webhook)
                 .map_err(|reason| WebhookError::Document(vec![(String::new(), reason)]))?;
-            check_url(&self.senders.allowed, &url).map_err(WebhookError::AddressNotAllowed)?;
+            let responses = Responses::of(&webhook);
+            check_url(&self.senders.allowed.list(responses), responses, &url)
+                .map_err(WebhookError::AddressNotAllowed)?;
+            if let Some(replies) = webhook.replies.as_ref().filter(|it| image.topics.get(&it.topic).is_none()) {
+                let reason = format!("there is no topic {}; create it first", replies.topic);
+                return Err(WebhookError::Document(vec![("/reply_topic".to_owned(), reason)]));
+            }
             check_count(&image, who, queue)?;
             let modules = RecordSteps::check(engine, who, &webhook.topic, &webhook.steps, &webhook.steps_text).await?;
             let webhook = Arc::new(webhook);

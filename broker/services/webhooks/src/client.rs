@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use levada_engine::Places;
 use levada_model::Principal;
+use levada_model::limits::WEBHOOK_RESPONSE_BYTES_MAX;
 use levada_threads::run_blocking;
 use levada_tls::HandshakeError;
 use parking_lot::Mutex;
@@ -18,9 +19,9 @@ use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::header::{CONTENT_LENGTH, HeaderMap, HeaderValue, RETRY_AFTER, VIA};
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Response, StatusCode, Url};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::addresses::{AllowList, Interface};
+use crate::addresses::{AllowList, Interface, Responses};
 use crate::document::origin_of;
 
 const USER_AGENT: &str = concat!("levada/", env!("CARGO_PKG_VERSION"));
@@ -37,7 +38,7 @@ const HEADERS_MAX: usize = 1_000;
 /// Where the requests of one webhook go. Simulated tests have their own.
 pub(crate) trait Endpoint: Send + Sync {
     /// Sends one request, and returns within the webhook's time-out, or shortly after it.
-    fn post(&self, headers: HeaderMap, body: Bytes) -> BoxFuture<'_, Reply>;
+    fn post(&self, headers: HeaderMap, body: Bytes) -> BoxFuture<'_, PostResult>;
 }
 
 /// Creates an endpoint, or says why it cannot be called. It may block.
@@ -48,17 +49,22 @@ pub(crate) struct EndpointOptions {
     pub(crate) url: Url,
     pub(crate) timeout: Duration,
     pub(crate) allowed: AllowList,
+    pub(crate) responses: Responses,
     /// The node's threads for DNS, and whose share of them the webhook uses.
     pub(crate) lookups: (Places, Principal),
 }
 
-/// The result of a request. It has no text of the endpoint.
+/// The result of a request. Only `Body` has text of the endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Reply {
+pub(crate) enum PostResult {
     Status {
         status: StatusCode,
         retry_after: Option<HeaderValue>,
     },
+    /// A success, for a webhook that stores responses.
+    Body(StatusCode, Bytes),
+    /// The same with a body above [`WEBHOOK_RESPONSE_BYTES_MAX`].
+    BodyTooLarge,
     /// The request was not sent, for this reason.
     NotConnected(String),
     /// The endpoint may have got the request.
@@ -82,7 +88,7 @@ pub(crate) fn open_http(options: EndpointOptions) -> Result<Box<dyn Endpoint>, S
 
 /// The same with a builder that can have other certificates.
 pub(crate) fn open_with(builder: ClientBuilder, options: EndpointOptions) -> Result<Box<dyn Endpoint>, String> {
-    check_url(&options.allowed, &options.url)?;
+    check_url(&options.allowed, options.responses, &options.url)?;
     let options = Arc::new(options);
     let mut builder = builder
         .no_proxy()
@@ -107,51 +113,61 @@ pub(crate) fn open_with(builder: ClientBuilder, options: EndpointOptions) -> Res
 }
 
 /// Checks the part of the rule that needs no DNS.
-pub(crate) fn check_url(allowed: &AllowList, url: &Url) -> Result<(), String> {
+pub(crate) fn check_url(allowed: &AllowList, responses: Responses, url: &Url) -> Result<(), String> {
     if allowed.can_allow(url) {
         return Ok(());
     }
     let entry = format!("{}:{}", url.host_str().unwrap_or_default(), url.port_or_known_default().unwrap_or_default());
-    Err(format!("the broker may not call {}; start all nodes with --webhook-allow {entry}", origin_of(url.as_str())))
+    let origin = origin_of(url.as_str());
+    let purpose = if responses == Responses::Stored { " for replies" } else { "" };
+    Err(format!("the broker may not call {origin}{purpose}; start all nodes with {} {entry}", responses.flag()))
 }
 
 impl HttpEndpoint {
     /// In TLS 1.3 a server refuses a client only after the client has finished its handshake (RFC 8446, 4.4.2.4). The library then
     /// reports a failed request, although the server has read none. While it writes a large body, it can even miss the server's alert.
-    fn reply_of(&self, error: reqwest::Error) -> Reply {
+    fn result_of(&self, error: reqwest::Error) -> PostResult {
         let handshake = HandshakeError::find(&error);
         let mut refused_at = self.refused_at.lock();
         if handshake == Some(HandshakeError::Rejected) {
             *refused_at = Some(Instant::now());
         } else if error.is_connect() || handshake == Some(HandshakeError::Incompatible) {
             let advice = handshake.map(|it| format!("{it}; {}", it.remedy("the variable SSL_CERT_FILE", "the URL")));
-            return Reply::NotConnected(advice.unwrap_or_else(|| cause_of(error)));
+            return PostResult::NotConnected(advice.unwrap_or_else(|| cause_of(error)));
         } else if refused_at.is_none_or(|at| at.elapsed() > REFUSAL_KNOWN_FOR) {
-            return Reply::NoResponse(cause_of(error));
+            return PostResult::NoResponse(cause_of(error));
         }
-        Reply::NotConnected("the server refuses the client in TLS; a webhook has no client certificate".to_owned())
+        PostResult::NotConnected("the server refuses the client in TLS; a webhook has no client certificate".to_owned())
+    }
+
+    fn timed_out(&self) -> PostResult {
+        PostResult::NoResponse(format!("{} ms have passed", self.options.timeout.as_millis()))
     }
 }
 
 impl Endpoint for HttpEndpoint {
-    fn post(&self, mut headers: HeaderMap, body: Bytes) -> BoxFuture<'_, Reply> {
+    fn post(&self, mut headers: HeaderMap, body: Bytes) -> BoxFuture<'_, PostResult> {
         // A node does not take a request with this header for that of a local node.
         headers.insert(VIA, HeaderValue::from_static("1.1 levada"));
         // The library leaves it out for an empty body, and some servers then return 411 (RFC 9110, 8.6).
         headers.insert(CONTENT_LENGTH, body.len().into());
         let request = self.client.post(self.options.url.clone()).headers(headers).body(body);
         Box::pin(async {
-            match timeout(self.options.timeout, request.send()).await {
+            let deadline = Instant::now() + self.options.timeout;
+            match timeout_at(deadline, request.send()).await {
                 Ok(Ok(response)) => {
                     *self.refused_at.lock() = None;
                     let status = response.status();
+                    if status.is_success() && self.options.responses == Responses::Stored {
+                        return timeout_at(deadline, read_body(response)).await.unwrap_or_else(|_| self.timed_out());
+                    }
                     let retry_after = response.headers().get(RETRY_AFTER).cloned();
                     // The status decides, whatever follows it.
                     let _ = timeout(BODY_WAIT_MAX, discard_body(response)).await;
-                    Reply::Status { status, retry_after }
+                    PostResult::Status { status, retry_after }
                 }
-                Ok(Err(error)) => self.reply_of(error),
-                Err(_) => Reply::NoResponse(format!("{} ms have passed", self.options.timeout.as_millis())),
+                Ok(Err(error)) => self.result_of(error),
+                Err(_) => self.timed_out(),
             }
         })
     }
@@ -164,10 +180,11 @@ impl Resolve for Resolver {
             let (lookups, user) = &options.lookups;
             let place = lookups.take(user).await;
             // The thread keeps the place: a time-out does not end a lookup.
+            let flag = options.responses.flag();
             let (allowed, _place) = run_blocking(move || (allowed_addresses(&options, &name), place)).await;
             let allowed = allowed?;
             if allowed.is_empty() {
-                return Err("--webhook-allow allows no address of this name".into());
+                return Err(format!("{flag} allows no address of this name").into());
             }
             Ok(Box::new(allowed.into_iter()) as Addrs)
         })
@@ -190,6 +207,20 @@ fn interface_of(address: IpAddr) -> Interface {
     };
     let is_own = UdpSocket::bind((address, 0)).is_ok() && UdpSocket::bind((unused, 0)).is_err();
     if is_own { Interface::Own } else { Interface::Other }
+}
+
+async fn read_body(mut response: Response) -> PostResult {
+    let mut body = Vec::new();
+    loop {
+        match response.chunk().await {
+            Ok(Some(chunk)) if body.len() + chunk.len() > WEBHOOK_RESPONSE_BYTES_MAX => {
+                return PostResult::BodyTooLarge;
+            }
+            Ok(Some(chunk)) => body.extend_from_slice(&chunk),
+            Ok(None) => return PostResult::Body(response.status(), body.into()),
+            Err(error) => return PostResult::NoResponse(format!("its body is incomplete: {}", cause_of(error))),
+        }
+    }
 }
 
 async fn discard_body(mut response: Response) {

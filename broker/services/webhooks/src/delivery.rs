@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_access::Quota;
-use levada_engine::{Acknowledge, EngineHandle, Places, QueueError};
+use levada_engine::{Acknowledge, EngineHandle, Places, QueueError, TransactionAccept};
 use levada_log::RecordRef;
 use levada_metadata::WebhookImage;
-use levada_model::limits::REJECT_REASON_CHARS_MAX;
+use levada_model::limits::{REJECT_REASON_CHARS_MAX, WEBHOOK_REPLIES_BYTES_MAX};
 use levada_model::{
-    Backoff, ByteBudget, GroupName, HeldBytes, LeaderEpoch, PartitionIndex, Principal, QueueReceipt, TopicId,
+    Backoff, ByteBudget, GroupName, HeldBytes, LeaderEpoch, PartitionIndex, Principal, QueueReceipt, Record, TopicId,
 };
 use levada_processors::{RecordSteps, StepsFailure};
 use levada_threads::{CpuWork, random_id, run_for};
@@ -19,10 +19,11 @@ use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
-use crate::client::Endpoint;
+use crate::client::{Endpoint, PostResult};
 use crate::event::{Event, fingerprint};
 use crate::pace::{Finding, Lane, RETRY_AFTER_MAX};
 use crate::permissions::check_owner;
+use crate::replies::{ReplyError, ReplyForm, ReplyWriter};
 use crate::request::{Failure, FailureKind, RequestForm};
 use crate::status::SharedStatus;
 
@@ -44,6 +45,7 @@ pub(crate) struct DeliveryContext {
     pub(crate) steps: RecordSteps,
     pub(crate) form: Arc<RequestForm>,
     pub(crate) endpoint: Box<dyn Endpoint>,
+    pub(crate) replies: Option<ReplyWriter>,
     /// The `concurrency` of the webhook.
     pub(crate) turns: Arc<Semaphore>,
     /// Its share of the node's memory for webhooks.
@@ -69,16 +71,42 @@ pub(crate) struct PartMemory {
     of_webhooks: HeldBytes,
 }
 
+/// The replies for the requests of one record, until its transaction.
+struct Replies<'a> {
+    writer: &'a ReplyWriter,
+    form: ReplyForm,
+    records: Vec<Record>,
+    bytes: usize,
+    memory: Vec<PartMemory>,
+}
+
 /// The end of a delivery.
 enum Outcome {
     /// The endpoint has taken all outputs.
     Sent,
+    /// The same, and a transaction has stored the replies and accepted the record.
+    Replied,
     /// The steps have no output.
     Dropped,
     Rejected(String),
     Failed(Failure),
     /// The record has to wait, or the webhook has changed.
     Returned,
+}
+
+impl From<StepsFailure> for Outcome {
+    fn from(failure: StepsFailure) -> Self {
+        match failure {
+            StepsFailure::Rejected(reason) => Self::Rejected(reason),
+            StepsFailure::Busy(reason) => Self::Failed(Failure::unsent(reason)),
+        }
+    }
+}
+
+impl From<Failure> for Outcome {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
 }
 
 impl PartMemory {
@@ -89,11 +117,37 @@ impl PartMemory {
         Self { of_reads, of_webhooks }
     }
 
-    /// Further memory of the same user; none if the memory for reads is full.
-    fn take_more(&self, bytes: usize) -> Option<Self> {
+    /// Further memory of the same user, unless the memory for reads is full.
+    fn take_more(&self, bytes: usize) -> Result<Self, Failure> {
         let mut of_reads = self.of_reads.as_ref().map(|held| held.join());
-        let fits = of_reads.as_mut().is_none_or(|held| held.set(bytes));
-        fits.then(|| Self::new(of_reads.map(Arc::new), self.of_webhooks.budget()))
+        if of_reads.as_mut().is_none_or(|held| held.set(bytes)) {
+            return Ok(Self::new(of_reads.map(Arc::new), self.of_webhooks.budget()));
+        }
+        // Smaller records may fit.
+        Err(Failure {
+            reason: "the memory for reads is full".to_owned(),
+            kind: FailureKind::Deferred,
+            retry_after: None,
+        })
+    }
+}
+
+impl<'a> Replies<'a> {
+    fn new(writer: &'a ReplyWriter, form: ReplyForm) -> Self {
+        Self { writer, form, records: Vec::new(), bytes: 0, memory: Vec::new() }
+    }
+
+    fn add(&mut self, reply: Record, memory: &PartMemory) -> Result<(), Failure> {
+        self.bytes += reply.size_bytes();
+        if self.bytes > WEBHOOK_REPLIES_BYTES_MAX {
+            let reason = format!(
+                "its replies have more than {WEBHOOK_REPLIES_BYTES_MAX} bytes; make fewer requests of one record"
+            );
+            return Err(Failure::refused(reason));
+        }
+        self.memory.push(memory.take_more(reply.size_bytes())?);
+        self.records.push(reply);
+        Ok(())
     }
 }
 
@@ -108,6 +162,7 @@ impl DeliveryContext {
         };
         let mut request = Acknowledge::default();
         match outcome {
+            Outcome::Replied => return,
             Outcome::Sent | Outcome::Dropped => request.accept.push(receipt),
             Outcome::Rejected(reason) => {
                 request.reject.push(receipt);
@@ -153,7 +208,7 @@ impl DeliveryContext {
         if !self.status.lock().pace.begin(lane, Instant::now()) {
             return Outcome::Returned;
         }
-        let outcome = self.post_outputs(record).await;
+        let (Ok(outcome) | Err(outcome)) = self.post_outputs(record).await;
         self.note_outcome(lane, &outcome);
         if matches!(outcome, Outcome::Failed(Failure { kind: FailureKind::Gone, .. })) {
             // If this fails, the next 410 tries again.
@@ -165,7 +220,7 @@ impl DeliveryContext {
     fn note_outcome(&self, lane: Lane, outcome: &Outcome) {
         let mut status = self.status.lock();
         let finding = match outcome {
-            Outcome::Sent => {
+            Outcome::Sent | Outcome::Replied => {
                 status.failed_in_a_row = 0;
                 Finding::Works
             }
@@ -209,40 +264,48 @@ impl DeliveryContext {
         Some(event)
     }
 
-    async fn post_outputs(&self, record: &LockedRecord) -> Outcome {
+    /// A delivery that ends early has its outcome as the error.
+    async fn post_outputs(&self, record: &LockedRecord) -> Result<Outcome, Outcome> {
         let Some(event) = self.event_of(record).await else {
-            return Outcome::Failed(Failure::unsent("this node does not know the partition's leader yet".to_owned()));
+            return Err(Failure::unsent("this node does not know the partition's leader yet".to_owned()).into());
         };
         let partition = event.partition;
         let stored = &record.stored;
         let seed = event.message_id(&self.queue, 0);
-        let result = tokio::select! {
+        let outputs = tokio::select! {
             biased;
-            () = self.until_outdated() => return Outcome::Returned,
-            result = self.steps.run(partition, stored, seed.as_bytes()) => result,
+            () = self.until_outdated() => return Err(Outcome::Returned),
+            result = self.steps.run(partition, stored, seed.as_bytes()) => result?,
         };
-        let outputs = match result {
-            Ok(outputs) if outputs.is_empty() => return Outcome::Dropped,
-            Ok(outputs) => outputs,
-            Err(StepsFailure::Rejected(reason)) => return Outcome::Rejected(reason),
-            Err(StepsFailure::Busy(reason)) => return Outcome::Failed(Failure::unsent(reason)),
-        };
+        if outputs.is_empty() {
+            return Ok(Outcome::Dropped);
+        }
         let bytes = outputs.iter().map(|output| size_of_val(output) + output.record.size_bytes()).sum();
-        let Some(_memory) = record.memory.take_more(bytes) else {
-            // Smaller records may fit.
-            let reason = "the memory for reads is full".to_owned();
-            return Outcome::Failed(Failure { reason, kind: FailureKind::Deferred, retry_after: None });
+        let _memory = record.memory.take_more(bytes)?;
+        let mut replies = match &self.replies {
+            Some(writer) => Some(Replies::new(writer, writer.prepare(partition, stored).await?)),
+            None => None,
         };
         for (number, output) in outputs.into_iter().enumerate() {
             if !self.may_send() {
-                return Outcome::Returned;
+                return Err(Outcome::Returned);
             }
             let id = event.message_id(&self.queue, number);
-            if let Some(failure) = self.post(id, partition, output).await {
-                return Outcome::Failed(failure);
+            let result = self.post(id.clone(), partition, output).await?;
+            if let (Some(replies), PostResult::Body(status, body)) = (&mut replies, result) {
+                let form = replies.form.clone();
+                let work =
+                    run_for(&self.webhook.owner, CpuWork::Parse, body.len(), move || form.fill(id, status, &body));
+                replies.add(work.await, &record.memory)?;
             }
         }
-        Outcome::Sent
+        let Some(replies) = replies else { return Ok(Outcome::Sent) };
+        let accept = TransactionAccept { queue: self.queue.clone(), receipts: vec![record.receipt] };
+        match replies.writer.store(accept, &replies.records).await {
+            Ok(()) => Ok(Outcome::Replied),
+            Err(ReplyError::LockLost) => Err(Outcome::Returned),
+            Err(ReplyError::Failed(failure)) => Err(failure.into()),
+        }
     }
 
     /// It reads the limit each time, because the settings of a queue change without a notification.
@@ -266,19 +329,19 @@ impl DeliveryContext {
         }
     }
 
-    async fn post(&self, id: String, partition: PartitionIndex, output: RecordRef) -> Option<Failure> {
+    async fn post(&self, id: String, partition: PartitionIndex, output: RecordRef) -> Result<PostResult, Failure> {
         let form = self.form.clone();
         let now = self.engine.now();
         let bytes = output.record.size_bytes();
         let (headers, body) =
             run_for(&self.webhook.owner, CpuWork::Parse, bytes, move || form.fill(&id, partition, &output, now)).await;
         self.engine.access().meter(&self.engine.owner(&self.webhook.owner)).charge(Quota::BytesOut, body.len());
-        let reply = self.endpoint.post(headers, body).await;
-        let failure = Failure::of_reply(reply, self.engine.now());
+        let result = self.endpoint.post(headers, body).await;
+        let failure = Failure::of_result(&result, self.engine.now());
         let mut status = self.status.lock();
         status.requests += 1;
         status.failures += u64::from(failure.is_some());
-        failure
+        failure.map_or(Ok(result), Err)
     }
 
     /// Never returns. A delivery continues after its lock is lost, since an accept counts until the record is delivered again.

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 
 use levada_access::Secret;
 use levada_api::{PutWebhook, SecretText, Webhook, WebhookBodyWord};
-use levada_metadata::{WebhookBody, WebhookImage};
+use levada_metadata::{WebhookBody, WebhookImage, WebhookReplies};
 use levada_model::limits::{
     WEBHOOK_CONCURRENCY_DEFAULT, WEBHOOK_CONCURRENCY_MAX, WEBHOOK_TEXT_BYTES_MAX, WEBHOOK_TIMEOUT_MS_DEFAULT,
     WEBHOOK_TIMEOUT_MS_MAX,
@@ -57,16 +57,18 @@ pub(crate) fn to_image(
         (None, None) => new_secret(),
     };
     let steps = to_steps(&document.steps);
+    let replies = replies(document, &topic);
     let errors = [
         ("/url", url.as_ref().err().cloned()),
         ("/concurrency", range_error(concurrency, &(1..=WEBHOOK_CONCURRENCY_MAX))),
         ("/timeout_ms", range_error(timeout_ms, &(1..=WEBHOOK_TIMEOUT_MS_MAX))),
+        ("/reply_topic", replies.as_ref().err().cloned()),
         ("/headers", headers.as_ref().err().cloned()),
         ("/secret", key_of(&secret).is_none().then(|| SECRET_RULE.to_owned())),
     ];
     let mut wrong = Vec::from_iter(errors.into_iter().filter_map(|(at, error)| Some((at.to_owned(), error?))));
     wrong.extend(steps.as_ref().err().into_iter().flatten().cloned());
-    let (Ok(url), Ok(headers), Ok(steps), true) = (url, headers, steps, wrong.is_empty()) else {
+    let (Ok(url), Ok(headers), Ok(steps), Ok(replies), true) = (url, headers, steps, replies, wrong.is_empty()) else {
         return Err(WebhookError::Document(wrong));
     };
     let old_secret = match old {
@@ -88,13 +90,21 @@ pub(crate) fn to_image(
         headers,
         secret,
         old_secret,
+        replies,
     };
     Ok((webhook, url))
 }
 
-/// Whether it replaces a header of the sender, which older nodes refuse.
-pub(crate) fn replaces_own_header(webhook: &WebhookImage) -> bool {
-    webhook.headers.keys().any(|name| ["content-type", "user-agent"].iter().any(|own| name.eq_ignore_ascii_case(own)))
+/// The first field that needs feature level 15, and what older nodes cannot do.
+pub(crate) fn level_15_field(webhook: &WebhookImage) -> Option<(&'static str, &'static str)> {
+    let mut names = webhook.headers.keys();
+    if webhook.replies.is_some() {
+        Some(("/reply_topic", "store replies"))
+    } else if names.any(|name| ["content-type", "user-agent"].iter().any(|own| name.eq_ignore_ascii_case(own))) {
+        Some(("/headers", "send your Content-Type or User-Agent"))
+    } else {
+        None
+    }
 }
 
 /// The row as responses show it, without a secret and a last error.
@@ -110,6 +120,8 @@ pub(crate) fn describe(queue: &GroupName, webhook: &WebhookImage) -> Webhook {
             WebhookBody::Value => WebhookBodyWord::Value,
             WebhookBody::Record => WebhookBodyWord::Record,
         },
+        reply_topic: webhook.replies.as_ref().map(|replies| replies.topic.to_string()),
+        reply_with_record: webhook.replies.as_ref().is_some_and(|replies| replies.with_record),
         has_headers: !webhook.headers.is_empty(),
         secret: None,
         last_error: None,
@@ -156,15 +168,37 @@ pub(crate) fn to_header_map(headers: &BTreeMap<String, Secret>) -> Result<Header
     Ok(map)
 }
 
+/// `source` is the topic of the queue.
+fn replies(document: &PutWebhook, source: &TopicName) -> Result<Option<WebhookReplies>, String> {
+    let with_record = document.reply_with_record;
+    let Some(name) = &document.reply_topic else {
+        return if with_record { Err("reply_with_record needs a topic; name one".to_owned()) } else { Ok(None) };
+    };
+    let topic = TopicName::new(name).map_err(|error| error.to_string())?;
+    if topic.is_internal() {
+        Err(format!("{topic} is the broker's own topic; choose another one"))
+    } else if topic == *source {
+        Err(format!(
+            "the queue reads {topic}, so the webhook would send its own replies again and again; choose another topic"
+        ))
+    } else {
+        Ok(Some(WebhookReplies { topic, with_record }))
+    }
+}
+
 /// No user can read the stored headers, so a document without any keeps them. They never go to another server, which could show them.
+/// A response can show them too, or what they give access to. So only a user who knows them chooses which responses are stored, and where.
 fn headers(document: &PutWebhook, old: Option<&WebhookImage>) -> Result<BTreeMap<String, Secret>, String> {
     let Some(given) = &document.headers else {
         return match old.filter(|old| !old.headers.is_empty()) {
             None => Ok(BTreeMap::new()),
-            Some(old) if origin_of(old.url.expose()) == origin_of(&document.url) => Ok(old.headers.clone()),
-            Some(_) => {
+            Some(old) if origin_of(old.url.expose()) != origin_of(&document.url) => {
                 Err("the stored headers are for another server; give them again, or {} to remove them".to_owned())
             }
+            Some(old) if stores_other_responses(document, old) => {
+                Err("the replies have a new URL or topic; give the headers again, or {} to remove them".to_owned())
+            }
+            Some(old) => Ok(old.headers.clone()),
         };
     };
     if given.iter().map(|(name, SecretText(value))| name.len() + value.len()).sum::<usize>() > WEBHOOK_TEXT_BYTES_MAX {
@@ -172,6 +206,12 @@ fn headers(document: &PutWebhook, old: Option<&WebhookImage>) -> Result<BTreeMap
     }
     let headers = given.iter().map(|(name, SecretText(value))| (name.clone(), Secret::new(value.clone()))).collect();
     to_header_map(&headers).map(|_| headers)
+}
+
+fn stores_other_responses(document: &PutWebhook, old: &WebhookImage) -> bool {
+    let Some(topic) = &document.reply_topic else { return false };
+    let is_same_url = parse_url(&document.url).is_ok_and(|url| url.as_str() == old.url.expose());
+    !is_same_url || old.replies.as_ref().is_none_or(|replies| replies.topic.as_str() != topic)
 }
 
 fn range_error<T: PartialOrd + Display>(value: T, allowed: &RangeInclusive<T>) -> Option<String> {

@@ -20,7 +20,7 @@ pub enum WebhookError {
     /// Fields of the document are wrong: JSON pointers, each with the reason.
     #[error("{} fields of the document are wrong", .0.len())]
     Document(Vec<(String, String)>),
-    /// No entry of `--webhook-allow` can allow the URL.
+    /// No entry of `--webhook-allow`, or for replies of `--webhook-reply-allow`, can allow the URL.
     #[error("{0}")]
     AddressNotAllowed(String),
     /// The cluster has too many webhooks, or the principal has its share.

@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::delivery::{DeliveryContext, LOCK_MS, LockedRecord, PartMemory, acknowledge};
 use crate::pace::{Lane, Wait};
 use crate::permissions::check_owner;
+use crate::replies::ReplyWriter;
 use crate::status::Shortage;
 
 const RECEIVE_WAIT: Duration = Duration::from_secs(10);
@@ -89,7 +90,8 @@ impl Intake {
                 (limit, status.pace.wait(self.lane, Instant::now()))
             };
             let end = match (wait, shortage) {
-                (Some(Wait::RetryAfter(end) | Wait::Backoff(end)), _) | (_, Some(Shortage::Quota(end))) => Some(end),
+                (Some(Wait::RetryAfter(end) | Wait::Backoff(end)), _)
+                | (_, Some(Shortage::Quota(end) | Shortage::ReplyQuota(end))) => Some(end),
                 (None, None) if self.deliveries.len() < limit => return limit - self.deliveries.len(),
                 _ => None,
             };
@@ -107,6 +109,9 @@ impl Intake {
         let meter = context.engine.access().meter(&context.engine.owner(&context.webhook.owner));
         if let Err(exceeded) = meter.check(Quota::BytesOut) {
             return Some(Shortage::Quota(Instant::now() + exceeded.pause()));
+        }
+        if let Some(pause) = context.replies.as_ref().and_then(ReplyWriter::quota_pause) {
+            return Some(Shortage::ReplyQuota(Instant::now() + pause));
         }
         (!self.deliveries.is_empty() && context.memory.is_exceeded()).then_some(Shortage::Memory)
     }

@@ -19,6 +19,7 @@ mod client;
 mod delivery;
 mod intake;
 mod pace;
+mod replies;
 mod request;
 mod sender;
 mod status;
@@ -30,7 +31,7 @@ mod service;
 #[cfg(test)]
 mod tests;
 
-pub use addresses::{AllowEntry, AllowEntryError};
+pub use addresses::{AllowEntry, AllowEntryError, AllowedAddresses};
 pub use error::WebhookError;
 pub use service::WebhookService;
 pub use status::WebhookStats;

@@ -1,4 +1,4 @@
-//! The headers and the body of a request, and what the reply means. It has no I/O.
+//! The headers and the body of a request, and what its result means. It has no I/O.
 
 use std::time::Duration;
 
@@ -10,11 +10,12 @@ use jiff::tz::Offset;
 use levada_api::{RecordOut, Rendering};
 use levada_log::RecordRef;
 use levada_metadata::{WebhookBody, WebhookImage};
+use levada_model::limits::WEBHOOK_RESPONSE_BYTES_MAX;
 use levada_model::{PartitionIndex, Timestamp, TopicName, json};
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 
-use crate::client::Reply;
+use crate::client::PostResult;
 use crate::document::to_header_map;
 use crate::signature::{SECRET_RULE, key_of, sign};
 
@@ -106,13 +107,24 @@ impl Failure {
         Self { reason, kind: FailureKind::Unsent, retry_after: None }
     }
 
+    /// A failure of only this record, which says that the endpoint works.
+    pub(crate) fn refused(reason: String) -> Self {
+        Self { reason, kind: FailureKind::Refused, retry_after: None }
+    }
+
     /// None for a success.
-    pub(crate) fn of_reply(reply: Reply, now: Timestamp) -> Option<Self> {
-        let (status, retry_after) = match reply {
-            Reply::Status { status, .. } if status.is_success() => return None,
-            Reply::Status { status, retry_after } => (status, retry_after),
-            Reply::NotConnected(cause) => return Some(Self::unsent(format!("cannot connect: {cause}"))),
-            Reply::NoResponse(cause) => {
+    pub(crate) fn of_result(result: &PostResult, now: Timestamp) -> Option<Self> {
+        let (status, retry_after) = match result {
+            PostResult::Body(..) => return None,
+            PostResult::BodyTooLarge => {
+                let reason =
+                    format!("the response has more than {WEBHOOK_RESPONSE_BYTES_MAX} bytes; ask the server for less");
+                return Some(Self::refused(reason));
+            }
+            PostResult::Status { status, .. } if status.is_success() => return None,
+            PostResult::Status { status, retry_after } => (*status, retry_after.as_ref()),
+            PostResult::NotConnected(cause) => return Some(Self::unsent(format!("cannot connect: {cause}"))),
+            PostResult::NoResponse(cause) => {
                 let reason = format!("the endpoint sent no response: {cause}");
                 return Some(Self { reason, kind: FailureKind::Counted, retry_after: None });
             }
@@ -132,7 +144,7 @@ impl Failure {
             _ => (FailureKind::Counted, ""),
         };
         let reason = format!("the endpoint returned status {}{remark}", status.as_u16());
-        Some(Self { reason, kind, retry_after: retry_after.and_then(|value| read_retry_after(&value, now)) })
+        Some(Self { reason, kind, retry_after: retry_after.and_then(|value| read_retry_after(value, now)) })
     }
 }
 

@@ -15,13 +15,14 @@ use levada_threads::run_blocking;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use crate::addresses::AllowList;
+use crate::addresses::{AllowedAddresses, Responses};
 use crate::client::{EndpointOptions, OpenEndpoint};
 use crate::delivery::DeliveryContext;
 use crate::document::parse_url;
 use crate::intake::{Intake, Stop};
 use crate::pace::Lane;
 use crate::permissions::check_owner;
+use crate::replies::ReplyWriter;
 use crate::request::RequestForm;
 use crate::status::SharedStatus;
 
@@ -35,7 +36,7 @@ const STOP_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::
 /// What all senders of a node share.
 pub(crate) struct Senders {
     pub(crate) engine: EngineHandle,
-    pub(crate) allowed: AllowList,
+    pub(crate) allowed: AllowedAddresses,
     open_endpoint: OpenEndpoint,
     requests: Places,
     lookups: Places,
@@ -55,7 +56,7 @@ struct Sender<'a> {
 }
 
 impl Senders {
-    pub(crate) fn new(engine: EngineHandle, allowed: AllowList, open_endpoint: OpenEndpoint) -> Self {
+    pub(crate) fn new(engine: EngineHandle, allowed: AllowedAddresses, open_endpoint: OpenEndpoint) -> Self {
         let requests = Places::new(WEBHOOK_REQUESTS_MAX, "requests of webhooks");
         let lookups = Places::new(LOOKUPS_MAX, "lookups of names");
         Self { engine, allowed, open_endpoint, requests, lookups, memory: ByteBudget::new(MEMORY_BYTES_MAX, 0) }
@@ -132,15 +133,29 @@ impl Sender<'_> {
         let owner = engine.owner(&webhook.owner);
         // Principals share the node. Without logins all webhooks have one owner, so each gets a share of its own.
         let user = if leaves_reserve(&owner) { owner.clone() } else { Principal::named(&format!("webhook {queue}")) };
+        let responses = Responses::of(webhook);
         let options = EndpointOptions {
             url: parse_url(webhook.url.expose())?,
             timeout: Duration::from_millis(webhook.timeout_ms),
-            allowed: node.allowed.clone(),
+            allowed: node.allowed.list(responses),
+            responses,
             lookups: (node.lookups.clone(), user.clone()),
         };
         let open_endpoint = node.open_endpoint;
         let module_user = engine.module_user(&owner, [webhook.topic.clone()].into());
         let module_user = module_user.of_use(ModuleUse::Webhook(GroupName::clone(queue)));
+        let replies = match webhook.replies.clone() {
+            Some(settings) => {
+                let decoder = RecordSteps::new(engine.clone(), module_user.clone(), webhook.topic.clone(), Vec::new());
+                Some(ReplyWriter {
+                    engine: engine.clone(),
+                    webhook: webhook.clone(),
+                    settings,
+                    decoder: decoder.await?,
+                })
+            }
+            None => None,
+        };
         Ok(DeliveryContext {
             engine: engine.clone(),
             queue: GroupName::clone(queue),
@@ -148,6 +163,7 @@ impl Sender<'_> {
             endpoint: run_blocking(move || open_endpoint(options)).await?,
             steps: RecordSteps::new(engine.clone(), module_user, webhook.topic.clone(), webhook.steps.clone()).await?,
             form: Arc::new(RequestForm::new(webhook)?),
+            replies,
             turns: Arc::clone(turns),
             memory: node.memory.of(&user),
             requests: (node.requests.clone(), user),

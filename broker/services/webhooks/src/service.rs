@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
-use crate::addresses::{AllowEntry, AllowList};
+use crate::addresses::AllowedAddresses;
 use crate::client::{OpenEndpoint, open_http};
 use crate::sender::Senders;
 use crate::status::{SharedStatus, WebhookStats};
@@ -56,12 +56,12 @@ impl PeerCall for ReadWebhookError {
 impl WebhookService {
     /// The service starts and stops with the engine; see [`Engine::open_with_all`](levada_engine::Engine::open_with_all).
     #[must_use]
-    pub fn new(engine: EngineHandle, allowed: Vec<AllowEntry>) -> Self {
+    pub fn new(engine: EngineHandle, allowed: AllowedAddresses) -> Self {
         Self::with_endpoints(engine, allowed, open_http)
     }
 
-    pub(crate) fn with_endpoints(engine: EngineHandle, allowed: Vec<AllowEntry>, open: OpenEndpoint) -> Self {
-        let senders = Arc::new(Senders::new(engine, AllowList(allowed.into()), open));
+    pub(crate) fn with_endpoints(engine: EngineHandle, allowed: AllowedAddresses, open: OpenEndpoint) -> Self {
+        let senders = Arc::new(Senders::new(engine, allowed, open));
         Self { senders, tasks: Arc::new(Mutex::new(Some(BTreeMap::new()))) }
     }
 

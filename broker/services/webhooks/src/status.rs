@@ -22,7 +22,7 @@ pub struct WebhookStats {
     pub queue: GroupName,
     /// All requests, also those that got no connection.
     pub requests: u64,
-    /// Those without a 2xx response.
+    /// Those without a 2xx response, or with one that is too large for a reply.
     pub failures: u64,
     /// The failures since the last success. It also counts the attempts to run while the sender cannot, such as without a permission.
     pub failures_in_a_row: u64,
@@ -53,8 +53,10 @@ pub(crate) struct Status {
 /// What a lane lacks, although the endpoint would take requests.
 #[derive(Clone, Copy)]
 pub(crate) enum Shortage {
-    /// Until this time.
+    /// The owner's quota of bytes out, until this time.
     Quota(Instant),
+    /// The owner's quota of bytes in, for replies.
+    ReplyQuota(Instant),
     Memory,
     /// It has all its requests open since this time, and the time-out ends one by `end`.
     Requests {
@@ -102,6 +104,7 @@ impl SharedStatus {
     fn shortage_text(&self, shortage: Shortage) -> Option<String> {
         let text = match shortage {
             Shortage::Quota(end) => format!("until {} for its owner's quota of bytes out", self.time_text(end)),
+            Shortage::ReplyQuota(end) => format!("until {} for its owner's quota of bytes in", self.time_text(end)),
             Shortage::Memory => "for an open request to end: the memory for webhooks is full".to_owned(),
             Shortage::Requests { since, .. } if since.elapsed() < SLOW_REQUESTS => return None,
             Shortage::Requests { end, .. } => {

@@ -6,6 +6,7 @@ mod client;
 mod cluster;
 mod failures;
 mod ids;
+mod replies;
 mod requests;
 mod waits;
 
@@ -29,8 +30,8 @@ use reqwest::header::{HeaderMap, HeaderValue};
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
-use crate::client::{Endpoint, EndpointOptions, Reply};
-use crate::{WebhookError, WebhookService};
+use crate::client::{Endpoint, EndpointOptions, PostResult};
+use crate::{AllowedAddresses, WebhookError, WebhookService};
 
 const URL: &str = "https://a.example/token-in-path";
 const SECRET: &str = "whsec_AAECAwQFBgcICQoLDA0ODxAREhMUFRYX";
@@ -53,7 +54,7 @@ struct Node {
 struct Receiver(Arc<Mutex<ReceiverState>>);
 
 /// How long the receiver takes for a request, and its reply.
-type Rule = Box<dyn FnMut(&Post) -> (Duration, Reply) + Send>;
+type Rule = Box<dyn FnMut(&Post) -> (Duration, PostResult) + Send>;
 
 #[derive(Default)]
 struct ReceiverState {
@@ -80,8 +81,11 @@ impl OpenNode for Node {
         host.0.joins_jobs.store(true, Ordering::SeqCst);
         options.modules = Some(Arc::new(host.clone()));
         let (engine, webhooks) = Engine::open_with_all(options, |engine| {
-            let allowed = ["a.example", "b.example"].map(|entry| entry.parse().expect("a name"));
-            let webhooks = Arc::new(WebhookService::with_endpoints(engine, allowed.into(), |options| {
+            let allowed = AllowedAddresses {
+                without_replies: ["a.example", "b.example"].map(|entry| entry.parse().expect("a name")).into(),
+                with_replies: ["a.example", "r.example"].map(|entry| entry.parse().expect("a name")).into(),
+            };
+            let webhooks = Arc::new(WebhookService::with_endpoints(engine, allowed, |options| {
                 Ok(Box::new(FakeEndpoint(RECEIVER.with_borrow(Receiver::clone), options)))
             }));
             (vec![webhooks.clone() as Arc<dyn Service>], webhooks)
@@ -158,11 +162,11 @@ impl Node {
 }
 
 impl Receiver {
-    fn follow(&self, rule: impl FnMut(&Post) -> (Duration, Reply) + Send + 'static) {
+    fn follow(&self, rule: impl FnMut(&Post) -> (Duration, PostResult) + Send + 'static) {
         self.0.lock().rule = Some(Box::new(rule));
     }
 
-    fn always(&self, reply: Reply) {
+    fn always(&self, reply: PostResult) {
         self.follow(move |_| (Duration::ZERO, reply.clone()));
     }
 
@@ -199,7 +203,7 @@ impl Post {
 }
 
 impl Endpoint for FakeEndpoint {
-    fn post(&self, headers: HeaderMap, body: Bytes) -> BoxFuture<'_, Reply> {
+    fn post(&self, headers: HeaderMap, body: Bytes) -> BoxFuture<'_, PostResult> {
         let Self(Receiver(receiver), options) = self;
         let body = String::from_utf8_lossy(&body).into_owned();
         let post = Post { at: Instant::now(), url: options.url.to_string(), headers, body };
@@ -211,7 +215,7 @@ impl Endpoint for FakeEndpoint {
         Box::pin(async move {
             let result = timeout(options.timeout, pass(time)).await;
             receiver.lock().open -= 1;
-            result.map_or_else(|_| Reply::NoResponse("time-out".to_owned()), |()| reply)
+            result.map_or_else(|_| PostResult::NoResponse("time-out".to_owned()), |()| reply)
         })
     }
 }
@@ -220,13 +224,13 @@ fn jobs() -> GroupName {
     GroupName::new("jobs").expect("a name")
 }
 
-fn status(code: u16) -> Reply {
-    Reply::Status { status: StatusCode::from_u16(code).expect("a status"), retry_after: None }
+fn status(code: u16) -> PostResult {
+    PostResult::Status { status: StatusCode::from_u16(code).expect("a status"), retry_after: None }
 }
 
-fn retry_after(code: u16, value: &'static str) -> Reply {
+fn retry_after(code: u16, value: &'static str) -> PostResult {
     let status = StatusCode::from_u16(code).expect("a status");
-    Reply::Status { status, retry_after: Some(HeaderValue::from_static(value)) }
+    PostResult::Status { status, retry_after: Some(HeaderValue::from_static(value)) }
 }
 
 async fn until(what: &str, is_true: impl AsyncFnMut() -> bool) {

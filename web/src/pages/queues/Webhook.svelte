@@ -10,6 +10,7 @@
   import Status from '../../components/Status.svelte';
   import Time from '../../components/Time.svelte';
   import { formatDuration, plural } from '../../format';
+  import { href } from '../../links';
   import { Resource } from '../../state/resource.svelte';
   import { router } from '../../state/router.svelte';
   import { session } from '../../state/session.svelte';
@@ -72,6 +73,12 @@
             <span>{plural(webhook.concurrency, 'request')} at a time</span>
             <span>timeout <b>{formatDuration(webhook.timeout_ms)}</b></span>
             {#if webhook.steps.length > 0}<span>{plural(webhook.steps.length, 'step')}</span>{/if}
+            {#if webhook.reply_topic}
+              <span>
+                stores replies {webhook.reply_with_record ? 'with their records ' : ''}in
+                <a href={href('topics', webhook.reply_topic)}>{webhook.reply_topic}</a>
+              </span>
+            {/if}
             {#if webhook.has_headers}<span>with your headers</span>{/if}
             {#if session.login?.required}<span>owner <b>{webhook.owner}</b></span>{/if}
           </div>

@@ -23,12 +23,14 @@
   }
   let { queue, stored, onsave }: Props = $props();
 
-  const EDITED = ['url', 'concurrency', 'timeout_ms', 'steps', 'body'];
+  const EDITED = ['url', 'concurrency', 'timeout_ms', 'steps', 'body', 'reply_topic', 'reply_with_record'];
 
   const request = new Action();
   const draft = new Draft(
     objectOf(readFields(untrack(() => stored)).filter(({ name }) => EDITED.includes(name))),
   );
+
+  const allowFlag = $derived(draft.get('/reply_topic') ? '--webhook-reply-allow' : '--webhook-allow');
 
   async function save(event: SubmitEvent) {
     event.preventDefault();
@@ -60,6 +62,21 @@
       <DraftField {draft} pointer="/concurrency" label="Requests at a time" codec={VALUE} placeholder="8" />
       <DraftField {draft} pointer="/timeout_ms" label="Timeout" codec={DURATION} placeholder="15 s" />
     </FormPart>
+    <FormPart title="Replies">
+      <DraftField
+        {draft}
+        pointer="/reply_topic"
+        label="Reply topic"
+        hint="It gets the status and the body of each successful response"
+      />
+      <DraftField
+        {draft}
+        pointer="/reply_with_record"
+        label="A reply has"
+        codec={VALUE}
+        options={{ false: 'the response', true: 'the response and the record' }}
+      />
+    </FormPart>
   </div>
   <DraftField
     {draft}
@@ -68,7 +85,7 @@
     codec={VALUE}
     placeholder={JSON.stringify({ Authorization: 'Bearer …' })}
     hint={stored
-      ? 'An empty field keeps the headers, unless the host changes. {} removes them'
+      ? 'An empty field keeps the headers, unless the host changes, or with replies the URL or their topic. {} removes them'
       : 'The broker never shows them again'}
   />
   <DraftField
@@ -83,8 +100,7 @@
   <Problem error={request.error} />
   {#if request.error?.problem?.code === 'address-not-allowed'}
     <Notice title="The broker calls only allowed addresses">
-      An operator allows this host with <code>levada serve --webhook-allow HOST</code>, on every node. The
-      entry
+      An operator allows this host with <code>levada serve {allowFlag} HOST</code>, on every node. The entry
       <code>public</code> allows HTTPS to the whole internet.
     </Notice>
   {/if}

@@ -15,7 +15,8 @@ use crate::{ProcessorStep, SecretText};
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"url": "https://example.com/orders", "concurrency": 8, "timeout_ms": 15000, "body": "value"}))]
 pub struct PutWebhook {
-    /// An `http` or `https` URL without credentials. `--webhook-allow` must allow it.
+    /// An `http` or `https` URL without credentials. `--webhook-allow` must allow it, or with a `reply_topic`
+    /// `--webhook-reply-allow`.
     pub url: String,
     /// Most requests at a time; 8 if it is absent, and at most 256.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
@@ -31,6 +32,14 @@ pub struct PutWebhook {
     /// The body of each request; `value` if it is absent.
     #[serde(default)]
     pub body: WebhookBodyWord,
+    /// An existing topic that gets a reply for each successful request, in one transaction with the accept. A reply has the key of
+    /// the record, and a value such as `{"status":200,"body":{"city":"Porto"}}`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub reply_topic: Option<String>,
+    /// Whether each reply also has the field `record`: the record before the steps, as reads return it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reply_with_record: bool,
     /// Further headers of each request, such as `{"Authorization":"Bearer …"}` or a `Content-Type`. No response shows them. If
     /// this is absent, an existing webhook keeps its headers, and then its URL must keep its origin. `{}` removes them.
     // The schema is no map, because Java clients send `{}` for an absent map.
@@ -72,6 +81,13 @@ pub struct Webhook {
     pub steps: Vec<ProcessorStep>,
     /// The body of each request.
     pub body: WebhookBodyWord,
+    /// The topic that gets its replies; absent if it stores none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub reply_topic: Option<String>,
+    /// Whether each reply also has the record; absent if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reply_with_record: bool,
     /// Whether it sends further headers.
     pub has_headers: bool,
     /// The key of the signatures. Only the response that generates the key has it.

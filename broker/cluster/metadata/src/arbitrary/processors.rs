@@ -12,7 +12,7 @@ use super::draw::Draw;
 use crate::{
     Clock, EmitSpec, Guarantee, ModuleVersionImage, OnError, OperatorKind, OperatorSpec, ProcessorSpec, ProcessorStep,
     SinkKey, SourceKey, SourcePosition, SourceSpec, SourceTime, SqlSpec, StartPosition, StateLayout, StatefulSpec,
-    Then, WebhookBody, WebhookImage,
+    Then, WebhookBody, WebhookImage, WebhookReplies,
 };
 
 impl Draw<'_> {
@@ -127,6 +127,7 @@ impl Draw<'_> {
             headers: self.list(0..2, |draw| (draw.text(), Secret::new(draw.text()))).into_iter().collect(),
             secret: Secret::new(self.text()),
             old_secret: self.maybe(|draw| (Secret::new(draw.text()), draw.time())),
+            replies: self.maybe(|draw| WebhookReplies { topic: draw.topic_name(), with_record: draw.one_in(2) }),
         })
     }
 

@@ -268,12 +268,14 @@ fn the_bytes_of_a_webhook_stay_as_they_are() {
     let secrets = r#""headers":{"X-Key":"k"},"secret":"new","old_secret":["old",5]"#;
     let trial = r#"{"version":2,"previous":1,"ends_at":9}"#;
     let failure = r#"{"failure":{"by":{"webhook":"jobs"},"topics":["a"],"message":"it trapped"}}"#;
-    for command in [
-        format!(r#"{{"put_webhook":{{"queue":"jobs","webhook":{{"owner":"ada","topic":"a",{request},{secrets}}}}}}}"#),
-        r#"{"delete_webhook":{"queue":"jobs"}}"#.to_owned(),
-        format!(r#"{{"roll_back_module":{{"name":"keep","trial":{trial},"at":5,"cause":{failure}}}}}"#),
+    let put = format!(r#"{{"put_webhook":{{"queue":"jobs","webhook":{{"owner":"ada","topic":"a",{request},{secrets}"#);
+    for (format, command) in [
+        (15, put.clone() + "}}}"),
+        (16, put + r#","replies":{"topic":"b","with_record":true}}}}"#),
+        (15, r#"{"delete_webhook":{"queue":"jobs"}}"#.to_owned()),
+        (15, format!(r#"{{"roll_back_module":{{"name":"keep","trial":{trial},"at":5,"cause":{failure}}}}}"#)),
     ] {
-        let bytes = format!(r#"{{"format":15,"command":{command}}}"#);
+        let bytes = format!(r#"{{"format":{format},"command":{command}}}"#);
         let read = Command::from_bytes(bytes.as_bytes()).expect("this version knows it");
         assert_eq!(String::from_utf8(read.to_bytes()).expect("JSON"), bytes);
     }

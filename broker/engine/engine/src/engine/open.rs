@@ -273,6 +273,7 @@ impl Parts {
             Arc::new(DeadLetters::new(topics.clone(), groups.clone(), transactions.clone(), writer.clone()));
         let uploader = Arc::new(Uploader::new(context.clone()));
         let local_retention = Arc::new(LocalRetention::new(context.clone(), uploader.clone()));
+        let executor = Executor::new(groups.clone(), queues.clone(), transactions.clone(), writer.clone());
         let created = Arc::new(OnceLock::new());
         let services = new_services(EngineHandle {
             context: context.clone(),
@@ -281,6 +282,7 @@ impl Parts {
             queues: queues.clone(),
             transactions: transactions.clone(),
             writer: writer.clone(),
+            executor: executor.clone(),
             dead_letters: dead_letters.clone(),
             uploader: uploader.clone(),
             services: created.clone(),
@@ -289,7 +291,7 @@ impl Parts {
         created.get_or_init(|| Arc::downgrade(&service));
         Self {
             compaction: Compaction::start(&context, options.maintenance_interval),
-            executor: Executor::new(groups.clone(), queues.clone(), transactions.clone(), writer.clone()),
+            executor,
             module_changes: Arc::new(ModuleChanges::new(topics.clone(), groups.clone(), service.clone())),
             audit: Arc::new(AuditTopic::new(topics.clone())),
             topic_totals: Mutex::default(),

@@ -25,6 +25,7 @@ use crate::background::tier::Uploader;
 use crate::start;
 use crate::topics::TopicChanges;
 use crate::write::dead_letters::DeadLetters;
+use crate::write::execute::Executor;
 use crate::write::produce::RecordWriter;
 
 pub use metadata::CommandError;
@@ -43,6 +44,7 @@ pub struct EngineHandle {
     pub(crate) queues: Arc<Queues>,
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) writer: Arc<RecordWriter>,
+    pub(crate) executor: Executor,
     pub(crate) dead_letters: Arc<DeadLetters>,
     pub(crate) uploader: Arc<Uploader>,
     /// All services, once they are created.

@@ -18,7 +18,8 @@ use crate::output::{Printer, note, plain, table, time_text};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum WebhookCommand {
-    /// Create or change the webhook of a queue. The broker's --webhook-allow must allow the URL.
+    /// Create or change the webhook of a queue. The broker's --webhook-allow must allow the URL, or with a reply topic
+    /// its --webhook-reply-allow.
     Set(Set),
     /// Show a webhook with its last failure.
     Show(QueueName),
@@ -34,7 +35,7 @@ pub(crate) enum WebhookCommand {
 Other users of this machine can see a command's arguments. So give a secret value as @FILE or as env:VARIABLE.
 
 An existing webhook keeps each setting that you leave out. --steps [] removes its steps. A URL of another \
-server needs the headers again, or --no-headers.")]
+server needs the headers again, or --no-headers. With replies, so does each new URL or topic.")]
 pub(crate) struct Set {
     /// Name of the queue.
     name: String,
@@ -53,6 +54,15 @@ pub(crate) struct Set {
     /// The steps of a processor that run before each request, as a JSON array or `@FILE`.
     #[arg(long, value_name = "JSON", value_parser = json_argument::<Box<[ProcessorStep]>>)]
     steps: Option<Box<[ProcessorStep]>>,
+    /// A topic that gets the status and the body of each successful response, with the key of the record.
+    #[arg(long, value_name = "TOPIC")]
+    reply_topic: Option<String>,
+    /// Whether each reply also has the record. [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    reply_with_record: Option<bool>,
+    /// Store no replies any more.
+    #[arg(long, conflicts_with_all = ["reply_topic", "reply_with_record"])]
+    no_replies: bool,
     /// A further header of each request. The value can be `@FILE` or `env:VARIABLE`. Can be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     header: Vec<String>,
@@ -115,6 +125,7 @@ impl Set {
                 return Err(Usage(format!("--header names {name} twice; give each header once")));
             }
         }
+        let replies_before = if self.no_replies { None } else { before };
         Ok(PutWebhook {
             url: self.endpoint.clone(),
             concurrency: self.concurrency.or(before.map(|it| it.concurrency)),
@@ -125,6 +136,8 @@ impl Set {
                 Some(Body::Record) => WebhookBodyWord::Record,
                 None => before.map(|it| it.body).unwrap_or_default(),
             },
+            reply_topic: self.reply_topic.clone().or_else(|| replies_before?.reply_topic.clone()),
+            reply_with_record: self.reply_with_record.unwrap_or(replies_before.is_some_and(|it| it.reply_with_record)),
             headers: if headers.is_empty() && !self.no_headers { None } else { Some(headers) },
             secret: self.secret.as_deref().map(|secret| read_value("--secret", secret)).transpose()?,
         })
@@ -154,6 +167,10 @@ fn describe(webhook: &Webhook) -> String {
         ("steps", webhook.steps.len().to_string()),
         ("headers", if webhook.has_headers { "set" } else { "none" }.to_owned()),
     ];
+    if let Some(topic) = &webhook.reply_topic {
+        let content = if webhook.reply_with_record { ", with the record" } else { "" };
+        rows.push(("reply topic", format!("{topic}{content}")));
+    }
     if let Some(WebhookFailure { at, reason, failures_in_a_row }) = &webhook.last_error {
         rows.push(("last error", format!("{}: {reason}", time_text(*at))));
         rows.push(("failures in a row", failures_in_a_row.to_string()));

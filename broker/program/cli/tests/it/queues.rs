@@ -150,7 +150,9 @@ fn a_queue_is_paused_reset_listed_and_deleted() {
 async fn a_webhook_gets_its_secret_values_from_files_and_variables_and_never_prints_them() {
     let mut endpoint = Endpoint::start().await;
     let address = endpoint.address.clone();
-    let server = tokio::task::block_in_place(|| server(&["--webhook-allow", &address], &["1", "2"]));
+    let server = tokio::task::block_in_place(|| {
+        server(&["--webhook-allow", &address, "--webhook-reply-allow", &address], &["1", "2"])
+    });
     let dir = TempDir::new().expect("a directory");
     let file = dir.path().join("login");
     write_file(&file, "Bearer hidden-1\r\n");
@@ -179,6 +181,10 @@ async fn a_webhook_gets_its_secret_values_from_files_and_variables_and_never_pri
     let cleared = levada(&server, &format!("{set} --no-headers --steps [] --output json")).json();
     let settings = ["steps", "has_headers", "concurrency", "timeout_ms", "body"].map(|name| &cleared[name]);
     assert_eq!(json!(settings), json!([[], false, 3, 9000, "record"]));
+    levada(&server, "topic create out").ok();
+    levada(&server, &format!("{set} --reply-topic out --reply-with-record")).ok();
+    assert!(levada(&server, &format!("{set} --concurrency 1")).ok().contains("out, with the record"));
+    assert!(!levada(&server, &format!("{set} --no-replies")).ok().contains("reply topic"));
     assert!(levada(&server, "queue webhook delete q").failed(2).contains("--yes"));
     levada(&server, "queue webhook delete q --yes").ok();
     assert!(levada(&server, "queue webhook show q").failed(1).contains("webhook-not-found"));

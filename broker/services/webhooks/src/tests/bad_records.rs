@@ -5,17 +5,17 @@ use levada_harness::{simulate, to};
 use super::*;
 
 /// Each failure that one record can cause.
-fn failures() -> Vec<Reply> {
+fn failures() -> Vec<PostResult> {
     let statuses = [400, 401, 404, 422, 429, 500, 503].map(status);
-    statuses.into_iter().chain([Reply::NoResponse("reset".to_owned())]).collect()
+    statuses.into_iter().chain([PostResult::NoResponse("reset".to_owned())]).collect()
 }
 
-fn fail_bad(receiver: &Receiver, time: Duration, reply: Reply) {
+fn fail_bad(receiver: &Receiver, time: Duration, reply: PostResult) {
     receiver.follow(move |post| if post.body == "bad" { (time, reply.clone()) } else { (Duration::ZERO, status(200)) });
 }
 
 /// Stores so many bad and good records in turn, and returns how long the good ones take.
-fn time_of_good_records(runs: &[usize], reply: &Reply, config: &[(&str, Value)]) -> Duration {
+fn time_of_good_records(runs: &[usize], reply: &PostResult, config: &[(&str, Value)]) -> Duration {
     simulate(1, async {
         let (_cluster, node, receiver) = start(1, config).await;
         fail_bad(&receiver, Duration::ZERO, reply.clone());

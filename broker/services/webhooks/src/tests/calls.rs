@@ -36,20 +36,20 @@ impl io::Write for Log {
     }
 }
 
-fn ada() -> Subject {
+pub(super) fn ada() -> Subject {
     Subject::new("ada").expect("a name")
 }
 
-fn grant((operation, kind, name): (Operation, ResourceKind, &str)) -> Grant {
+pub(super) fn grant((operation, kind, name): (Operation, ResourceKind, &str)) -> Grant {
     Grant::new(kind, Pattern::Literal, name, &[operation])
 }
 
-async fn change(node: &Node, change: AccessChange) {
+pub(super) async fn change(node: &Node, change: AccessChange) {
     node.change_access(&Principal::operator(), vec![change]).await.expect("the change is possible");
 }
 
 /// Gives Ada all that is [`NEEDED`], which turns the login on. Returns a document with the module.
-async fn prepare_ada(node: &Node) -> Value {
+pub(super) async fn prepare_ada(node: &Node) -> Value {
     modules::put(node, "m", module(&["transform"], json!({}))).await;
     for needed in NEEDED {
         change(node, AccessChange::Grant(ada(), grant(needed))).await;
@@ -57,7 +57,7 @@ async fn prepare_ada(node: &Node) -> Value {
     json!({"steps": [{"transform": {"module": "m"}}], "concurrency": 1})
 }
 
-async fn add_as_operator(node: &Node, value: &str) {
+pub(super) async fn add_as_operator(node: &Node, value: &str) {
     node.produce(&Principal::operator(), &name("in"), request(vec![record("", value)])).await.expect("it is stored");
 }
 

@@ -4,13 +4,14 @@ use std::fs;
 use std::net::SocketAddr;
 
 use levada_engine::Places;
+use levada_model::limits::WEBHOOK_RESPONSE_BYTES_MAX;
 use levada_tls::testing::TestAuthority;
 use reqwest::{Certificate, Client, Identity};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::*;
-use crate::addresses::AllowList;
+use crate::addresses::{AllowList, Responses};
 use crate::client::{open_http, open_with};
 
 const BODY: &str = "the body";
@@ -26,11 +27,12 @@ fn options(url: &str) -> EndpointOptions {
         url: url.parse().expect("a URL"),
         timeout: 60 * SECOND,
         allowed: AllowList(["127.0.0.1".parse().expect("an entry")].into()),
+        responses: Responses::Discarded,
         lookups: (Places::new(1, "lookups"), me()),
     }
 }
 
-async fn post(url: String) -> Reply {
+async fn post(url: String) -> PostResult {
     open_http(options(&url)).expect("it is allowed").post(HeaderMap::new(), BODY.into()).await
 }
 
@@ -61,6 +63,28 @@ async fn a_request_has_via_and_its_reply_only_the_status_and_retry_after() {
         request.starts_with("POST /path?query HTTP/1.1\r\n") && request.contains("\r\nvia: 1.1 levada\r\n"),
         "{request}"
     );
+}
+
+#[tokio::test]
+async fn a_stored_response_is_a_success_with_its_whole_body_within_the_limit() {
+    let largest = "x".repeat(WEBHOOK_RESPONSE_BYTES_MAX);
+    let (listener, address) = listen().await;
+    let options = EndpointOptions { responses: Responses::Stored, ..options(&format!("http://{address}")) };
+    let endpoint = open_http(options).expect("it is allowed");
+    let mut results = Vec::new();
+    for (code, rest) in [
+        (201, format!("\r\n{largest}")),
+        (200, format!("\r\n{largest}x")),
+        (500, "\r\ntext".to_owned()),
+        (200, "Content-Length: 5\r\n\r\ntext".to_owned()),
+    ] {
+        let response = format!("HTTP/1.1 {code} Words\r\nConnection: close\r\n{rest}");
+        let server = async { drop(respond(&listener, &response).await) };
+        results.push(tokio::join!(endpoint.post(HeaderMap::new(), BODY.into()), server).0);
+    }
+    let expected = [PostResult::Body(StatusCode::CREATED, largest.into()), PostResult::BodyTooLarge, status(500)];
+    assert!(results[..3] == expected, "{:?}", &results[1..]);
+    assert!(matches!(&results[3], PostResult::NoResponse(cause) if cause.contains("incomplete")), "{:?}", results[3]);
 }
 
 #[tokio::test]
@@ -96,14 +120,14 @@ async fn a_server_that_hangs_resets_or_speaks_no_http_has_sent_no_response() {
     });
     let (other, _) = tokio::join!(post(url.clone()), respond(&listener, "token of the server\r\n"));
     for reply in [reset, other] {
-        assert!(matches!(&reply, Reply::NoResponse(cause) if !cause.contains("token")), "{reply:?}");
+        assert!(matches!(&reply, PostResult::NoResponse(cause) if !cause.contains("token")), "{reply:?}");
     }
     let (reply, _stream) = tokio::join!(post(url), async {
         let request = read_request(&listener).await;
         tokio::time::pause();
         request
     });
-    assert_eq!(reply, Reply::NoResponse("60000 ms have passed".to_owned()));
+    assert_eq!(reply, PostResult::NoResponse("60000 ms have passed".to_owned()));
 }
 
 #[tokio::test]
@@ -111,7 +135,7 @@ async fn a_port_without_a_listener_and_an_unknown_authority_are_failures_to_conn
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
     let reply = post(format!("http://{}", socket.local_addr().expect("it is bound"))).await;
-    assert!(matches!(&reply, Reply::NotConnected(cause) if cause.contains("refused")), "{reply:?}");
+    assert!(matches!(&reply, PostResult::NotConnected(cause) if cause.contains("refused")), "{reply:?}");
 
     let folder = tempfile::tempdir().expect("a folder");
     let acceptor = TestAuthority::open(folder.path()).acceptor();
@@ -120,7 +144,7 @@ async fn a_port_without_a_listener_and_an_unknown_authority_are_failures_to_conn
         assert!(acceptor.accept(listener.accept().await.expect("a connection").0).await.is_err());
     });
     assert!(
-        matches!(&reply, Reply::NotConnected(cause) if cause.ends_with("with the variable SSL_CERT_FILE")),
+        matches!(&reply, PostResult::NotConnected(cause) if cause.ends_with("with the variable SSL_CERT_FILE")),
         "{reply:?}"
     );
 }
@@ -167,6 +191,6 @@ async fn a_server_that_refuses_the_client_after_the_handshake_of_tls_13_is_not_c
         let (reply, ()) = tokio::join!(endpoint.post(HeaderMap::new(), body), async {
             assert!(acceptor.accept(listener.accept().await.expect("a connection").0).await.is_err());
         });
-        assert!(matches!(&reply, Reply::NotConnected(cause) if cause.contains("refuses the client")), "{reply:?}");
+        assert!(matches!(&reply, PostResult::NotConnected(cause) if cause.contains("refuses the client")), "{reply:?}");
     }
 }

@@ -5,7 +5,7 @@ use levada_harness::simulate;
 use super::*;
 
 /// The only node with a sender.
-async fn sender(cluster: &ClusterOf<Node>) -> u32 {
+pub(super) async fn sender(cluster: &ClusterOf<Node>) -> u32 {
     let mut nodes = Vec::new();
     until("one node has the sender", async || {
         nodes = cluster.running();

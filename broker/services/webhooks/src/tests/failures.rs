@@ -9,7 +9,7 @@ const BACKOFF: &str = "retry.backoff.ms";
 
 #[test]
 fn a_record_that_fails_returns_after_the_backoff_of_its_queue_and_then_is_dead() {
-    for reply in [status(500), status(404), status(308), Reply::NoResponse("reset".to_owned())] {
+    for reply in [status(500), status(404), status(308), PostResult::NoResponse("reset".to_owned())] {
         simulate(1, async {
             let (_cluster, node, receiver) = start(1, &[(LIMIT, json!(4)), (BACKOFF, json!(2_000))]).await;
             receiver.always(reply);
@@ -31,7 +31,7 @@ fn a_record_that_fails_returns_after_the_backoff_of_its_queue_and_then_is_dead()
 
 #[test]
 fn a_stopped_endpoint_gets_single_requests_with_a_backoff_and_causes_no_dead_letters() {
-    let refused = Reply::NotConnected("refused".to_owned());
+    let refused = PostResult::NotConnected("refused".to_owned());
     // After a status, a new record is tried every second, later every five, and a failed one at last every minute.
     for (reply, requests) in [(refused, 16..=16), (status(429), 68..=88), (status(503), 68..=88)] {
         simulate(1, async {

@@ -33,7 +33,7 @@ fn each_node_names_the_end_of_retry_after_and_a_resume_ends_it() {
 
 #[test]
 fn a_backoff_names_its_records_its_end_and_its_cause() {
-    let unreachable = Reply::NotConnected("refused".to_owned());
+    let unreachable = PostResult::NotConnected("refused".to_owned());
     for (reply, what, cause) in [
         (unreachable, "sends no new record before 2023-", "cannot connect: refused"),
         (status(429), "sends new records, but repeats no failed one before 2023-", "status 429"),

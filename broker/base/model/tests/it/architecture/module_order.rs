@@ -233,6 +233,7 @@ const ORDERS: &[Order] = &[
             "request",
             "status",
             "event",
+            "replies",
             "delivery",
             "intake",
             "sender",

@@ -28,6 +28,7 @@ async fn put_webhook(node: &Node, queue: &str) {
         headers: BTreeMap::from([("authorization".to_owned(), header)]),
         secret,
         old_secret: Some((old, START)),
+        replies: None,
     };
     let put = Command::PutWebhook { queue: group(queue), webhook: Arc::new(webhook) };
     node.handle().propose_if(&me(), put, &|_| true).await.expect("it is stored");
