@@ -70,11 +70,32 @@ const JS_SDK: &[(&str, &str)] = files![
 
 const PYTHON_SDK: &[(&str, &str)] = files!["sdk-python/levada.py", "sdk-python/levada_testing.py"];
 
+/// The Go SDK without its tests. Its build command has the types of the contract.
+const GO_SDK: &[(&str, &str)] = files![
+    "sdk-go/abi_wasip1.go",
+    "sdk-go/build/component.go",
+    "sdk-go/build/contract.go",
+    "sdk-go/build/core.go",
+    "sdk-go/build/encoding.go",
+    "sdk-go/build/main.go",
+    "sdk-go/events.go",
+    "sdk-go/go.mod",
+    "sdk-go/module.go",
+    "sdk-go/moment.go",
+    "sdk-go/native.go",
+    "sdk-go/record.go",
+    "sdk-go/scan.go",
+    "sdk-go/stateful.go",
+    "sdk-go/system_wasip1.go",
+    "sdk-go/transform.go",
+    "sdk-go/value.go",
+];
+
 /// A stateful module runs only in a processor. These are the same in all languages.
 const PROCESSOR: &[(&str, &str)] = files!["templates/all/processor.json", "templates/all/records.ndjson"];
 
-/// Returns the files of a project.
-pub(crate) fn files(world: World, language: Language) -> Vec<File> {
+/// Returns the files of a project, or none if the language has no template of this world.
+pub(crate) fn files(world: World, language: Language) -> Option<Vec<File>> {
     let templates: &[(&str, &'static str)] = match language {
         Language::Rust => &[
             ("Cargo.toml", include_str!("../rust/Cargo.toml.in")),
@@ -102,27 +123,37 @@ pub(crate) fn files(world: World, language: Language) -> Vec<File> {
             (".gitignore", "/node_modules\n/module.wasm\n"),
             ("module.test.ts", js_test(world)),
         ],
+        Language::Go => &[
+            ("go.mod", include_str!("../go/go.mod.in")),
+            ("README.md", include_str!("../go/README.md")),
+            (".gitignore", "/module.wasm\n"),
+            ("main_test.go", go_test(world)?),
+        ],
     };
-    let in_all = [("build.sh", include_str!("../all/build.sh.in")), source(world, language)];
+    let in_all = [("build.sh", include_str!("../all/build.sh.in")), (language.source_path(), source(world, language)?)];
     let mut files: Vec<_> = templates.iter().chain(&in_all).map(|(path, text)| ((*path).to_owned(), *text)).collect();
     files.extend(match language {
         Language::Rust => moved(RUST_SDK, "sdk/", "levada/sdk/"),
         Language::JavaScript | Language::TypeScript => moved(JS_SDK, "sdk-js/", "levada/"),
         Language::Python => moved(PYTHON_SDK, "sdk-python/", "levada/"),
+        Language::Go => moved(GO_SDK, "sdk-go/", "levada/"),
     });
-    if language == Language::Rust {
-        files.extend(moved(WIT, "wit/", "levada/wit/").chain(moved(STATEFUL_WIT, "wit/", "levada/wit/")));
-    } else if matches!(language.wit_world(world), "stateful-module" | "aggregator-json-module") {
-        // The toolchains read one package, and find those that it depends on in `deps`.
-        files.extend(moved(STATEFUL_WIT, "wit/stateful-0.1.0/", "levada/wit/"));
-        files.extend(moved(WIT, "wit/0.1.0/", "levada/wit/deps/plugin/"));
-    } else {
-        files.extend(moved(WIT, "wit/0.1.0/", "levada/wit/"));
+    match (language, language.wit_world(world)) {
+        (Language::Go, _) => (),
+        (Language::Rust, _) => {
+            files.extend(moved(WIT, "wit/", "levada/wit/").chain(moved(STATEFUL_WIT, "wit/", "levada/wit/")));
+        }
+        (_, "stateful-module" | "aggregator-json-module") => {
+            // The toolchains read one package, and find those that it depends on in `deps`.
+            files.extend(moved(STATEFUL_WIT, "wit/stateful-0.1.0/", "levada/wit/"));
+            files.extend(moved(WIT, "wit/0.1.0/", "levada/wit/deps/plugin/"));
+        }
+        _ => files.extend(moved(WIT, "wit/0.1.0/", "levada/wit/")),
     }
     if world == World::Stateful {
         files.extend(moved(PROCESSOR, "templates/all/", ""));
     }
-    files
+    Some(files)
 }
 
 /// The part of each README that says how to build and run the module.
@@ -133,13 +164,14 @@ pub(crate) const fn start(world: World) -> &'static str {
     }
 }
 
-/// The path and the text of the file with the module's own code.
-pub(crate) const fn source(world: World, language: Language) -> (&'static str, &'static str) {
+/// The text of the file with the module's own code, or none if the language has no template of this world.
+pub(crate) const fn source(world: World, language: Language) -> Option<&'static str> {
     match language {
-        Language::Rust => ("src/lib.rs", rust(world)),
-        Language::JavaScript => ("module.js", js(world)),
-        Language::Python => ("app.py", python(world)),
-        Language::TypeScript => ("module.ts", ts(world)),
+        Language::Rust => Some(rust(world)),
+        Language::JavaScript => Some(js(world)),
+        Language::Python => Some(python(world)),
+        Language::TypeScript => Some(ts(world)),
+        Language::Go => go(world),
     }
 }
 
@@ -205,5 +237,21 @@ const fn python_test(world: World) -> &'static str {
         World::Assignor => include_str!("../python/test_assignor.py"),
         World::Aggregator => include_str!("../python/test_aggregator.py"),
         World::Stateful => include_str!("../python/test_stateful.py"),
+    }
+}
+
+const fn go(world: World) -> Option<&'static str> {
+    match world {
+        World::Transform => Some(include_str!("../go/transform/main.go")),
+        World::Stateful => Some(include_str!("../go/stateful/main.go")),
+        World::Partitioner | World::Assignor | World::Aggregator => None,
+    }
+}
+
+const fn go_test(world: World) -> Option<&'static str> {
+    match world {
+        World::Transform => Some(include_str!("../go/transform/main_test.go")),
+        World::Stateful => Some(include_str!("../go/stateful/main_test.go")),
+        World::Partitioner | World::Assignor | World::Aggregator => None,
     }
 }

@@ -29,6 +29,8 @@ pub enum Language {
     Python,
     /// TypeScript, with the SDK and the tools of JavaScript.
     TypeScript,
+    /// Go, with the package `levada` and its command `levada/build`. It has templates of transforms and of stateful modules.
+    Go,
 }
 
 impl World {
@@ -61,7 +63,7 @@ impl World {
 
 impl Language {
     /// All languages.
-    pub const ALL: [Self; 4] = [Self::Rust, Self::JavaScript, Self::Python, Self::TypeScript];
+    pub const ALL: [Self; 5] = [Self::Rust, Self::JavaScript, Self::Python, Self::TypeScript, Self::Go];
 
     /// The name in commands.
     #[must_use]
@@ -71,6 +73,18 @@ impl Language {
             Self::JavaScript => "js",
             Self::Python => "python",
             Self::TypeScript => "ts",
+            Self::Go => "go",
+        }
+    }
+
+    /// The path of the file with the module's own code.
+    pub(crate) const fn source_path(self) -> &'static str {
+        match self {
+            Self::Rust => "src/lib.rs",
+            Self::JavaScript => "module.js",
+            Self::Python => "app.py",
+            Self::TypeScript => "module.ts",
+            Self::Go => "main.go",
         }
     }
 
@@ -94,6 +108,7 @@ impl Language {
             Self::JavaScript | Self::TypeScript => "npm install",
             // Many systems do not allow packages in their own Python.
             Self::Python => "python3 -m venv .venv && . .venv/bin/activate && pip install -r requirements.txt",
+            Self::Go => "go mod tidy",
         }
     }
 
@@ -103,6 +118,7 @@ impl Language {
             Self::Rust => "cargo test",
             Self::JavaScript | Self::TypeScript => "npm test",
             Self::Python => "PYTHONPATH=levada python3 -m unittest",
+            Self::Go => "go test ./...",
         }
     }
 
@@ -116,6 +132,7 @@ impl Language {
                 "componentize-py -d levada/wit -w {} componentize -p . -p levada app -o module.wasm",
                 self.wit_world(world)
             ),
+            Self::Go => format!("go run levada/build {}", self.wit_world(world)),
         }
     }
 
@@ -147,14 +164,14 @@ impl Language {
     pub const fn wasm(self) -> &'static str {
         match self {
             Self::Rust => "target/wasm32-unknown-unknown/release/module.wasm",
-            Self::JavaScript | Self::Python | Self::TypeScript => "module.wasm",
+            Self::JavaScript | Self::Python | Self::TypeScript | Self::Go => "module.wasm",
         }
     }
 
     /// The world of the contract. Script languages get JSON where that is faster than bytes.
     pub(crate) const fn wit_world(self, world: World) -> &'static str {
         match (world, self) {
-            (World::Transform, Self::Rust) => "transform-module",
+            (World::Transform, Self::Rust | Self::Go) => "transform-module",
             (World::Transform, _) => "transform-json-module",
             (World::Partitioner, _) => "partitioner-module",
             (World::Assignor, _) => "assignor-module",

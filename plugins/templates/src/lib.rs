@@ -1,5 +1,6 @@
-//! The projects that `levada module new` writes: a module in one of several languages. Each project contains the SDK and the contract
-//! in its directory `levada`, so that it can be built anywhere. Not here: the command itself, and the toolchains of the languages.
+//! The projects that `levada module new` writes: a module in one of several languages. Each project contains the SDK, and what its build
+//! needs of the contract, in its directory `levada`. So it can be built anywhere. Not here: the command itself, and the toolchains of
+//! the languages.
 
 mod contents;
 mod language;
@@ -14,6 +15,14 @@ pub use language::{Language, World};
 /// Why a project could not be written.
 #[derive(Debug, Error)]
 pub enum WriteProjectError {
+    /// The language has no template of this world. Nothing was written.
+    #[error("the language {language} has no template of the world {world}: choose another language, such as rust")]
+    NoTemplate {
+        /// The world.
+        world: World,
+        /// The language.
+        language: Language,
+    },
     /// The directory contains files, or is a file itself. Nothing was written.
     #[error("{} exists and is not an empty folder", .0.display())]
     Occupied(PathBuf),
@@ -31,7 +40,8 @@ pub enum WriteProjectError {
 /// accepts. Returns the paths of the files in the project, sorted.
 ///
 /// # Errors
-/// When the directory is not empty, or a file cannot be written. Files that were written before the error stay.
+/// When there is no such template, the directory is not empty, or a file cannot be written. Files that were written before the error
+/// stay.
 #[expect(clippy::disallowed_methods, reason = "not a file of the broker")]
 pub fn write_project(
     dir: &Path,
@@ -39,6 +49,7 @@ pub fn write_project(
     world: World,
     language: Language,
 ) -> Result<Vec<PathBuf>, WriteProjectError> {
+    let files = contents::files(world, language).ok_or(WriteProjectError::NoTemplate { world, language })?;
     fs::create_dir_all(dir).map_err(|source| match source.kind() {
         io::ErrorKind::AlreadyExists => WriteProjectError::Occupied(dir.to_owned()),
         _ => io_error(dir, source),
@@ -47,7 +58,7 @@ pub fn write_project(
         return Err(WriteProjectError::Occupied(dir.to_owned()));
     }
     let mut written = Vec::new();
-    for (relative, text) in contents::files(world, language) {
+    for (relative, text) in files {
         let path = dir.join(&relative);
         let parent = path.parent().expect("at least the project's directory");
         fs::create_dir_all(parent).map_err(|source| io_error(parent, source))?;
@@ -58,18 +69,18 @@ pub fn write_project(
     Ok(written)
 }
 
-/// The path and the text of the file of a project that has the module's own code.
+/// The path and the text of the file of a project that has the module's own code, or none if there is no such template.
 #[must_use]
-pub fn source_file(name: &str, world: World, language: Language) -> (&'static str, String) {
-    let (path, text) = contents::source(world, language);
-    (path, fill(text, name, world, language))
+pub fn source_file(name: &str, world: World, language: Language) -> Option<(&'static str, String)> {
+    let text = contents::source(world, language)?;
+    Some((language.source_path(), fill(text, name, world, language)))
 }
 
 fn io_error(path: &Path, source: io::Error) -> WriteProjectError {
     WriteProjectError::Io { path: path.to_owned(), source }
 }
 
-/// Converts a module's name to a package name for cargo. Packages that share a target directory need different names.
+/// Converts a module's name to a package name for cargo and Go. Packages that share a target directory need different names.
 fn package_name(name: &str) -> String {
     let package: String = name.replace('.', "-").chars().take(64).collect();
     if package.starts_with(|first: char| first.is_ascii_alphabetic()) { package } else { format!("module-{package}") }
@@ -89,7 +100,7 @@ fn fill(text: &str, name: &str, world: World, language: Language) -> String {
         ("{{name}}", name),
         ("{{package}}", &package_name(name)),
         ("{{kind}}", world.in_words()),
-        ("{{source}}", contents::source(world, language).0),
+        ("{{source}}", language.source_path()),
         ("{{wit_world}}", language.wit_world(world)),
         ("{{install}}", &install),
         ("{{unit_test}}", language.unit_test_command()),

@@ -21,7 +21,7 @@ use crate::Connection;
 use crate::access::duration_ms;
 use crate::output::{Format, Printer, note, one_line, table, time_text};
 
-/// Modules in JavaScript and Python are larger, because they contain an interpreter.
+/// Modules in JavaScript, Python and Go are larger, because they contain an interpreter or a runtime.
 const SLOW_MODULE_BYTES: usize = 1 << 20;
 
 /// The pause between two requests of `logs --follow`.
@@ -123,7 +123,7 @@ pub(crate) struct New {
     /// `aggregator` or `stateful` (a state and a timer for each key).
     #[arg(long)]
     world: World,
-    /// Programming language: rust, js, ts or python.
+    /// Programming language: rust, js, ts, python or go. Go has the worlds `transform` and `stateful`.
     #[arg(long, default_value = "rust")]
     lang: Language,
     /// Directory for the project. It must not exist or be empty. [default: the module's name]

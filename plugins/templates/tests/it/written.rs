@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use levada_templates::{Language, World, WriteProjectError, write_project};
+use levada_templates::{Language, World, WriteProjectError, source_file, write_project};
 
 fn plugins() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -22,7 +22,8 @@ fn files_below(dir: &Path, base: &Path, found: &mut BTreeSet<PathBuf>) {
 }
 
 fn all() -> impl Iterator<Item = (World, Language)> {
-    Language::ALL.into_iter().flat_map(|language| World::ALL.map(|world| (world, language)))
+    let pairs = Language::ALL.into_iter().flat_map(|language| World::ALL.map(|world| (world, language)));
+    pairs.filter(|(world, language)| source_file("m", *world, *language).is_some())
 }
 
 #[test]
@@ -57,7 +58,7 @@ fn every_project_has_its_files_and_no_placeholders() {
 
 #[test]
 fn the_toolchain_of_a_script_language_finds_its_world_and_the_packages_that_it_needs() {
-    for (world, language) in all().filter(|(_, language)| *language != Language::Rust) {
+    for (world, language) in all().filter(|(_, language)| !matches!(language, Language::Rust | Language::Go)) {
         let dir = tempfile::tempdir().expect("a folder");
         let written = write_project(dir.path(), "m", world, language).expect("written");
         let text_of = |folder: &str| -> String {
@@ -93,6 +94,28 @@ fn a_project_has_the_whole_sdk_and_the_whole_contract() {
             [plugins(), dir.path().join("levada")].map(|base| fs::read_to_string(base.join(&file)).expect("readable"));
         assert_eq!(original, copied, "{file:?}");
     }
+}
+
+#[test]
+fn a_project_in_go_has_the_whole_sdk_without_its_tests() {
+    let dir = tempfile::tempdir().expect("a folder");
+    write_project(dir.path(), "m", World::Stateful, Language::Go).expect("written");
+    let [mut source, copy] = [plugins().join("sdk-go"), dir.path().join("levada")].map(|folder| {
+        let mut found = BTreeSet::new();
+        files_below(&folder, &folder, &mut found);
+        found
+    });
+    source.retain(|file| !file.starts_with("testdata") && !file.to_string_lossy().ends_with("_test.go"));
+    assert_eq!(source, copy);
+}
+
+#[test]
+fn a_world_without_a_template_writes_nothing() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let project = dir.path().join("m");
+    let error = write_project(&project, "m", World::Assignor, Language::Go).expect_err("rejected");
+    assert!(error.to_string().starts_with("the language go has no template of the world assignor"), "{error}");
+    assert!(!project.exists());
 }
 
 #[test]
@@ -147,7 +170,7 @@ fn worlds_and_languages_are_parsed_from_their_names() {
         assert_eq!(world.to_string().parse(), Ok(world));
         assert_eq!(language.to_string().parse(), Ok(language));
     }
-    let error = "go".parse::<Language>().expect_err("rejected");
-    assert_eq!(error, "unknown language \"go\": expected one of rust, js, python, ts");
+    let error = "zig".parse::<Language>().expect_err("rejected");
+    assert_eq!(error, "unknown language \"zig\": expected one of rust, js, python, ts, go");
     assert!("filter".parse::<World>().expect_err("rejected").contains("transform, partitioner"));
 }

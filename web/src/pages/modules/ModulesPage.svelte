@@ -38,7 +38,7 @@
           <State
             kind="empty"
             title="No modules yet"
-            text="Drop a .wasm file, or build one in Rust, JavaScript, TypeScript or Python."
+            text="Drop a .wasm file, or build one in Rust, Go, JavaScript, TypeScript or Python."
           />
         {:else}
           <Scroller label="Modules">

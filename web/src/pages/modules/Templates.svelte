@@ -7,7 +7,7 @@
   import { router } from '../../state/router.svelte';
   import { WORLDS } from './worlds';
 
-  const LANGUAGES = { rust: 'Rust', js: 'JavaScript', ts: 'TypeScript', python: 'Python' };
+  const LANGUAGES = { rust: 'Rust', js: 'JavaScript', ts: 'TypeScript', python: 'Python', go: 'Go' };
 
   const resource = new Resource(() => unwrap(api.GET('/v1/module-templates')));
   const world = $derived(router.query('world') ?? 'transform');
@@ -52,6 +52,8 @@
         ].join('\n')}
       />
       <CodeSheet title={template.source_path} text={template.source} />
+    {:else}
+      <p class="mid">This language has no template of this world. Choose another language.</p>
     {/if}
   {/snippet}
 </Loaded>

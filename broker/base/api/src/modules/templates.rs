@@ -6,16 +6,16 @@ use utoipa::ToSchema;
 /// All templates.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ModuleTemplateList {
-    /// One for each world and language.
+    /// One for each world and language. Go has only `transform` and `stateful`.
     pub templates: Vec<ModuleTemplate>,
 }
 
 /// A project for a module with the name `my-WORLD`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ModuleTemplate {
-    /// `transform`, `partitioner`, `assignor` or `aggregator`.
+    /// `transform`, `partitioner`, `assignor`, `aggregator` or `stateful`.
     pub world: String,
-    /// `rust`, `js` or `python`.
+    /// `rust`, `js`, `ts`, `python` or `go`.
     pub language: String,
     /// The command that writes the project and enters its directory. The other commands run there.
     pub new_command: String,

@@ -7,6 +7,7 @@
 //! another build of the program.
 
 pub(crate) mod cases;
+mod go;
 pub(crate) mod modules;
 pub(crate) mod sql;
 mod sql_latency;
@@ -21,7 +22,7 @@ type Case = fn(&Setting<'_>);
 pub(crate) fn run() {
     let turns = number("LEVADA_BENCH_TURNS", 3);
     let records = number("LEVADA_BENCH_RECORDS", 1_000_000);
-    let all: [(&str, Case); 20] = [
+    let all: [(&str, Case); 21] = [
         ("filter", cases::filter),
         ("tumbling", cases::tumbling),
         ("hopping", cases::hopping),
@@ -34,6 +35,7 @@ pub(crate) fn run() {
         ("tasks", cases::tasks),
         ("stateful", modules::stateful),
         ("scripts", modules::scripts),
+        ("go", go::against_rust),
         ("sql-where", sql::select),
         ("sql-aggregate", sql::aggregate),
         ("sql-joins", sql::joins),

@@ -106,7 +106,7 @@ pub(super) fn rust_module(counted: &CountedBroker) -> u64 {
 
 /// The template of a transform, which passes half of the records.
 pub(super) fn javascript_module(counted: &CountedBroker) -> u64 {
-    let wasm = JAVASCRIPT.build(&counted.dir.join("project"), "transform", None);
+    let wasm = JAVASCRIPT.language.build(&counted.dir.join("project"), "transform", None);
     transform(counted, &wasm, &json!({ "at_least": 500 }))
 }
 

@@ -12,11 +12,10 @@ use crate::measuring::orders;
 use crate::measuring::process::program;
 
 /// About one gap in 400 between the orders of a customer is this long.
-const SILENCE_MS: u64 = 30_000;
+pub(super) const SILENCE_MS: u64 = 30_000;
 
-pub(crate) const JAVASCRIPT: Language = Language {
-    name: "js",
-    file: "module.js",
+pub(crate) const JAVASCRIPT: Scripts = Scripts {
+    language: Language { name: "js", file: "module.js" },
     sum: "import { aggregator as made } from './levada/levada.js';
 export const { module, aggregator } = made({
   fields: ['value'],
@@ -37,9 +36,8 @@ export const { module, stateful } = made({
 });",
 };
 
-const PYTHON: Language = Language {
-    name: "python",
-    file: "app.py",
+const PYTHON: Scripts = Scripts {
+    language: Language { name: "python", file: "app.py" },
     sum: "from levada import aggregator
 def add(total, record, group, config):
     return total + record.value['amount']
@@ -57,11 +55,16 @@ def handle(event, config, call):
 Module, Stateful = stateful(handle, fields=[])",
 };
 
-/// A language of `levada module new`, with the code of two modules.
+/// A language of `levada module new`.
 pub(crate) struct Language {
-    name: &'static str,
+    pub(super) name: &'static str,
     /// The file of a project that has the code.
-    file: &'static str,
+    pub(super) file: &'static str,
+}
+
+/// The code of two modules in a language that has an interpreter.
+pub(crate) struct Scripts {
+    pub(crate) language: Language,
     sum: &'static str,
     silence_alert: &'static str,
 }
@@ -93,12 +96,12 @@ pub(super) fn stateful(setting: &Setting<'_>) {
 /// Modules in the languages that have an interpreter, against the template of a transform in the same language.
 pub(super) fn scripts(setting: &Setting<'_>) {
     let loaded = Loaded::new(&Setting { dir: &setting.dir.join("data"), records: setting.records / 4, ..*setting });
-    for language in [JAVASCRIPT, PYTHON] {
+    for Scripts { language, sum, silence_alert } in [JAVASCRIPT, PYTHON] {
         let modules = [
             ("transform", "transform", None),
-            ("sum", "aggregator", Some(language.sum)),
+            ("sum", "aggregator", Some(sum)),
             ("template-aggregator", "aggregator", None),
-            ("silence-alert", "stateful", Some(language.silence_alert)),
+            ("silence-alert", "stateful", Some(silence_alert)),
         ];
         let [transform, sum, template, alert] = modules.map(|(name, world, source)| {
             let name = format!("{}-{name}", language.name);
@@ -125,7 +128,7 @@ fn changes(values: &[String]) -> u64 {
 }
 
 /// The number of records that `silence-alert` emits.
-fn alerts(values: &[String]) -> u64 {
+pub(super) fn alerts(values: &[String]) -> u64 {
     let silences = orders::silences(values, SILENCE_MS);
     2 * silences.ended + silences.lasting
 }
