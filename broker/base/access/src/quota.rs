@@ -154,6 +154,11 @@ impl Balances {
         wait.map_or(Ok(()), |wait| Err(QuotaExceeded { quota, limit, wait, is_of_subject: false }))
     }
 
+    /// The value of a balance; 0 if it is used up.
+    pub fn left(&mut self, quota: Quota, limit: NonZeroU64, now: Tick) -> usize {
+        (limit.get() as f64 - self.each[quota as usize].refill(limit, now)) as usize
+    }
+
     /// Subtracts from a balance, which may become negative.
     pub fn charge(&mut self, quota: Quota, limit: NonZeroU64, amount: f64, now: Tick) {
         self.each[quota as usize].charge(limit, amount, now);

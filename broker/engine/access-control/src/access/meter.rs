@@ -1,7 +1,8 @@
 //! Counts what each principal uses at this node against its quotas. A principal without a quota is not counted.
 //!
-//! A subject of tickets counts for its principal, and also against its own share of the quotas. While one subject has put the principal
-//! into debt, the other subjects may use the reserve of the quota.
+//! A subject of tickets counts for its principal, and also against its own share of the quotas. While busy subjects have put the
+//! principal into debt, the quiet ones may use the reserve of the quota. A subject is *quiet* if its recent use is at most its
+//! [share](share_of) of what the reserve has left. So the emptier the reserve is, the fewer subjects get it, however many there are.
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -9,13 +10,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use levada_access::{Balances, Owner, Quota, QuotaExceeded, Quotas};
-use levada_model::{Clock, Principal, Tick, share_of_subject};
+use levada_model::{Clock, Principal, Tick, share_of, share_of_subject};
 use parking_lot::Mutex;
 
 use super::Access;
 
 /// The wait that a client with too many connections is told.
 const CONNECTION_RETRY: Duration = Duration::from_secs(1);
+/// What a subject has used counts half as much after this time.
+const HALF_LIFE_MS: f64 = 1_000.0;
 
 /// The quotas of one principal at the time when the meter was created. Long-lived work gets a new one for each step.
 #[derive(Clone, Default)]
@@ -42,7 +45,16 @@ pub(super) struct Usage {
     balances: Mutex<(Balances, Quotas)>,
     /// For the subjects that pass while the principal's balance is used up.
     reserve: Mutex<Balances>,
+    /// In the order of [`Quota::ALL`]. Only a subject has any.
+    recent: Mutex<[RecentUse; Quota::ALL.len()]>,
     connections: AtomicUsize,
+}
+
+/// An amount that fades. A balance could not tell busy subjects from quiet ones: among many, each stays far below its limit.
+#[derive(Clone, Copy, Default)]
+struct RecentUse {
+    amount: f64,
+    updated: Tick,
 }
 
 impl Meter {
@@ -57,12 +69,21 @@ impl Meter {
     /// # Errors
     /// When the balance of this quota is used up.
     pub fn check(&self, quota: Quota) -> Result<(), QuotaExceeded> {
+        self.check_amount(quota, 1)
+    }
+
+    /// Checks that a request may pass whose size is known.
+    ///
+    /// # Errors
+    /// When the balance of this quota is used up.
+    pub fn check_amount(&self, quota: Quota, amount: usize) -> Result<(), QuotaExceeded> {
         let Some(principal) = &self.principal else { return Ok(()) };
         let Some(subject) = &self.subject else { return principal.check(quota) };
         subject.check(quota).map_err(|exceeded| QuotaExceeded { is_of_subject: true, ..exceeded })?;
-        let Err(exceeded) = principal.check(quota) else { return Ok(()) };
-        let reserve = principal.with_reserve(quota, |reserve, limit, now| reserve.check(quota, limit, now));
-        reserve.unwrap_or(Ok(())).map_err(|reserve| QuotaExceeded { wait: reserve.wait.min(exceeded.wait), ..exceeded })
+        match principal.check(quota) {
+            Err(_) if principal.has_reserve_for(subject, quota, amount) => Ok(()),
+            checked => checked,
+        }
     }
 
     /// Checks that a request may pass, and counts it.
@@ -141,11 +162,12 @@ impl Meter {
     fn subtract(&self, quota: Quota, amount: f64) {
         let Some(principal) = &self.principal else { return };
         if let Some(subject) = &self.subject {
-            // The reserve pays only for what it has let pass. A subject in debt has passed earlier, and its bytes still arrive.
-            if principal.check(quota).is_err() && subject.check(quota).is_ok() {
+            // The reserve pays only for what it has let pass. A busy subject has passed earlier, and its stream continues.
+            if principal.check(quota).is_err() && principal.has_reserve_for(subject, quota, 1) {
                 principal.with_reserve(quota, |reserve, limit, now| reserve.charge(quota, limit, amount, now));
             }
             subject.charge(quota, amount);
+            subject.add_recent_use(quota, amount);
         }
         principal.charge(quota, amount);
     }
@@ -163,6 +185,21 @@ impl Account {
 
     fn charge(&self, quota: Quota, amount: f64) {
         self.with_balances(quota, |balances, limit, now| balances.charge(quota, limit, amount, now));
+    }
+
+    /// Whether a subject of this principal is quiet, also with so much more.
+    fn has_reserve_for(&self, subject: &Self, quota: Quota, amount: usize) -> bool {
+        let left = self.with_reserve(quota, |reserve, limit, now| reserve.left(quota, limit, now)).unwrap_or(0);
+        (subject.add_recent_use(quota, 0.0) as usize).saturating_add(amount) <= share_of(left)
+    }
+
+    /// Returns the sum.
+    fn add_recent_use(&self, quota: Quota, amount: f64) -> f64 {
+        let now = self.usage.clock.tick();
+        let recent = &mut self.usage.recent.lock()[quota as usize];
+        let half_lives = now.0.saturating_sub(recent.updated.0) as f64 / HALF_LIFE_MS;
+        *recent = RecentUse { amount: recent.amount * (-half_lives).exp2() + amount, updated: now.max(recent.updated) };
+        recent.amount
     }
 
     /// None without this quota.
@@ -223,6 +260,7 @@ impl Access {
                 clock: self.clock.clone(),
                 balances: Mutex::default(),
                 reserve: Mutex::default(),
+                recent: Mutex::default(),
                 connections: AtomicUsize::new(0),
             };
             all.entry(account.into()).or_insert(Arc::new(usage)).clone()

@@ -64,12 +64,19 @@ impl Throttle {
             return Ok(request);
         }
         if who.subject().is_some()
-            && let Some(bytes_max) = engine.meter(who).request_bytes_max()
+            && let meter = engine.meter(who)
+            && let Some(bytes_max) = meter.request_bytes_max()
         {
             let length =
                 request.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
             if length.is_some_and(|length| length > bytes_max) || request.headers().contains_key(TRANSFER_ENCODING) {
                 return Err(too_large_for_subject(bytes_max).into());
+            }
+            // The whole body counts at once. Otherwise many requests could pass together, before any of their bytes arrive.
+            if let Some(bytes) = length.map(|length| length as usize) {
+                meter.check_amount(Quota::BytesIn, bytes).map_err(|exceeded| quota_exceeded(&exceeded))?;
+                meter.charge(Quota::BytesIn, bytes);
+                return Ok(request);
             }
         }
         Ok(Self::admit(engine, who, Quota::BytesIn)?.count_request(request))

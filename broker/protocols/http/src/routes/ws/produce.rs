@@ -82,7 +82,7 @@ fn admit(engine: &Engine, metrics: &Metrics, who: &Principal, frame_bytes: usize
     if let Some(bytes_max) = meter.request_bytes_max().filter(|bytes_max| frame_bytes as u64 > *bytes_max) {
         return Err(too_large_for_subject(bytes_max));
     }
-    if let Err(exceeded) = meter.check(Quota::Requests).and_then(|()| meter.check(Quota::BytesIn)) {
+    if let Err(exceeded) = meter.check(Quota::Requests).and_then(|()| meter.check_amount(Quota::BytesIn, frame_bytes)) {
         metrics.quota_exceeded(exceeded.quota);
         return Err(quota_exceeded(&exceeded));
     }

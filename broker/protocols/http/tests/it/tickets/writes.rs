@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use super::{PAGE, Shop, from_page, open_socket, post};
 use crate::harness::Harness;
 use crate::login::request_with;
+use crate::modules::put_transform;
 
 const VALUES: &str = "/v1/topics/clicks/values";
 const RECORDS: &str = "/v1/topics/clicks/records";
@@ -131,12 +132,64 @@ async fn the_schema_of_the_topic_applies() {
         .expect(200);
     let ticket = ticket_of(&shop, "ana").await;
     assert_eq!(post(broker, VALUES, &ticket, &json!({ "n": "one" })).await.code(), "schema-mismatch");
+    let records = json!([{ "value": { "n": "one" } }]);
+    assert_eq!(post(broker, RECORDS, &ticket, &json!({ "records": records })).await.code(), "schema-mismatch");
+    let mut socket = open_socket(broker, &ticket).await;
+    socket.send(json!({ "type": "produce", "id": 1, "topic": "clicks", "records": records })).await;
+    assert_eq!(socket.refusal().await.1, "schema-mismatch");
     post(broker, VALUES, &ticket, &json!({ "n": 1 })).await.expect(200);
     broker
         .send(from_page(broker, Method::POST, VALUES, &ticket).header("content-type", "text/csv").body("n\n2\n"))
         .await
         .expect(200);
     assert_eq!(stored(broker).await, json!([["ana", { "n": 1 }], ["ana", { "n": 2 }]]));
+}
+
+#[tokio::test]
+async fn the_validator_of_the_topic_applies_on_every_path() {
+    let shop = Shop::start().await;
+    let broker = &shop.broker;
+    put_transform(broker, "v", json!({})).await;
+    broker
+        .json(Method::PATCH, "/v1/topics/clicks", &json!({ "config": { "validator": "module:v" } }))
+        .await
+        .expect(200);
+    let ticket = ticket_of(&shop, "ana").await;
+    let records = json!([{ "value_text": "fine" }, { "value_text": "reject this" }]);
+    assert_eq!(post(broker, RECORDS, &ticket, &json!({ "records": records })).await.code(), "record-rejected");
+    let mut socket = open_socket(broker, &ticket).await;
+    socket.send(json!({ "type": "produce", "id": 1, "topic": "clicks", "records": records })).await;
+    assert_eq!(socket.refusal().await.1, "record-rejected");
+    assert_eq!(post(broker, VALUES, &ticket, &json!("reject this")).await.code(), "record-rejected");
+    post(broker, VALUES, &ticket, &json!("fine")).await.expect(200);
+    assert_eq!(stored(broker).await, json!([["ana", "fine"]]));
+}
+
+#[tokio::test]
+async fn many_busy_subjects_leave_bytes_for_a_quiet_one() {
+    let shop = Shop::start().await;
+    let broker = &shop.broker;
+    let mut busy = Vec::new();
+    for number in 0..6 {
+        busy.push(ticket_of(&shop, &format!("busy-{number}")).await);
+    }
+    let quiet = ticket_of(&shop, "quiet").await;
+    broker.json(Method::PATCH, "/v1/quotas/shop", &json!({ "bytes_in_per_second": 2_000 })).await.expect(200);
+    let mut written = 0;
+    for _ in 0..6 {
+        // Each sends large and small values, until all are rejected.
+        for bytes in [1_400, 200, 40] {
+            for ticket in &busy {
+                while post(broker, VALUES, ticket, &json!("x".repeat(bytes - 2))).await.status == 200 {
+                    written += bytes;
+                }
+            }
+        }
+        post(broker, VALUES, &quiet, &json!("x".repeat(18))).await.expect(200);
+        broker.clock.advance(500);
+    }
+    // The first balance, 2.5 seconds, and the debt of one request and of the reserve.
+    assert!((5_000..=2_000 + 5_000 + 1_400 + 500).contains(&written), "{written}");
 }
 
 #[tokio::test]
@@ -157,8 +210,8 @@ async fn a_subject_that_uses_up_the_quota_of_bytes_stops_only_itself() {
     for status in [200, 200, 429] {
         post(broker, VALUES, &greedy, &json!("x".repeat(740))).await.expect(status);
     }
-    post(broker, VALUES, &modest, &json!("x".repeat(300))).await.expect(200);
-    // All subjects together have only the reserve, until the principal's debt is paid.
+    post(broker, VALUES, &modest, &json!("x".repeat(180))).await.expect(200);
+    // Until the principal's debt is paid, a subject has only its share of the reserve.
     post(broker, VALUES, &modest, &json!(1)).await.expect(429);
     broker.clock.advance(1_000);
     broker.json_as(&shop.token, Method::POST, VALUES, &json!(1)).await.expect(200);
