@@ -208,6 +208,25 @@ fn a_cursor_continues_without_a_gap_also_in_new_partitions() {
 }
 
 #[test]
+fn each_cursor_is_after_all_earlier_rows_also_if_one_slice_needs_several_chunks() {
+    on_one_node(async |node| {
+        node.create_stream("s", 1).await;
+        let request = sql_request("SELECT n, REPEAT('x', 100000) AS pad FROM s EMIT CHANGES");
+        let mut live = start(&node, request.clone()).await;
+        produce(&node, "s", (0..8).map(|n| record_at("", &json!({ "n": n }).to_string(), 1)).collect()).await;
+        let mut rows = 0;
+        while rows < 8 {
+            let line = live.next().await.expect("it continues").expect("it has no error");
+            rows += usize::from(line["type"] == "row");
+            if let Some(cursor) = line["cursor"].as_str() {
+                let mut again = start(&node, SqlRequest { cursor: Some(cursor.to_owned()), ..request.clone() }).await;
+                assert_eq!(rows_of(&again.lines_within(100).await).len(), 8 - rows, "after {rows} rows");
+            }
+        }
+    });
+}
+
+#[test]
 fn an_interval_sends_only_the_last_change_of_each_key_and_a_quiet_query_sends_progress() {
     on_one_node(async |node| {
         node.create_stream("s", 1).await;
