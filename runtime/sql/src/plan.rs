@@ -26,6 +26,7 @@ mod review;
 mod sample;
 mod schemas;
 mod select;
+mod selectors;
 mod shape;
 mod stages;
 mod temporal;
@@ -79,7 +80,10 @@ fn plan_expanded(statement: &Statement, catalog: &dyn Catalog, settings: &Settin
     Ok(match &statement.kind {
         StatementKind::Select(query) => {
             let mut plan = queries::transient(query, catalog, settings)?;
-            plan.stages.iter_mut().for_each(|stage| equalities::test_equalities_first(&mut stage.document));
+            // The query of a ticket has its terms in order already, and no value of the page may come first.
+            if settings.page_params.is_none() {
+                plan.stages.iter_mut().for_each(|stage| equalities::test_equalities_first(&mut stage.document));
+            }
             Plan::Query(plan.into())
         }
         StatementKind::Create(create) => Plan::Create(declarations::create(create, catalog, settings)?.into()),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use levada_api::{DryRunSchema, SchemaDryRun, SqlChunk, SqlRequest};
+use levada_api::{DryRunSchema, SchemaDryRun, SqlRequest};
 use levada_engine::{FetchError, Fetched};
 use levada_model::{DenialCause, Denied, Operation, Principal, Resource, Subject, TopicName};
 use levada_sql::limits::SQL_WAIT_MS_MAX;
@@ -26,13 +26,13 @@ impl QueryService {
     /// See [`QueryCause`]. The statements before the one that failed have run.
     #[boxed]
     pub async fn run(self: &Arc<Self>, who: &Principal, request: SqlRequest) -> Result<SqlLines, QueryError> {
-        self.run_request(who, request, false).await
+        self.run_request(Script::new(who, request), false).await
     }
 
     /// As [`run`](Self::run), for a request that must change nothing: one `SELECT`, after any `SET`.
     #[boxed]
     pub async fn query(self: &Arc<Self>, who: &Principal, request: SqlRequest) -> Result<SqlLines, QueryError> {
-        self.run_request(who, request, true).await
+        self.run_request(Script::new(who, request), true).await
     }
 
     /// The last committed record of a key, as a read of one record; none if the key is missing or deleted. First waits at most
@@ -82,15 +82,11 @@ impl QueryService {
         Ok(dry_run::run(self, who, subject, request).await?)
     }
 
-    async fn run_request(
+    pub(crate) async fn run_request(
         self: &Arc<Self>,
-        who: &Principal,
-        request: SqlRequest,
+        mut script: Script,
         is_read_only: bool,
     ) -> Result<SqlLines, QueryError> {
-        let who = who.clone();
-        let request = Arc::new(request);
-        let mut script = Script { who, request, lines: SqlChunk::default(), is_partial: false, start: None };
         let lines = self.run_script(&mut script, is_read_only).await;
         lines.map_err(|cause| QueryError::in_text(cause, &script.request.sql, script.is_partial))
     }
@@ -106,13 +102,10 @@ impl QueryService {
             return Err(FetchError::Closing.into());
         }
         let request = script.request.clone();
-        let mut statements =
+        let statements =
             run_for(&script.who, CpuWork::Unpack, request.sql.len(), move || parse_statements(&request.sql)).await?;
         check_order(&statements, is_read_only)?;
         check_fields(&script.request, &statements)?;
-        if script.who.acts_for_ticket() {
-            statements.iter_mut().for_each(Statement::put_equalities_first);
-        }
         for statement in statements.into_iter().map(Arc::new) {
             if statement.is_query() {
                 return query::start(self, script, &statement).await;
@@ -143,10 +136,13 @@ impl QueryService {
     }
 
     /// Whether a `SELECT` is routed, shared and indexed.
-    async fn explain_costs(&self, script: &Script, select: &Statement) -> Result<QueryCosts, QueryCause> {
+    async fn explain_costs(self: &Arc<Self>, script: &Script, select: &Statement) -> Result<QueryCosts, QueryCause> {
         let (planned, _) = self.plan_with_own_image(script, &Arc::new(select.clone())).await?;
         let Plan::Query(plan) = planned.plan else { unreachable!("the statement is a SELECT") };
         let text = script.text_of(select).to_owned();
-        Ok(self.processors.slices(&script.who).run(move || query::explain(&plan, &planned.image, &text)).await?)
+        let service = self.clone();
+        let who = script.who.clone();
+        let slices = self.processors.slices(&script.who);
+        Ok(slices.run(move || query::explain(&plan, &planned.image, &service.feeds, &who, &text)).await?)
     }
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 use levada_engine::{EngineHandle, Fetched, Isolation, Places, Topic, refresh_marks};
 use levada_model::limits::{FEED_BYTES_MAX, FEED_COLUMNS_MAX};
 use levada_model::{Offset, Principal, TopicId};
-use levada_sql::RoutingTerm;
+use levada_sql::{RoutingColumn, RoutingTerm};
 use levada_threads::spawn_task;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -64,8 +64,8 @@ struct Feed {
 struct State {
     /// None while the feed does not read.
     tail: Option<Tail>,
-    /// The seats that get all records, each with what wakes its viewer.
-    unrouted: BTreeMap<SeatId, Arc<Notify>>,
+    /// The seats that get all records, each with its viewer and what wakes that viewer.
+    unrouted: BTreeMap<SeatId, (Principal, Arc<Notify>)>,
     routers: Vec<Router>,
     seat_count: usize,
     last_seat: SeatId,
@@ -90,24 +90,33 @@ impl Feeds {
 
     /// A seat that gets all committed records of a topic; none if the topic was deleted. `woken` is notified when the seat has news.
     #[must_use]
-    pub fn seat(&self, topic: TopicId, woken: &Arc<Notify>) -> Option<Seat> {
-        Some(self.routed_seat(&self.engine.topic_by_id(topic)?, None, woken))
+    pub fn seat(&self, topic: TopicId, who: &Principal, woken: &Arc<Notify>) -> Option<Seat> {
+        Some(self.routed_seat(&self.engine.topic_by_id(topic)?, None, who, woken))
     }
 
-    /// The same for a query. With a term, the seat passes the records that cannot change the rows of this principal's query.
+    /// The same for a query. With a term, the seat passes the records that cannot change the query's rows.
     pub(crate) fn routed_seat(
         &self,
         topic: &Arc<Topic>,
-        route: Option<(&RoutingTerm, &Principal)>,
+        term: Option<&RoutingTerm>,
+        who: &Principal,
         woken: &Arc<Notify>,
     ) -> Seat {
         let feed = self.feed_of(topic);
-        let seat = Seat::new(&feed, route, woken);
+        let seat = Seat::new(&feed, term, who, woken);
         let mut state = feed.state.lock();
         if state.seat_count >= SEATS_MIN && !std::mem::replace(&mut state.has_task, true) {
             spawn_task(&Handle::current(), feed.clone().run());
         }
         seat
+    }
+
+    /// Whether a new seat of this principal would be routed by a column.
+    pub(crate) fn has_room_for(&self, topic: TopicId, column: &RoutingColumn, who: &Principal) -> bool {
+        let Some(feed) = self.feeds.find(&topic) else { return true };
+        // A new seat takes its place under this lock too, so it never finds the place that is tried here in use.
+        let state = feed.state.lock();
+        state.routers.iter().any(|router| router.reader().column() == column) || feed.columns.try_take(who).is_ok()
     }
 
     fn feed_of(&self, topic: &Arc<Topic>) -> Arc<Feed> {
@@ -223,7 +232,8 @@ impl Feed {
 
     /// Unpacks the records, and computes each routing column once.
     async fn prepare(&self, fetched: Fetched) -> Result<FedRead, Interruption> {
-        let mut read = FedRead::unpack(self.topic.name(), fetched).await;
+        let payer = self.state.lock().payer().cloned().ok_or(Interruption::Busy)?;
+        let mut read = FedRead::unpack(&payer, self.topic.name(), fetched).await;
         let readers: Vec<_> =
             self.state.lock().routers.iter().map(|router| (router.reader().clone(), router.payer().clone())).collect();
         let Some(batch) = read.batch(self.engine.moment(None)) else { return Ok(read) };
@@ -240,10 +250,15 @@ impl Feed {
 }
 
 impl State {
+    /// The viewer for whom the feed unpacks its reads. None if the last one has just left.
+    fn payer(&self) -> Option<&Principal> {
+        self.unrouted.values().map(|(who, _)| who).chain(self.routers.iter().map(Router::payer)).next()
+    }
+
     /// Adds a read to the tail. Returns what wakes the viewers that get it; they should not find the state locked.
     fn push(&mut self, read: FedRead, bytes_max: usize) -> Vec<Arc<Notify>> {
         let tail = self.tail.as_mut().expect("only the task removes the tail");
-        let mut woken: Vec<_> = self.unrouted.values().cloned().collect();
+        let mut woken: Vec<_> = self.unrouted.values().map(|(_, woken)| woken.clone()).collect();
         self.routers.iter_mut().for_each(|router| router.route(&read, tail, &mut woken));
         tail.push(read);
         tail.trim(bytes_max);
@@ -260,6 +275,6 @@ impl State {
 
     fn wake_all(&self) {
         let routed = self.routers.iter().flat_map(Router::viewers);
-        self.unrouted.values().chain(routed).for_each(|viewer| viewer.notify_one());
+        self.unrouted.values().map(|(_, woken)| woken).chain(routed).for_each(|viewer| viewer.notify_one());
     }
 }

@@ -8,7 +8,7 @@ mod lines;
 
 use std::sync::Arc;
 
-use levada_api::{NamedQuery, SqlChunk, SqlRequest};
+use levada_api::{NamedQuery, SqlRequest};
 use levada_model::{DenialCause, Denied, Operation, Principal, Resource, TicketQuery};
 use levada_sql::SqlError;
 use levada_sql::limits::SQL_INTERVAL_MS_MAX;
@@ -26,7 +26,8 @@ pub use lines::HolderLines;
 const INTERVALS_MS: [u64; 10] = [0, 100, 200, 500, 1_000, 5_000, 15_000, 60_000, 600_000, SQL_INTERVAL_MS_MAX];
 
 impl QueryService {
-    /// Plans the query of a new ticket, with `NULL` for the values of the page, and checks that `who` may run it.
+    /// Plans the query of a new ticket, with `NULL` for the values of the page, and checks that `who` may run it, and that the
+    /// holder learns nothing of the rows that it excludes.
     ///
     /// # Errors
     /// See [`QueryCause`].
@@ -60,19 +61,19 @@ impl QueryService {
             request.cursor = Some(cursor::open(&secret, &cursor).ok_or_else(HolderError::invalid_cursor)?);
             request.from = None;
         }
-        let lines = self.query(maker, request).await.map_err(|error| HolderError::of_query(error, &query.sql))?;
+        let lines = self.run_request(script_of(maker, &query, request), true).await;
+        let lines = lines.map_err(|error| HolderError::of_query(error, &query.sql))?;
         Ok(HolderLines::new(lines, name, query, secret))
     }
 
     async fn plan_ticket_query(&self, who: &Principal, query: &TicketQuery) -> Result<(), QueryCause> {
-        let request = Arc::new(request_of(query, Vec::new()));
-        let mut statements = parse_statements(&request.sql)?;
+        let script = script_of(who, query, request_of(query, Vec::new()));
+        let mut statements = parse_statements(&query.sql)?;
         if statements.len() != 1 || !statements[0].is_query() {
             let span = statements.iter().rfind(|it| !it.is_query()).or(statements.last()).map(|it| it.span);
             return Err(SqlError::invalid(span.unwrap_or_default(), "a query of a ticket is exactly one SELECT").into());
         }
-        check_fields(&request, &statements)?;
-        let script = Script { who: who.clone(), request, lines: SqlChunk::default(), is_partial: false, start: None };
+        check_fields(&script.request, &statements)?;
         crate::query::check(self, &script, &Arc::new(statements.remove(0))).await
     }
 }
@@ -80,6 +81,11 @@ impl QueryService {
 /// The next of [`INTERVALS_MS`]. A value beyond all of them stays, and is rejected later.
 fn rounded_interval(ms: u64) -> u64 {
     INTERVALS_MS.into_iter().find(|step| *step >= ms).unwrap_or(ms)
+}
+
+fn script_of(who: &Principal, query: &TicketQuery, request: SqlRequest) -> Script {
+    let page_params = (0..query.params.len()).filter(|index| query.params[*index].is_none()).collect();
+    Script { page_params: Some(page_params), ..Script::new(who, request) }
 }
 
 /// The request with the ticket's values, and those of the page in the gaps. A missing one is `NULL`.

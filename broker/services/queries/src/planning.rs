@@ -28,6 +28,7 @@ struct PlanJob {
     statement: Arc<Statement>,
     /// The value of the last `SET`.
     set: Option<String>,
+    page_params: Option<Vec<usize>>,
     fields: Vec<(String, Vec<String>)>,
 }
 
@@ -55,7 +56,8 @@ impl QueryService {
         let who = script.who.clone();
         let request = script.request.clone();
         let set = script.start.clone();
-        let job = PlanJob { engine, who, request, statement: statement.clone(), set, fields };
+        let page_params = script.page_params.clone();
+        let job = PlanJob { engine, who, request, statement: statement.clone(), set, page_params, fields };
         let slices = self.processors.slices(&script.who);
         if is_short { slices.run_brief(move || job.run()).await } else { slices.run(move || job.run()).await }
     }
@@ -82,9 +84,10 @@ impl QueryService {
 
 impl PlanJob {
     fn run(self) -> Result<(Planned, Vec<String>), QueryCause> {
-        let Self { engine, who, request, statement, set, fields } = self;
+        let Self { engine, who, request, statement, set, page_params, fields } = self;
         let settings = Settings {
             params: &request.params,
+            page_params: page_params.as_deref(),
             start: request.from.clone(),
             idle_ms: request.idle_ms,
             now_ms: engine.now().0,

@@ -22,9 +22,22 @@ pub(crate) struct Script {
     pub(crate) is_partial: bool,
     /// The value of the last `SET`.
     pub(crate) start: Option<String>,
+    /// See [`Settings::page_params`](levada_sql::plan::Settings::page_params).
+    pub(crate) page_params: Option<Vec<usize>>,
 }
 
 impl Script {
+    pub(crate) fn new(who: &Principal, request: SqlRequest) -> Self {
+        Self {
+            who: who.clone(),
+            request: Arc::new(request),
+            lines: SqlChunk::default(),
+            is_partial: false,
+            start: None,
+            page_params: None,
+        }
+    }
+
     pub(crate) fn text_of(&self, statement: &Statement) -> &str {
         &self.request.sql[statement.span.start as usize..statement.span.end as usize]
     }

@@ -26,6 +26,10 @@ impl<K: Eq + Hash, V> WeakMap<K, V> {
         value
     }
 
+    pub(crate) fn find(&self, key: &K) -> Option<Arc<V>> {
+        self.0.lock().get(key)?.upgrade()
+    }
+
     pub(crate) fn get(&self, key: K) -> Arc<V>
     where
         V: Default,

@@ -76,7 +76,7 @@ fn items_of(step: &SelectStep) -> Option<Vec<SelectItem>> {
 }
 
 /// The expression of the item with this name.
-fn named_item<'a>(items: &'a [SelectItem], name: &Name) -> Option<&'a Expr> {
+pub(super) fn named_item<'a>(items: &'a [SelectItem], name: &Name) -> Option<&'a Expr> {
     let named = items.iter().filter_map(|item| match item {
         SelectItem::Value { value, alias } => Some((&*alias.as_ref().or(value.as_column())?.text, value)),
         SelectItem::All { .. } | SelectItem::Fields { .. } => None,
@@ -86,6 +86,11 @@ fn named_item<'a>(items: &'a [SelectItem], name: &Name) -> Option<&'a Expr> {
     let has_all_names = names.len() == items.len();
     let found = name.find(names.iter().copied()).ok()??;
     (has_all_names || names[found] == name.text).then(|| values[found])
+}
+
+/// Whether a term is `column = constant` or `column IN (constants)`.
+pub(super) fn is_plain_equality(term: &Expr) -> bool {
+    column_mut(&mut term.clone()).is_some()
 }
 
 /// The column of `column = constant` or `column IN (constants)`.

@@ -108,15 +108,22 @@ fn take_filter(chain: &mut Chain, place: usize, conditions: &mut Vec<Expr>, name
     }
     let mut filter = Vec::new();
     if links[0].is_once() && !links[0].keeps(side) {
-        filter.extend(links[0].conditions.extract_if(.., |it| own.can_filter(it, names)));
+        filter
+            .extend(links[0].conditions.extract_if(.., |it| own.can_filter(it, names) && may_precede_join(it, names)));
     }
     // An outer join would put NULL in the place of the rows that the filter drops.
     if !links[0].keeps(1 - side) && links[1..].iter().all(|later| !later.keeps(1)) {
-        filter.extend(conditions.extract_if(.., |it| own.can_filter(it, names)));
+        filter.extend(conditions.extract_if(.., |it| own.can_filter(it, names) && may_precede_join(it, names)));
         let of_joins = links.iter().filter(|link| link.is_inner()).flat_map(|link| &link.conditions);
-        filter.extend(conditions.iter().chain(of_joins).filter_map(|it| own.implied_by(it, names)));
+        let implied = conditions.iter().chain(of_joins).filter_map(|it| own.implied_by(it, names));
+        filter.extend(implied.filter(|it| may_precede_join(it, names)));
     }
     filter
+}
+
+/// The holder of a ticket must not try its values on the rows that the join drops.
+fn may_precede_join(condition: &Expr, names: &Names<'_>) -> bool {
+    names.planner.ticket.as_ref().is_none_or(|ticket| !ticket.has_page_value(condition))
 }
 
 /// The conditions get the names that the columns have in the source. So a row that fails them costs no other column.

@@ -9,6 +9,7 @@ use super::catalog::{Catalog, Column};
 use super::meanings::ColumnMeanings;
 use super::notes::Notes;
 use super::relation::Relation;
+use super::selectors::TicketValues;
 use super::shape::Kind;
 use super::stages::Stages;
 use super::temporal;
@@ -50,6 +51,8 @@ pub(super) struct Planner<'a> {
     /// The places of the joins that have `FOR SYSTEM_TIME AS OF`.
     pub(super) temporal_joins: RefCell<Vec<Span>>,
     pub(super) notes: Notes,
+    /// Set for the query of a ticket.
+    pub(super) ticket: Option<TicketValues>,
     warnings: RefCell<Vec<String>>,
 }
 
@@ -89,6 +92,7 @@ impl<'a> Planner<'a> {
             sources: RefCell::default(),
             temporal_joins: RefCell::default(),
             notes: Notes::default(),
+            ticket: None,
             warnings: RefCell::default(),
         }
     }
@@ -109,6 +113,7 @@ impl<'a> Planner<'a> {
     fn build(mut self, query: &Query, wish: Wish, target: Option<&[Column]>) -> Result<Tree, SqlError> {
         self.emits_final = query.emit.is_some_and(|emit| emit.0 == EmitWord::Final);
         self.wish = wish;
+        self.ticket = self.settings.page_params.map(|page_params| TicketValues::new(query, page_params));
         let mut select = self.resolve(&Arc::new(query.clone()))?;
         select.add_partition_columns()?;
         target.map(|columns| select.fit_into(columns)).transpose()?;
@@ -116,8 +121,11 @@ impl<'a> Planner<'a> {
         let open_fields = select.open_fields();
         let limit = select.ending_limit();
         let has_new_text_key = select.makes_key();
-        let relation = select.build(wish)?;
+        let mut relation = select.build(wish)?;
         temporal::check_joins(&relation, &self)?;
+        if let Some(ticket) = &self.ticket {
+            relation = ticket.select_first(relation, &self.sources.borrow(), self.mode)?;
+        }
         let shape = &relation.shape;
         let is_table = shape.kind == Kind::Table || (shape.kind == Kind::Growing && wish != Wish::Stream);
         self.warn_of_result(&relation, is_table);

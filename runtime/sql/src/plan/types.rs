@@ -16,6 +16,9 @@ use crate::types::Type;
 pub struct Settings<'a> {
     /// A value for each `?` of the whole text.
     pub params: &'a [Box<RawValue>],
+    /// Set for the query of a ticket: the indexes of the `params` that its holder fills. The planner then tests the ticket's own
+    /// conditions first, and rejects a query that would reveal something of the rows that they exclude.
+    pub page_params: Option<&'a [usize]>,
     /// Where streams begin, as `start` in a document.
     pub start: Option<String>,
     /// As in a document. It applies to windows, to `OVER`, and to joins of two streams.

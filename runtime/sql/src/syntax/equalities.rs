@@ -1,18 +1,6 @@
-//! Moves the conditions that select one customer's rows to the front of each `WHERE`.
+//! Finds the terms `column = value` at the front of a `WHERE`, which are tested before the other columns of a row are read.
 
-use super::queries::Query;
-use super::statements::Statement;
 use super::tree::{Expr, ExprKind, Operator};
-
-impl Statement {
-    /// Puts `column = value` and `column IN (values)` before the other terms of each `WHERE … AND …`. The result stays the same. But a
-    /// row that these terms exclude reaches no other term, and so causes no warning and no error there.
-    pub fn put_equalities_first(&mut self) {
-        if let Some(query) = self.query_mut() {
-            reorder(query);
-        }
-    }
-}
 
 impl Expr {
     /// Whether it only reads a column: the column itself, a field of it, or the text of its bytes, as that of a header.
@@ -38,13 +26,6 @@ impl Expr {
         }
         filters
     }
-}
-
-fn reorder(query: &mut Query) {
-    if let Some(Expr { kind: ExprKind::And(terms), .. }) = &mut query.condition {
-        terms.sort_by_key(|term| !is_equality(term));
-    }
-    query.inner_queries_mut().into_iter().for_each(reorder);
 }
 
 fn is_equality(term: &Expr) -> bool {

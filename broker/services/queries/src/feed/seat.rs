@@ -40,13 +40,13 @@ enum SeatKind {
 
 /// For all viewers.
 impl Seat {
-    pub(super) fn new(feed: &Arc<Feed>, route: Option<(&RoutingTerm, &Principal)>, woken: &Arc<Notify>) -> Self {
+    pub(super) fn new(feed: &Arc<Feed>, term: Option<&RoutingTerm>, who: &Principal, woken: &Arc<Notify>) -> Self {
         let mut state = feed.state.lock();
         state.seat_count += 1;
         state.last_seat += 1;
         let id = state.last_seat;
-        let kind = match route {
-            Some((term, who)) if let Some(router) = router_for(feed, &mut state, term, who) => {
+        let kind = match term {
+            Some(term) if let Some(router) = router_for(feed, &mut state, term, who) => {
                 router.add(id, &term.values, who, woken);
                 match term.column.row().kind {
                     RowKindWord::Stream => SeatKind::RoutedStream,
@@ -54,7 +54,7 @@ impl Seat {
                 }
             }
             _ => {
-                state.unrouted.insert(id, woken.clone());
+                state.unrouted.insert(id, (who.clone(), woken.clone()));
                 SeatKind::Unrouted
             }
         };

@@ -65,14 +65,13 @@ pub(super) struct TailEnd {
 }
 
 impl FedRead {
-    pub(super) async fn unpack(topic: &TopicName, fetched: Fetched) -> Self {
+    pub(super) async fn unpack(payer: &Principal, topic: &TopicName, fetched: Fetched) -> Self {
         // The tail has its own limit of memory.
         let fetched = Fetched { held: None, ..fetched };
         let topic = topic.clone();
         let bytes = fetched.unpacking_bytes();
         let (sections, fetched) =
-            run_for(&Principal::broker(), CpuWork::Unpack, bytes, move || (sections_of(&topic, &fetched), fetched))
-                .await;
+            run_for(payer, CpuWork::Unpack, bytes, move || (sections_of(&topic, &fetched), fetched)).await;
         Self {
             fetched,
             sections,

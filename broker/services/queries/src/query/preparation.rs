@@ -44,7 +44,7 @@ pub(crate) async fn prepare(
     let Plan::Query(plan) = planned.plan else { unreachable!("the statement is a SELECT") };
     let specs = specs_of(&plan)?;
     let request = &script.request;
-    let costs = Costs::new(&plan, &specs, &planned.image);
+    let costs = Costs::new(&plan, &specs, &planned.image, &service.feeds, &script.who);
     let properties = costs.properties(request.interval_ms);
     let documents = costs.documents;
     let mut prepared = PreparedQuery {
@@ -80,7 +80,7 @@ fn stored_topics(plan: &QueryPlan, specs: &[ProcessorSpec]) -> Vec<TopicName> {
 
 pub(super) fn request_hash(service: &QueryService, script: &Script) -> KeyHash {
     let request = serde_json::to_string(&*script.request).expect("plain data has a JSON form");
-    service.indexes.hasher.hash(format!("{}{request}", scope(&script.who)).as_bytes())
+    service.indexes.hasher.hash(format!("{}{request}{:?}", scope(&script.who), script.page_params).as_bytes())
 }
 
 /// The documents have the parameters, and all that the query uses of declarations. So a replaced declaration gives another hash, as

@@ -152,7 +152,7 @@ impl Stages {
                 let topic = engine.readable_topic(&permissions.who, &source.topic).await?;
                 let [reads_stored_keys, _] = reads_stored(spec, &source.topic);
                 let term = RoutingTerm::of(&planned.document, source.topic.as_str());
-                let route = term.as_ref().filter(|term| can_route(&planned.document, term)).zip(Some(&permissions.who));
+                let route = term.as_ref().filter(|term| can_route(&planned.document, term));
                 for role in run.roles(&source.topic) {
                     let begin =
                         if gives_history { Begin::History } else { begin(plan, planned, source, role, term.as_ref()) };
@@ -162,8 +162,8 @@ impl Stages {
                         topic: topic.clone(),
                         begin,
                         reads_stored_keys,
-                        seat: plan.is_push.then(|| service.feeds.routed_seat(&topic, route, &woken)),
-                        key_filter: route.and_then(|(term, _)| KeyFilter::new(engine, &source.topic, term)),
+                        seat: plan.is_push.then(|| service.feeds.routed_seat(&topic, route, &permissions.who, &woken)),
+                        key_filter: route.and_then(|term| KeyFilter::new(engine, &source.topic, term)),
                         is_open: false,
                     });
                 }

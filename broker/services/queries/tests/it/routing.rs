@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use levada_api::SqlRequest;
 use levada_engine::AlterTopic;
+use levada_harness::schemas::{OrderForm, Orders};
 use levada_harness::{me, name, p, pass, produce, simulate};
 use levada_history::Dice;
 use levada_model::Offset;
@@ -236,6 +237,42 @@ fn a_broken_value_warns_only_the_viewers_of_its_key() {
 }
 
 #[test]
+fn records_with_schemas_are_routed_and_indexed_by_their_decoded_columns() {
+    on_one_node(async |node| {
+        for (form, topic) in OrderForm::ALL.into_iter().zip(["a", "b", "c"]) {
+            node.create_stream(topic, 1).await;
+            let orders = Orders::register(&node, topic, form).await;
+            let mut viewer = watch(&node, &format!("SELECT n FROM {topic} WHERE k = 'x' EMIT CHANGES")).await;
+            let _other = keep_feed(&node, topic).await;
+            // The first record lets the viewer join.
+            produce(&node, topic, vec![orders.record("x", 1)]).await;
+            assert_eq!(rows_of(&viewer.lines_within(100).await), [json!({ "n": 1 })], "{form:?}");
+            let records = vec![orders.record("y", 2), orders.broken("z"), orders.record("x", 3), orders.record("y", 4)];
+            produce(&node, topic, records).await;
+            let lines = viewer.lines_within(100).await;
+            assert_eq!((rows_of(&lines), warnings_of(&lines).len()), (vec![json!({ "n": 3 })], 1), "{form:?}");
+            assert_eq!(examined(&mut viewer).await, 3, "{form:?}");
+
+            let table = format!("{topic}_table");
+            node.create_table(&table, 1).await;
+            let orders = Orders::register(&node, &table, form).await;
+            produce(&node, &table, vec![orders.record("x", 7), orders.record("y", 8)]).await;
+            let mut viewer = watch(&node, &format!("SELECT k FROM {table} WHERE n = 7 EMIT CHANGES")).await;
+            let _other = keep_feed(&node, &table).await;
+            assert_eq!(rows_of(&viewer.lines_within(100).await), [json!({ "k": "x" })], "{form:?}");
+            for (key, n, expected) in [("y", 7, "row"), ("x", 8, "delete")] {
+                produce(&node, &table, vec![orders.record(key, n)]).await;
+                let lines = changes(&mut viewer).await;
+                assert!(matches!(&lines[..], [only] if only["type"] == expected && only["key"] == key), "{lines:?}");
+            }
+            produce(&node, &table, vec![orders.record("x", 9)]).await;
+            pass(Duration::from_millis(100)).await;
+            assert_eq!(examined(&mut viewer).await, 3, "{form:?}");
+        }
+    });
+}
+
+#[test]
 fn the_cursor_of_a_viewer_without_rows_follows_the_topic() {
     on_one_node(async |node| {
         node.create_stream("s", 1).await;
@@ -298,7 +335,7 @@ fn a_viewer_that_stalls_reads_the_log_itself_and_is_routed_again() {
 }
 
 #[test]
-fn a_query_with_a_column_too_many_examines_all_records() {
+fn a_query_with_a_column_too_many_examines_all_records_and_says_so() {
     on_one_node(async |node| {
         node.create_stream("s", 1).await;
         let mut viewers = Vec::new();
@@ -311,7 +348,12 @@ fn a_query_with_a_column_too_many_examines_all_records() {
         for (column, viewer) in viewers.iter_mut().enumerate() {
             assert_eq!(rows_of(&viewer.lines_within(100).await).len(), 1, "c{column}");
             assert_eq!(examined(viewer).await, if column < FEED_COLUMNS_MAX { 1 } else { 2 }, "c{column}");
+            let explained = node.rows(&format!("EXPLAIN SELECT n FROM s WHERE c{column} = 2 EMIT CHANGES")).await;
+            let explained = json!(explained).to_string();
+            assert_eq!(explained.contains("not routed: other queries"), column == FEED_COLUMNS_MAX, "{explained}");
         }
+        let (listed, _) = node.queries.running(&me()).await;
+        assert_eq!(listed.iter().filter(|query| !query.routed).count(), 1, "{listed:?}");
     });
 }
 

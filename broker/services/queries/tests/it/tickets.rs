@@ -1,29 +1,43 @@
 //! The named queries of tickets in a cluster, and in time. Not here: their routes and frames (the tests of `levada-http`).
 
+mod selectors;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use levada_api::NamedQuery;
 use levada_engine::{Presented, TicketScope};
-use levada_harness::{me, pass, simulate};
+use levada_harness::{me, pass, produce, simulate};
 use levada_model::{RequestSource, TicketQuery};
-use levada_queries::HolderLines;
+use levada_queries::{HolderError, HolderLines, QueryCause, QueryError};
+use levada_sql::limits::SQL_INTERVAL_MS_MAX;
 use serde_json::{Value, json};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
-use crate::support::{Cluster, Node, on_one_node, rows_of};
+use crate::support::{Cluster, Node, on_one_node, record_at, rows_of};
 
 const SALES: &str = "SELECT n FROM s WHERE shop = 7 EMIT CHANGES";
 
+fn query_of(sql: &str) -> TicketQuery {
+    TicketQuery { sql: sql.to_owned(), from: Some("earliest".to_owned()), ..TicketQuery::default() }
+}
+
 /// Runs a query with a new ticket.
-async fn follow(node: &Node, sql: &str, cursor: Option<String>) -> HolderLines {
-    let mut scope = TicketScope::default();
-    let query = TicketQuery { sql: sql.to_owned(), from: Some("earliest".to_owned()), ..TicketQuery::default() };
+async fn run_as(
+    node: &Node,
+    subject: &str,
+    query: TicketQuery,
+    request: NamedQuery,
+) -> Result<HolderLines, HolderError> {
+    let mut scope = TicketScope { subject: Some(subject.to_owned()), ..TicketScope::default() };
     scope.rights.queries.insert("q".to_owned(), Arc::new(query));
     let ticket = node.create_ticket(&me(), scope, 600_000).await.expect("a ticket").secret;
     let who = node.authenticate(Presented::Ticket(ticket.expose()), RequestSource::default()).expect("a login");
-    let request = NamedQuery { name: "q".to_owned(), cursor, ..NamedQuery::default() };
-    node.queries.run_named(&who, request).await.expect("the query starts")
+    node.queries.run_named(&who, NamedQuery { name: "q".to_owned(), ..request }).await
+}
+
+async fn follow(node: &Node, sql: &str, cursor: Option<String>) -> HolderLines {
+    run_as(node, "ana", query_of(sql), NamedQuery { cursor, ..NamedQuery::default() }).await.expect("the query starts")
 }
 
 async fn next_lines(lines: &mut HolderLines) -> Vec<Value> {
@@ -94,5 +108,59 @@ fn progress_comes_at_a_fixed_interval_and_always_differs_whether_or_not_others_w
             assert_ne!(next.last(), last.last());
             last = next;
         }
+    });
+}
+
+#[test]
+fn an_interval_is_rounded_up_so_that_pages_share_runs() {
+    on_one_node(async |node| {
+        node.create_stream("s", 1).await;
+        let count = query_of("SELECT COUNT(*) AS n FROM s EMIT CHANGES");
+        let mut viewers = Vec::new();
+        for (interval_ms, runs) in
+            [(None, 1), (Some(0), 1), (Some(1), 2), (Some(100), 2), (Some(500), 3), (Some(201), 3)]
+        {
+            let request = NamedQuery { interval_ms, ..NamedQuery::default() };
+            let mut viewer = run_as(&node, "ana", count.clone(), request).await.expect("the query starts");
+            while next_lines(&mut viewer).await.iter().all(|line| line["type"] != "caught_up") {}
+            assert_eq!(node.queries.stats().running, runs, "{interval_ms:?}");
+            viewers.push(viewer);
+        }
+        let mut last = viewers.pop().expect("a viewer");
+        let began = Instant::now();
+        for _ in 0..2 {
+            node.write("s", &[("", "{}", 1)]).await;
+            next_changes(&mut last).await;
+        }
+        assert!((500..600).contains(&began.elapsed().as_millis()), "{:?}", began.elapsed());
+
+        let request = NamedQuery { interval_ms: Some(SQL_INTERVAL_MS_MAX + 1), ..NamedQuery::default() };
+        let error = run_as(&node, "ana", count, request).await.err();
+        let Some(HolderError::Shown(QueryError { cause, .. })) = error else { panic!("{error:?}") };
+        assert!(matches!(cause, QueryCause::Field { field: "interval_ms", .. }), "{cause:?}");
+    });
+}
+
+/// A query that keeps much memory; none if it does not get that.
+async fn start_large(node: &Node, subject: &str) -> Option<HolderLines> {
+    let query = query_of("SELECT n, COUNT(*) FROM s GROUP BY n EMIT CHANGES LIMIT 9999");
+    let mut lines = run_as(node, subject, query, NamedQuery::default()).await.expect("the query starts");
+    let failure = async { while lines.next().await.expect("the query continues").is_ok() {} };
+    timeout(Duration::from_secs(1), failure).await.is_err().then_some(lines)
+}
+
+#[test]
+fn the_queries_of_one_subject_leave_memory_for_those_of_another() {
+    on_one_node(async |node| {
+        let node = node.with_sql_memory(2 << 20);
+        node.create_stream("s", 1).await;
+        produce(&node, "s", (0..750).map(|n| record_at("k", &json!({ "n": n }).to_string(), 1)).collect()).await;
+        let mut running = Vec::new();
+        while let Some(lines) = start_large(&node, "greedy").await {
+            running.push(lines);
+            assert!(running.len() < 100, "the memory has no limit");
+        }
+        assert!(running.len() > 1, "only {} queries have fitted", running.len());
+        assert!(start_large(&node, "modest").await.is_some(), "after {} queries", running.len());
     });
 }

@@ -59,7 +59,11 @@ impl FedReader {
         let woken = Arc::default();
         let mut seats = None;
         if isolation == Isolation::ReadCommitted && permissions.filter.is_none() {
-            seats = log.positions().iter().map(|positions| feeds.seat(positions.topic_id, &woken)).collect();
+            seats = log
+                .positions()
+                .iter()
+                .map(|positions| feeds.seat(positions.topic_id, &permissions.who, &woken))
+                .collect();
         }
         Self { log, permissions, seats: seats.unwrap_or_default(), woken }
     }

@@ -13,21 +13,25 @@ const MARKER: &str = "MARKER";
 const OWN_KEY: &str = "unselected";
 const TOPICS: [&str; 4] = ["sales", "orders", "loose", "clicks"];
 
-/// The name and the text of each query. The last ones have a warning or an error because of the other shop's records.
-const QUERIES: [(&str, &str); 9] = [
+/// The name and the text of each query. The last ones have a warning or an error because the other shop's records
+/// fail in the first term.
+const QUERIES: [(&str, &str); 10] = [
     ("stream", "SELECT * FROM sales WHERE shop = ?"),
     ("loose", "SELECT * FROM loose WHERE shop = ?"),
     ("late", "SELECT n FROM sales WHERE n > 0 AND shop = ?"),
     ("table", "SELECT n FROM orders WHERE shop = ?"),
     ("keyed", "SELECT shop, SUM(n) AS n FROM orders WHERE shop = ? GROUP BY shop"),
-    (
-        "joined",
-        "SELECT a.n FROM (SELECT * FROM orders WHERE shop = ?) a JOIN (SELECT * FROM orders WHERE shop = 7) b ON a.id = b.id",
-    ),
+    ("joined", "SELECT a.n FROM orders a JOIN orders b ON a.id = b.id WHERE a.shop = ? AND b.shop = ?"),
     ("misspelled", "SELECT markr FROM loose WHERE shop = ?"),
-    ("warned", "SELECT n FROM sales WHERE n > 0 AND shop + 0 = ?"),
-    ("failing", "SELECT shop FROM loose WHERE LEN(REPEAT(CAST(n AS STRING), CAST(size AS INT))) > 0 AND shop + 0 = ?"),
+    ("computed", "SELECT shop FROM loose WHERE LEN(REPEAT(CAST(n AS STRING), CAST(size AS INT))) > 0 AND shop + 0 = ?"),
+    ("warned", "SELECT n FROM sales WHERE n + 6 = ? AND shop = 7"),
+    ("failing", "SELECT shop FROM loose WHERE LEN(REPEAT('x', CAST(size AS INT))) = ?"),
 ];
+
+/// The first customer's shop for each `?`.
+fn params_of(sql: &str) -> Value {
+    sql.matches('?').map(|_| 7).collect()
+}
 
 /// A shop with the records of two customers, and the ticket of the first. It has each query also with `EMIT CHANGES`, as `live-NAME`.
 async fn prepare() -> (Shop, String) {
@@ -39,10 +43,10 @@ async fn prepare() -> (Shop, String) {
     write_own(&shop, 1).await;
     let mut queries = serde_json::Map::new();
     for (name, sql) in QUERIES {
-        queries.insert(name.to_owned(), json!({ "sql": sql, "params": [7] }));
+        queries.insert(name.to_owned(), json!({ "sql": sql, "params": params_of(sql) }));
         queries.insert(
             format!("live-{name}"),
-            json!({ "sql": format!("{sql} EMIT CHANGES"), "params": [7], "from": "earliest" }),
+            json!({ "sql": format!("{sql} EMIT CHANGES"), "params": params_of(sql), "from": "earliest" }),
         );
     }
     let ticket =
@@ -133,8 +137,9 @@ async fn no_line_of_a_named_query_describes_an_excluded_row() {
         let lines = result(get(broker, &path, &ticket).await);
         let types: Vec<_> =
             lines.as_array().expect("lines").iter().map(|line| line["type"].as_str().expect("a type")).collect();
-        let of_token =
-            broker.json_as(&shop.token, Method::POST, "/v1/sql", &json!({ "sql": sql, "params": [7] })).await;
+        let of_token = broker
+            .json_as(&shop.token, Method::POST, "/v1/sql", &json!({ "sql": sql, "params": params_of(sql) }))
+            .await;
         let of_token = String::from_utf8_lossy(&of_token.body).into_owned();
         match name {
             "warned" => assert_eq!(types, ["row", "warning", "end"], "{lines}"),
