@@ -27,7 +27,14 @@ pub enum Pace {
     /// Always the same pause.
     Every(Duration),
     /// The first pause, plus the time since the start divided by `divisor`: for long work, or for expensive checks.
-    Slowing { first: Duration, divisor: u32, max: Duration },
+    Slowing {
+        /// The pause after the first check.
+        first: Duration,
+        /// A larger divisor makes the pauses grow more slowly.
+        divisor: u32,
+        /// The longest pause.
+        max: Duration,
+    },
 }
 
 #[derive(Clone, Copy, Debug)]
