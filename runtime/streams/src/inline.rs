@@ -72,6 +72,12 @@ impl From<&[u8]> for InlineBytes {
     }
 }
 
+impl AsRef<[u8]> for InlineBytes {
+    fn as_ref(&self) -> &[u8] {
+        self
+    }
+}
+
 impl Deref for InlineBytes {
     type Target = [u8];
 

@@ -5,10 +5,13 @@
 //! A timer that moves forward leaves its part where it is, until stream time reaches that end.
 //!
 //! A run is a row of *waves*. A wave has the next records, or the next due timers, and calls the module with copies of their keys.
-//! It is stored only if all its calls succeed. So a run can end after each wave. Not here: the rules for one key (`wave`).
+//! It is stored only if all its calls succeed. So a run can end after each wave. With sorting, all records first become
+//! parts (`waiting`), and a wave has those that are due. Not here: the rules for one key (`wave`).
 
+mod waiting;
 mod wave;
 
+use std::iter;
 use std::time::Duration;
 
 use levada_extension::StatefulAggregator;
@@ -17,8 +20,9 @@ use levada_model::limits::{MODULE_CALL_RECORDS_MAX, MODULE_SLICE_MS, STATEFUL_CA
 use crate::calls::BatchSize;
 use crate::state::Progress;
 use crate::store::{Bounds, KEYS_AHEAD, Part, Slot, Store};
-use crate::types::{Calls, KeyedRecord, Outcome, ProcessError, TIMER_BASE, WindowOptions};
-use wave::{Key, Stop, Wave};
+use crate::types::{Calls, Emission, KeyedRecord, Outcome, ProcessError, TIMER_BASE, WindowOptions};
+pub(crate) use waiting::Arrivals;
+use wave::{DueRecord, Key, Stop, Wave};
 
 /// One call of the operator.
 pub(crate) struct KeyedRun<'a> {
@@ -27,7 +31,7 @@ pub(crate) struct KeyedRun<'a> {
     pub(crate) module: &'a StatefulAggregator,
     pub(crate) store: &'a mut Store,
     pub(crate) progress: &'a mut Progress,
-    /// The steps of the next wave. A step cannot be divided: the records of one offset, or one timer.
+    /// The steps of the next wave. A step cannot be divided: the records of one offset, one waiting record, or one timer.
     pub(crate) steps: &'a mut BatchSize,
     pub(crate) records: &'a [KeyedRecord<'a>],
     /// The events at which the run ends.
@@ -61,7 +65,7 @@ impl KeyedRun<'_> {
                     }
                     continue;
                 }
-                Err(stop) => return self.end_at(stop, &mut wave, events > 0),
+                Err(stop) => return self.end_at(stop, &mut wave, events),
             }
             self.steps.succeed(wave.steps);
             self.steps.fit(wave.steps, time);
@@ -76,9 +80,15 @@ impl KeyedRun<'_> {
 
     /// Ends the run at a step that is not complete. A failure is reported only by a run that has done nothing else. Otherwise the
     /// next run finds it again.
-    fn end_at(mut self, stop: Stop, wave: &mut Wave<'_>, has_events: bool) -> Result<Outcome, ProcessError> {
+    fn end_at(mut self, stop: Stop, wave: &mut Wave<'_>, events: usize) -> Result<Outcome, ProcessError> {
+        let has_events = events > 0 || self.outcome.used > 0;
         match stop {
             Stop::Call(_) if has_events => (),
+            Stop::Call(ProcessError::Record(error)) if !wave.due_records.is_empty() => {
+                let DueRecord { record, bundle, bounds } = wave.due_records.remove(0);
+                self.store.remove(bundle, bounds);
+                self.outcome.failed_record = Some(Box::new((record, error)));
+            }
             Stop::Call(error) => return Err(error),
             Stop::Timer(error) if !has_events && wave.events == 0 => {
                 let failed = wave.drop_timer();
@@ -94,7 +104,7 @@ impl KeyedRun<'_> {
     fn fill(&mut self, wave: &mut Wave<'_>, steps_max: usize) -> bool {
         wave.clear(self.options, self.progress);
         if self.progress.has_backlog() {
-            self.add_timers(wave, steps_max);
+            self.add_backlog(wave, steps_max);
         }
         if !self.progress.has_backlog() {
             self.add_records(wave, steps_max);
@@ -102,27 +112,45 @@ impl KeyedRun<'_> {
         wave.steps > 0 || self.progress.has_backlog()
     }
 
-    /// Adds the first due timers, in the order of their times. Without any, the backlog ends. If one of the first parts ends before its
-    /// timer, it only moves such parts.
-    fn add_timers(&mut self, wave: &mut Wave<'_>, steps_max: usize) {
-        let from = self.first_timer();
-        let open = Bounds::first_with_end(self.progress.open_from);
-        let loaded_before = self.store.load_ending_in(from..open, |_| true);
-        let due = self.store.parts_from(from).take_while(|(bounds, _)| *bounds < loaded_before);
+    /// Adds the first due timers or waiting records, in the order of their times. Without any, the backlog ends.
+    fn add_backlog(&mut self, wave: &mut Wave<'_>, steps_max: usize) {
+        let loaded_before = self.store.load_ending_in(self.progress.closing_bounds(), |_| true);
+        let due = self.store.parts_from(self.first_due()).take_while(|(bounds, _)| *bounds < loaded_before);
         let due = Vec::from_iter(due.take(steps_max));
-        if due.is_empty() {
-            // The file may name timers that have moved since its last checkpoint.
-            return self.skip_timers_before(loaded_before);
+        match due.iter().position(|(bounds, _)| bounds.is_waiting_record()) {
+            // The file may name parts that have moved or gone since its last checkpoint.
+            None if due.is_empty() => self.skip_before(loaded_before),
+            Some(0) => self.add_waiting_records(wave, &due),
+            first_record => self.add_timers(wave, &due[..first_record.unwrap_or(due.len())]),
         }
+    }
+
+    /// Adds the records among some due parts. The timers between them can wait, because a wave fires the earlier timers of each key
+    /// before the key's record.
+    fn add_waiting_records(&mut self, wave: &mut Wave<'_>, due: &[(Bounds, Slot)]) {
+        self.progress.close_from(due[0].0);
+        for &(bounds, bundle) in due.iter().filter(|(bounds, _)| bounds.is_waiting_record()) {
+            let record =
+                waiting::read(self.store.group(bundle).get(bounds).expect("the index has only parts that exist"));
+            let slot = self.store.open(&record.group, iter::empty());
+            wave.add_due_record(self.store, slot, DueRecord { record, bundle, bounds });
+            if wave.is_full() {
+                break;
+            }
+        }
+    }
+
+    /// If one of the parts ends before its timer, it only moves such parts.
+    fn add_timers(&mut self, wave: &mut Wave<'_>, due: &[(Bounds, Slot)]) {
         let mut has_moved = false;
-        for (bounds, slot) in &due {
+        for (bounds, slot) in due {
             has_moved |= self.move_to_timer(*slot, *bounds);
         }
         if has_moved {
             return;
         }
         for (_, slot) in due {
-            wave.add_timer(self.store, slot);
+            wave.add_timer(self.store, *slot);
             if wave.is_full() {
                 break;
             }
@@ -170,13 +198,19 @@ impl KeyedRun<'_> {
     /// Stores the keys and the emitted records of a wave. Only a complete wave has used its records.
     fn store_wave(&mut self, wave: &mut Wave<'_>, is_complete: bool) {
         if let Some(last) = wave.last_timer.filter(|_| is_complete) {
-            self.set_first_timer(Bounds { start: last.start + 1, ..last });
+            self.progress.close_from(Bounds { start: last.start + 1, ..last });
         }
         wave.changed_keys().for_each(|key| self.store_key(key));
-        self.outcome.emitted.extend(wave.take_emitted());
+        let first_input = self.outcome.handled.len();
+        let emitted = wave.take_emitted().map(|it| Emission { input: it.input.map(|index| first_input + index), ..it });
+        self.outcome.emitted.extend(emitted);
         if is_complete {
             for record in wave.records() {
                 self.progress.note_record(record, self.calls.moment.time, &self.options, self.store);
+            }
+            for DueRecord { record, bundle, bounds } in wave.due_records.drain(..) {
+                self.store.remove(bundle, bounds);
+                self.outcome.handled.push(record);
             }
             self.outcome.used += wave.used;
             self.outcome.skipped += wave.skipped;
@@ -197,8 +231,8 @@ impl KeyedRun<'_> {
         }
         let Some(bounds) = bounds else { return };
         self.store.insert(key.slot, key.part(bounds));
-        if key.timer.is_some() && bounds < self.first_timer() {
-            self.set_first_timer(bounds);
+        if key.timer.is_some() && bounds < self.first_due() {
+            self.progress.close_from(bounds);
         }
     }
 
@@ -209,18 +243,14 @@ impl KeyedRun<'_> {
         stays.unwrap_or_else(|| Bounds { start: self.progress.next_sequence(), end })
     }
 
-    /// No timer is before these bounds.
-    fn first_timer(&self) -> Bounds {
-        Bounds { start: self.progress.emitted_sequence, end: self.progress.emitted_before }
+    /// No timer and no waiting record is before these bounds.
+    fn first_due(&self) -> Bounds {
+        self.progress.closing_bounds().start
     }
 
-    fn set_first_timer(&mut self, bounds: Bounds) {
-        (self.progress.emitted_sequence, self.progress.emitted_before) = (bounds.start, bounds.end);
-    }
-
-    fn skip_timers_before(&mut self, bounds: Bounds) {
+    fn skip_before(&mut self, bounds: Bounds) {
         if bounds.end < self.progress.open_from {
-            self.set_first_timer(bounds);
+            self.progress.close_from(bounds);
         } else {
             self.progress.finish_before(self.progress.open_from, &self.options);
         }

@@ -5,7 +5,8 @@
 //! - *Stream time* is the highest time of the records so far. It closes windows. A [`StreamClock`] decides how far the
 //!   sources are read, and when their records advance stream time.
 //! - A *part* is one stored accumulator: that of a window, of a session, or of a *pane* that several windows share.
-//!   In a join or a table, it is one stored row. For a stateful module, it is the state and the timer of a key.
+//!   In a join or a table, it is one stored row. For a stateful module, it is the state and the timer of a key,
+//!   or a record that waits to be sorted.
 //! - A *group* is one key with its parts. An *evicted* group is only in the [`StateFile`], and not in memory.
 //! - *Entries* are values that the aggregator keeps beside a part's accumulator, ordered by their keys.
 //! - A *plan* has the aggregator calls that a batch needs. The window code never reads an accumulator.
@@ -46,5 +47,5 @@ pub use query::{Recomputation, Search, StateEntry, StateQuery};
 pub use text::{group_key, sink_records};
 pub use types::{
     Calls, Emission, Emit, KeyedRecord, LateRecord, Outcome, ProcessError, RecordPlace, Role, Row, SkipCause,
-    TIME_MS_MAX, WindowOptions, Windows,
+    TIME_MS_MAX, WaitingRecord, WindowOptions, Windows,
 };

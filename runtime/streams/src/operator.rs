@@ -1,6 +1,7 @@
-//! The operator of one task: batches, idle time, commits and restore. Not here: queries (`query`).
+//! The operator of one task: batches and idle time. Not here: commits and restore (`commits`), and queries (`query`).
 
 mod checkpoints;
+mod commits;
 mod migration;
 
 use levada_extension::{Aggregator, EntryAggregator, ModuleCallError};
@@ -8,15 +9,14 @@ use levada_model::Timestamp;
 use levada_model::limits::WINDOW_PLAN_ROWS_MAX;
 
 use crate::calls::{BatchSize, EntryCalls};
-use crate::change_log::{ChangeLog, Changes, CommitReader, RestoreError, StoredCommit};
-use crate::file::FileError;
+use crate::change_log::ChangeLog;
 use crate::joiner::Joiner;
-use crate::keyed::KeyedRun;
+use crate::keyed::{Arrivals, KeyedRun};
 use crate::options::{Machine, OperatorOptions};
 use crate::plan::{Plan, PlanRows};
 use crate::planner::{DeferredFolds, Planner, SinkChanges};
 use crate::sequencer::{Run, Sequencer};
-use crate::state::{Phase, Progress};
+use crate::state::{Arrival, Phase, Progress};
 use crate::store::{KeyQueue, Store};
 use crate::types::{Calls, Emit, KeyedRecord, Outcome, ProcessError, TIME_MS_MAX, TIMER_BASE, WindowOptions, Windows};
 
@@ -102,7 +102,7 @@ impl Operator {
     }
 
     /// Changes the options that the state does not depend on: grace, history, expiry and `emit`. All others must be the same, and so must
-    /// `emit` for hopping windows that overlap.
+    /// `emit` for hopping windows that overlap. A stateful module may become sorted, and must then stay so.
     pub fn reconfigure(&mut self, options: impl Into<OperatorOptions>) {
         self.kind = options.into();
         self.options = self.kind.windows();
@@ -221,6 +221,12 @@ impl Operator {
         }
     }
 
+    /// Moves stream time to a time that the records of all tasks have reached. For idle time, this counts as a record at `now`.
+    pub fn share_time(&mut self, time: Timestamp, now: Timestamp) {
+        let stream_time = self.progress.advance(time.0.min(TIME_MS_MAX), &self.options, &self.store);
+        self.progress.last_record = Some(Arrival { stream_time, wall_time: now.0 });
+    }
+
     /// Forgets the times that are still held. Only later records advance stream time beyond the releases so far.
     pub fn forget_held_time(&mut self) {
         self.progress.held_time = None;
@@ -283,19 +289,29 @@ impl Operator {
         self.store.check_file().map_err(|error| ProcessError::Unavailable(error.into()))
     }
 
-    fn run_keyed(&mut self, calls: Calls<'_>, records: &[KeyedRecord<'_>]) -> Result<Outcome, ProcessError> {
+    fn run_keyed(&mut self, calls: Calls<'_>, mut records: &[KeyedRecord<'_>]) -> Result<Outcome, ProcessError> {
         self.begin_run();
         self.progress.state_version.get_or_insert(calls.aggregator.state_version());
+        let module = calls.aggregator.as_stateful().expect("the document has a stateful module");
+        let mut outcome = Outcome::default();
+        if matches!(self.kind, OperatorOptions::Stateful { is_sorted: true, .. }) {
+            if !self.has_backlog() {
+                let Self { options, store, progress, .. } = self;
+                let arrivals = Arrivals { options: *options, calls, names: &module.names, store, progress };
+                outcome = arrivals.add(records, self.plan_rows_max);
+            }
+            records = &records[..outcome.used];
+        }
         let run = KeyedRun {
             options: self.options,
             calls,
-            module: calls.aggregator.as_stateful().expect("the document has a stateful module"),
+            module,
             store: &mut self.store,
             progress: &mut self.progress,
             steps: &mut self.steps,
             records,
             events_max: self.plan_rows_max,
-            outcome: Outcome::default(),
+            outcome,
         };
         let result = run.run();
         self.check_file()?;
@@ -404,97 +420,5 @@ impl Operator {
             Ok(Outcome { rows, failed, ..outcome })
         });
         (steps, result)
-    }
-}
-
-/// Commits and memory.
-impl Operator {
-    /// Whether a commit has anything to do. Idle time counts only if it has closed or removed a window.
-    #[must_use]
-    pub fn has_changes(&self) -> bool {
-        let now = &self.progress;
-        let then = &self.committed;
-        self.store.changed().len() > 0
-            || (now.last_record, now.state_version) != (then.last_record, then.state_version)
-            || now.fan_out != then.fan_out
-            || (now != then && then.next_end(now.open_from, &self.options, &self.store).is_some())
-            || self.store.ending_from(0).next().is_some_and(|(bounds, _)| bounds.end < now.gone_before)
-            || (now.gone_before > then.gone_before && self.store.has_saved_end_before(now.gone_before))
-            || self.log.needs_sweep(&self.store)
-    }
-
-    /// Encodes the next commit. `note` has what the task needs after a restore, such as its positions.
-    ///
-    /// # Errors
-    /// If the state file has failed.
-    pub fn changes(&self, note: &[u8]) -> Result<Changes, FileError> {
-        self.log.clone().write(&self.store, &self.progress, note)
-    }
-
-    /// Notes that the transaction with these changes has committed. The operator must be unchanged since it returned them.
-    pub fn commit(&mut self, changes: &Changes) {
-        self.log = changes.log_after.clone();
-        self.commit_in_memory();
-    }
-
-    /// The commit of an operator without a change log. It frees the old values, and the parts that have expired.
-    pub fn commit_in_memory(&mut self) {
-        self.store.commit(self.progress.gone_before);
-        self.continue_from(self.progress.clone());
-        self.find_saved_end();
-    }
-
-    /// Returns to the last commit.
-    pub fn rollback(&mut self) {
-        self.store.rollback();
-        self.closing = None;
-        self.continue_from(self.committed.clone());
-    }
-
-    /// Applies the next commit of the change log to a new operator.
-    ///
-    /// # Errors
-    /// If the log is damaged, or the state file fails. The operator is then unusable.
-    pub fn restore(&mut self, commit: &StoredCommit) -> Result<(), RestoreError> {
-        let progress = self.log.read(commit, &mut self.store)?;
-        self.continue_from(progress);
-        self.find_saved_end();
-        Ok(self.store.check_file()?)
-    }
-
-    /// Ends a restore.
-    ///
-    /// # Errors
-    /// If blocks are missing at the start or the end of the log.
-    pub fn finish_restore(&self, reader: CommitReader) -> Result<(), RestoreError> {
-        self.log.check_ends(&reader)
-    }
-
-    /// Sets by how much the change log may exceed twice the state before a sweep begins. It must exceed a commit without
-    /// changes. Tests use it to get sweeps with little data.
-    pub fn set_log_slack(&mut self, bytes: usize) {
-        self.log.slack_bytes = bytes;
-    }
-
-    /// An estimate of the memory of the state, with the old values.
-    #[must_use]
-    pub fn memory_bytes(&self) -> usize {
-        self.store.memory_bytes()
-    }
-
-    /// An estimate of the old and new values since the last commit.
-    #[must_use]
-    pub fn uncommitted_bytes(&self) -> usize {
-        self.store.uncommitted_bytes()
-    }
-
-    /// The number of stored windows, panes or rows.
-    #[must_use]
-    pub fn part_count(&self) -> usize {
-        self.store.part_count()
-    }
-
-    fn continue_from(&mut self, committed: Progress) {
-        (self.progress, self.before_run, self.committed) = (committed.clone(), committed.clone(), committed);
     }
 }

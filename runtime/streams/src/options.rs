@@ -38,6 +38,9 @@ pub enum OperatorOptions {
         grace_ms: i64,
         /// How long a key without a timer stays; none: without end.
         ttl_ms: Option<i64>,
+        /// Whether the module gets the records in the order of their times. Records and timers then wait until stream time has passed
+        /// the grace, so that all records of one time are there.
+        is_sorted: bool,
     },
 }
 
@@ -174,10 +177,10 @@ impl OperatorOptions {
         // A window closes when stream time reaches its end plus grace. A row stays until stream time has passed that time.
         let (grace_ms, emit) = match *self {
             Self::Windows(options) | Self::Query(options) => return options,
-            Self::Stateful { grace_ms, ttl_ms } => {
+            Self::Stateful { grace_ms, ttl_ms, is_sorted } => {
                 return WindowOptions {
                     windows: Windows::Timers { ttl_ms },
-                    grace_ms,
+                    grace_ms: grace_ms + i64::from(is_sorted),
                     emit: Emit::Final,
                     offset_ms: 0,
                 };

@@ -46,6 +46,9 @@ pub struct StateQuery {
     pub largest_first: bool,
     /// Most entries.
     pub limit: usize,
+    /// The entries end with the first one whose value makes all values larger than this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes_max: Option<usize>,
 }
 
 /// A window at the last commit.
@@ -78,6 +81,8 @@ pub struct Search {
     place: ScanPlace,
     /// The first entries so far, in order.
     entries: Vec<StateEntry>,
+    /// Whether they have reached a limit of the query.
+    is_full: bool,
 }
 
 /// What one step of a search has found.
@@ -103,14 +108,26 @@ pub struct Recomputation {
 }
 
 impl StateQuery {
-    /// Sorts entries, such as those of several tasks, and keeps `limit` of them.
+    /// Sorts entries, such as those of several tasks, and keeps those within `limit` and `bytes_max`.
     pub fn keep_first(&self, entries: &mut Vec<StateEntry>) {
         entries.sort_by(|one, other| (&one.key, one.window).cmp(&(&other.key, other.window)));
         entries.dedup_by(|one, other| (&one.key, one.window) == (&other.key, other.window));
         if self.largest_first {
             entries.sort_by_cached_key(|entry| Reverse(entry.value.as_deref().and_then(numeric_rank)));
         }
-        entries.truncate(self.limit);
+        entries.truncate(self.limit.min(self.count_fitting(entries) + 1));
+    }
+
+    /// The number of the first entries whose values together have at most `bytes_max`.
+    #[must_use]
+    pub fn count_fitting(&self, entries: &[StateEntry]) -> usize {
+        let Some(bytes_max) = self.bytes_max else { return entries.len() };
+        let mut bytes = 0;
+        let beyond = entries.iter().position(|entry| {
+            bytes += entry.value.as_ref().map_or(0, Bytes::len);
+            bytes > bytes_max
+        });
+        beyond.unwrap_or(entries.len())
     }
 
     fn matches_key(&self, key: &str) -> bool {
@@ -138,7 +155,7 @@ impl Search {
     /// Begins a search.
     #[must_use]
     pub fn new(query: StateQuery) -> Self {
-        Self { query, place: ScanPlace::START, entries: Vec::new() }
+        Self { is_full: query.limit == 0, query, place: ScanPlace::START, entries: Vec::new() }
     }
 
     /// Reads the next groups, and returns whether the search is complete. A join or a table has no entries.
@@ -181,7 +198,7 @@ impl Search {
 
     /// Whether a group can be in the result.
     fn needs_key(&self, key: &str) -> bool {
-        let is_full = !self.query.largest_first && self.entries.len() == self.query.limit;
+        let is_full = !self.query.largest_first && self.is_full;
         self.query.matches_key(key) && (!is_full || self.entries.last().is_some_and(|last| *last.key >= *key))
     }
 
@@ -234,7 +251,7 @@ impl Search {
     /// Adds the key of a stateful module, unless it has expired.
     fn select_key(&self, operator: &Operator, key: &str, part: &Part, found: &mut Found) {
         let has_expired = part.bounds.end < operator.committed.open_from - operator.options.retention();
-        if has_expired || !self.query.matches_window(key, Bounds::ENDLESS, 0) {
+        if has_expired || part.bounds.is_waiting_record() || !self.query.matches_window(key, Bounds::ENDLESS, 0) {
             return;
         }
         found.read_bytes += part.size();
@@ -295,6 +312,8 @@ impl Search {
             });
         }
         self.query.keep_first(&mut self.entries);
+        let count = self.entries.len();
+        self.is_full = count == self.query.limit || self.query.count_fitting(&self.entries) < count;
         Ok(())
     }
 }

@@ -198,9 +198,14 @@ impl Progress {
         self.panes(options).map_or(self.emitted_before, |hops| hops.first_ending_from(self.emitted_before).start + 1)
     }
 
-    /// In a join of streams and with `OVER`: the bounds of the parts that have closed, and have not given their rows.
+    /// In a join of streams, with `OVER` and for a stateful module: the bounds of the parts that have closed, and are not done.
     pub(crate) fn closing_bounds(&self) -> Range<Bounds> {
         Bounds { start: self.emitted_sequence, end: self.emitted_before }..Bounds::first_with_end(self.open_from)
+    }
+
+    /// Sets the start of these bounds.
+    pub(crate) fn close_from(&mut self, bounds: Bounds) {
+        (self.emitted_sequence, self.emitted_before) = (bounds.start, bounds.end);
     }
 
     pub(crate) fn has_backlog(&self) -> bool {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use levada_extension::{Aggregator, EmittedRecord, GroupWindow, ModuleCallError, Moment};
 use levada_model::limits::GROUP_KEY_BYTES_MAX;
-use levada_model::{Header, Offset, PartitionIndex, Timestamp, TopicName};
+use levada_model::{Header, Offset, PartitionIndex, Record, Timestamp, TopicName};
 use thiserror::Error;
 
 use crate::inline::GroupKey;
@@ -127,6 +127,8 @@ pub struct KeyedRecord<'a> {
     pub origin: Option<RecordPlace<'a>>,
     /// The event time.
     pub time: Timestamp,
+    /// The timestamp that the record has in its source.
+    pub stored_at: Timestamp,
     /// The time to which the record advances stream time: its event time, or less if that is too far ahead.
     pub advances_to: Timestamp,
     /// Whether stream time advances only with a later [release](crate::Operator::release_time).
@@ -137,9 +139,44 @@ pub struct KeyedRecord<'a> {
     pub value: Option<&'a [u8]>,
     /// The headers for the aggregator.
     pub headers: &'a [Header],
+    /// The record with the bytes that its topic stores, if the steps have decoded them. Only a [`WaitingRecord`] keeps it.
+    pub stored: Option<&'a Record>,
 }
 
-impl KeyedRecord<'_> {
+/// A record that has waited in the state of a sorted stateful module. Its fields are those of its [`KeyedRecord`].
+#[derive(Clone, Debug)]
+pub struct WaitingRecord {
+    /// The group key.
+    pub group: GroupKey,
+    /// The event time.
+    pub time: Timestamp,
+    /// The timestamp that the record has in its source.
+    pub stored_at: Timestamp,
+    /// What the module gets.
+    pub record: Record,
+    /// The record with the bytes that its topic stores.
+    pub stored: Option<Box<Record>>,
+    /// A short name needs no allocation in this type.
+    pub(crate) topic: GroupKey,
+    pub(crate) partition: PartitionIndex,
+    pub(crate) offset: Offset,
+}
+
+impl WaitingRecord {
+    /// Where its source has the record.
+    #[must_use]
+    pub fn place(&self) -> RecordPlace<'_> {
+        RecordPlace { topic: &self.topic, partition: self.partition, offset: self.offset }
+    }
+}
+
+impl<'a> KeyedRecord<'a> {
+    /// Where its source has the record.
+    pub(crate) fn place(&self, calls: Calls<'a>) -> RecordPlace<'a> {
+        let Calls { topic, partition, .. } = calls;
+        self.origin.unwrap_or(RecordPlace { topic: topic.as_str(), partition, offset: self.offset })
+    }
+
     /// The size of what the aggregator gets.
     pub(crate) fn size_bytes(&self) -> usize {
         let headers = self.headers.iter().flat_map(|header| [Some(header.name.as_bytes()), header.value.as_deref()]);
@@ -197,7 +234,11 @@ pub struct Outcome {
     /// Windows whose value the aggregator could not compute, or a timer on which a stateful module has failed. Their rows have no
     /// value. That of a timer has its time, and the key's state.
     pub failed: Vec<(Row, ModuleCallError)>,
-    /// Records that came too late for at least one window.
+    /// The records that a sorted stateful module has handled. Such a module gets no record directly from the batch.
+    pub handled: Vec<WaitingRecord>,
+    /// The record on which such a module has failed. The record waits no longer, and the outcome has nothing else.
+    pub failed_record: Option<Box<(WaitingRecord, ModuleCallError)>>,
+    /// Records that came too late for at least one window, or too late to be sorted.
     pub late: Vec<LateRecord>,
     /// Records with a [`SkipCause`], and old rows of a group that has no rows.
     pub skipped: u64,
@@ -223,7 +264,7 @@ pub struct Row {
 pub struct Emission {
     /// The group key of its event.
     pub key: GroupKey,
-    /// The index of the event's record in the batch; none for a timer.
+    /// The index of the event's record in the batch, or in [`Outcome::handled`] if that has any; none for a timer.
     pub input: Option<usize>,
     /// The index of its output; none for the sink.
     pub output: Option<usize>,
@@ -236,7 +277,7 @@ pub struct Emission {
 pub struct LateRecord {
     /// Its index in the batch.
     pub index: usize,
-    /// The windows. Each one counts as one late record.
+    /// The windows. Each one counts as one late record. A record for a sorted stateful module has none, and still reaches the module.
     pub windows: Vec<GroupWindow>,
     /// The stream time when the record arrived.
     pub stream_time: Timestamp,

@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_model::limits::{
-    JSON_INTEGER_MAX, MODULE_ACCUMULATOR_BYTES_MAX, MODULE_OUTPUT_BYTES_MAX, TIMER_STEPS_BEHIND_MAX,
-};
+use levada_model::limits::{JSON_INTEGER_MAX, MODULE_OUTPUT_BYTES_MAX, TIMER_STEPS_BEHIND_MAX};
 use levada_model::{Header, Offset, PartitionIndex, Timestamp, TopicName};
 
 use crate::layout::at_most;
@@ -47,6 +45,8 @@ pub struct Events<'a> {
     pub moment: Moment,
     /// Those of the processor.
     pub names: &'a TopicAliases,
+    /// The largest state that a reaction may set.
+    pub state_bytes_max: usize,
     /// At most [`STATEFUL_CALL_EVENTS_MAX`](levada_model::limits::STATEFUL_CALL_EVENTS_MAX).
     pub events: &'a [Event<'a>],
 }
@@ -54,7 +54,7 @@ pub struct Events<'a> {
 /// The names by which a module knows the topics of its processor.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicAliases {
-    /// A source that is not here has the name of its topic.
+    /// In the order of the document. A source that is not here has the name of its topic.
     pub sources: Vec<(TopicName, String)>,
     /// The outputs besides the sink.
     pub outputs: Vec<String>,
@@ -124,6 +124,8 @@ pub struct StatefulAggregator {
     pub module: Arc<dyn Stateful>,
     /// For its calls.
     pub names: TopicAliases,
+    /// The largest state of a key, also after a migration.
+    pub state_bytes_max: usize,
 }
 
 impl TopicAliases {
@@ -131,6 +133,12 @@ impl TopicAliases {
     #[must_use]
     pub fn source_of<'a>(&'a self, topic: &'a str) -> &'a str {
         self.sources.iter().find(|(source, _)| source.as_str() == topic).map_or(topic, |(_, name)| name)
+    }
+
+    /// The place of the source with this topic in the document.
+    #[must_use]
+    pub fn index_of(&self, topic: &str) -> usize {
+        self.sources.iter().position(|(source, _)| source.as_str() == topic).unwrap_or(0)
     }
 }
 
@@ -174,7 +182,9 @@ impl Aggregator for StatefulAggregator {
     fn migrate(&self, from_version: u32, groups: &Groups) -> Result<Vec<Bytes>, ModuleCallError> {
         let accumulators = groups.groups.iter().map(|group| &group.accumulators[0][..]);
         let states: Vec<_> = accumulators.clone().filter(|state| !state.is_empty()).collect();
-        let mut migrated = self.module.migrate(groups.moment, from_version, &states)?.into_iter();
+        let migrated = self.module.migrate(groups.moment, from_version, &states)?;
+        migrated.iter().try_for_each(|state| check_state(state, self.state_bytes_max))?;
+        let mut migrated = migrated.into_iter();
         Ok(accumulators.map(|old| if old.is_empty() { None } else { migrated.next() }.unwrap_or_default()).collect())
     }
 
@@ -194,7 +204,7 @@ pub fn check_reactions(events: &Events<'_>, reactions: &[Reaction]) -> Result<()
     let mut output_bytes = 0;
     for (item, (event, reaction)) in events.events.iter().zip(reactions).enumerate() {
         if let Update::Set(state) = &reaction.state {
-            at_most(item, "bytes of state", state.len(), MODULE_ACCUMULATOR_BYTES_MAX)?;
+            check_state(state, events.state_bytes_max)?;
         }
         if let Update::Set(timer) = reaction.timer {
             check_timer(event, timer)?;
@@ -209,6 +219,11 @@ pub fn check_reactions(events: &Events<'_>, reactions: &[Reaction]) -> Result<()
         at_most(item, "bytes of records in all", output_bytes, MODULE_OUTPUT_BYTES_MAX)?;
     }
     Ok(())
+}
+
+fn check_state(state: &[u8], bytes_max: usize) -> Result<(), ModuleResultError> {
+    let bytes = state.len();
+    if bytes > bytes_max { Err(ModuleResultError::StateTooLarge { bytes, bytes_max }) } else { Ok(()) }
 }
 
 fn check_timer(event: &Event<'_>, timer: Timestamp) -> Result<(), ModuleResultError> {

@@ -142,6 +142,15 @@ pub struct StatefulSpec {
     pub clock: Clock,
     /// How long a timer waits for earlier records, in stream time.
     pub grace_ms: u64,
+    /// Whether records wait for the grace too, and reach the module in the order of their times.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sorted: bool,
+    /// Whether all its tasks have one stream time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shared_time: bool,
+    /// The largest state of one key, unless that is the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state_bytes_max: Option<u64>,
     /// After this time, a key without a timer expires.
     pub ttl_ms: Option<u64>,
     /// The topics besides the sink, in the order of their names. A topic can have several names, or be the sink too.

@@ -350,6 +350,13 @@ impl ProcessorSpec {
         })
     }
 
+    /// Whether it has a field that nodes below [`RELEASE_5_LEVEL`](levada_replication::RELEASE_5_LEVEL) do not know.
+    #[must_use]
+    pub fn needs_level_15(&self) -> bool {
+        !self.rules_topics().is_empty()
+            || self.stateful().is_some_and(|it| it.sorted || it.shared_time || it.state_bytes_max.is_some())
+    }
+
     /// The topics with the rules of its modules, each once.
     #[must_use]
     pub fn rules_topics(&self) -> BTreeSet<&TopicName> {

@@ -114,6 +114,7 @@ impl Command {
                 WEBHOOKS_FORMAT
             }
             Self::LimitModule { .. } | Self::OwnTable { .. } => LEVEL_15_FORMAT,
+            Self::PutProcessor { spec, .. } if spec.needs_level_15() => LEVEL_15_FORMAT,
             Self::ChangeRegistry(change) if change.needs_level_15() => LEVEL_15_FORMAT,
             Self::ChangeRegistry(_) => SCHEMAS_FORMAT,
             Self::Declare { declaration: Some(text), .. } if has_schemas(text) => SCHEMAS_FORMAT,

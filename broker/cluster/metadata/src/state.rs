@@ -170,12 +170,15 @@ impl StateImage {
             return Some(field);
         }
         let [old_clock, new_clock] = [&*self.spec, next].map(|spec| spec.stateful().map(|it| it.clock));
+        let [was_sorted, is_sorted] = [&*self.spec, next].map(|spec| spec.stateful().is_some_and(|it| it.sorted));
         let module_field = if next.stateful().is_some() { "/stateful/module" } else { new.kind.field() };
         let fields = [
             (new.kind.field(), old_kind == new_kind),
             (module_field, is_same_module),
             // Stored timers and stream time would be compared with the times of another clock.
             ("/stateful/clock", old_clock == new_clock),
+            // New records would overtake those that wait in the state.
+            ("/stateful/sorted", is_sorted || !was_sorted),
             ("/sink/topic", self.layout.rows.is_some() == StateLayout::is_rows(&next.sink)),
         ];
         let changed = fields.into_iter().find(|(_, is_same)| !is_same).map(|(field, _)| field);

@@ -411,6 +411,7 @@ fn backend_registry(
         ("processor_records_out", "Records written by processors", streams.processor_records_out),
         ("processor_records_skipped", "Records skipped by processors", streams.processor_skipped),
         ("processor_records_late", "Records that came too late, once for each window", streams.processor_late),
+        ("processor_records_unsorted", "Records that came too late to be sorted", streams.processor_unsorted),
         ("processor_errors", "Records that failed in processors", streams.processor_errors),
         ("transactions_begun", "Transactions begun", stats.transactions_begun),
         ("transactions_committed", "Transactions committed", stats.transactions_committed),

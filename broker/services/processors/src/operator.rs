@@ -93,6 +93,11 @@ impl OperatorPlan {
         self.properties.stream_time == StreamTime::WallClock
     }
 
+    /// Whether all its tasks have one stream time.
+    pub(crate) fn shares_time(&self) -> bool {
+        self.properties.stream_time == StreamTime::Shared
+    }
+
     /// With the wall clock, lets no record advance stream time beyond the present.
     pub(crate) fn limit_to_present(&self, records: &mut [KeyedRecord<'_>], now: Timestamp) {
         if self.has_wall_clock() {
@@ -107,7 +112,7 @@ impl OperatorPlan {
 
     /// Whether it has rows that only the advance of stream time gives.
     pub(crate) fn waits_for_time(&self) -> bool {
-        matches!(self.properties.stream_time, StreamTime::GivesRows | StreamTime::WallClock)
+        matches!(self.properties.stream_time, StreamTime::GivesRows | StreamTime::Shared | StreamTime::WallClock)
     }
 
     /// With `idle_ms`, and after the first record: from when the stream time of an operator follows the clock.
@@ -134,8 +139,24 @@ impl OperatorPlan {
             let time = output.timestamp;
             let advances_to = output.advances_to(ahead_ms);
             let is_held = output.is_held();
-            let origin = if reads_origin { output.origin_place() } else { None };
-            KeyedRecord { group, offset, origin, time, advances_to, is_held, key, value, headers, role: role(output) }
+            let (origin, stored_at) = if reads_origin { output.origin_place().unzip() } else { (None, None) };
+            let stored_at = stored_at.unwrap_or(output.stored_at);
+            let stored = output.stored.as_deref();
+            let role = role(output);
+            KeyedRecord {
+                group,
+                role,
+                offset,
+                origin,
+                time,
+                stored_at,
+                advances_to,
+                is_held,
+                key,
+                value,
+                headers,
+                stored,
+            }
         });
         records.collect()
     }
@@ -156,7 +177,10 @@ impl OperatorPlan {
         let outputs = &outputs[..outcome.used];
         let mut counts = Counts { skipped: outcome.skipped, ..Counts::default() };
         counts.dropped_late = outcome.late.iter().map(|late| late.windows.len() as u64).sum();
-        counts.findings.count(self.properties.wording.late, WarningRule::Many, outcome.late.len() as u64, || {
+        counts.unsorted = outcome.late.iter().filter(|late| late.windows.is_empty()).count() as u64;
+        // One unsorted record can change all later results of its key.
+        let rule = if counts.unsorted > 0 { WarningRule::Recent } else { WarningRule::Many };
+        counts.findings.count(self.properties.wording.late, rule, outcome.late.len() as u64, || {
             let output = &outputs[outcome.late[0].index];
             let stream_time = outcome.late[0].stream_time;
             let span = span_text(stream_time.0.abs_diff(output.timestamp.0));

@@ -88,6 +88,7 @@ impl ProcessorService {
             processor_skipped: counters.skipped.get(),
             processor_errors: counters.errors.get(),
             processor_late: counters.late.get(),
+            processor_unsorted: counters.unsorted.get(),
             processor_commits: *counters.commits.lock(),
             processor_state_bytes,
             processor_state_bytes_max,

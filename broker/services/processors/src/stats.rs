@@ -20,6 +20,8 @@ pub struct ProcessorStats {
     pub processor_errors: u64,
     /// How often a record came too late for a window.
     pub processor_late: u64,
+    /// Records that a sorted stateful module got after later ones.
+    pub processor_unsorted: u64,
     /// How long the commits of processors took.
     pub processor_commits: Durations,
     /// The memory of the state of all processors.
@@ -38,5 +40,6 @@ pub(crate) struct Counters {
     pub(crate) skipped: Counter,
     pub(crate) errors: Counter,
     pub(crate) late: Counter,
+    pub(crate) unsorted: Counter,
     pub(crate) commits: Mutex<Durations>,
 }

@@ -30,7 +30,7 @@ fn record<'a>(key: &'a str, value: &'a str) -> Event<'a> {
 fn handle(module: &dyn Stateful, events: &[Event<'_>]) -> Result<Vec<Reaction>, ModuleCallError> {
     let sources = vec![(TopicName::new("bank").expect("a name"), "payments".to_owned())];
     let names = TopicAliases { sources, outputs: vec!["audit".to_owned(), "problems".to_owned()] };
-    module.handle(&Events { moment: MOMENT, names: &names, events })
+    module.handle(&Events { moment: MOMENT, names: &names, state_bytes_max: 64 << 10, events })
 }
 
 fn stateful(version: &Arc<dyn ModuleVersion>) -> Arc<dyn Stateful> {

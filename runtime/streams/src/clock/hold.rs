@@ -13,6 +13,9 @@
 //!
 //! The records that exist when the reader starts are *history*. A task waits for [`HOLD`] once, unless it knows that they are
 //! older. Then it merges them without a hold, so that the same history always gives the same rows.
+//!
+//! With *shared time*, all times are held as those of the first operator task, and each release goes to all tasks with the time that
+//! they have reached together. The history gets no release before its end, so that no moment of the clock decides its rows.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -63,6 +66,8 @@ pub struct ReleasedTime {
     pub limit: Timestamp,
     /// Whether no later release applies to these records.
     pub is_last: bool,
+    /// With shared time: the stream time of all operator tasks, also of those without held records.
+    pub shared: Option<Timestamp>,
 }
 
 /// A release that a regroup task must write.
@@ -92,6 +97,9 @@ pub(super) struct Hold<Time> {
     releasable: Timestamp,
     /// The age and the limit of the last release.
     released: (Duration, Timestamp),
+    is_shared: bool,
+    /// With shared time: the latest time of all records so far.
+    reached: Option<Timestamp>,
 }
 
 /// What a reader has seen of one source.
@@ -131,6 +139,19 @@ impl<Time: ClockTime> StreamClock<Time> {
             waiting: VecDeque::from([(HOLD, Timestamp(0))]),
             ..Hold::default()
         };
+    }
+
+    /// Gives all operator tasks one stream time, after the hold has begun. `reached` is the [shared time](Self::shared_time) of the
+    /// regroup task before this one.
+    pub fn share_time(&mut self, reached: Option<Timestamp>) {
+        self.hold.is_shared = true;
+        self.hold.reached = reached;
+    }
+
+    /// The time to which the records so far advance the shared stream time, when all are released.
+    #[must_use]
+    pub fn shared_time(&self) -> Option<Timestamp> {
+        self.hold.reached
     }
 
     /// Whether the hold has [begun](Self::begin_hold).
@@ -175,6 +196,11 @@ impl<Time: ClockTime> StreamClock<Time> {
         let Some(source) = hold.sources.get_mut(source) else { return false };
         source.latest = source.latest.max(Some(time));
         hold.is_history &= offset < source.history_end;
+        if hold.is_shared {
+            hold.reached = hold.reached.max(Some(time));
+            hold.add(time, PartitionIndex(0));
+            return !hold.is_history;
+        }
         let next_close = &mut hold.tasks[task.0 as usize].next_close;
         if Some(time) < *next_close {
             return false;
@@ -222,10 +248,15 @@ impl<Time: ClockTime> StreamClock<Time> {
             return None;
         }
         let slowest = hold.slowest_source(unread);
+        if hold.is_shared && hold.is_history && slowest.is_some() {
+            return None;
+        }
         let time = self.released_time(slowest.map(|(time, _)| time));
         let changes_all = time.is_last || time.limit > hold.released.1;
+        let held_by_all = if hold.is_shared { hold.latest() } else { None };
         let tasks = (0..).map(PartitionIndex).zip(&hold.tasks);
-        let tasks = tasks.filter(|(_, task)| task.held.is_some_and(|held| changes_all || held <= time.limit));
+        let tasks =
+            tasks.filter(|(_, task)| held_by_all.or(task.held).is_some_and(|held| changes_all || held <= time.limit));
         // In a mixed source, the writers cause such a distance.
         let behind = match slowest {
             Some(slowest) if !self.is_mixed() && hold.latest() > Some(time.limit) => hold.far_behind(slowest),
@@ -235,7 +266,7 @@ impl<Time: ClockTime> StreamClock<Time> {
     }
 
     /// Notes that a release is written for these operator tasks.
-    pub fn note_release(&mut self, ReleasedTime { limit, is_last }: ReleasedTime, tasks: &[PartitionIndex]) {
+    pub fn note_release(&mut self, ReleasedTime { limit, is_last, .. }: ReleasedTime, tasks: &[PartitionIndex]) {
         let hold = &mut self.hold;
         hold.released = (hold.age, limit.min(hold.releasable));
         for index in tasks {
@@ -258,12 +289,12 @@ impl<Time: ClockTime> StreamClock<Time> {
             Some(slowest) => hold.releasable.min(slowest),
         };
         let Some(writers) = self.mixed.as_ref().map(MixedSources::limits) else {
-            return ReleasedTime { limit, is_last: false };
+            return hold.release_up_to(limit, false);
         };
         let complete = limit.min(writers.complete);
         let limit = complete.min(writers.pending);
         // Pending rows may never come, and the operator tasks must not wait for ever.
-        ReleasedTime { limit, is_last: limit < complete && hold.latest() <= Some(complete) }
+        hold.release_up_to(limit, limit < complete && hold.latest() <= Some(complete))
     }
 }
 
@@ -279,6 +310,8 @@ impl<Time> Default for Hold<Time> {
             waiting: VecDeque::new(),
             releasable: Timestamp(0),
             released: (Duration::ZERO, Timestamp(0)),
+            is_shared: false,
+            reached: None,
         }
     }
 }
@@ -317,6 +350,10 @@ impl<Time: ClockTime> Hold<Time> {
     /// The latest held time that has waited long enough.
     pub(super) fn ripe_time(&self) -> Timestamp {
         if self.waiting.is_empty() { self.latest().unwrap_or(self.releasable) } else { self.releasable }
+    }
+
+    fn release_up_to(&self, limit: Timestamp, is_last: bool) -> ReleasedTime {
+        ReleasedTime { limit, is_last, shared: self.reached.map(|reached| reached.min(limit)) }
     }
 
     /// The latest time that any operator task holds.

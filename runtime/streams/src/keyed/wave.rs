@@ -1,7 +1,7 @@
 //! The calls of a stateful module for some records or timers, on copies of their keys. Each call has the next event of each key.
 //!
 //! *Due* is the time up to which the timers of a key fire before its next event. For a record, it is the stream time after that
-//! record, minus the grace.
+//! record, minus the grace. For a record that has waited, it is the time at which the record's part ends, whatever stream time is.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,17 +11,19 @@ use hashbrown::HashTable;
 use levada_extension::{
     EmittedRecord, Event, EventRecord, Events, ModuleCallError, Part as Source, Reaction, StatefulAggregator, Update,
 };
-use levada_model::Timestamp;
 use levada_model::limits::{
     MODULE_CALL_RECORDS_MS_MAX, MODULE_OUTPUT_BYTES_MAX, STATEFUL_CALL_EVENTS_MAX, TIMERS_BEHIND_FREE,
     WINDOW_PLAN_BYTES_MAX, WINDOW_PLAN_ROWS_MAX,
 };
+use levada_model::{Record, Timestamp};
 
 use crate::calls::{next_seed, with_key};
 use crate::inline::{GroupKey, InlineBytes};
 use crate::state::Progress;
 use crate::store::{Bounds, Origin, Part, Slot, Store};
-use crate::types::{Calls, Emission, KeyedRecord, ProcessError, Row, TIMER_BASE, WindowOptions};
+use crate::types::{
+    Calls, Emission, KeyedRecord, ProcessError, RecordPlace, Row, TIMER_BASE, WaitingRecord, WindowOptions,
+};
 
 /// A wave ends when one key has so many records. Each needs a call of its own, and a call may take long.
 const KEY_RECORDS_MAX: usize = 16;
@@ -37,6 +39,8 @@ pub(super) struct Wave<'a> {
     module: &'a StatefulAggregator,
     /// All of the run.
     records: &'a [KeyedRecord<'a>],
+    /// In a wave of the backlog, the inputs are these records.
+    pub(super) due_records: Vec<DueRecord>,
     times: Times,
     keys: Vec<Key>,
     /// The index of the key with each slot.
@@ -48,7 +52,7 @@ pub(super) struct Wave<'a> {
     emitted: Vec<(usize, Emission)>,
     has_hot_key: bool,
     call_count: usize,
-    /// Only in a wave of the backlog.
+    /// Only in a wave of timers.
     pub(super) last_timer: Option<Bounds>,
     pub(super) steps: usize,
     /// Its records, with the skipped ones.
@@ -57,6 +61,13 @@ pub(super) struct Wave<'a> {
     /// Those that have a result.
     pub(super) events: usize,
     pub(super) bytes: usize,
+}
+
+/// A waiting record whose time has come, with the place of its part.
+pub(super) struct DueRecord {
+    pub(super) record: WaitingRecord,
+    pub(super) bundle: Slot,
+    pub(super) bounds: Bounds,
 }
 
 /// Why a wave is not complete.
@@ -98,6 +109,7 @@ pub(super) struct Key {
 /// A record that waits for its event.
 struct Input {
     index: usize,
+    time: Timestamp,
     due: i64,
     /// The next input of its key.
     next: Option<usize>,
@@ -121,6 +133,7 @@ impl<'a> Wave<'a> {
             calls,
             module,
             records,
+            due_records: Vec::new(),
             times: Times::default(),
             keys: Vec::new(),
             by_slot: HashTable::new(),
@@ -146,6 +159,7 @@ impl<'a> Wave<'a> {
             due: progress.open_from - 1 - TIMER_BASE,
             gone_before: progress.gone_before,
         };
+        self.due_records.clear();
         self.keys.clear();
         self.by_slot.clear();
         self.inputs.clear();
@@ -173,24 +187,37 @@ impl<'a> Wave<'a> {
             self.times.due = due;
         }
         self.bytes += record.size_bytes();
+        self.add_input(store, slot, Input { index, time: record.time, due, next: None });
+    }
+
+    /// Adds a waiting record of the key with this slot, as a step.
+    pub(super) fn add_due_record(&mut self, store: &Store, slot: Slot, waited: DueRecord) {
+        let due = waited.bounds.end - TIMER_BASE;
+        self.add_input(store, slot, Input { index: self.due_records.len(), time: waited.record.time, due, next: None });
+        self.bytes += waited.record.record.size_bytes();
+        self.steps += 1;
+        self.due_records.push(waited);
+    }
+
+    fn add_input(&mut self, store: &Store, slot: Slot, input: Input) {
         let found = self.by_slot.find(hash(slot), |key| self.keys[*key].slot == slot).copied();
         let key = found.unwrap_or_else(|| self.add_key(store, slot));
         let key = &mut self.keys[key];
-        let input = self.inputs.len();
+        let index = self.inputs.len();
         match key.next {
-            Some(_) => self.inputs[key.last].next = Some(input),
-            None => key.next = Some(input),
+            Some(_) => self.inputs[key.last].next = Some(index),
+            None => key.next = Some(index),
         }
-        key.last = input;
+        key.last = index;
         key.input_count += 1;
         self.has_hot_key |= key.input_count >= KEY_RECORDS_MAX;
-        self.inputs.push(Input { index, due, next: None });
+        self.inputs.push(input);
     }
 
     fn add_key(&mut self, store: &Store, slot: Slot) -> usize {
         let group = store.group(slot);
         let index = self.keys.len();
-        let part = group.parts.last();
+        let part = group.parts.iter().rfind(|part| !part.bounds.is_waiting_record());
         self.bytes += group.key.as_bytes().len() + part.map_or(0, Part::size);
         self.keys.push(Key {
             name: group.key.clone(),
@@ -268,7 +295,8 @@ impl Wave<'_> {
             self.expire(self.waiting[place]);
         }
         let events: Vec<_> = self.waiting.iter().take(count).map(|key| self.next_event(*key)).collect();
-        let call = Events { moment: self.calls.moment, names: &self.module.names, events: &events };
+        let StatefulAggregator { names, state_bytes_max, .. } = self.module;
+        let call = Events { moment: self.calls.moment, names, state_bytes_max: *state_bytes_max, events: &events };
         let reactions = self.module.module.handle(&call)?;
         self.bytes += events.iter().zip(&reactions).map(|(event, it)| it.output_bytes(event)).sum::<usize>();
         self.call_count += 1;
@@ -310,14 +338,24 @@ impl Wave<'_> {
             let must_reach = (key.timers_behind >= TIMERS_BEHIND_FREE).then(|| Timestamp(self.due(index)));
             return Event { key: &key.name, time: Timestamp(timer), state, timer: None, record: None, must_reach };
         }
-        let record = &self.records[self.inputs[key.next.expect("a waiting key has an event")].index];
-        let (topic, partition, offset) = match record.origin {
-            Some(place) => (place.topic, place.partition, place.offset),
-            None => (self.calls.topic.as_str(), self.calls.partition, record.offset),
-        };
-        let KeyedRecord { group, time, key: own_key, value, headers, .. } = *record;
-        let record = EventRecord { topic, partition, offset, key: own_key, value, headers };
-        Event { key: group, time, state, timer: key.timer.map(Timestamp), record: Some(record), must_reach: None }
+        let input = &self.inputs[key.next.expect("a waiting key has an event")];
+        let (group, record) = self.event_record(input.index);
+        let timer = key.timer.map(Timestamp);
+        Event { key: group, time: input.time, state, timer, record: Some(record), must_reach: None }
+    }
+
+    /// The group key and the record of an input.
+    fn event_record(&self, index: usize) -> (&str, EventRecord<'_>) {
+        if let Some(DueRecord { record, .. }) = self.due_records.get(index) {
+            let RecordPlace { topic, partition, offset } = record.place();
+            let Record { key, value, headers } = &record.record;
+            let key = key.as_deref();
+            return (&record.group, EventRecord { topic, partition, offset, key, value: value.as_deref(), headers });
+        }
+        let record = &self.records[index];
+        let RecordPlace { topic, partition, offset } = record.place(self.calls);
+        let KeyedRecord { group, key, value, headers, .. } = *record;
+        (group, EventRecord { topic, partition, offset, key, value, headers })
     }
 
     /// Applies the reaction to the next event of a key.
@@ -336,12 +374,12 @@ impl Wave<'_> {
             let is_behind = key.timer.is_some_and(|timer| timer <= due);
             key.timers_behind = if is_behind { key.timers_behind.saturating_add(1) } else { 0 };
         } else {
-            let record = &self.records[place];
+            let input = input.expect("without a due timer, the event is a record");
             if timer != Update::Keep {
                 key.timers_behind = 0;
             }
-            key.update(state, timer, record.time.0, due);
-            key.next = input.and_then(|input| input.next);
+            key.update(state, timer, input.time.0, due);
+            key.next = input.next;
         }
         for (output, record) in emit {
             let (input, record) = match fired {
@@ -384,9 +422,10 @@ impl<'a> Wave<'a> {
         self.emitted.drain(..).map(|(_, emission)| emission)
     }
 
-    /// Its records without the skipped ones.
+    /// Its records of the batch, without the skipped ones.
     pub(super) fn records(&self) -> impl Iterator<Item = &'a KeyedRecord<'a>> {
-        self.inputs.iter().map(|input| &self.records[input.index])
+        let inputs = if self.due_records.is_empty() { &self.inputs[..] } else { &[] };
+        inputs.iter().map(|input| &self.records[input.index])
     }
 }
 

@@ -122,7 +122,7 @@ impl Portion {
     }
 
     fn add(&mut self, group: &Group) {
-        for part in group.parts.iter().filter(|part| part.accumulator.is_some()) {
+        for part in group.parts.iter().filter(|part| part.accumulator.is_some() && !part.bounds.is_waiting_record()) {
             self.parts.push((group.key.clone(), part.clone()));
             self.bytes += part.size();
         }

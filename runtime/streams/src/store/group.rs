@@ -65,6 +65,9 @@ impl Bounds {
     /// Greater than those of any part.
     pub(crate) const MAX: Self = Self::endless(i64::MAX);
 
+    /// The part of a record that waits for a stateful module has at least this start. No time and no sequence number is so large.
+    pub(crate) const FIRST_WAITING_START: i64 = 1 << 62;
+
     pub(crate) const fn endless(start: i64) -> Self {
         Self { start, end: i64::MAX }
     }
@@ -76,6 +79,10 @@ impl Bounds {
 
     pub(crate) fn is_endless(self) -> bool {
         self.end == i64::MAX
+    }
+
+    pub(crate) fn is_waiting_record(self) -> bool {
+        self.start >= Self::FIRST_WAITING_START
     }
 
     pub(crate) fn window(self) -> Option<GroupWindow> {

@@ -119,7 +119,7 @@ fn a_source_that_is_behind_limits_the_release_until_it_is_silent() {
 #[test]
 fn pending_rows_give_a_task_and_a_stage_the_same_last_release_unless_their_writer_is_silent() {
     let time = Timestamp(2 * HOUR_MS);
-    let stopped = ReleasedTime { limit: Timestamp(40), is_last: true };
+    let stopped = ReleasedTime { limit: Timestamp(40), is_last: true, shared: None };
     for (writer_time, expected) in [(HOUR_MS, stopped), (HOUR_MS - 1, up_to(time.0))] {
         let pending = PendingRows { tasks: vec![(Timestamp(writer_time), Timestamp(40))] };
         let mut task = mixed_task_clock(time);
@@ -133,6 +133,28 @@ fn pending_rows_give_a_task_and_a_stage_the_same_last_release_unless_their_write
         stage.note_held(time);
         assert_eq!(stage.end_stage_round(), Some(expected));
     }
+}
+
+#[test]
+fn shared_time_reaches_all_tasks_after_the_history_and_never_exceeds_the_records() {
+    let mut clock = Clock::default();
+    let history_ends = &[Offset(2)];
+    clock.begin_hold(
+        HoldStart { history_ends, has_history: true, windows: TUMBLING, task_count: 3, processed: None },
+        ms(0),
+    );
+    clock.share_time(None);
+    assert!(!clock.note_record(0, Offset(0), Timestamp(50), PartitionIndex(1)), "the history is not held");
+    watch(&mut clock, ms(0), HOLD);
+    assert!(clock.next_release(iter::once(Unread::From(Timestamp(40)))).is_none());
+    clock.note_record(0, Offset(1), Timestamp(40), PartitionIndex(2));
+    let Release { time, tasks, .. } = release(&clock, &[Unread::Nothing]);
+    assert_eq!((time.shared, tasks.len()), (Some(Timestamp(50)), 3));
+    clock.note_release(time, &tasks);
+    assert!(!clock.holds_any());
+    assert!(clock.note_record(0, Offset(2), Timestamp(60), PartitionIndex(1)));
+    watch(&mut clock, HOLD, HOLD + HOLD_STEP);
+    assert!(release(&clock, &[Unread::Nothing]).time.shared < Some(Timestamp(60)));
 }
 
 #[test]
@@ -173,7 +195,7 @@ fn ms(ms: u64) -> Duration {
 }
 
 fn up_to(limit: i64) -> ReleasedTime {
-    ReleasedTime { limit: Timestamp(limit), is_last: false }
+    ReleasedTime { limit: Timestamp(limit), is_last: false, shared: None }
 }
 
 fn stream_end(offset: u64) -> SourceEnd {

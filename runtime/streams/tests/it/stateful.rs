@@ -1,5 +1,7 @@
 //! Stateful modules: the rules of time, their limits, and random runs against a model that takes single records.
 
+mod sorted;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -100,7 +102,7 @@ fn a_key_expires_only_without_a_timer_and_a_new_ttl_applies_to_all_keys() {
     let mut task = task(0, None);
     task.lines(&module(1), &keyed(&events("a@0=S b@0=ST100 c@40=S")));
     task.commit(b"");
-    task.operator.reconfigure(OperatorOptions::Stateful { grace_ms: 0, ttl_ms: Some(20) });
+    task.operator.reconfigure(OperatorOptions::Stateful { grace_ms: 0, ttl_ms: Some(20), is_sorted: false });
     for (time, keys) in [(59, &["b ST100 100", "c S "][..]), (60, &["b ST100 100"]), (119, &["b ST100 "]), (120, &[])] {
         task.operator.advance_to(Timestamp(time));
         task.lines(&module(1), &[]);
@@ -189,12 +191,25 @@ fn a_migration_converts_states_and_keeps_timers_and_a_query_has_pages() {
     assert_eq!(state(&task, StateQuery { after: Some(("b".to_owned(), None)), ..all() }), ["c ST92 9"]);
 }
 
+#[test]
+fn a_migration_may_not_exceed_the_limit_of_a_state() {
+    let mut task = task(0, None);
+    task.lines(&module(1), &keyed(&events(&format!("a@0={}", "S".repeat(100)))));
+    let migrated = task.operator.migrate(calls(&module(2)), &mut MigrationCursor::default(), usize::MAX);
+    let error = migrated.expect_err("it appends a byte").to_string();
+    assert!(error.contains("101 bytes of state; at most 100"), "{error}");
+}
+
 fn task(grace_ms: i64, ttl_ms: Option<i64>) -> Task {
-    Task::with(OperatorOptions::Stateful { grace_ms, ttl_ms }, false)
+    Task::with(OperatorOptions::Stateful { grace_ms, ttl_ms, is_sorted: false }, false)
 }
 
 fn module(state_version: u32) -> StatefulAggregator {
-    StatefulAggregator { module: Arc::new(Obedient(state_version)), names: TopicAliases::default() }
+    StatefulAggregator {
+        module: Arc::new(Obedient(state_version)),
+        names: TopicAliases::default(),
+        state_bytes_max: 100,
+    }
 }
 
 /// The keys as `KEY STATE TIMER`.

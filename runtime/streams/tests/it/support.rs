@@ -321,6 +321,8 @@ pub(crate) fn keyed(events: &[Event]) -> Vec<KeyedRecord<'_>> {
         role: Role::Row,
         offset: Offset(offset),
         time: Timestamp(*time),
+        stored_at: Timestamp(*time),
+        stored: None,
         advances_to: Timestamp(*time),
         is_held: false,
         key: None,
@@ -356,6 +358,8 @@ pub(crate) fn with_roles(text: &str) -> Vec<KeyedRecord<'_>> {
             offset,
             origin: None,
             time,
+            stored_at: time,
+            stored: None,
             advances_to: time,
             is_held: false,
             key: None,
@@ -375,7 +379,9 @@ pub(crate) fn show_outcome(outcome: &Outcome) -> impl Iterator<Item = String> {
     let timers = outcome.failed.iter().filter(|(row, _)| row.window.is_none()).map(|(row, _)| {
         format!("{} failed {}:{}", &*row.key, row.timestamp, String::from_utf8_lossy(&row.accumulator))
     });
-    outcome.rows.iter().map(show).chain(pairs).chain(emitted).chain(timers)
+    let record =
+        outcome.failed_record.iter().map(|failed| format!("{} failed record {}", &*failed.0.group, failed.0.time));
+    outcome.rows.iter().map(show).chain(pairs).chain(emitted).chain(timers).chain(record)
 }
 
 /// A pair as `KEY=LEFT,RIGHT@TIME`.

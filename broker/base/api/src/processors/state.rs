@@ -136,6 +136,10 @@ pub struct ProcessorTask {
     pub stream_time: Option<i64>,
     /// How often a record came too late for a window; 0 without windows.
     pub dropped_late: u64,
+    /// Number of records that came too late for `stateful.sorted`. The module got them, but perhaps after later ones.
+    #[serde(default)]
+    #[schema(required = true)]
+    pub unsorted: u64,
     /// Number of skipped records.
     pub skipped: u64,
     /// Number of records without a number at the pointer of `sum`, `min`, `max` or `avg`. They do not change the value.

@@ -31,6 +31,16 @@ pub struct ProcessorStateful {
     /// How long a timer waits for earlier records, in stream time; 0 if it is absent.
     #[serde(default, deserialize_with = "whole")]
     pub grace_ms: u64,
+    /// Whether records wait for `grace_ms` too, so that the module gets those of each key in the order of their times.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sorted: bool,
+    /// Whether all tasks have one stream time, so that the records of any key fire the timers of all keys.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shared_time: bool,
+    /// The largest state of one key, as JSON text: at most 1048576, and 65536 if it is absent.
+    #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, minimum = 1, maximum = 1_048_576)]
+    pub state_bytes_max: Option<u64>,
     /// A key without a timer expires this long after its state was stored or its timer ended. If it is absent, no key expires.
     #[serde(default, deserialize_with = "whole_if_there", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1)]

@@ -69,7 +69,12 @@ fn reactions(text: &str, expected: usize) -> bool {
     let timer = Event { key: "k", time, state: None, timer: None, record: None, must_reach: Some(Timestamp(1000)) };
     let events: Vec<_> = [Event { record: Some(record), ..timer }, timer].into_iter().cycle().take(expected).collect();
     let names = TopicAliases { sources: Vec::new(), outputs: vec!["out".to_owned()] };
-    let call = Events { moment: Moment { time, seed: 0 }, names: &names, events: &events };
+    let call = Events {
+        moment: Moment { time, seed: 0 },
+        names: &names,
+        state_bytes_max: LIMITS.accumulator_bytes_max,
+        events: &events,
+    };
     let Ok(reactions) = decode_reactions(text.to_owned(), &call) else { return false };
     assert_eq!(reactions.len(), expected);
     for (event, reaction) in events.iter().zip(reactions) {

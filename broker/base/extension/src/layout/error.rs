@@ -119,6 +119,14 @@ pub enum ModuleResultError {
         /// The timestamp.
         timestamp: Timestamp,
     },
+    /// The state of a key exceeds the limit of its processor.
+    #[error("{bytes} bytes of state; at most {bytes_max} are allowed: {}", state_remedy(*.bytes))]
+    StateTooLarge {
+        /// The size of its JSON text.
+        bytes: usize,
+        /// The limit.
+        bytes_max: usize,
+    },
     /// A timer is beyond the range of times.
     #[error("the result sets the timer {}; expected milliseconds since 1970, at most 2^53 - 1", .timer.0)]
     TimerTooLate {
@@ -160,6 +168,14 @@ impl ModuleResultError {
     pub(super) fn json(mut detail: String) -> Self {
         detail.truncate(detail.floor_char_boundary(limits::MODULE_REASON_BYTES_MAX));
         Self::Json { detail }
+    }
+}
+
+fn state_remedy(bytes: usize) -> String {
+    let split = r#"split the key with a second field, as in "group_by":{"json":["/user","/day"]}"#;
+    match limits::STATEFUL_STATE_BYTES_MAX {
+        max if bytes <= max => format!("raise stateful.state_bytes_max (up to {max}), or {split}"),
+        _ => split.to_owned(),
     }
 }
 

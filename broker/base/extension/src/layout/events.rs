@@ -5,8 +5,7 @@ use std::marker::PhantomData;
 
 use bytes::Bytes;
 use levada_model::limits::{
-    MODULE_ACCUMULATOR_BYTES_MAX, MODULE_ANSWER_BYTES_MAX, MODULE_EMITTED_RECORDS_MAX, RECORD_HEADERS_MAX,
-    STATEFUL_CALL_EVENTS_MAX,
+    MODULE_ANSWER_BYTES_MAX, MODULE_EMITTED_RECORDS_MAX, RECORD_HEADERS_MAX, STATEFUL_CALL_EVENTS_MAX,
 };
 use levada_model::{Timestamp, Unmarked, json};
 use serde::de::value::MapAccessDeserializer;
@@ -117,7 +116,7 @@ pub fn encode_states(states: &[&[u8]]) -> String {
     format!("[{}]", String::from_utf8_lossy(&states.join(&b',')))
 }
 
-/// Reads and checks the result of `migrate` for `count` states.
+/// Reads and checks the result of `migrate` for `count` states. The [processor](crate::StatefulAggregator) checks their sizes.
 ///
 /// # Errors
 /// The first error in the result. Null is one: a function that forgets to return a value must not delete all states.
@@ -128,7 +127,6 @@ pub fn decode_states(answer: String, count: usize) -> Result<Vec<Bytes>, ModuleR
         return Err(ModuleResultError::Count { expected: count, got: states.len() });
     }
     let checked = states.into_iter().map(RawValue::get).enumerate().map(|(item, state)| {
-        at_most(item, "bytes of state", state.len(), MODULE_ACCUMULATOR_BYTES_MAX)?;
         if state == "null" { Err(ModuleResultError::Null { item }) } else { Ok(answer.slice_ref(state.as_bytes())) }
     });
     checked.collect()

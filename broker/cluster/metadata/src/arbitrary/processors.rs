@@ -56,6 +56,9 @@ impl Draw<'_> {
                 rules_topic: None,
                 clock: Clock::Event,
                 grace_ms: 0,
+                sorted: false,
+                shared_time: false,
+                state_bytes_max: None,
                 ttl_ms: self.maybe(|_| 1),
                 outputs: vec![("more".to_owned(), sink.clone())],
             });

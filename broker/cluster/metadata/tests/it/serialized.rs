@@ -144,13 +144,16 @@ fn the_bytes_of_commands_about_state_stay_as_they_are() {
 }
 
 #[test]
-fn only_the_newer_fields_of_a_processor_need_formats_12_and_13() {
+fn only_the_newer_fields_of_a_processor_need_a_newer_format() {
     let spec = r#"{"sources":[{"topic":"a","start":"latest"SOURCE}],"timestamp":null,"steps":[],"aggregation":{"group_by":null,"window":null,"aggregate":AGGREGATE,"emit":"changes","idle_ms":null,"late":null,"sink_key":"window"},"sink":"b","on_error":{"attempts":3,"then":"pause"},"guarantee":"exactly_once","commit_interval_ms":100,"document":"{}"}"#;
     let count = r#""count""#;
     let stateful = r#"{"stateful":{"module":"m@2","config":"{}","clock":"wall","grace_ms":1,"ttl_ms":2,"outputs":[["more","c"]]}}"#;
     for (source, aggregate, format) in [
         ("", count, 3),
         ("", stateful, 12),
+        ("", &stateful.replace(r#""ttl_ms""#, r#""sorted":true,"ttl_ms""#), 16),
+        ("", &stateful.replace(r#""ttl_ms""#, r#""shared_time":true,"ttl_ms""#), 16),
+        ("", &stateful.replace(r#""ttl_ms""#, r#""state_bytes_max":9,"ttl_ms""#), 16),
         ("", r#"{"rank":"{}"}"#, 13),
         ("", r#"{"over":"{}"}"#, 13),
         (r#","name":"n""#, count, 12),

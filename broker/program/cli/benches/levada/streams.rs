@@ -22,7 +22,7 @@ type Case = fn(&Setting<'_>);
 pub(crate) fn run() {
     let turns = number("LEVADA_BENCH_TURNS", 3);
     let records = number("LEVADA_BENCH_RECORDS", 1_000_000);
-    let all: [(&str, Case); 21] = [
+    let all: [(&str, Case); 22] = [
         ("filter", cases::filter),
         ("tumbling", cases::tumbling),
         ("hopping", cases::hopping),
@@ -34,6 +34,7 @@ pub(crate) fn run() {
         ("restore-large", |setting| cases::restore(&Setting { records: 10 * setting.records, turns: 1, ..*setting })),
         ("tasks", cases::tasks),
         ("stateful", modules::stateful),
+        ("sorted", modules::sorted),
         ("scripts", modules::scripts),
         ("go", go::against_rust),
         ("sql-where", sql::select),

@@ -56,7 +56,7 @@ pub(crate) async fn check(
     {
         return Err(ProcessorError::OlderNode(node));
     }
-    if !spec.rules_topics().is_empty()
+    if spec.needs_level_15()
         && let Some(node) = engine.image().nodes.first_below(RELEASE_5_LEVEL)
     {
         return Err(ProcessorError::OlderNode(node));

@@ -14,7 +14,7 @@ use crate::definition::Definition;
 use crate::document::is_table;
 use crate::document::permissions::source_topics;
 use crate::error::ProcessorError;
-use crate::kinds::properties::Routing;
+use crate::kinds::properties::{Routing, StreamTime};
 use crate::kinds::properties_of;
 use crate::registry::processors::Processors;
 use crate::registry::runner_notices::{Notice, NotifyRunner, followed};
@@ -226,11 +226,11 @@ fn new_layout(engine: &EngineHandle, spec: &ProcessorSpec, starts: &[Start]) -> 
 
 /// Whether each operator task can read one partition of the only source, without regrouping.
 fn reads_directly(spec: &ProcessorSpec, task_count: u32) -> bool {
-    if properties_of(spec).is_none_or(|properties| properties.routing != Routing::ByGroup) {
+    let Some(properties) = properties_of(spec).filter(|properties| properties.routing == Routing::ByGroup) else {
         return false;
-    }
-    // SQL decodes keys, so records with different bytes as their key can belong to one group.
-    if spec.sql_field().is_some() {
+    };
+    // SQL decodes keys, so records with different bytes as their key can belong to one group. Only a regroup task can share time.
+    if spec.sql_field().is_some() || properties.stream_time == StreamTime::Shared {
         return task_count == 1;
     }
     let has_rekey = spec.steps.iter().any(|step| matches!(step, ProcessorStep::Rekey(_)));

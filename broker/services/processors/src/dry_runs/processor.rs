@@ -181,8 +181,13 @@ async fn run_document(
             Err(RunError::TooLarge(_)) => unreachable!("a dry run lists such a record among those that failed"),
         }
     }
+    let mut waiting_warning = None;
     if has_events && !report.result.truncated {
-        report.result.state = Some(run.keys().await?);
+        let keys = report.result.state.insert(run.keys().await?);
+        if let count @ 1.. = run.part_count() - keys.len() {
+            waiting_warning =
+                Some(format!("records that still wait to be sorted: {count}; a later until ends their grace"));
+        }
     }
     // The steps run ahead of the operator, as far as their time slices reach. The order must not depend on that.
     let (mut failed, of_keys): (Vec<_>, Vec<_>) = report.result.failed.drain(..).partition(|it| it.key.is_none());
@@ -192,7 +197,8 @@ async fn run_document(
     let counts = &run.tally().counts;
     (report.result.skipped, report.result.dropped_late) = (counts.skipped, counts.dropped_late);
     let cut_warning = cut_warning(ends_with, own.iter().any(|history| history.is_cut) && until.is_some());
-    report.result.warning = join_warnings(cut_warning.into_iter().chain(counts.warning(DRY_RUN_MOMENT.time)));
+    report.result.warning =
+        join_warnings(cut_warning.into_iter().chain(waiting_warning).chain(counts.warning(DRY_RUN_MOMENT.time)));
     Ok(report)
 }
 

@@ -93,4 +93,9 @@ impl MemoryRun {
         });
         keys.await.map_err(ProcessorError::busy)?.map_err(ProcessorError::busy)
     }
+
+    /// The number of these keys, and of the records that wait to be sorted.
+    pub(crate) fn part_count(&self) -> usize {
+        self.operator.as_ref().map_or(0, |operator| operator.state.lock().part_count())
+    }
 }

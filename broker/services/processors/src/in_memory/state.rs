@@ -93,6 +93,10 @@ impl State {
             .sum()
     }
 
+    pub(super) fn part_count(&self) -> usize {
+        self.operators.values().map(|operator| operator.part_count()).sum()
+    }
+
     /// The memory of the outputs that the operator has not taken.
     pub(super) fn waiting_bytes(&self) -> usize {
         self.queues.memory_bytes() + self.merged.bytes

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use levada_engine::RecordLocation;
 use levada_extension::GroupWindow;
 use levada_model::{Offset, PartitionIndex, Timestamp, TopicName};
+use levada_streams::{RecordPlace, WaitingRecord};
 
 use super::RunError;
 use crate::steps::counts::Counts;
@@ -90,6 +91,14 @@ impl Tally {
         let partition = self.partitions.get(input).cloned().flatten();
         let (topic, index) = partition.unwrap_or((TopicName::new("none").expect("it is a name"), PartitionIndex(0)));
         (topic, index, offset)
+    }
+
+    /// The place of a record that an input has had.
+    pub(super) fn place_of(&self, record: &WaitingRecord) -> Place {
+        let RecordPlace { topic, partition, offset } = record.place();
+        let mut inputs = self.partitions.iter().map(Option::as_ref);
+        let input = inputs.position(|it| it.is_some_and(|(name, index)| name.as_str() == topic && *index == partition));
+        Place { input: input.expect("each input of a dry run is one partition"), offset }
     }
 
     /// Counts the outcome of the steps for records of an input.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use levada_api::{ProcessorDocument, ProcessorJoin};
-use levada_extension::{NativeAggregator, TopicAliases};
+use levada_extension::{Aggregator, NativeAggregator, Stateful, StatefulAggregator, TopicAliases};
 use levada_metadata::{OperatorKind, ProcessorStep};
 use levada_sql::{AggregatePlan, Columns, OverPlan};
 use levada_streams::{OperatorOptions, TIME_MS_MAX};
@@ -96,11 +96,23 @@ pub(crate) enum Function {
     /// The document's module of the world `aggregator`.
     Module,
     /// The document's module of the world `stateful`.
-    Stateful(TopicAliases),
+    Stateful(StatefulPlan),
     /// The aggregates of SQL, which may call the document's module.
     Aggregates(AggregatePlan),
     /// A rank or `OVER`.
     Over(Arc<OverPlan>),
+}
+
+/// What a document says about the calls of its stateful module.
+pub(crate) struct StatefulPlan {
+    pub(super) names: TopicAliases,
+    pub(super) state_bytes_max: usize,
+}
+
+impl StatefulPlan {
+    pub(crate) fn aggregator(&self, module: Arc<dyn Stateful>) -> Arc<dyn Aggregator> {
+        Arc::new(StatefulAggregator { module, names: self.names.clone(), state_bytes_max: self.state_bytes_max })
+    }
 }
 
 /// What a result is.

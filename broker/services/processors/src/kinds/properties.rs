@@ -64,6 +64,8 @@ pub(crate) enum StreamTime {
     Closes,
     /// Some rows appear only when stream time advances.
     GivesRows,
+    /// As [`GivesRows`](Self::GivesRows). The records of each task advance the stream time of all tasks, through a regroup task.
+    Shared,
     /// As [`GivesRows`](Self::GivesRows). When all stored records are read, stream time is the present, and never later.
     WallClock,
 }

@@ -10,7 +10,9 @@ use levada_sql::Columns;
 use levada_streams::OperatorOptions;
 
 use super::fixed_parts::{FixedPart, fixed_inputs, fixed_time};
-use super::plan::{Companions, CompiledOperator, Function, Grouping, Kind, KindField, ResultForm, length_ms};
+use super::plan::{
+    Companions, CompiledOperator, Function, Grouping, Kind, KindField, ResultForm, StatefulPlan, length_ms,
+};
 use super::properties::{
     FailingUnit, OperatorInput, OperatorProperties, ResultMeaning, Routing, StreamTime, TimeUse, Wording,
 };
@@ -52,6 +54,9 @@ impl KindField for ProcessorStateful {
                 ClockWord::Wall => Clock::Wall,
             },
             grace_ms: self.grace_ms,
+            sorted: self.sorted,
+            shared_time: self.shared_time,
+            state_bytes_max: self.state_bytes_max,
             ttl_ms: self.ttl_ms,
             outputs,
         }))
@@ -69,6 +74,7 @@ impl Kind for Stateful<'_> {
             time_use: TimeUse::Windows,
             routing: Routing::ByGroup,
             stream_time: match self.stateful.clock {
+                Clock::Event if self.stateful.shared_time => StreamTime::Shared,
                 Clock::Event => StreamTime::GivesRows,
                 Clock::Wall => StreamTime::WallClock,
             },
@@ -78,9 +84,9 @@ impl Kind for Stateful<'_> {
             collects_history: false,
             failing_unit: FailingUnit::Timer,
             wording: Wording {
+                late: "beyond the grace, which the module got unsorted: raise grace_ms",
                 stopped_writer: "the timers of this processor wait",
                 partition_behind: "delay timers",
-                ..Wording::WINDOWS
             },
         }
     }
@@ -89,6 +95,11 @@ impl Kind for Stateful<'_> {
         check_ms("/stateful/grace_ms", self.stateful.grace_ms, 0..=limits::JSON_INTEGER_MAX, wrong);
         if let Some(ttl_ms) = self.stateful.ttl_ms {
             check_ms("/stateful/ttl_ms", ttl_ms, 1..=limits::JSON_INTEGER_MAX, wrong);
+        }
+        let bytes_max = limits::STATEFUL_STATE_BYTES_MAX as u64;
+        if let Some(bytes) = self.stateful.state_bytes_max.filter(|bytes| !(1..=bytes_max).contains(bytes)) {
+            let detail = format!("invalid value {bytes}: expected 1 to {bytes_max}; split a key that needs more");
+            wrong.push(("/stateful/state_bytes_max".to_owned(), detail));
         }
         let count = self.stateful.outputs.len();
         let count_max = limits::STATEFUL_OUTPUTS_MAX;
@@ -103,14 +114,20 @@ impl Kind for Stateful<'_> {
     }
 
     fn compile(&self) -> Result<CompiledOperator<'_>, InvalidDocument> {
-        let StatefulSpec { grace_ms, ttl_ms, outputs, .. } = self.stateful;
-        let aliases = TopicAliases {
-            sources: self.spec.sources.iter().filter_map(|it| Some((it.topic.clone(), it.name.clone()?))).collect(),
+        let StatefulSpec { grace_ms, ttl_ms, outputs, sorted, state_bytes_max, .. } = self.stateful;
+        let names = TopicAliases {
+            sources: self.spec.sources.iter().map(|it| (it.topic.clone(), it.name().to_owned())).collect(),
             outputs: outputs.iter().map(|(name, _)| name.clone()).collect(),
         };
+        let state_bytes_max = state_bytes_max.and_then(|bytes| usize::try_from(bytes).ok());
+        let state_bytes_max = state_bytes_max.unwrap_or(limits::MODULE_ACCUMULATOR_BYTES_MAX);
         Ok(CompiledOperator {
-            options: OperatorOptions::Stateful { grace_ms: length_ms(*grace_ms), ttl_ms: ttl_ms.map(length_ms) },
-            function: Function::Stateful(aliases),
+            options: OperatorOptions::Stateful {
+                grace_ms: length_ms(*grace_ms),
+                ttl_ms: ttl_ms.map(length_ms),
+                is_sorted: *sorted,
+            },
+            function: Function::Stateful(StatefulPlan { names, state_bytes_max }),
             form: ResultForm::Window { has_plain_key: self.operator.sink_key == SinkKey::Group },
             columns: Some(Columns::open()),
             steps: &[],
@@ -124,8 +141,9 @@ fn check_combination(document: &ProcessorDocument, read: &ProcessorStateful, err
     let excluded = [
         ("/window", document.window.is_some(), "a stateful module has timers instead of windows"),
         ("/emit", document.emit.is_some(), "a stateful module decides when it writes records"),
-        ("/late", document.late.is_some(), "no record is late for a stateful module"),
+        ("/late", document.late.is_some(), "a stateful module also gets the late records"),
         ("/idle_ms", document.idle_ms.is_some() && is_wall, "the wall clock also moves without records"),
+        ("/stateful/shared_time", read.shared_time && is_wall, "the wall clock moves the time of all tasks"),
         ("/sink/key", document.sink.key.is_some(), "a stateful module sets the keys of its records"),
         ("/sink/row", document.sink.row.is_some(), "a stateful module sets the values of its records"),
     ];

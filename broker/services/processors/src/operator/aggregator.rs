@@ -5,15 +5,14 @@ use std::sync::{Arc, OnceLock};
 
 use levada_engine::{EngineHandle, Extension, ModuleUser, RecordLocation, Trial};
 use levada_extension::{
-    Aggregator, ModuleConfigError, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, NativeAggregator,
-    Stateful, StatefulAggregator, TopicAliases,
+    Aggregator, ModuleConfigError, ModuleDigest, ModuleLoadError, ModuleVersion, ModuleWork, NativeAggregator, Stateful,
 };
 use levada_metadata::{OperatorKind, StatefulSpec};
 use levada_model::{ModuleRef, Principal};
 use levada_replication::RELEASE_4_LEVEL;
 use levada_sql::{AggregatePlan, Fault, OverPlan, OverRows, SqlAggregator};
 
-use crate::kinds::plan::Function;
+use crate::kinds::plan::{Function, StatefulPlan};
 use crate::steps::counts::Counts;
 use crate::steps::findings::WarningRule;
 use crate::steps::outcome::{Locate, Output};
@@ -44,7 +43,7 @@ enum SqlPlan {
 /// The module that an operator calls, with its config.
 enum OperatorModule {
     Aggregator(Extension<dyn Aggregator>),
-    Stateful(Extension<dyn Stateful>, TopicAliases),
+    Stateful(Extension<dyn Stateful>, StatefulPlan),
 }
 
 /// An aggregator that can be called. A module has one version.
@@ -64,18 +63,18 @@ impl AggregatorSource {
     pub(crate) fn new(kind: &OperatorKind, function: Function) -> Self {
         let mut source =
             Self { native: NativeAggregator::Count.build(), exact: None, module: None, rules: None, plan: None };
-        let mut aliases = None;
+        let mut stateful = None;
         match function {
             Function::None | Function::Module => (),
             Function::BuiltIn { aggregator, prefers_exact } => {
                 source.exact = prefers_exact.then(|| aggregator.clone().build_exact());
                 source.native = aggregator.build();
             }
-            Function::Stateful(names) => aliases = Some(names),
+            Function::Stateful(plan) => stateful = Some(plan),
             Function::Aggregates(plan) => source.plan = Some(SqlPlan::Aggregates(plan)),
             Function::Over(plan) => source.plan = Some(SqlPlan::Over(plan)),
         }
-        source.module = kind.module().map(|(module, config)| Arc::new(OperatorModule::new(module, config, aliases)));
+        source.module = kind.module().map(|(module, config)| Arc::new(OperatorModule::new(module, config, stateful)));
         if let OperatorKind::Stateful(StatefulSpec { module, config, rules_topic: Some(topic), .. }) = kind {
             source.rules = Some(Arc::new(ModuleRules::new(module, config, topic)));
         }
@@ -123,8 +122,8 @@ impl AggregatorSource {
         version: &dyn ModuleVersion,
         config: &str,
     ) -> Result<Arc<dyn Aggregator>, ModuleConfigError> {
-        if let Some(OperatorModule::Stateful(_, names)) = self.module.as_deref() {
-            return Ok(Arc::new(StatefulAggregator { module: version.stateful(config)?, names: names.clone() }));
+        if let Some(OperatorModule::Stateful(_, plan)) = self.module.as_deref() {
+            return Ok(plan.aggregator(version.stateful(config)?));
         }
         let module = version.aggregator(config)?;
         Ok(match &self.plan {
@@ -145,10 +144,9 @@ impl AggregatorSource {
 }
 
 impl OperatorModule {
-    /// Only a stateful module has aliases.
-    fn new(module: &ModuleRef, config: &str, aliases: Option<TopicAliases>) -> Self {
-        match aliases {
-            Some(names) => Self::Stateful(Extension::new(module.clone(), config), names),
+    fn new(module: &ModuleRef, config: &str, stateful: Option<StatefulPlan>) -> Self {
+        match stateful {
+            Some(plan) => Self::Stateful(Extension::new(module.clone(), config), plan),
             None => Self::Aggregator(Extension::new(module.clone(), config)),
         }
     }
@@ -169,10 +167,9 @@ impl OperatorModule {
     ) -> Result<Arc<dyn Aggregator>, ModuleConfigError> {
         match self {
             Self::Aggregator(extension) => extension.create(version),
-            Self::Stateful(extension, names) => Ok(Arc::new(StatefulAggregator {
-                module: with_rules.map_or(extension, |it| &it.extension).create_on_trial(version, trial)?,
-                names: names.clone(),
-            })),
+            Self::Stateful(extension, plan) => {
+                Ok(plan.aggregator(with_rules.map_or(extension, |it| &it.extension).create_on_trial(version, trial)?))
+            }
         }
     }
 }

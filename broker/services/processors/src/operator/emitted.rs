@@ -1,15 +1,33 @@
 //! The records that a stateful module emits, for a task and for a dry run. Not here: how they are stored (`tasks::operator`).
 
-use levada_engine::keep_stored;
+use levada_engine::{RecordLocation, keep_stored};
 use levada_metadata::ProcessorSpec;
 use levada_model::{Record, Timestamp, TopicName};
-use levada_streams::Emission;
+use levada_streams::{Emission, WaitingRecord};
 
 use crate::steps::outcome::Output;
 
 /// The topic of an output of the document; without an index, its sink.
 pub(crate) fn output_topic(document: &ProcessorSpec, output: Option<usize>) -> &TopicName {
     output.map_or(&document.sink, |index| &document.named_outputs()[index].1)
+}
+
+/// The inputs for the emissions of a sorted module, from the records that it has handled. None without any.
+pub(crate) fn handled_inputs(handled: Vec<WaitingRecord>) -> Option<Vec<Output>> {
+    if handled.is_empty() {
+        return None;
+    }
+    let inputs = handled.into_iter().map(|waited| {
+        let offset = waited.place().offset;
+        Output { stored: waited.stored, ..Output::new(offset, waited.time, waited.record) }
+    });
+    Some(inputs.collect())
+}
+
+/// The place of a waiting record in its source.
+pub(crate) fn location_of(record: &WaitingRecord) -> RecordLocation {
+    let place = record.place();
+    (TopicName::new(place.topic).expect("it is the name of a source"), place.partition, place.offset)
 }
 
 /// An emitted record with all its parts. `inputs` is what the operator got. It copies no key and no value.

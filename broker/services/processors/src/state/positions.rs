@@ -34,12 +34,16 @@ pub(crate) struct Position {
     /// For the table of a stream-table join: the next record to copy.
     #[serde(skip)]
     pub(crate) next_copy: Option<Offset>,
+    /// For a regroup task with shared time: that time when the position last moved. Unlike `stream_time`, it counts only the records
+    /// that advance the stream time of operator tasks.
+    #[serde(skip)]
+    pub(crate) shared_time: Option<Timestamp>,
 }
 
 impl Position {
     /// Before the first record.
     pub(crate) fn at(next: Offset) -> Self {
-        Self { next, stream_time: None, leader_epoch: None, next_copy: None }
+        Self { next, stream_time: None, leader_epoch: None, next_copy: None, shared_time: None }
     }
 
     /// The position in a partition of a source.
@@ -50,7 +54,8 @@ impl Position {
         partition: PartitionIndex,
     ) -> Option<Self> {
         let found = committed.get(&TopicPartition { topic, partition }).and_then(|committed| {
-            let ([time, mark, next_copy, _], epoch) = split_metadata(committed);
+            let ([times, mark, next_copy, _], epoch) = split_metadata(committed);
+            let (time, shared_time) = times.split_once('/').unwrap_or((times, ""));
             let layout = definition.state.as_ref().map(|state| &state.layout);
             let has_mark = layout.is_none_or(|layout| layout.groups.is_some_and(|groups| groups.to_string() == mark));
             (has_mark && epoch == definition.reset_epoch()).then(|| Self {
@@ -58,6 +63,7 @@ impl Position {
                 stream_time: time.parse().ok().map(Timestamp),
                 leader_epoch: Some(committed.leader_epoch),
                 next_copy: next_copy.parse().ok().map(Offset),
+                shared_time: shared_time.parse().ok().map(Timestamp),
             })
         });
         found.or_else(|| SourcePosition::find(definition.first_positions(), topic, partition).map(Self::from))
@@ -77,7 +83,10 @@ impl Position {
             // The reset epoch begins with this character.
             json.replace('#', r"\u0023")
         });
-        let time = self.stream_time.map(|time| time.0.to_string());
+        let mut time = self.stream_time.map(|time| time.0.to_string());
+        if let Some(shared_time) = self.shared_time {
+            time = Some(format!("{}/{}", time.unwrap_or_default(), shared_time.0));
+        }
         let parts = [time, mark.map(|mark| mark.to_string()), self.next_copy.map(|next| next.to_string()), counts];
         let metadata = parts.map(Option::unwrap_or_default).join(" ").trim_end().to_owned();
         let committed = Committed {
@@ -123,7 +132,7 @@ pub(crate) fn committed_counts(
     Some(counts)
 }
 
-/// Stream time, mark, second position and counts, each empty if it is absent; and the reset epoch.
+/// The times, mark, second position and counts, each empty if it is absent; and the reset epoch.
 fn split_metadata(committed: &Committed) -> ([&str; 4], u64) {
     let (metadata, epoch) = split_reset_epoch(committed);
     let mut parts = metadata.splitn(4, ' ');

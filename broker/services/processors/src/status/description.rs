@@ -292,6 +292,7 @@ pub(crate) fn describe_task(
         records_in: counts.records_in,
         records_out: counts.records_out,
         dropped_late: counts.dropped_late,
+        unsorted: counts.unsorted,
         not_numbers: counts.not_numbers,
         failed_expressions: counts.failed_expressions,
         steps_out: counts.steps_out,

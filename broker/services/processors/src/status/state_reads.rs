@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use levada_engine::leader_deadline;
 use levada_metadata::ModuleVersionImage;
+use levada_model::limits::STATEFUL_PAGE_BYTES_MAX;
 use levada_model::{ClusterError, NodeId, PartitionIndex, ProcessorName, TopicId};
 use levada_peers::PeerCall;
 use levada_streams::{Search, StateEntry, StateQuery};
@@ -69,7 +70,7 @@ impl Processors {
     pub(crate) async fn query(
         &self,
         name: &ProcessorName,
-        query: StateQuery,
+        mut query: StateQuery,
     ) -> Result<(Vec<StateEntry>, bool), ProcessorError> {
         if self.image(name)?.spec.stateful().is_some() {
             let parameters =
@@ -77,12 +78,13 @@ impl Processors {
             if let Some((parameter, _)) = parameters.into_iter().find(|(_, is_set)| *is_set) {
                 return Err(ProcessorError::WindowParameter { name: name.clone(), parameter: parameter.to_owned() });
             }
+            query.bytes_max = Some(STATEFUL_PAGE_BYTES_MAX);
         }
-        let limit = query.limit;
-        let mut entries =
-            self.find_windows(name, StateQuery { limit: limit.saturating_add(1), ..query }).await?.entries;
-        let has_more = entries.len() > limit;
-        entries.truncate(limit);
+        let with_next = StateQuery { limit: query.limit.saturating_add(1), ..query.clone() };
+        let mut entries = self.find_windows(name, with_next).await?.entries;
+        let count = query.limit.min(query.count_fitting(&entries));
+        let has_more = entries.len() > count;
+        entries.truncate(count);
         Ok((entries, has_more))
     }
 

@@ -22,6 +22,8 @@ pub(crate) struct Counts {
     pub(crate) not_numbers: u64,
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) failed_expressions: u64,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) unsorted: u64,
     pub(crate) steps_out: Vec<u64>,
     #[serde(default, skip_serializing_if = "Findings::is_empty")]
     pub(crate) findings: Findings,
@@ -38,6 +40,7 @@ impl Counts {
         self.dropped_late += new.dropped_late;
         self.not_numbers += new.not_numbers;
         self.failed_expressions += new.failed_expressions;
+        self.unsorted += new.unsorted;
         self.add_steps(new.steps_out.iter().copied());
         self.findings.add(&new.findings);
     }

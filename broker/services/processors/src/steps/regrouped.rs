@@ -66,10 +66,10 @@ impl Output {
         Some(((topic, origin.partition, origin.offset), origin.stored_at))
     }
 
-    /// The same place, for an aggregator.
-    pub(crate) fn origin_place(&self) -> Option<RecordPlace<'_>> {
-        let OriginHeader { topic, partition, offset, .. } = OriginHeader::decode(self.origin.as_ref()?)?;
-        Some(RecordPlace { topic: str::from_utf8(topic).ok()?, partition, offset })
+    /// The same for an operator.
+    pub(crate) fn origin_place(&self) -> Option<(RecordPlace<'_>, Timestamp)> {
+        let OriginHeader { topic, partition, offset, stored_at, .. } = OriginHeader::decode(self.origin.as_ref()?)?;
+        Some((RecordPlace { topic: str::from_utf8(topic).ok()?, partition, offset }, stored_at))
     }
 
     /// The versions that made this regrouped record and the following ones of its partition; none if they have not changed.
@@ -143,10 +143,13 @@ pub(crate) fn wrap(
 }
 
 /// The record that lets the held records before it advance stream time, up to a limit.
-pub(crate) fn release_record(ReleasedTime { limit, is_last }: ReleasedTime) -> Record {
+pub(crate) fn release_record(ReleasedTime { limit, is_last, shared }: ReleasedTime) -> Record {
     let mut value = limit.0.to_be_bytes().to_vec();
-    if is_last {
-        value.push(1);
+    if is_last || shared.is_some() {
+        value.push(is_last.into());
+    }
+    if let Some(shared) = shared {
+        value.put_i64(shared.0);
     }
     Record { value: Some(value.into()), ..Record::default() }
 }
@@ -158,8 +161,12 @@ pub(crate) fn is_time_record(record: &CallRecord<'_>) -> bool {
 
 /// What a record without a key releases; none if it is a time record.
 pub(super) fn released_time(record: &CallRecord<'_>) -> Option<ReleasedTime> {
-    let (limit, rest) = record.value?.split_first_chunk()?;
-    Some(ReleasedTime { limit: Timestamp(i64::from_be_bytes(*limit)), is_last: !rest.is_empty() })
+    let mut rest = record.value?;
+    Some(ReleasedTime {
+        limit: Timestamp(rest.try_get_i64().ok()?),
+        is_last: rest.try_get_u8().is_ok_and(|flag| flag != 0),
+        shared: rest.try_get_i64().ok().map(Timestamp),
+    })
 }
 
 /// Makes a regrouped record what it was after the steps. Returns its group key; none if it is malformed.

@@ -1,10 +1,11 @@
 //! The task that gives one partition to an operator of any kind: a partition of the source, or of the regrouped records.
 //! Not here: what the operator does (`levada_streams`), its commits (`change_log`), its start
-//! (`restore`), its rows (`output`), and how its stream time advances without records (`clocks`).
+//! (`restore`), its rows (`output`), what fails (`failures`), and how its stream time advances without records (`clocks`).
 
 mod change_log;
 mod clocks;
 mod emitted_output;
+mod failures;
 pub(crate) mod output;
 mod restore;
 mod result_output;
@@ -16,7 +17,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_extension::{CallBatch, LogLevel, ModuleDigest, Moment};
-use levada_metadata::Then;
 use levada_model::{Offset, Timestamp, limits};
 use levada_replication::RELEASE_4_LEVEL;
 use levada_streams::{Calls, MigrationCursor, ProcessError};
@@ -47,7 +47,7 @@ use crate::steps::slices::{BATCH_TIME, SliceSize, work_clock};
 use crate::task_error::Halt;
 use crate::types::ProcessorWaiting;
 use emitted_output::store_emitted;
-use output::{FailedWindows, OperatorOutput, describe_failed, source_location};
+use output::{FailedWindows, OperatorOutput, source_location};
 use result_output::ResultOutput;
 
 /// The longest time until an idle task notices that its state file has failed in a query, or has garbage.
@@ -76,7 +76,7 @@ pub(crate) struct OperatorTask {
     /// Only if it reads the source itself. Otherwise the regroup task has it.
     wall_clock: Option<WallClock>,
     failed_windows: FailedWindows,
-    /// The failed attempts for the next rows, or for the next timer.
+    /// The failed attempts for the next rows, the next timer, or the next waiting record.
     attempts: u32,
     /// Most rows of the next call of the operator. It halves when the steps after it make too much of them.
     rows_max: usize,
@@ -92,7 +92,7 @@ enum FoldOutcome {
     Outputs(usize),
     /// The first record fails.
     RecordFailed(Rejection),
-    /// The value of a window cannot be computed now, or a timer fails.
+    /// The value of a window cannot be computed now, or a timer or a waiting record fails.
     Retry(ProcessorWaiting),
 }
 
@@ -315,11 +315,7 @@ impl OperatorTask {
         };
         let (released, next_release) = batch.releases_around(task.sources[0].position.next);
         if let Some(released) = released {
-            let mut state = self.state().await;
-            state.operator.release_time(released.limit);
-            if released.is_last {
-                state.operator.forget_held_time();
-            }
+            self.follow_release(released, processors.engine.now()).await;
         }
         let end = next_release.unwrap_or(batch.input.next);
         let first = batch.index_of(task.sources[0].position.next);
@@ -358,6 +354,7 @@ impl OperatorTask {
         let mut owners = batch.outputs.iter().map(|output| partition_of(&output.group, layout.task_count));
         if layout.groups.is_none()
             && (owners.any(|owner| owner != self.store.index)
+                || (self.operator_plan.shares_time() && layout.task_count > 1)
                 || self.mixing.is_mixed(&processors.engine.image(), &task.plan.spec))
         {
             return Err(Halt::Regroup);
@@ -428,17 +425,8 @@ impl OperatorTask {
             }
         };
         self.sql_size.aim_at(BATCH_TIME, output.outcome.used, time);
-        if let Some((row, error)) = output.outcome.failed.iter().find(|(row, _)| !self.failed_windows.contains(row)) {
-            let on_error = &task.plan.spec.on_error;
-            self.attempts += 1;
-            let retries = self.attempts < on_error.attempts;
-            if retries || on_error.then == Then::Pause {
-                self.state().await.operator.undo();
-                let what = describe_failed(self.operator_plan.properties.failing_unit, row);
-                let reason = format!("{what} failed: {error}");
-                let waiting = ProcessorWaiting { reason, offset: None, attempts: Some(self.attempts) };
-                return if retries { Ok(FoldOutcome::Retry(waiting)) } else { Err(Halt::failed(waiting.reason)) };
-            }
+        if let Some(waiting) = self.retry_failure(task, &output.outcome).await? {
+            return Ok(FoldOutcome::Retry(waiting));
         }
         let results = match results {
             Some(batch) => match self.run_after(task, processors, &batch).await? {
@@ -452,7 +440,8 @@ impl OperatorTask {
         task.sources[0].is_whole = false;
         let used = output.outcome.used;
         let change_log = self.store.log_partition();
-        store_emitted(task, processors, change_log, &output.outcome.emitted, &inputs[first_input..]).await?;
+        let emitting = output.handled.as_deref().unwrap_or(&inputs[first_input..]);
+        store_emitted(task, processors, change_log, &output.outcome.emitted, emitting).await?;
         output.store(task, processors, change_log, &mut self.failed_windows, results).await?;
         Ok(FoldOutcome::Outputs(used))
     }

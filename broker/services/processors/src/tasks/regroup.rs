@@ -202,7 +202,10 @@ impl RegroupTask {
         let ((records, is_blocked), queues, named, clock) = merged.await;
         self.named = named;
         self.clock = clock;
-        self.batches.keys().for_each(|source| task.sources[*source].is_whole = false);
+        for source in self.batches.keys() {
+            task.sources[*source].is_whole = false;
+            task.sources[*source].position.shared_time = self.clock.shared_time();
+        }
         self.written.extend(records.keys());
         append(&self.groups, task, processors, records).await?;
         let mut failure = Ok(());

@@ -27,7 +27,12 @@ fn of_record(record: EventRecord<'_>) -> Event<'_> {
 fn with_call<R>(events: &[Event<'_>], run: impl FnOnce(&Events<'_>) -> R) -> R {
     let sources = vec![(TopicName::new("shop").expect("a name"), "orders".to_owned())];
     let names = TopicAliases { sources, outputs: vec!["problems".to_owned()] };
-    run(&Events { moment: Moment { time: Timestamp(0), seed: 0 }, names: &names, events })
+    run(&Events {
+        moment: Moment { time: Timestamp(0), seed: 0 },
+        names: &names,
+        state_bytes_max: MODULE_ACCUMULATOR_BYTES_MAX,
+        events,
+    })
 }
 
 fn encode(events: &[Event<'_>], fields: Fields) -> Result<String, JsonFormError> {
@@ -161,6 +166,4 @@ fn a_migration_returns_a_state_for_each_state() {
     assert_eq!(decode_states("[ 1.50, {} ]".to_owned(), 2), Ok(vec!["1.50".into(), "{}".into()]));
     assert_eq!(decode_states("[1]".to_owned(), 2), Err(ModuleResultError::Count { expected: 2, got: 1 }));
     assert_eq!(decode_states("[1,null]".to_owned(), 2), Err(ModuleResultError::Null { item: 1 }));
-    let large = decode_states(format!("[{}]", "1".repeat(MODULE_ACCUMULATOR_BYTES_MAX + 1)), 1);
-    assert!(matches!(large, Err(ModuleResultError::TooMany { .. })), "{large:?}");
 }

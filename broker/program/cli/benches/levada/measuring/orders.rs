@@ -132,6 +132,12 @@ pub(crate) fn silences(values: &[String], length_ms: u64) -> Silences {
     Silences { ended, lasting: last_times.values().filter(|last| now - **last >= length_ms).count() as u64 }
 }
 
+/// The orders that are more than `length_ms` before the last one.
+pub(crate) fn before_last(values: &[String], length_ms: u64) -> &[String] {
+    let last = values.last().map_or(0, |value| parse(value).time);
+    &values[..values.partition_point(|value| parse(value).time + length_ms < last)]
+}
+
 impl Count {
     /// Counts in a hash map, and writes nothing. Returns the number of rows that a processor must write.
     pub(crate) fn fold(self, values: &[String]) -> u64 {

@@ -13,6 +13,9 @@ use crate::measuring::process::program;
 
 /// About one gap in 400 between the orders of a customer is this long.
 pub(super) const SILENCE_MS: u64 = 30_000;
+/// The orders of the short grace wait for less than a commit, and those of the long one go through the change log.
+const SHORT_GRACE_MS: u64 = 1_000;
+const LONG_GRACE_MS: u64 = 30_000;
 
 pub(crate) const JAVASCRIPT: Scripts = Scripts {
     language: Language { name: "js", file: "module.js" },
@@ -91,6 +94,32 @@ pub(super) fn stateful(setting: &Setting<'_>) {
     ]);
     print_ratio("rate of silence-alert to the count", &many, &count);
     print_ratio("rate with one key to that with 10,000", &one, &many);
+}
+
+/// `silence-alert` with sorted records, against the same without sorting. Each record waits in the state, also if the input is in order.
+pub(super) fn sorted(setting: &Setting<'_>) {
+    let loaded = Loaded::new(setting);
+    loaded.broker.module("silence-alert", levada_examples::example("silence-alert").expect("an example").wasm);
+    let unsorted = json!({
+        "timestamp": { "json": "/time" },
+        "group_by": { "json": "/customer" },
+        "stateful": { "module": "silence-alert", "config": { "after_ms": SILENCE_MS } },
+    });
+    let [short, long] = [SHORT_GRACE_MS, LONG_GRACE_MS].map(|grace_ms| {
+        let mut document = unsorted.clone();
+        document["stateful"]["sorted"] = json!(true);
+        document["stateful"]["grace_ms"] = json!(grace_ms);
+        document
+    });
+    let [unsorted, short, long] = loaded.measure([
+        Workload::new("silence-alert", unsorted, alerts),
+        Workload::new("sorted, 2,000 records wait", short, |values| {
+            alerts(orders::before_last(values, SHORT_GRACE_MS))
+        }),
+        Workload::new("sorted, 60,000 records wait", long, |values| alerts(orders::before_last(values, LONG_GRACE_MS))),
+    ]);
+    print_ratio("sorted to unsorted", &short, &unsorted);
+    print_ratio("sorted to unsorted, with a long grace", &long, &unsorted);
 }
 
 /// Modules in the languages that have an interpreter, against the template of a transform in the same language.

@@ -140,6 +140,7 @@ fn read_query(mut params: Params) -> Result<StateQuery, Problem> {
         after: after.map(|Cursor(key, window)| (key, window)),
         largest_first: largest_first.unwrap_or(false),
         limit,
+        bytes_max: None,
     };
     params.finish()?;
     Ok(query)

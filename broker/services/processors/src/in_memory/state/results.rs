@@ -13,7 +13,7 @@ use crate::in_memory::tally::{Cause, Subject, Tally};
 use crate::in_memory::types::RunError;
 use crate::kinds::properties::FailingUnit;
 use crate::operator::OperatorPlan;
-use crate::operator::emitted::complete_record;
+use crate::operator::emitted::{complete_record, handled_inputs};
 use crate::steps::keys::ONE_GROUP;
 use crate::steps::outcome::Rejection;
 use crate::tasks::operator::output::describe_failed;
@@ -56,12 +56,16 @@ impl State {
             outcome.pairs.iter().map(|pair| pair.record.map_or(last, |index| self.merged.origins[first + index].0));
         causes.extend(places.map(Cause::of_record));
         let mut emitted = SectionWriter::default();
+        let handled = handled_inputs(outcome.handled.clone());
+        let inputs = handled.as_deref().unwrap_or(&self.merged.outputs[first..]);
         for (index, emission) in (0..).zip(&outcome.emitted) {
-            let (timestamp, record) = complete_record(emission, &self.merged.outputs[first..]);
+            let (timestamp, record) = complete_record(emission, inputs);
             emitted.push(Offset(index), timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
             let subject =
                 if emission.input.is_some() { Subject::Record } else { Subject::Timer(Arc::from(&*emission.key)) };
-            causes.push(Cause { place: last, subject, output: emission.output });
+            let waited = emission.input.and_then(|input| outcome.handled.get(input));
+            let place = waited.map_or(last, |record| tally.place_of(record));
+            causes.push(Cause { place, subject, output: emission.output });
         }
         if !outcome.emitted.is_empty() {
             sections.push(emitted.finish(calls.topic.clone(), calls.partition));
@@ -69,6 +73,10 @@ impl State {
         for mut section in sections {
             section.base_offset = section.base_offset.advance(first_cause);
             batch.sections.push(section);
+        }
+        if let Some((record, error)) = outcome.failed_record.as_deref() {
+            let rejection = rejection(&self.operator_plan, error, error.to_string());
+            tally.reject_of_key(tally.place_of(record), Some(&record.group), None, &rejection)?;
         }
         for (row, error) in &outcome.failed {
             let unit = self.operator_plan.properties.failing_unit;

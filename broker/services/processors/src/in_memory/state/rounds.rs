@@ -55,13 +55,18 @@ impl State {
 
     fn end_round(&mut self, now: Timestamp) {
         let finishes = self.is_bounded();
-        if let Some(ReleasedTime { limit, is_last }) = self.clock.end_stage_round() {
+        if let Some(ReleasedTime { limit, is_last, .. }) = self.clock.end_stage_round() {
             for operator in self.operators.values_mut() {
                 operator.release_time(limit);
                 if is_last {
                     operator.forget_held_time();
                 }
             }
+        }
+        if self.operator_plan.shares_time()
+            && let Some(shared) = self.operators.values().filter_map(|operator| operator.stream_time()).max()
+        {
+            self.operators.values_mut().for_each(|operator| operator.advance_to(shared));
         }
         if let RunMode::DryRun { until: Some(until), .. } = self.mode {
             self.operators.values_mut().for_each(|operator| operator.advance_to(until));

@@ -1,9 +1,10 @@
-//! How the stream time of an operator task advances without records: after `idle_ms`, or with the wall clock. Behind a regroup task,
-//! both follow its time records.
+//! How the stream time of an operator task advances without records: by a release, after `idle_ms`, or with the wall clock. Behind a
+//! regroup task, the last two follow its time records.
 
 use std::time::Duration;
 
 use levada_model::Timestamp;
+use levada_streams::ReleasedTime;
 
 use super::OperatorTask;
 use crate::operator::idle_wait;
@@ -21,6 +22,18 @@ const TIMER_WAIT_MS_MIN: i64 = 10;
 const TIMER_WAIT_MS_MAX: i64 = 1_000;
 
 impl OperatorTask {
+    /// Applies a release of the regroup task.
+    pub(super) async fn follow_release(&self, released: ReleasedTime, now: Timestamp) {
+        let operator = &mut self.state().await.operator;
+        operator.release_time(released.limit);
+        if let Some(shared) = released.shared {
+            operator.share_time(shared, now);
+        }
+        if released.is_last {
+            operator.forget_held_time();
+        }
+    }
+
     /// Comes before each turn. With the wall clock, stream time jumps to the present if the task has read all stored records.
     pub(super) async fn follow_wall_clock(&mut self, task: &Task, processors: &Processors) -> Result<(), Halt> {
         let Some(clock) = &mut self.wall_clock else { return Ok(()) };

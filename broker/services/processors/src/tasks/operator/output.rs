@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use levada_engine::{Origins, ProduceRecord, RecordLocation, Topic, TopicState};
-use levada_extension::{GroupWindow, LogLevel, TopicPartition};
+use levada_extension::{GroupWindow, LogLevel, ModuleCallError, TopicPartition};
 use levada_metadata::{Guarantee, SinkKey, StateLayout};
 use levada_model::{Header, PartitionIndex, Record, Timestamp, dead_letter, limits, span_text};
 use levada_streams::{Calls, GroupKey, LateRecord, Outcome, Row, sink_records};
@@ -14,6 +14,7 @@ use levada_streams::{Calls, GroupKey, LateRecord, Outcome, Row, sink_records};
 use super::result_output::ResultOutput;
 use crate::kinds::properties::FailingUnit;
 use crate::operator::OperatorPlan;
+use crate::operator::emitted::handled_inputs;
 use crate::registry::processors::Processors;
 use crate::steps::counts::Counts;
 use crate::steps::findings::excerpt;
@@ -41,6 +42,8 @@ const PORTION_ROWS_MAX: usize = 2_500;
 /// The outcome of one call of the operator, as records.
 pub(super) struct OperatorOutput {
     pub(crate) outcome: Outcome,
+    /// The records that the emissions refer to, if these are not those of the batch.
+    pub(super) handled: Option<Vec<Output>>,
     /// None for the results of SQL.
     sink: Option<SinkRows>,
     /// One for each late record, if the document names a topic for them.
@@ -115,9 +118,10 @@ impl OperatorOutput {
         operator_plan: &OperatorPlan,
         calls: Calls<'_>,
         outputs: &[Output],
-        outcome: Outcome,
+        mut outcome: Outcome,
     ) -> Self {
         let now = calls.moment.time;
+        let handled = handled_inputs(std::mem::take(&mut outcome.handled));
         for late in outcome.late.iter().take(LATE_LINES_MAX) {
             plan.log(LogLevel::Warn, &describe_late(&outputs[late.index], late, calls));
         }
@@ -135,6 +139,7 @@ impl OperatorOutput {
         Self {
             sink: (!operator_plan.has_result_steps())
                 .then(|| SinkRows::new(&outcome.rows, &plan.sink.state(), operator_plan.spec.sink_key, now)),
+            handled,
             late: late.collect(),
             failing_unit: operator_plan.properties.failing_unit,
             unused: operator_plan.count_unused(outputs, &outcome, &|output| source_location(output, calls)),
@@ -152,7 +157,7 @@ impl OperatorOutput {
         results: Option<ResultOutput>,
     ) -> Result<(), Halt> {
         let plan = task.plan.clone();
-        let Self { outcome, sink, late, unused, failing_unit } = self;
+        let Self { outcome, sink, late, unused, failing_unit, .. } = self;
         let rows = &outcome.rows;
         let (locations, late): (Vec<_>, Vec<_>) = late.into_iter().unzip();
         let partitions = sink.as_ref().map_or(&[][..], |sink| &sink.partitions);
@@ -169,9 +174,11 @@ impl OperatorOutput {
         if let Some(results) = results {
             results.store(task, processors, change_log, &outcome).await?;
         }
+        if let Some((record, error)) = outcome.failed_record.as_deref() {
+            task.reject_waiting(processors, record, &last_rejection(&plan, error)).await?;
+        }
         for (row, error) in &outcome.failed {
-            let module = plan.spec.aggregator().map(|(module, _)| module.clone());
-            let rejection = Rejection { module, attempts: plan.spec.on_error.attempts, ..Rejection::new(error) };
+            let rejection = last_rejection(&plan, error);
             match failing_unit {
                 FailingUnit::Window => failed_windows.reject(task, processors, row, rejection).await?,
                 FailingUnit::Timer => {
@@ -237,6 +244,12 @@ impl Task {
         }
         self.session.add_partitions(processors, &Vec::from_iter(partitions)).await
     }
+}
+
+/// The failure of the operator after all attempts.
+fn last_rejection(plan: &Plan, error: &ModuleCallError) -> Rejection {
+    let module = plan.spec.aggregator().map(|(module, _)| module.clone());
+    Rejection { module, attempts: plan.spec.on_error.attempts, ..Rejection::new(error) }
 }
 
 /// Names the window or the timer that has failed, for a message.
@@ -336,10 +349,14 @@ fn late_windows(late: &LateRecord) -> String {
 fn describe_late(output: &Output, late: &LateRecord, calls: Calls<'_>) -> String {
     let (topic, partition, offset) = source_location(output, calls);
     let time = output.timestamp.0;
+    let effect = if late.windows.is_empty() {
+        "the module gets it unsorted".to_owned()
+    } else {
+        format!("the windows {} are closed", late_windows(late))
+    };
     format!(
         "the record at offset {offset} of {topic} partition {partition} is late: its time {time} is {} before the stream \
-         time, and the windows {} are closed",
+         time, and {effect}",
         span_text(late.stream_time.0.abs_diff(time)),
-        late_windows(late),
     )
 }

@@ -37,6 +37,9 @@ impl RegroupTask {
             processed: sources.iter().filter_map(|source| source.position.stream_time).max(),
         };
         self.clock.begin_hold(start, Instant::now());
+        if self.operator_plan.shares_time() {
+            self.clock.share_time(sources.iter().filter_map(|source| source.position.shared_time).max());
+        }
         let since = Timestamp(processors.engine.now().0 - HOLD.as_millis() as i64);
         if start.has_history && sources.iter().all(|source| is_silent_since(source, since)) {
             self.clock.skip_start();
@@ -114,15 +117,22 @@ impl RegroupTask {
             let now = processors.engine.now();
             task.refresh_sources().await?;
             if task.sources.iter().all(Source::is_at_end) {
-                let silent = (0..self.layout.task_count)
-                    .map(PartitionIndex)
-                    .filter(|index| !self.written.contains(index) && !self.clock.holds(*index));
+                let silent = (0..self.layout.task_count).map(PartitionIndex).filter(|index| self.is_silent(*index));
                 let records = silent.map(|index| (index, vec![(now, Record::default())])).collect();
                 self.written.clear();
                 append(&self.groups, task, processors, records).await?;
             }
         }
         Ok(Some(self.time_records_at.saturating_duration_since(Instant::now())))
+    }
+
+    /// Whether the stream time of an operator task has had no record since the last time records, and waits for no release.
+    fn is_silent(&self, task: PartitionIndex) -> bool {
+        if self.operator_plan.shares_time() {
+            self.written.is_empty() && !self.clock.holds_any()
+        } else {
+            !self.written.contains(&task) && !self.clock.holds(task)
+        }
     }
 }
 

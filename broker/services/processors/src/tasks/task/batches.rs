@@ -333,7 +333,7 @@ impl Task {
         FailedRecord { topic, partition, offset: source.position.next, record: None }
     }
 
-    /// A record as its source has it. A regrouped record that is deleted there is returned as it was after the steps.
+    /// A record of a batch as its source has it.
     async fn record_at(&self, engine: &EngineHandle, batch: &Batch, offset: Offset) -> Result<FailedRecord, Halt> {
         let output = batch.outputs.get(batch.index_of(offset)).filter(|output| output.offset == offset);
         let Some((output, (location, stored_at))) = output.and_then(|output| Some((output, output.origin()?))) else {
@@ -343,6 +343,17 @@ impl Task {
                 ..self.at_position(batch.source)
             });
         };
+        self.source_record(engine, location, stored_at, output.as_stored()).await
+    }
+
+    /// Reads a record of a source again. If it is deleted there, the result has `copy`, which is the record after the steps.
+    pub(crate) async fn source_record(
+        &self,
+        engine: &EngineHandle,
+        location: RecordLocation,
+        stored_at: Timestamp,
+        copy: &Record,
+    ) -> Result<FailedRecord, Halt> {
         let original = match read_record(engine, self.plan.user.who(), &location).await {
             // The store still has the bytes that a dead letter needs.
             Err(FetchError::Store(error)) if matches!(self.plan.spec.on_error.then, Then::DeadLetter(_)) => {
@@ -351,7 +362,7 @@ impl Task {
             read => read.ok().flatten().filter(|(time, _)| *time == stored_at),
         };
         let (topic, partition, offset) = location;
-        let record = original.or_else(|| Some((stored_at, output.as_stored().clone())));
+        let record = original.or_else(|| Some((stored_at, copy.clone())));
         Ok(FailedRecord { topic, partition, offset, record })
     }
 }

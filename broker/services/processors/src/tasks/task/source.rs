@@ -195,6 +195,7 @@ impl Source {
         processors.counters.skipped.add(new.skipped);
         processors.counters.errors.add(new.errors);
         processors.counters.late.add(new.dropped_late);
+        processors.counters.unsorted.add(new.unsorted);
         processors.engine.count_dead_letters(new.dead_letters);
         self.committed = self.position;
         let mut report = self.progress.lock();
@@ -228,8 +229,11 @@ impl Batch {
         let releases = &self.judged.releases;
         let first = self.offset_of(self.index_of(position));
         let before = within(releases, &(position..first), |(offset, _)| *offset).iter().map(|(_, released)| *released);
-        let before =
-            before.reduce(|a, b| ReleasedTime { limit: a.limit.max(b.limit), is_last: a.is_last || b.is_last });
+        let before = before.reduce(|a, b| ReleasedTime {
+            limit: a.limit.max(b.limit),
+            is_last: a.is_last || b.is_last,
+            shared: a.shared.max(b.shared),
+        });
         (before, releases.iter().map(|(offset, _)| *offset).find(|offset| *offset > first))
     }
 }

@@ -129,6 +129,33 @@ fn keys(tried: &ProcessorDryRun) -> Vec<String> {
 }
 
 #[tokio::test]
+async fn a_sorted_run_names_the_record_of_each_row_and_failure_and_warns_of_waiting_and_late_records() {
+    let engine = history("x@5 x@3 x@2=0 x@20 x@4", "x@3=2").await;
+    let spec = reminder(json!({"sorted": true, "grace_ms": 10}));
+    let tried = try_all(&engine, spec.clone(), None).await;
+    assert_eq!(rows(&tried), ["out:x@3=1", "out:x@3=2", "out:x@5=1", "out:x@4=1"]);
+    assert_eq!(Vec::from_iter(tried.rows.iter().map(|row| row.offset.0)), [1, 0, 0, 4]);
+    assert_eq!(Vec::from_iter(tried.failed.iter().map(|it| (it.topic.as_str(), it.offset))), [("a", 2)]);
+    let warning = tried.warning.expect("a warning");
+    assert!(warning.contains("wait to be sorted: 1;") && warning.contains("1 record beyond the grace"), "{warning}");
+    assert_eq!(rows(&try_all(&engine, spec, Some(31)).await)[4..], ["out:x@20=1"]);
+}
+
+#[tokio::test]
+async fn shared_time_fires_the_timers_of_all_tasks() {
+    let engine = history("", "").await;
+    create(&engine, "wide", 8, &[("retention.ms", json!(-1))]).await;
+    produce(&engine, "wide", "p@1 q@1 r@1 s@1 z@20".split(' ').map(event).collect()).await;
+    for shared_time in [false, true] {
+        let outputs = json!({"reminders": {"topic": "due"}});
+        let stateful = json!({"module": "m", "config": {"after": 10}, "shared_time": shared_time, "outputs": outputs});
+        let tried =
+            try_all(&engine, parsed(&json!({"sources": [{"topic": "wide"}], "stateful": stateful})), None).await;
+        assert_eq!(tried.rows.len() == 5 + 4, shared_time, "{:?}", rows(&tried));
+    }
+}
+
+#[tokio::test]
 async fn sources_are_merged_by_time_and_until_fires_the_timers_that_are_left() {
     let engine = history("x@1 y@30", "x@5 z@32").await;
     let spec = reminder(json!({"config": {"after": 10}, "ttl_ms": 100}));

@@ -1,9 +1,11 @@
-//! Stateful modules: their records, their state, and changes. Not here: their clocks (`clocks`), and what fails (`errors`).
+//! Stateful modules: their records, their state, and changes. Not here: their clocks (`clocks`), what fails (`errors`), and
+//! sorting, shared time and large states (`options`).
 //!
 //! The modules are functions that return the JSON of the contract. All tests run in simulated time.
 
 mod clocks;
 mod errors;
+mod options;
 
 use bytes::Bytes;
 use levada_engine::ModuleError;
@@ -93,6 +95,9 @@ fn scripted() -> StatefulSpec {
         config: "{}".to_owned(),
         clock: Clock::Event,
         grace_ms: 0,
+        sorted: false,
+        shared_time: false,
+        state_bytes_max: None,
         ttl_ms: None,
         outputs: vec![("side".to_owned(), name("late"))],
     }

@@ -51,6 +51,7 @@ async fn each_invalid_field_is_named_with_its_rule() {
         (json!({"module": "sum"}), "/stateful/module", "stateful"),
         (json!({"config": {"refuse": true}}), "/stateful/config", ""),
         (json!({"ttl_ms": 0}), "/stateful/ttl_ms", "expected 1 to"),
+        (json!({"state_bytes_max": (1 << 20) + 1}), "/stateful/state_bytes_max", "expected 1 to 1048576"),
         (json!({"outputs": outputs}), "/stateful/outputs", "at most 8"),
         (json!({"outputs": {"o": {"topic": "none"}}}), "/stateful/outputs/o/topic", "there is no topic none"),
         (json!({"outputs": {"o": {"topic": "in"}}}), "/stateful/outputs/o/topic", "also a source"),

@@ -1,0 +1,68 @@
+//! The attempts for what fails in an operator and is no record of the current batch: a window, a timer, or a record that has waited to
+//! be sorted. Not here: the dead letters of windows and timers (`output`).
+
+use levada_metadata::Then;
+use levada_streams::{Outcome, WaitingRecord};
+
+use super::OperatorTask;
+use super::output::describe_failed;
+use crate::operator::emitted::location_of;
+use crate::registry::processors::Processors;
+use crate::steps::outcome::Rejection;
+use crate::task_error::Halt;
+use crate::tasks::task::Task;
+use crate::types::ProcessorWaiting;
+
+impl OperatorTask {
+    /// Reverts the last call of the operator if its failure gets another attempt, and returns for what the task then waits.
+    ///
+    /// # Errors
+    /// If the failure pauses the processor. The call is reverted too.
+    pub(super) async fn retry_failure(
+        &mut self,
+        task: &Task,
+        outcome: &Outcome,
+    ) -> Result<Option<ProcessorWaiting>, Halt> {
+        let Some(reason) = self.describe_failure(outcome) else { return Ok(None) };
+        let on_error = &task.plan.spec.on_error;
+        self.attempts += 1;
+        let retries = self.attempts < on_error.attempts;
+        if !retries && on_error.then != Then::Pause {
+            return Ok(None);
+        }
+        self.state().await.operator.undo();
+        if retries {
+            Ok(Some(ProcessorWaiting { reason, offset: None, attempts: Some(self.attempts) }))
+        } else {
+            Err(Halt::failed(reason))
+        }
+    }
+
+    fn describe_failure(&self, outcome: &Outcome) -> Option<String> {
+        if let Some((record, error)) = outcome.failed_record.as_deref() {
+            return Some(format!("{} failed: {error}", describe_record(record)));
+        }
+        let (row, error) = outcome.failed.iter().find(|(row, _)| !self.failed_windows.contains(row))?;
+        Some(format!("{} failed: {error}", describe_failed(self.operator_plan.properties.failing_unit, row)))
+    }
+}
+
+impl Task {
+    /// Counts a record that has failed after its wait, and applies the document's rule.
+    pub(super) async fn reject_waiting(
+        &mut self,
+        processors: &Processors,
+        waited: &WaitingRecord,
+        rejection: &Rejection,
+    ) -> Result<(), Halt> {
+        let copy = waited.stored.as_deref().unwrap_or(&waited.record);
+        let failed = self.source_record(&processors.engine, location_of(waited), waited.stored_at, copy).await?;
+        self.count_error(0, &describe_record(waited), rejection);
+        self.apply_rule(processors, 0, &failed, rejection).await.map_err(|halt| halt.with_record(failed))
+    }
+}
+
+fn describe_record(record: &WaitingRecord) -> String {
+    let place = record.place();
+    format!("the record at offset {} of {} partition {}", place.offset, place.topic, place.partition)
+}
