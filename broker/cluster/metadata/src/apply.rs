@@ -186,6 +186,9 @@ impl Image {
         if let Some(state) = self.states.get_mut(name).filter(|state| state.is_empty && !paused) {
             Arc::make_mut(state).is_empty = false;
         }
+        if !paused {
+            self.forget_empty_rules(name);
+        }
         Ok(Applied::Done)
     }
 

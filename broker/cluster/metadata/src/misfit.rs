@@ -24,6 +24,8 @@ pub enum Misfit {
     LacksRows(TopicName),
     /// This sink had no tier.
     EmptySink(TopicName),
+    /// This rules topic had no tier. Unlike the others, this misfit ends when the processor is resumed.
+    EmptyRules(TopicName),
     /// This source begins after its position.
     MissesRecords(TopicName),
     /// This source ends before its position.
@@ -50,6 +52,12 @@ impl Display for Misfit {
                 write!(f, "{topic} was behind in the backup, and may lack rows that are not written again")
             }
             Self::EmptySink(sink) => write!(f, "{sink} had no tier, and lacks all rows from before the restore"),
+            Self::EmptyRules(topic) => {
+                write!(
+                    f,
+                    "{topic} had no tier, and has lost its rules: write them again before you resume the processor"
+                )
+            }
             Self::MissesRecords(source) => {
                 write!(f, "it had not read {source} to the end, and the backup lacks any records that were there")
             }
@@ -79,12 +87,20 @@ impl Image {
         is_new
     }
 
+    /// Forgets that a processor has lost its rules. The operator who resumes it has written them again, or wants none.
+    pub(crate) fn forget_empty_rules(&mut self, name: &ProcessorName) {
+        if let Some(misfits) = self.misfits.get_mut(name) {
+            Arc::make_mut(misfits).retain(|misfit| !matches!(misfit, Misfit::EmptyRules(_)));
+        }
+    }
+
     /// Notes a misfit of all processors that the wrong results of these ones reach.
     pub fn spread_misfits<'a>(&mut self, names: impl Iterator<Item = &'a ProcessorName>) {
         let processors = self.processors.clone();
         // A reader that has the rows of an empty sink in its state is right.
-        let is_wrong =
-            |name: &&ProcessorName| self.misfits_of(name).iter().any(|it| !matches!(it, Misfit::EmptySink(_)));
+        let is_wrong = |name: &&ProcessorName| {
+            self.misfits_of(name).iter().any(|it| !matches!(it, Misfit::EmptySink(_) | Misfit::EmptyRules(_)))
+        };
         let mut wrong: Vec<_> = names.filter(is_wrong).flat_map(|name| processors[name].spec.sinks()).collect();
         while let Some(sink) = wrong.pop() {
             for (name, reader) in processors.iter().filter(|(_, it)| it.spec.sources.iter().any(|it| it.topic == *sink))
@@ -134,6 +150,9 @@ impl Image {
             return discarded?.is_empty.then(|| format!("{cause}: {effect}"));
         }
         let effects = Vec::from_iter(misfits.iter().map(Misfit::to_string)).join("; also, ");
+        if misfits.iter().all(|misfit| matches!(misfit, Misfit::EmptyRules(_))) {
+            return Some(format!("{cause}: {effects}"));
+        }
         Some(format!("{cause}: {effects}. {}", self.remedy(stages.last()?, &misfits)?))
     }
 

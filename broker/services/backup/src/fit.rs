@@ -85,6 +85,14 @@ impl Fit<'_> {
                 }
             }
         }
+        for rules in spec.rules_topics() {
+            if let Some(topic) = image.topics.get(rules)
+                && !image.has_tier(topic.id)
+                && topic.rows().any(|(partition, _)| !self.marked(topic, partition).is_empty())
+            {
+                misfits.insert(Misfit::EmptyRules(rules.clone()));
+            }
+        }
         for output in spec.outputs().into_iter().filter(|output| !output.is_internal()) {
             let Some(topic) = image.topics.get(&output) else { continue };
             for (partition, _) in topic.rows() {
@@ -106,7 +114,10 @@ impl Fit<'_> {
     pub(crate) fn behind_processors(self) -> Vec<ProcessorName> {
         let is_behind = |name: &&ProcessorName| {
             self.loses_state(name)
-                || self.misfits(name).iter().any(|it| !matches!(it, Misfit::EmptySink(_) | Misfit::MissesRecords(_)))
+                || self
+                    .misfits(name)
+                    .iter()
+                    .any(|it| !matches!(it, Misfit::EmptySink(_) | Misfit::EmptyRules(_) | Misfit::MissesRecords(_)))
         };
         self.backup.image.processors.keys().filter(is_behind).cloned().collect()
     }

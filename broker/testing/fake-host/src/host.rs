@@ -193,7 +193,13 @@ impl Version {
             return Err(ModuleConfigError::Stopped { cause: StopCause::Trap, reason: "it did not start".to_owned() });
         }
         let has_refused_member = self.document["refuses"].as_str().is_some_and(|name| config.get(name).is_some());
-        if config["refuse"] == json!(true) || self.document["refuses"] == json!(true) || has_refused_member {
+        let has_refused_rule =
+            self.document["refuses_rule"].as_str().is_some_and(|key| config["rules"].get(key).is_some());
+        if config["refuse"] == json!(true)
+            || self.document["refuses"] == json!(true)
+            || has_refused_member
+            || has_refused_rule
+        {
             return Err(ModuleConfigError::Refused { reason: "the test asked for it".to_owned() });
         }
         let host = self.host.clone();

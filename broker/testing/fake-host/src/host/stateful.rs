@@ -54,7 +54,8 @@ pub fn stateful_fn(
 }
 
 /// A stateful module that counts the records of each key, and writes `KEY=COUNT` for each. 10 ms after the key's last record, a
-/// timer writes the same to the first output. A record adds the config's `step`, or 1; it fails if its value is the config's `fails_on`.
+/// timer writes the same to the first output. A record adds the `step` of the config or of the rules, or 1. It fails if its value is the
+/// config's `fails_on`.
 #[must_use]
 pub fn stateful_counter(more: Value) -> Bytes {
     stateful_fn(more, |config, event| {
@@ -65,7 +66,7 @@ pub fn stateful_counter(more: Value) -> Bytes {
             if config["fails_on"].as_str().is_some_and(|text| record.value == Some(text.as_bytes())) {
                 return Err(stopped(StopCause::Trap, "it trapped"));
             }
-            count += config["step"].as_u64().unwrap_or(1);
+            count += config["step"].as_u64().or(config["rules"]["step"].as_u64()).unwrap_or(1);
             reaction.state = Update::Set(count.to_string().into());
             reaction.timer = Update::Set(Timestamp(event.time.0 + 10));
             output = None;

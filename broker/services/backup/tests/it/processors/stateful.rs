@@ -49,6 +49,36 @@ fn states_timers_and_outputs_continue_where_the_backup_was_made() {
 }
 
 #[test]
+fn rules_come_back_with_their_tier_and_are_named_without_one_until_the_processor_is_resumed() {
+    for has_tier in [true, false] {
+        on_site(1, async move |site| {
+            let node = site.node(1);
+            create(&node, "in", 1, &[]).await;
+            create(&node, "out", 1, &[]).await;
+            let settings = [("cleanup.policy", json!("compact")), ("remote.storage.enable", json!(has_tier))];
+            create(&node, "rules", 1, &settings).await;
+            modules::put(&node, "m", stateful_counter(json!({}))).await;
+            offsets(&produce(&node, "rules", vec![record("step", "5")]).await);
+            put(&node, parsed(&json!({"stateful": {"module": "m", "rules_topic": "rules"}}))).await;
+            pass(3 * SECOND).await;
+            assert!(site.back_up().await.behind_processors.is_empty());
+
+            let (new, report) = site.restore().await;
+            assert_eq!(
+                unfit(&report, "out").ends_with("write them again before you resume the processor"),
+                !has_tier,
+                "{report}"
+            );
+            let node = new.node(1);
+            resume_all(&node).await;
+            write(&node, &[("a", 1)]).await;
+            assert_eq!(warning(&node, "out").await, None);
+            assert_eq!(texts(&node, "out").await, [if has_tier { "a=5" } else { "a=1" }]);
+        });
+    }
+}
+
+#[test]
 fn an_output_without_a_tier_is_named_with_all_topics_to_empty() {
     on_site(1, async |site| {
         start(&site.node(1), false).await;
