@@ -7,13 +7,13 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use levada_api::{Processor, ProcessorDocument, ProcessorDryRun, ProcessorTask, ResetProcessor};
+use levada_api::{Processor, ProcessorDocument, ProcessorDryRun, ProcessorStep, ProcessorTask, ResetProcessor};
 use levada_client::Client;
-use serde_json::json;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 
 use crate::failure::Usage;
-use crate::input::{parse_json, position, read_text, time};
+use crate::input::{json_argument, parse_json, position, read_text, time};
 use crate::output::{self, Printer, note, one_line, quoted_lines, table, time_text};
 
 #[derive(Debug, Subcommand)]
@@ -57,7 +57,7 @@ pub(crate) struct Put {
     /// File with the definition as JSON, e.g. `{"sources":[{"topic":"orders"}],"sink":{"topic":"large-orders"},"steps":[]}`. `-` is
     /// standard input.
     file: PathBuf,
-    /// First create those of its sources, its sink and its outputs that do not exist, each with one partition.
+    /// First create those of its sources, its sink, its outputs and its rules topics that do not exist, each with one partition.
     #[arg(long)]
     create_topics: bool,
 }
@@ -82,6 +82,10 @@ pub(crate) struct DryRun {
     /// Show only the rows that differ from those of the definition in this file.
     #[arg(long, value_name = "FILE", conflicts_with = "compare_with")]
     compare_with_file: Option<PathBuf>,
+    /// Show only the rows that these changes of the rules would alter, as JSON or `@FILE`: `{"TOPIC":{"KEY":VALUE,"OLD":null}}`.
+    /// `-` is the row with today's rules, `+` the new one.
+    #[arg(long, value_name = "JSON", conflicts_with_all = ["compare_with", "compare_with_file"], value_parser = json_argument::<Box<RawValue>>)]
+    rules: Option<Box<RawValue>>,
 }
 
 #[derive(Debug, Args)]
@@ -191,26 +195,48 @@ fn with_options(definition: &str, compare_with: Option<&str>, command: &DryRun) 
     text.extend(command.max.map(|max| format!(",\"max_records\":{max}")));
     text.extend(command.until.map(|until| format!(",\"until\":{until}")));
     text.extend(compare_with.map(|other| format!(",\"compare_with\":{other}")));
+    text.extend(command.rules.iter().map(|rules| format!(",\"rules\":{rules}")));
     text.extend((!fields.trim().is_empty()).then(|| format!(",{fields}")));
     text.push('}');
     Ok(text)
 }
 
-/// The topics that must exist before a document can run. The broker creates those for dead letters.
-pub(crate) fn topics_of(document: &ProcessorDocument) -> BTreeSet<&String> {
+/// The topics that must exist before a document can run, each with the settings that it needs. The broker creates the topics for
+/// dead letters.
+pub(crate) fn topics_of(document: &ProcessorDocument) -> BTreeMap<&String, BTreeMap<String, Value>> {
     let mut topics: BTreeSet<_> = document.sources.iter().map(|source| &source.topic).collect();
     topics.insert(&document.sink.topic);
     topics.extend(document.late.iter().map(|late| &late.topic));
     topics.extend(document.stateful.iter().flat_map(|part| part.outputs.values()).map(|output| &output.topic));
-    topics
+    let compacted = BTreeMap::from([("cleanup.policy".to_owned(), json!("compact"))]);
+    let mut settings: BTreeMap<_, _> = topics.into_iter().map(|topic| (topic, BTreeMap::new())).collect();
+    settings.extend(rules_topics_of(document).into_iter().map(|topic| (topic, compacted.clone())));
+    settings
+}
+
+/// The topics with the rules of a document's modules.
+pub(crate) fn rules_topics_of(document: &ProcessorDocument) -> BTreeSet<&String> {
+    let mut lists = vec![&document.steps];
+    lists.extend(document.inputs.iter().map(|input| &input.steps));
+    lists.extend(document.after.iter().map(|after| &after.steps));
+    for side in document.join.iter().flat_map(|join| [&join.left, &join.right]) {
+        lists.extend(side.inputs.iter().map(|input| &input.steps).chain([&side.steps]));
+    }
+    let of_steps = lists.into_iter().flatten().filter_map(|step| match step {
+        ProcessorStep::Transform(step) => step.rules_topic.as_ref(),
+        _ => None,
+    });
+    of_steps.chain(document.stateful.iter().flat_map(|part| &part.rules_topic)).collect()
 }
 
 async fn create_missing_topics(client: &Client, text: &str) -> anyhow::Result<()> {
     // The broker says best what is wrong with a document.
     let Ok(document) = serde_json::from_str(text) else { return Ok(()) };
     let existing: BTreeSet<_> = client.topics().await?.into_iter().map(|topic| topic.name).collect();
-    for topic in topics_of(&document).into_iter().filter(|topic| !existing.contains(*topic)) {
-        client.create_topic(topic, 1, BTreeMap::new()).await?;
+    let mut missing = topics_of(&document);
+    missing.retain(|topic, _| !existing.contains(*topic));
+    for (topic, settings) in missing {
+        client.create_topic(topic, 1, settings).await?;
         note(format!("created topic {topic}"));
     }
     Ok(())

@@ -9,7 +9,8 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use clap::Args;
 use levada_api::{
-    DryRunFault, DryRunMember, DryRunModule, DryRunOutput, DryRunTopic, ModuleDryRun, VerdictWord, WorldWord,
+    DryRunFault, DryRunMember, DryRunModule, DryRunOutput, DryRunTopic, ModuleDryRun, RulesByTopic, VerdictWord,
+    WorldWord,
 };
 use levada_client::Client;
 use levada_node::{NodeOptions, ServerOptions};
@@ -56,6 +57,9 @@ pub(crate) struct Test {
     /// After the last record, move stream time to a date, or to milliseconds since 1970. Timers fire, and windows close.
     #[arg(long, value_name = "TIME", requires = "processor", value_parser = time)]
     until: Option<u64>,
+    /// The records of the processor's rules topics, as JSON or `@FILE`: `{"TOPIC":{"KEY":VALUE}}`. [default: no rules]
+    #[arg(long, value_name = "JSON", requires = "processor", value_parser = json_argument::<RulesByTopic>)]
+    rules: Option<RulesByTopic>,
     /// The `.wasm` file of another module that the processor uses. Can be repeated.
     #[arg(long = "module", value_name = "NAME=FILE", requires = "processor", value_parser = with_processor::module_file)]
     others: Vec<(String, PathBuf)>,

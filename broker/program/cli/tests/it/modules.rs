@@ -1,5 +1,6 @@
 //! `levada module` and `levada processor` with the examples in Rust.
 
+mod rules;
 mod with_processor;
 
 use std::path::PathBuf;

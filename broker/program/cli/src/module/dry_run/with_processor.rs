@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, anyhow, bail};
 use levada_api::{ProcessorDocument, ProcessorDryRun, ProcessorSource, ProcessorStep, WorldWord, strict};
-use levada_client::{Client, ClientError, Producer, ProducerOptions};
+use levada_client::{Client, ClientError, NewRecord, NewValue, Producer, ProducerOptions};
 use levada_model::limits::{DRY_RUN_BYTES_MAX, DRY_RUN_RECORDS_MAX, JSON_INTEGER_MAX, MESSAGE_BYTES_CEILING};
 use serde::de::IgnoredAny;
 use serde_json::json;
@@ -18,7 +18,7 @@ use crate::failure::Usage;
 use crate::input::{LineRecord, RecordArgs, STDIN, parse_json, read_text};
 use crate::module::{read, upload};
 use crate::output::{Printer, dry_run, note};
-use crate::processor::topics_of;
+use crate::processor::{rules_topics_of, topics_of};
 
 /// The records of each source topic, in the order of the input.
 type Sources = BTreeMap<String, Vec<LineRecord>>;
@@ -44,9 +44,11 @@ pub(super) async fn test(command: &Test, path: &Path, printer: &mut Printer) -> 
         files.into_iter().map(|(name, file)| Ok((name, file, read(file)?))).collect::<anyhow::Result<_>>()?;
     let compared = command.compare.as_deref().map(read).transpose()?;
     let sources = read_sources(&command.input.records, &document.sources)?;
+    let rules = rule_records(command, &document)?;
     let report = in_temporary_broker(async |client| {
         create_topics(client, &document).await.with_context(|| path.display().to_string())?;
         store(client, &sources).await?;
+        store_rules(client, rules).await?;
         if let Some(wasm) = compared {
             let version =
                 upload(client, &name, wasm, true).await.context("cannot use the file of --compare")?.0.version;
@@ -213,8 +215,9 @@ async fn create_topics(client: &Client, document: &ProcessorDocument) -> Result<
         ("message.timestamp.after.max.ms".to_owned(), json!(JSON_INTEGER_MAX)),
         ("max.message.bytes".to_owned(), json!(MESSAGE_BYTES_CEILING)),
     ]);
-    for topic in topics_of(document) {
-        client.create_topic(topic, 1, config.clone()).await?;
+    for (topic, mut settings) in topics_of(document) {
+        settings.extend(config.clone());
+        client.create_topic(topic, 1, settings).await?;
     }
     Ok(())
 }
@@ -229,6 +232,39 @@ async fn store(client: &Client, sources: &Sources) -> anyhow::Result<()> {
         producer.close().await;
         for (line, delivery) in deliveries {
             delivery.result().await.with_context(|| format!("cannot store the record of line {line}"))?;
+        }
+    }
+    Ok(())
+}
+
+/// The records of `--rules`, by topic.
+fn rule_records<'a>(command: &'a Test, document: &ProcessorDocument) -> Result<Vec<(&'a str, Vec<NewRecord>)>, Usage> {
+    let known = rules_topics_of(document);
+    let mut all = Vec::new();
+    for (topic, rules) in command.rules.iter().flatten() {
+        if !known.contains(topic) {
+            return Err(Usage(format!("--rules names the topic {topic}, which is no rules_topic of the document")));
+        }
+        let records = rules.iter().map(|(key, value)| NewRecord {
+            key: Some(key.clone().into()),
+            value: value.clone().map_or(NewValue::Tombstone, NewValue::Json),
+            ..NewRecord::default()
+        });
+        all.push((topic.as_str(), records.collect()));
+    }
+    Ok(all)
+}
+
+async fn store_rules(client: &Client, rules: Vec<(&str, Vec<NewRecord>)>) -> anyhow::Result<()> {
+    for (topic, records) in rules {
+        let producer = Producer::new(client.clone(), topic, ProducerOptions::default());
+        let mut deliveries = Vec::with_capacity(records.len());
+        for record in records {
+            deliveries.push(producer.send(record).await);
+        }
+        producer.close().await;
+        for delivery in deliveries {
+            delivery.result().await.with_context(|| format!("cannot store a rule in {topic}"))?;
         }
     }
     Ok(())
