@@ -12,6 +12,7 @@ mod queue_topics;
 mod queues;
 mod quotas;
 mod registry;
+mod rules;
 mod table;
 mod tickets;
 mod trials;

@@ -8,6 +8,7 @@ mod life;
 mod moving;
 mod neighbours;
 mod once;
+mod rules;
 mod steps;
 mod time_limits;
 mod trials;
