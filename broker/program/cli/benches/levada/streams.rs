@@ -9,6 +9,7 @@
 pub(crate) mod cases;
 mod go;
 pub(crate) mod modules;
+mod rules;
 pub(crate) mod sql;
 mod sql_latency;
 mod state;
@@ -22,7 +23,7 @@ type Case = fn(&Setting<'_>);
 pub(crate) fn run() {
     let turns = number("LEVADA_BENCH_TURNS", 3);
     let records = number("LEVADA_BENCH_RECORDS", 1_000_000);
-    let all: [(&str, Case); 22] = [
+    let all: [(&str, Case); 23] = [
         ("filter", cases::filter),
         ("tumbling", cases::tumbling),
         ("hopping", cases::hopping),
@@ -37,6 +38,7 @@ pub(crate) fn run() {
         ("sorted", modules::sorted),
         ("scripts", modules::scripts),
         ("go", go::against_rust),
+        ("rules", rules::rules),
         ("sql-where", sql::select),
         ("sql-aggregate", sql::aggregate),
         ("sql-joins", sql::joins),
