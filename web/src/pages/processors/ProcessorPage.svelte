@@ -25,7 +25,7 @@
   import Topology from './Topology.svelte';
   import Editor from './editor/Editor.svelte';
   import { readProcessor } from './requests';
-  import { causesOf, nextStage, outputsOf, statusOf } from './stages';
+  import { causesOf, nextStage, rulesTopicsOf, outputsOf, statusOf } from './stages';
   import Windows from './windows/Windows.svelte';
 
   let { name }: { name: string } = $props();
@@ -51,6 +51,9 @@
           <span>{lag > 0 ? `lag ${formatCount(lag)}` : 'no lag'}</span>
           <span>{document.guarantee === 'at-least-once' ? 'at least once' : 'exactly once'}</span>
           <span>version {processor.version}</span>
+          {#each rulesTopicsOf(document) as topic (topic)}<span>
+              rules in <a class="link" href={href('topics', topic)}>{topic}</a>
+            </span>{/each}
           {#if session.login?.required}<Owner
               processor={name}
               owner={processor.owner}
@@ -72,6 +75,8 @@
                 >
                   Show the grants
                 </a>{/if}
+            {:else if failure.reason.startsWith('the rules in ')}
+              Write a new value or a tombstone for the rule. The processor needs no resume.
             {:else}
               Fix the module or the {processor.query ? 'query' : 'document'}, then resume.
             {/if}

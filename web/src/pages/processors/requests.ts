@@ -31,10 +31,21 @@ export function resetProcessor(processor: string, body: Schemas['ResetProcessor'
   return unwrap(api.POST('/v1/processors/{processor}/reset', { params: { path: { processor } }, body }));
 }
 
-export async function dryRunProcessor(processor: string, document: string, compare: boolean, until?: number) {
+/** What a dry run does besides running the document. `rules` is JSON; with it, the run is compared with today's rules. */
+export interface DryRunOptions {
+  compare: boolean;
+  until?: number;
+  rules?: string;
+}
+
+export async function dryRunProcessor(
+  processor: string,
+  document: string,
+  { compare, until, rules }: DryRunOptions,
+) {
   const limited = setAt(setAt(document, '/from', '"tail:1000"'), '/max_records', '10000');
-  const compared = setAt(limited, '/compare_with', compare ? '"active"' : undefined);
-  const request = setAt(compared, '/until', until?.toString());
+  const compared = setAt(limited, '/compare_with', compare && !rules ? '"active"' : undefined);
+  const request = setAt(setAt(compared, '/until', until?.toString()), '/rules', rules);
   const body = await unwrap(
     api.POST('/v1/processors/{processor}/dry-run', {
       params: { path: { processor } },

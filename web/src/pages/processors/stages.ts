@@ -69,6 +69,19 @@ export function outputsOf({ sink, stateful }: Document): End[] {
   return [{ topic: sink.topic }, ...named];
 }
 
+/** The topics with the rules of the modules, each once. */
+export function rulesTopicsOf({ steps, inputs, join, after, stateful }: Document): string[] {
+  const sides = join ? [join.left, join.right] : [];
+  const parts = [
+    ...(inputs ?? []),
+    ...sides.flatMap((side) => [...(side.inputs ?? []), side]),
+    { steps },
+    after,
+  ];
+  const modules = [...parts.flatMap((part) => part?.steps ?? []).map((step) => step.transform), stateful];
+  return [...new Set(modules.flatMap((module) => module?.rules_topic ?? []))];
+}
+
 /** From the sources to the sink. With a join they begin there, and `sidesOf` has what comes before. */
 export function stagesOf(processor: Pipeline): Stage[] {
   const { name, document, tasks } = processor;
@@ -274,6 +287,7 @@ function describeStateful(document: Document): string {
     clock === 'wall' ? 'wall clock' : 'event time',
     grace_ms && `grace ${formatDuration(grace_ms)}`,
     ttl_ms && `expiry ${formatDuration(ttl_ms)}`,
+    document.stateful?.rules_topic && `rules in ${document.stateful.rules_topic}`,
   ];
   return facts.filter(Boolean).join(', ');
 }
@@ -300,6 +314,8 @@ function describeStep(
   { transform, rekey, map, select, call }: Schemas['ProcessorStep'],
   text: string,
 ): Stage {
+  if (transform?.rules_topic)
+    return { ...describeModule(transform.module), note: `module, rules in ${transform.rules_topic}` };
   if (transform) return describeModule(transform.module);
   if (call) return { ...describeModule(call.module), note: `module, of ${call.arguments}` };
   if (select?.where && !select.columns) return { name: 'where', note: select.where };

@@ -1,4 +1,4 @@
-<!-- @component The rows of a dry run, or those that differ from the rows of the active document. -->
+<!-- @component The rows of a dry run, or those that differ from the rows of the active document or of today's rules. -->
 <script lang="ts">
   import type { Schemas } from '../../../api/client';
   import LogLines from '../../../components/LogLines.svelte';
@@ -11,7 +11,7 @@
   import KeyTable from '../KeyTable.svelte';
   import { causesOf } from '../stages';
 
-  let { run }: { run: Schemas['ProcessorDryRun'] } = $props();
+  let { run, triesRules = false }: { run: Schemas['ProcessorDryRun']; triesRules?: boolean } = $props();
 
   const PAGE_SIZE = 10;
   let page = $state(0);
@@ -47,7 +47,8 @@
       <table>
         <thead>
           <tr>
-            {#if run.differences}<th>Active document</th>{/if}<th>This document</th>
+            {#if run.differences}<th>{triesRules ? "Today's rules" : 'Active document'}</th>{/if}
+            <th>{triesRules ? 'Changed rules' : 'This document'}</th>
           </tr>
         </thead>
         <tbody>

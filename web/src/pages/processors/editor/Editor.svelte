@@ -30,6 +30,7 @@
   let { existing, onchange }: { existing?: Processor; onchange?: () => void } = $props();
 
   const MODULE_PLACES = { transform: '/steps/0/transform', aggregator: '/aggregate', stateful: '/stateful' };
+  const RULES_EXAMPLE = JSON.stringify({ 'fraud.rules': { limit: 500, old: null } });
 
   const draft = new Draft(untrack(() => existing?.text ?? documentFromAddress()));
   const topics = new Resource(async () =>
@@ -37,11 +38,14 @@
   );
   const action = new Action();
   let name = $state(untrack(() => existing?.name ?? ''));
-  let tried = $state.raw<{ text: string; until?: number; run: Schemas['ProcessorDryRun'] }>();
+  let tried = $state.raw<{ text: string; until?: number; rules?: string; run: Schemas['ProcessorDryRun'] }>();
   let discarding = $state(false);
   let untilText = $state('');
   const hasDeadlines = $derived(Boolean(draft.get('/stateful') ?? draft.get('/window')));
   const until = $derived(hasDeadlines && untilText ? new Date(untilText).getTime() : undefined);
+  let rulesText = $state('');
+  const hasRules = $derived(draft.text.includes('"rules_topic"'));
+  const rules = $derived(hasRules && rulesText.trim() ? rulesText : undefined);
 
   /** Other pages link to the form with a source, and with a module and its config. */
   function documentFromAddress(): string {
@@ -87,8 +91,9 @@
 
   async function dryRun() {
     const { text } = draft;
-    const inputs = { text, until };
-    const run = await withTopics(() => dryRunProcessor(name || 'new', text, Boolean(existing), inputs.until));
+    const inputs = { text, until, rules };
+    const options = { compare: Boolean(existing), until, rules: rules && VALUE.toJson(rules) };
+    const run = await withTopics(() => dryRunProcessor(name || 'new', text, options));
     tried = { ...inputs, run };
   }
 
@@ -140,6 +145,16 @@
         <input type="datetime-local" step="1" bind:value={untilText} />
       </Field>
     {/if}
+    {#if hasRules}
+      <Field
+        label="Dry run with changed rules"
+        hint="JSON with new values by topic and key; null deletes a rule. The dry run shows the rows that would differ."
+        error={draft.error?.at('/rules')}
+      >
+        <textarea class="mono" rows="3" spellcheck="false" placeholder={RULES_EXAMPLE} bind:value={rulesText}
+        ></textarea>
+      </Field>
+    {/if}
     <Problem error={draft.error} />
     <div class="actions" aria-busy={action.busy}>
       <button class="btn" type="button" disabled={Boolean(draft.syntaxError)} onclick={() => perform(dryRun)}>
@@ -161,7 +176,9 @@
   </div>
 </form>
 
-{#if tried?.text === draft.text && tried.until === until}<DryRunRows run={tried.run} />{/if}
+{#if tried?.text === draft.text && tried.until === until && tried.rules === rules}
+  <DryRunRows run={tried.run} triesRules={Boolean(rules)} />
+{/if}
 {#if discarding}
   <Confirm
     title="Reset and replace {name}"

@@ -5,6 +5,7 @@
   import { configFields, type ConfigField } from '../../modules/inputs';
   import DraftField from './DraftField.svelte';
   import FormPart from './FormPart.svelte';
+  import RulesField from './RulesField.svelte';
   import { DURATION, TEXT, VALUE } from './codecs';
   import type { Draft } from './draft.svelte';
 
@@ -16,7 +17,8 @@
     const [name, pinned] = draft.string('/stateful/module').split('@');
     const module = modules.find((module) => module.name === name);
     const wanted = Number(pinned ?? module?.active_version);
-    return configFields(module?.versions.find(({ version }) => version === wanted));
+    const all = configFields(module?.versions.find(({ version }) => version === wanted));
+    return draft.get('/stateful/rules_topic') ? all.filter((field) => field.name !== 'rules') : all;
   });
 
   function codecOf({ name, type }: ConfigField) {
@@ -43,6 +45,7 @@
     codec={VALUE}
     placeholder="JSON"
   />
+  <RulesField {draft} pointer="/stateful" />
 </FormPart>
 
 <FormPart title="Timers and expiry">

@@ -4,6 +4,7 @@
   import { FILTER_TESTS, KEY_SOURCES } from '../stages';
   import DraftField from './DraftField.svelte';
   import FormPart from './FormPart.svelte';
+  import RulesField from './RulesField.svelte';
   import { LIST, ONE_OR_LIST, REQUIRED_TEXT, REQUIRED_VALUE, VALUE } from './codecs';
   import type { Draft } from './draft.svelte';
 
@@ -96,6 +97,7 @@
     {:else if kind === 'transform'}
       <DraftField {draft} pointer="{step}/module" label="Module" list="transforms" />
       <DraftField {draft} pointer="{step}/config" label="Config" codec={VALUE} placeholder="JSON" />
+      <RulesField {draft} pointer={step} />
     {/if}
   </FormPart>
 {/each}
