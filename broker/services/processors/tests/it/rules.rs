@@ -289,7 +289,7 @@ fn a_topic_that_cannot_have_the_rules_is_named_and_a_webhook_has_none() {
             let pointers: Vec<_> = fields.iter().filter(|it| it.1.contains(text)).map(|it| &*it.0).collect();
             assert_eq!(pointers, ["/steps/0/transform/rules_topic", "/stateful/rules_topic"], "{fields:?}");
         }
-        let refused = RecordSteps::check(&engine.handle(), &me(), &name("in"), &with_step().steps, "").await;
+        let refused = RecordSteps::check(engine.processors.engine(), &me(), &name("in"), &with_step().steps, "").await;
         assert!(format!("{refused:?}").contains("only the modules of a processor have rules"), "{refused:?}");
     });
 }
