@@ -123,7 +123,7 @@ export type Event<State = any, Value = any> = RecordEvent<State, Value> | TimerE
 
 /** What a stateful module does for an event. */
 export interface Reaction<State = any> {
-  /** Any JSON, up to 64 KiB. Undefined keeps the state, and null removes it. */
+  /** Any JSON, up to `state_bytes_max` of the processor (64 KiB by default). Undefined keeps the state, and null removes it. */
   state?: State | null;
   /** A number is milliseconds since 1970, and is rounded up. Undefined keeps the timer, and null removes it. */
   timer?: number | bigint | Date | null;

@@ -274,7 +274,7 @@ def stateful(
     "source", and "record" with the parts that `fields` names. An event without "record" is that of the key's timer.
 
     The result is None, or a dict with any of these. Without "state" or "timer", the key keeps it. None removes it.
-    - "state": any JSON, up to 64 KiB. It is stored only if you return it, also after a change in place.
+    - "state": any JSON, by default up to 64 KiB. It is stored only if you return it, also after a change in place.
     - "timer": a time in milliseconds since 1970, as an int. The event of a timer may only set a later one.
     - "emit": a list of records, as in `transform`, so {} passes the event's record. "to" names an output other than the sink.
 

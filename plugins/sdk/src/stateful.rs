@@ -49,7 +49,7 @@ use crate::{Call, Emitted, Fault, Module, Pointer};
 /// assert_eq!(key.state, None);
 /// ```
 pub trait Stateful: Module {
-    /// The state of a key. The broker stores it as JSON of up to 64 KiB, which queries and dead letters show. Its JSON must not be
+    /// The state of a key. The broker stores it as JSON, by default of up to 64 KiB, which queries and dead letters show. Its JSON must not be
     /// `null`, so use neither `()` nor an `Option`.
     type State: Serialize + DeserializeOwned;
 

@@ -21,7 +21,7 @@ def handle(event: dict[str, Any], config: dict[str, Any], call: Call) -> dict[st
         # No result changes nothing.
         return None
 
-    # A state may be any JSON, up to 64 KiB.
+    # A state may be any JSON, up to 64 KiB, or up to 1 MiB with the processor's state_bytes_max.
     totals = event.get("state", {"count": 0, "sum": 0})
     # A key has one timer, so this one replaces the last. A record that comes out of order must not move it back.
     timer = max(event.get("timer", 0), event["time"] + int(config["quiet_ms"]))
