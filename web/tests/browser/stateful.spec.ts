@@ -95,6 +95,34 @@ test('the form changes only the field that the user edits', async ({ page, broke
   });
 });
 
+test('the form sorts records, shares time and allows large states, and late records are counted', async ({
+  page,
+  broker,
+}) => {
+  await uploadExample(broker, 'dedupe');
+  for (const topic of ['in', 'out']) await broker.createTopic(topic);
+  const document = { sources: [{ topic: 'in' }], stateful: { module: 'dedupe' }, sink: { topic: 'out' } };
+  await broker.request('PUT', '/v1/processors/once', document);
+
+  await page.goto('/ui/processors/once?edit=1');
+  await page.getByLabel("Order of a key's records").selectOption('sorted by time');
+  await page.getByLabel('Stream time').selectOption('one for all tasks');
+  await page.getByLabel('Largest state of a key').fill('1048576');
+  await page.getByRole('button', { name: 'Replace document' }).click();
+  await expect(page.getByText('version 2', { exact: true })).toBeVisible();
+  expect(await broker.request('GET', '/v1/processors/once')).toMatchObject({
+    document: { stateful: { sorted: true, shared_time: true, state_bytes_max: 1_048_576 } },
+  });
+
+  await broker.produce(
+    'in',
+    [START_MS + 1000, START_MS].map((timestamp) => ({ key: 'a', value: 1, timestamp })),
+  );
+  await expect(page.getByRole('list', { name: 'Steps' })).toContainText(
+    /one time for all tasks, sorted, states up to.*1 unsorted/s,
+  );
+});
+
 test('a key is found, and its state and timer follow the records', async ({ page, broker }) => {
   const user = new KeyboardUser(page);
   await uploadExample(broker, 'silence-alert');

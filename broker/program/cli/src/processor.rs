@@ -283,6 +283,8 @@ fn describe(processor: &Processor, printer: &mut Printer) -> anyhow::Result<()> 
     );
     let not_numbers: u64 = processor.tasks.iter().map(|task| task.not_numbers).sum();
     text.extend((not_numbers > 0).then(|| format!("\n{not_numbers} records had no number for the aggregate")));
+    let unsorted: u64 = processor.tasks.iter().map(|task| task.unsorted).sum();
+    text.extend((unsorted > 0).then(|| format!("\nrecords that came too late to be sorted: {unsorted}")));
     let failed: u64 = processor.tasks.iter().map(|task| task.failed_expressions).sum();
     text.extend((failed > 0).then(|| format!("\nexpressions that failed and gave NULL: {failed}")));
     if let Some(query) = &processor.query {

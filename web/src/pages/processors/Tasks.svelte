@@ -22,6 +22,9 @@
     ['lost', 'Lost'],
   ] as const;
 
+  const UNSORTED = ['unsorted', 'Unsorted'] as const;
+  const counts = $derived(processor.document.stateful?.sorted ? [...COUNTS, UNSORTED] : COUNTS);
+
   // A column appears only when a task has something to show in it.
   const SIZES = [
     ['file_bytes', 'State file'],
@@ -48,7 +51,7 @@
   <table>
     <thead>
       <tr>
-        <th>Partition</th>{#each COUNTS as [field, label] (field)}<th class="num">{label}</th>{/each}<th
+        <th>Partition</th>{#each counts as [field, label] (field)}<th class="num">{label}</th>{/each}<th
           class="num"
         >
           State
@@ -65,7 +68,7 @@
             {task.topic} <b>{task.partition}</b>
             {#if task.waiting}<p class="wait">{task.waiting.reason}</p>{/if}
           </td>
-          {#each COUNTS as [field] (field)}<td class={['num', { dim: task[field] === 0 }]}>
+          {#each counts as [field] (field)}<td class={['num', { dim: task[field] === 0 }]}>
               {formatCount(task[field])}
             </td>{/each}
           <td class="num mid">{formatBytes(task.state_bytes)}</td>

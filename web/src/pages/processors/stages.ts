@@ -2,7 +2,7 @@
 
 import type { Schemas } from '../../api/client';
 import { sum } from '../../collections';
-import { formatDuration, formatSpan, plural } from '../../format';
+import { formatBytes, formatDuration, formatSpan, plural } from '../../format';
 import { href } from '../../links';
 import { readFields, textAt, unquote } from '../../records/json';
 import type { Processor } from './requests';
@@ -109,7 +109,10 @@ export function stagesOf(processor: Pipeline): Stage[] {
   const count = countIn(sinkTasks(processor), (task) => task.records_out);
   if (window) stages.push({ ...describeWindow(window), spills: [late] });
   if (aggregate) stages.push({ ...describeAggregate(aggregate), note: describeGroups(document), count });
-  if (stateful) stages.push({ ...describeModule(stateful.module), note: describeStateful(document), count });
+  if (stateful) {
+    const spills = [{ count: sum(tasks, (task) => task.unsorted), text: 'unsorted', link: errors }];
+    stages.push({ ...describeModule(stateful.module), note: describeStateful(document), spills, count });
+  }
   if (table)
     stages.push({ name: 'table', note: table.old_rows ? 'old and new rows' : 'last row of each key', count });
   if (rank) stages.push({ name: `top ${rank.limit}`, note: rank.call, count });
@@ -281,12 +284,15 @@ function describeSteps(steps: Document['steps'] = [], text = '', tasks: Task[]):
 }
 
 function describeStateful(document: Document): string {
-  const { clock, grace_ms, ttl_ms } = document.stateful ?? {};
+  const { clock, grace_ms, ttl_ms, sorted, shared_time, state_bytes_max } = document.stateful ?? {};
   const facts = [
     !document.sources.some((source) => source.group_by) && describeGroups(document),
     clock === 'wall' ? 'wall clock' : 'event time',
+    shared_time && 'one time for all tasks',
+    sorted && 'sorted',
     grace_ms && `grace ${formatDuration(grace_ms)}`,
     ttl_ms && `expiry ${formatDuration(ttl_ms)}`,
+    state_bytes_max && `states up to ${formatBytes(state_bytes_max)}`,
     document.stateful?.rules_topic && `rules in ${document.stateful.rules_topic}`,
   ];
   return facts.filter(Boolean).join(', ');

@@ -6,7 +6,7 @@
   import DraftField from './DraftField.svelte';
   import FormPart from './FormPart.svelte';
   import RulesField from './RulesField.svelte';
-  import { DURATION, TEXT, VALUE } from './codecs';
+  import { DURATION, FLAG, TEXT, VALUE } from './codecs';
   import type { Draft } from './draft.svelte';
 
   let { draft, modules }: { draft: Draft; modules: Schemas['Module'][] } = $props();
@@ -45,6 +45,14 @@
     codec={VALUE}
     placeholder="JSON"
   />
+  <DraftField
+    {draft}
+    pointer="/stateful/state_bytes_max"
+    label="Largest state of a key"
+    codec={VALUE}
+    placeholder="65536"
+    hint="In bytes, up to 1048576"
+  />
   <RulesField {draft} pointer="/stateful" />
 </FormPart>
 
@@ -61,8 +69,22 @@
     label="Grace"
     codec={DURATION}
     placeholder="0 s"
-    hint="How long a timer waits for records"
+    hint="How long a timer or a sorted record waits"
   />
+  <DraftField
+    {draft}
+    pointer="/stateful/sorted"
+    label="Order of a key's records"
+    codec={FLAG}
+    options={{ false: 'as they arrive', true: 'sorted by time' }}
+  />
+  {#if draft.string('/stateful/clock') !== 'wall' || draft.get('/stateful/shared_time')}<DraftField
+      {draft}
+      pointer="/stateful/shared_time"
+      label="Stream time"
+      codec={FLAG}
+      options={{ false: 'one for each task', true: 'one for all tasks' }}
+    />{/if}
   <DraftField
     {draft}
     pointer="/stateful/ttl_ms"

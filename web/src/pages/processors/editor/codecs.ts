@@ -31,6 +31,9 @@ export const VALUE: Codec = {
 
 export const REQUIRED_VALUE: Codec = { ...VALUE, toJson: (text) => VALUE.toJson(text) ?? '""' };
 
+/** For a selection between `false` and `true`. A document leaves out what is false. */
+export const FLAG: Codec = { toText: (json) => json, toJson: (text) => (text === 'true' ? text : undefined) };
+
 /** Milliseconds, written as "90 s", "1.5 h" or "-1 h". */
 export const DURATION: Codec = {
   toText(json) {

@@ -65,6 +65,21 @@ fn a_stateful_module_is_tested_with_two_sources_and_its_timers() {
 }
 
 #[test]
+fn a_sorted_module_gets_the_earliest_record_first_and_the_last_ones_wait_for_until() {
+    let stateful =
+        json!({"module": "dedupe", "sorted": true, "grace_ms": 10, "shared_time": true, "state_bytes_max": 99});
+    let document = json!({"sources": [{"topic": "in"}], "stateful": stateful, "sink": {"topic": "out"}});
+    let (_dir, test) = test_of("dedupe", document.to_string());
+    let records =
+        [("a", 5), ("a", 3), ("b", 20)].map(|(key, time)| json!({"key": key, "timestamp": time, "value": time}));
+    let records = records.map(|record| record.to_string()).join("\n");
+    let printed = run(&mut test(&[]), records.as_bytes());
+    assert!(printed.err.contains("wait to be sorted: 1;"), "{printed:?}");
+    let out = run(&mut test(&["--until", "31"]), records.as_bytes()).ok();
+    assert_eq!(rows(&out), [json!(["out", "a", 3, 3]), json!(["out", "b", 20, 20])]);
+}
+
+#[test]
 fn a_failed_record_or_timer_is_named_and_the_exit_code_is_1() {
     let document = SAGA.replace("payments", "refunds").replace("problems", "others");
     let (_dir, test) = test_of("order-saga", document);
