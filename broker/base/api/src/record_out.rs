@@ -3,8 +3,7 @@
 //! If the result is sent in a produce request, the same bytes are stored: a JSON value that cannot be read back from `value`
 //! without changes has `value_text` too. Not here: which records are read.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use base64::Engine;
 use levada_model::json::{self, in_one_line};
 use levada_model::{Header, Offset, PartitionIndex, Record, SchemaId, Timestamp, TimestampType, TopicName};
 
@@ -172,9 +171,25 @@ fn write_base64(out: &mut Vec<u8>, bytes: &[u8]) {
     out.push(b'"');
     let start = out.len();
     out.resize(start + bytes.len().div_ceil(3) * 4, 0);
-    let written = STANDARD.encode_slice(bytes, &mut out[start..]).expect("the length is base64's");
+    let written = base64_engine().encode_slice(bytes, &mut out[start..]).expect("the length is base64's");
     assert_eq!(start + written, out.len(), "the length is base64's");
     out.push(b'"');
+}
+
+/// Uses vector instructions if the processor has them.
+#[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+fn base64_engine() -> &'static impl Engine {
+    use std::sync::LazyLock;
+
+    use base64::engine::{Simd, general_purpose};
+
+    static ENGINE: LazyLock<Simd> = LazyLock::new(|| Simd::standard(general_purpose::PAD));
+    &*ENGINE
+}
+
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+fn base64_engine() -> &'static impl Engine {
+    &base64::engine::general_purpose::STANDARD
 }
 
 fn write_key(out: &mut Vec<u8>, key: Option<&[u8]>) {
