@@ -38,20 +38,32 @@ pub struct QueueReceipt {
 pub struct ReceiptError;
 
 impl QueueReceipt {
+    /// Appends the receipt's text, which is ASCII. A response can have thousands of receipts, and `write!` takes several times as long.
+    pub fn write_text(&self, out: &mut Vec<u8>) {
+        write_number::<10>(out, self.partition.0.into());
+        write_number::<10>(out, self.offset.0);
+        write_number::<10>(out, self.delivery_count.into());
+        write_number::<16>(out, self.epoch.0.into());
+        write_number::<16>(out, self.lock.0);
+        out.extend_from_slice(&self.checksum());
+    }
+
     /// The last part of the text. Without it, a receipt that is cut or mistyped could be that of another record.
-    fn checksum(&self) -> u64 {
+    fn checksum(&self) -> [u8; 4] {
         /// 2^64 divided by the golden ratio: each bit of a factor changes the highest bits of the product.
         const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
         let numbers =
             [self.partition.0.into(), self.offset.0, self.delivery_count.into(), self.epoch.0.into(), self.lock.0];
-        numbers.into_iter().fold(0_u64, |sum, number| (sum.rotate_left(32) ^ number).wrapping_mul(FACTOR)) >> 48
+        let sum = numbers.into_iter().fold(0_u64, |sum, number| (sum.rotate_left(32) ^ number).wrapping_mul(FACTOR));
+        [60, 56, 52, 48].map(|shift| last_digit::<16>(sum >> shift))
     }
 }
 
 impl fmt::Display for QueueReceipt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { partition, offset, delivery_count, epoch, lock } = self;
-        write!(f, "{partition}-{offset}-{delivery_count}-{:x}-{:x}-{:04x}", epoch.0, lock.0, self.checksum())
+        let mut text = Vec::new();
+        self.write_text(&mut text);
+        f.write_str(str::from_utf8(&text).expect("it is ASCII"))
     }
 }
 
@@ -60,16 +72,15 @@ impl FromStr for QueueReceipt {
 
     /// Accepts only the displayed form, so that a receipt has one text.
     fn from_str(text: &str) -> Result<Self, ReceiptError> {
-        let mut parts = text.split('-');
+        let mut rest = text.as_bytes();
         let receipt = Self {
-            partition: PartitionIndex(number(parts.next(), 10)?),
-            offset: Offset(number(parts.next(), 10)?),
-            delivery_count: number(parts.next(), 10)?,
-            epoch: QueueEpoch(number(parts.next(), 16)?),
-            lock: LockId(number(parts.next(), 16)?),
+            partition: PartitionIndex(take_number(&mut rest, 10)?),
+            offset: Offset(take_number(&mut rest, 10)?),
+            delivery_count: take_number(&mut rest, 10)?,
+            epoch: QueueEpoch(take_number(&mut rest, 16)?),
+            lock: LockId(take_number(&mut rest, 16)?),
         };
-        let checksum = format!("{:04x}", receipt.checksum());
-        if parts.eq([checksum.as_str()]) { Ok(receipt) } else { Err(ReceiptError) }
+        if rest == receipt.checksum() { Ok(receipt) } else { Err(ReceiptError) }
     }
 }
 
@@ -87,14 +98,39 @@ impl From<QueueReceipt> for String {
     }
 }
 
-/// A number without a sign, leading zeros and capital letters.
-fn number<T: TryFrom<u64>>(digits: Option<&str>, radix: u32) -> Result<T, ReceiptError> {
-    let digits = digits.ok_or(ReceiptError)?;
-    let is_plain = digits.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
-    if !is_plain || (digits.starts_with('0') && digits.len() > 1) {
+/// Appends a number and a hyphen.
+fn write_number<const RADIX: u64>(out: &mut Vec<u8>, mut number: u64) {
+    let mut text = [b'-'; 21];
+    let mut start = text.len() - 1;
+    loop {
+        start -= 1;
+        text[start] = last_digit::<RADIX>(number);
+        number /= RADIX;
+        if number == 0 {
+            return out.extend_from_slice(&text[start..]);
+        }
+    }
+}
+
+fn last_digit<const RADIX: u64>(number: u64) -> u8 {
+    b"0123456789abcdef"[usize::try_from(number % RADIX).expect("it is a digit")]
+}
+
+/// Takes a number and its hyphen. The number has no sign, leading zeros or capital letters.
+fn take_number<T: TryFrom<u64>>(rest: &mut &[u8], radix: u8) -> Result<T, ReceiptError> {
+    let length = rest.iter().position(|byte| *byte == b'-').ok_or(ReceiptError)?;
+    let digits = &rest[..length];
+    *rest = &rest[length + 1..];
+    if matches!(digits, [] | [b'0', _, ..]) {
         return Err(ReceiptError);
     }
-    u64::from_str_radix(digits, radix).ok().and_then(|number| number.try_into().ok()).ok_or(ReceiptError)
+    let number = digits.iter().try_fold(0_u64, |number, byte| {
+        // Arithmetic and no branch, because digits and letters alternate at random.
+        let digit = (byte & 0xf) + 9 * (byte >> 6);
+        let is_digit = digit < radix && last_digit::<16>(digit.into()) == *byte;
+        if is_digit { number.checked_mul(radix.into())?.checked_add(digit.into()) } else { None }
+    });
+    number.and_then(|number| number.try_into().ok()).ok_or(ReceiptError)
 }
 
 #[cfg(test)]
@@ -114,6 +150,24 @@ mod tests {
         assert_eq!(receipt.to_string().parse(), Ok(receipt));
         for start in ["0-017-2-ab-f", "0-+17-2-ab-f", "0-17-2-AB-f", "0-17-65538-ab-f", "0-17-2-ab-f-de58"] {
             assert_eq!(format!("{start}-de58").parse::<QueueReceipt>(), Err(ReceiptError), "{start}");
+        }
+    }
+
+    #[test]
+    fn the_least_and_the_largest_numbers_are_written_and_read() {
+        let least = QueueReceipt {
+            partition: PartitionIndex(0),
+            offset: Offset(0),
+            delivery_count: 0,
+            epoch: QueueEpoch(0),
+            lock: LockId(0),
+        };
+        assert_eq!(least.to_string(), "0-0-0-0-0-0000");
+        for receipt in [least, QueueReceipt { offset: Offset(u64::MAX), delivery_count: u16::MAX, ..least }] {
+            assert_eq!(receipt.to_string().parse(), Ok(receipt));
+        }
+        for text in ["0--0-0-0-0000", "0-0-0-0-10000000000000000-0000", "0-0-0-0-0-0000-", "0-0-0-0-\u{e9}-0000"] {
+            assert_eq!(text.parse::<QueueReceipt>(), Err(ReceiptError), "{text}");
         }
     }
 

@@ -1,6 +1,5 @@
 //! Workers that name records by receipts: over HTTP, over a WebSocket, and the sender of a webhook.
 
-use std::collections::HashSet;
 use std::time::Duration;
 
 use levada_api::RefusedReceipt;
@@ -111,8 +110,10 @@ impl Queues {
     ) -> Result<Option<TopicName>, QueueError> {
         self.context.authorize(who, Operation::Read, Resource::Group(queue))?;
         check_at_most("the number of receipts", receipts.len() as u64, limits::QUEUE_RECEIPTS_MAX as u64)?;
-        let mut seen = HashSet::with_capacity(receipts.len());
-        if let Some(receipt) = receipts.iter().find(|receipt| !seen.insert(*receipt)) {
+        // Most workers return receipts in their order, so sorting is faster than hashing.
+        let mut sorted = receipts.to_vec();
+        sorted.sort();
+        if let Some([receipt, _]) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
             return Err(QueueError::Invalid(format!("the receipt {receipt} occurs twice: name each one once")));
         }
         if !self.context.access.has_principals() {

@@ -3,7 +3,6 @@
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
-use std::io::Write as _;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -230,8 +229,11 @@ impl PieceWriter {
                     assert_eq!(offset, record.offset, "a receipt must name its own record");
                     // The fields replace the brace that closes the record. A receipt needs no escapes.
                     out.pop();
-                    write!(out, r#","receipt":"{receipt}","delivery_count":{delivery_count}}}"#)
-                        .expect("it is in memory");
+                    out.extend_from_slice(br#","receipt":""#);
+                    receipt.write_text(out);
+                    out.extend_from_slice(br#"","delivery_count":"#);
+                    serde_json::to_writer(&mut *out, &delivery_count).expect("it is in memory");
+                    out.push(b'}');
                 }
                 if self.separator == Separator::LineBreaks {
                     out.push(b'\n');
