@@ -1,6 +1,9 @@
 //! The JSON of a [feed's](levada_queries::Feeds) reads. The first viewer that needs a form writes it, and all others send that text.
+//! Subscriptions that are behind the feed share their texts too (`replays`).
 //!
 //! Not here: which reads a viewer gets (`routes::read::fed_reader`), and frames and credit (`routes::ws`).
+
+mod replays;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,6 +17,7 @@ use levada_threads::{CpuWork, run_for, run_schema_work};
 use tokio::sync::OnceCell;
 
 use crate::record_writer::RecordWriter;
+pub(crate) use replays::ReplayTexts;
 
 /// Most text of one read. Each viewer writes a larger one itself, a piece at a time.
 pub(crate) const READ_TEXT_BYTES_MAX: usize = 4 << 20;

@@ -1,7 +1,7 @@
 //! What all handlers share: the engine once it is open, limits, memory budgets and metrics.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::extract::FromRequestParts;
@@ -13,6 +13,7 @@ use levada_model::limits::{
 };
 use levada_model::{ByteBudget, Principal};
 use levada_processors::ProcessorService;
+use parking_lot::Mutex;
 use tokio::sync::{SetOnce, watch};
 use tokio::time::timeout;
 
@@ -20,6 +21,7 @@ use crate::backend::Backend;
 use crate::metrics::Metrics;
 use crate::options::ServerOptions;
 use crate::readers::LiveReaders;
+use crate::record_texts::ReplayTexts;
 use crate::response::ProblemResponse;
 use crate::sample_ring::SampleRing;
 
@@ -64,6 +66,7 @@ struct Shared {
     metrics: Metrics,
     samples: SampleRing,
     readers: LiveReaders,
+    replay_texts: Mutex<Weak<ReplayTexts>>,
     is_stopping: AtomicBool,
     heartbeat: Duration,
     ws: WsTimes,
@@ -94,6 +97,7 @@ impl AppState {
             metrics: Metrics::new(options.commit),
             samples: SampleRing::default(),
             readers: LiveReaders::default(),
+            replay_texts: Mutex::default(),
             is_stopping: AtomicBool::new(false),
             heartbeat: options.sse_heartbeat,
             ws: WsTimes { ping_interval, slow_reader_timeout: options.ws_slow_reader_timeout },
@@ -180,6 +184,14 @@ impl AppState {
 
     pub(crate) fn readers(&self) -> &LiveReaders {
         &self.0.readers
+    }
+
+    /// The texts that subscriptions share behind the feeds. The last subscription that ends frees them.
+    pub(crate) fn replay_texts(&self) -> Arc<ReplayTexts> {
+        let mut known = self.0.replay_texts.lock();
+        let texts = known.upgrade().unwrap_or_default();
+        *known = Arc::downgrade(&texts);
+        texts
     }
 
     /// How often an event stream says that it is there.

@@ -1,7 +1,8 @@
 //! Which reads get a shared text, and how long it counts as memory.
 
 use levada_log::{Batch, BatchBuilder, NewBatch};
-use levada_model::{ByteBudget, Compression, LeaderEpoch, Record, Timestamp};
+use levada_model::{ByteBudget, Compression, LeaderEpoch, Record, Timestamp, TopicId};
+use uuid::Uuid;
 
 use super::*;
 
@@ -37,6 +38,40 @@ fn one_record(value: String) -> Fetched {
     let mut builder = BatchBuilder::new(NewBatch { compression: Compression::Zstd, ..NewBatch::default() }, 0);
     builder.push(Timestamp(1), &Record { value: Some(value.into()), ..Record::default() });
     read_of(vec![builder.finish().expect("it is compressed in memory").stamp(Offset(0), LeaderEpoch(0))])
+}
+
+async fn replay(texts: &Arc<ReplayTexts>, topic: u128, fetched: &Fetched, form: ValueForm) -> Arc<RecordObjects> {
+    let name = TopicName::new("t").expect("a name");
+    let topic = (TopicId(Uuid::from_u128(topic)), &name);
+    texts.objects(&Principal::broker(), topic, fetched, form).await.expect("it is small")
+}
+
+#[tokio::test]
+async fn a_replay_finds_only_the_text_of_the_same_topic_form_partition_and_batches() {
+    let texts = Arc::default();
+    let fetched = one_record("1".to_owned());
+    let written = replay(&texts, 1, &fetched, ValueForm::Auto).await;
+    for (case, topic, fetched, form) in [
+        ("topic", 2, fetched.clone(), ValueForm::Auto),
+        ("form", 1, fetched.clone(), ValueForm::Base64),
+        ("partition", 1, Fetched { partition: PartitionIndex(1), ..fetched.clone() }, ValueForm::Auto),
+        ("same", 1, fetched, ValueForm::Auto),
+        ("batch", 1, one_record("2".to_owned()), ValueForm::Auto),
+    ] {
+        assert_eq!(Arc::ptr_eq(&replay(&texts, topic, &fetched, form).await, &written), case == "same", "{case}");
+    }
+}
+
+#[tokio::test]
+async fn replays_keep_the_newest_texts_that_fit() {
+    let texts = Arc::default();
+    let fetched = one_record("x".repeat(3 << 20));
+    let mut written = Vec::new();
+    for topic in 0..7 {
+        written.push(Arc::downgrade(&replay(&texts, topic, &fetched, ValueForm::Text).await));
+    }
+    let kept: Vec<_> = written.iter().map(|text| text.strong_count() > 0).collect();
+    assert_eq!(kept, [false, false, true, true, true, true, true]);
 }
 
 #[test]

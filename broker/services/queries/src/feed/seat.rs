@@ -7,7 +7,7 @@ use std::time::Duration;
 use levada_api::RowKindWord;
 use levada_engine::Fetched;
 use levada_extension::{CallBatch, CallSection};
-use levada_model::{Backoff, Offset, PartitionIndex, Principal};
+use levada_model::{Backoff, Offset, PartitionIndex, Principal, TopicId};
 use levada_processors::{ReadSize, RouteReader};
 use levada_sql::RoutingTerm;
 use parking_lot::MutexGuard;
@@ -59,6 +59,18 @@ impl Seat {
             }
         };
         Self { feed: feed.clone(), id, kind, taken_at: Instant::now() }
+    }
+
+    /// The topic of the seat.
+    #[must_use]
+    pub fn topic_id(&self) -> TopicId {
+        self.feed.topic.id()
+    }
+
+    /// Whether the topic has further seats on this node.
+    #[must_use]
+    pub fn has_other_viewers(&self) -> bool {
+        self.feed.state.lock().seat_count > 1
     }
 
     /// The oldest reads after these positions, up to about `max_bytes`, each with its first offset that counts. If there are none, the

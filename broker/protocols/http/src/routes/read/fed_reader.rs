@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use super::ReadPermissions;
-use crate::record_texts::{Events, ReadTexts, RecordObjects, TextRead, run_writing};
+use crate::record_texts::{Events, ReadTexts, RecordObjects, ReplayTexts, TextRead, run_writing};
 
 /// How long a read that must not wait for new records waits for a feed that is behind.
 const FEED_WAIT: Duration = Duration::from_millis(100);
@@ -98,23 +98,18 @@ impl FedReader {
     }
 
     /// The objects of a part's records, if other subscriptions share them and the memory for reads allows it.
-    pub(crate) async fn objects(&self, part: &Part, form: ValueForm) -> Option<TextRead> {
-        let read = part.shared.as_ref()?;
-        let cell = &read.forms::<ReadTexts>().objects[form as usize];
-        let objects = cell.get_or_init(|| {
-            Box::pin(async move {
-                let topic = self.permissions.topics[part.topic].clone();
-                let objects = run_writing(&self.permissions.who, read.fetched(), move |it| {
-                    RecordObjects::write(it, &topic, form)
-                })
-                .await?;
-                self.seats[part.topic].count_form(read, objects.memory_bytes());
-                Some(Arc::new(objects))
-            })
-        });
-        let objects = objects.await.clone()?;
+    pub(crate) async fn objects(&self, part: &Part, form: ValueForm, replays: &Arc<ReplayTexts>) -> Option<TextRead> {
+        let Part { topic, fetched, shared } = part;
+        let objects = match shared {
+            Some(read) => self.objects_of_feed(*topic, read, form).await?,
+            None if fetched.gaps.is_empty() && self.seats.get(*topic).is_some_and(Seat::has_other_viewers) => {
+                let topic = (self.seats[*topic].topic_id(), &self.permissions.topics[*topic]);
+                replays.objects(&self.permissions.who, topic, fetched, form).await?
+            }
+            None => return None,
+        };
         let memory = self.hold(objects.memory_bytes())?;
-        Some(TextRead::new(objects, &part.fetched, memory))
+        Some(TextRead::new(objects, fetched, memory))
     }
 
     /// The events of a part's records, if other streams share them. The first stream writes them for all, with its positions.
@@ -140,6 +135,21 @@ impl FedReader {
             return Some(text);
         }
         Some(Bytes::from_owner(HeldText { _memory: self.hold(text.len())?, text }))
+    }
+
+    /// The first subscription writes the objects of a feed's read for all.
+    async fn objects_of_feed(&self, topic: usize, read: &Arc<FedRead>, form: ValueForm) -> Option<Arc<RecordObjects>> {
+        let objects = read.forms::<ReadTexts>().objects[form as usize].get_or_init(|| {
+            Box::pin(async move {
+                let name = self.permissions.topics[topic].clone();
+                let objects =
+                    run_writing(&self.permissions.who, read.fetched(), move |it| RecordObjects::write(it, &name, form))
+                        .await?;
+                self.seats[topic].count_form(read, objects.memory_bytes());
+                Some(Arc::new(objects))
+            })
+        });
+        objects.await.clone()
     }
 
     /// Counts bytes as memory for the client's reads; none if that is full. A client that stalls keeps what the feed has dropped.

@@ -1,6 +1,7 @@
 //! A subscription of topics: a task that reads them and sends frames to the session while there is credit.
 
 use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -22,6 +23,7 @@ use super::start;
 use crate::cursor::encode_topics;
 use crate::problems::{denied, fetch, invalid_field};
 use crate::readers::{LiveReader, Registration};
+use crate::record_texts::ReplayTexts;
 use crate::routes::read::params::{FILTER_RULE, open_filter};
 use crate::routes::read::{FedReader, Part, ReadPermissions, set_position};
 use crate::routes::throttle::{Throttle, pause};
@@ -59,6 +61,7 @@ pub(super) struct Subscription {
     lag: u64,
     out: FrameQueue,
     form: StreamForm,
+    replays: Arc<ReplayTexts>,
     /// The next read begins when only so many offsets are left to send: while one half of a read is sent, the next read runs.
     refill_at: u64,
     /// Whether to read once without credit, because the first frame may be a gap.
@@ -136,6 +139,7 @@ impl Subscription {
             lag,
             out,
             form: context.form,
+            replays: context.state.replay_texts(),
             refill_at: 0,
             reads_without_credit: !is_whole,
             failed: None,
@@ -209,6 +213,7 @@ impl Subscription {
             let wait = if self.out.is_caught_up() { longest } else { Duration::ZERO };
             let bytes = chunk_bytes(self.form);
             let form = self.form;
+            let replays = Arc::clone(&self.replays);
             let allowed = throttle.check(Quota::BytesOut);
             self.reader = Reader::Reading(Box::pin(async move {
                 let read = match allowed {
@@ -216,7 +221,7 @@ impl Subscription {
                     Err(exceeded) => Err(FetchError::Quota(exceeded)),
                 };
                 let read = match read {
-                    Ok(parts) => Ok(with_texts(&reader, parts, form).await),
+                    Ok(parts) => Ok(with_texts(&reader, parts, form, &replays).await),
                     Err(FetchError::Quota(exceeded)) => {
                         pause(exceeded).await;
                         Ok(Vec::new())
@@ -312,10 +317,11 @@ impl ClientPositions for Vec<Positions> {
 }
 
 /// Adds the text that other subscriptions share, where that is possible.
-async fn with_texts(reader: &FedReader, parts: Vec<Part>, form: StreamForm) -> Vec<Read> {
+async fn with_texts(reader: &FedReader, parts: Vec<Part>, form: StreamForm, replays: &Arc<ReplayTexts>) -> Vec<Read> {
     let mut reads = Vec::with_capacity(parts.len());
     for part in parts {
-        let text = if form == StreamForm::Batches { None } else { reader.objects(&part, value_form(form)).await };
+        let text =
+            if form == StreamForm::Batches { None } else { reader.objects(&part, value_form(form), replays).await };
         reads.push(Read { topic: part.topic, fetched: part.fetched, text });
     }
     reads
