@@ -1,5 +1,5 @@
 //! The feeds of a node. A *feed* is one task that reads the end of a topic for all its viewers: event streams, subscriptions and push
-//! queries. It keeps its last reads (`tail`), and wakes the viewers that get them (`router`). Each viewer has a [`Seat`].
+//! queries. It keeps its last reads (`tail`), and wakes the viewers that get them (`router`, `unrouted`). Each viewer has a [`Seat`].
 //!
 //! A feed only saves work. A viewer keeps its own positions, and reads the log itself whenever its seat has no answer. So errors, gaps,
 //! permissions and quotas are not here. A feed that meets anything unusual forgets its reads, and begins again at the end of the topic.
@@ -7,8 +7,8 @@
 mod router;
 mod seat;
 mod tail;
+mod unrouted;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -22,11 +22,12 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use crate::weak_map::WeakMap;
 use router::{Router, SeatId};
 use tail::{Tail, TailEnd};
+use unrouted::UnroutedSeats;
 
 pub use seat::Seat;
 pub use tail::FedRead;
@@ -64,8 +65,7 @@ struct Feed {
 struct State {
     /// None while the feed does not read.
     tail: Option<Tail>,
-    /// The seats that get all records, each with its viewer and what wakes that viewer.
-    unrouted: BTreeMap<SeatId, (Principal, Arc<Notify>)>,
+    unrouted: UnroutedSeats,
     routers: Vec<Router>,
     seat_count: usize,
     last_seat: SeatId,
@@ -153,9 +153,20 @@ impl Feed {
                     RETRY_WAIT
                 }
             };
-            let _ = timeout(wait, self.woken.notified()).await;
+            let until = self.wake_unrouted().into_iter().fold(Instant::now() + wait, Instant::min);
+            let _ = timeout_at(until, self.woken.notified()).await;
         }
         self.running.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    /// Wakes the viewers of all records if reads wait for them. During their pause, it returns the end of that pause.
+    fn wake_unrouted(&self) -> Option<Instant> {
+        let mut state = self.state.lock();
+        let woken = state.unrouted.take_due();
+        let due_at = state.unrouted.due_at();
+        drop(state);
+        woken.iter().for_each(|viewer| viewer.notify_one());
+        due_at
     }
 
     /// Returns whether the task continues. Otherwise the viewers read the log themselves from now on.
@@ -252,13 +263,14 @@ impl Feed {
 impl State {
     /// The viewer for whom the feed unpacks its reads. None if the last one has just left.
     fn payer(&self) -> Option<&Principal> {
-        self.unrouted.values().map(|(who, _)| who).chain(self.routers.iter().map(Router::payer)).next()
+        self.unrouted.payer().or_else(|| self.routers.first().map(Router::payer))
     }
 
     /// Adds a read to the tail. Returns what wakes the viewers that get it; they should not find the state locked.
     fn push(&mut self, read: FedRead, bytes_max: usize) -> Vec<Arc<Notify>> {
         let tail = self.tail.as_mut().expect("only the task removes the tail");
-        let mut woken: Vec<_> = self.unrouted.values().map(|(_, woken)| woken.clone()).collect();
+        self.unrouted.note_read(read.memory_bytes(), bytes_max);
+        let mut woken = self.unrouted.take_due();
         self.routers.iter_mut().for_each(|router| router.route(&read, tail, &mut woken));
         tail.push(read);
         tail.trim(bytes_max);
@@ -275,6 +287,6 @@ impl State {
 
     fn wake_all(&self) {
         let routed = self.routers.iter().flat_map(Router::viewers);
-        self.unrouted.values().map(|(_, woken)| woken).chain(routed).for_each(|viewer| viewer.notify_one());
+        self.unrouted.viewers().chain(routed).for_each(|viewer| viewer.notify_one());
     }
 }

@@ -54,7 +54,7 @@ impl Seat {
                 }
             }
             _ => {
-                state.unrouted.insert(id, (who.clone(), woken.clone()));
+                state.unrouted.add(id, who, woken);
                 SeatKind::Unrouted
             }
         };
@@ -213,7 +213,7 @@ impl Drop for Seat {
             MutexGuard::bump(&mut state);
         }
         state.routers.retain(|router| !router.is_empty());
-        state.unrouted.remove(&self.id);
+        state.unrouted.remove(self.id);
         state.seat_count -= 1;
         if state.seat_count < SEATS_MIN {
             self.feed.woken.notify_one();

@@ -139,7 +139,7 @@ impl FedRead {
         self.read_at
     }
 
-    fn memory_bytes(&self) -> usize {
+    pub(super) fn memory_bytes(&self) -> usize {
         let unpacked: usize = self.sections.iter().flatten().map(|section| section.records.len()).sum();
         // The sections of a batch that is not compressed are a part of it.
         let is_packed = self.fetched.unpacking_bytes() == usize::MAX;

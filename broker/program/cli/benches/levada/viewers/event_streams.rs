@@ -35,18 +35,27 @@ struct Load {
     seconds: u64,
 }
 
+/// What the viewers have got.
+struct Deliveries {
+    began: Instant,
+    count: AtomicU64,
+    /// The sum of their times since `began`.
+    times_us: AtomicU64,
+}
+
 /// Every viewer gets every record.
 pub(super) fn one_topic(turns: u64) {
     let load = Load { viewers: 4_000, is_routed: false, records_a_second: 10, seconds: 6 };
-    let [cpu_us, memory_kib] = load.compare(turns);
+    let [cpu_us, memory_kib, delay_ms] = load.compare(turns);
     print("one topic to 4,000 event streams: CPU time for each delivery", &cpu_us, "µs");
+    print("mean time from a produce to its delivery", &delay_ms, "ms");
     print("memory for each of these viewers", &memory_kib, "KiB");
 }
 
 /// Each viewer has `WHERE user = …`, or its own channel. The time has one heartbeat for each viewer.
 pub(super) fn own_records(viewers: u64, turns: u64) {
     let load = Load { viewers, is_routed: true, records_a_second: 200, seconds: PROGRESS_SECONDS };
-    let [cpu_us, memory_kib] = load.compare(turns);
+    let [cpu_us, memory_kib, _] = load.compare(turns);
     print(&format!("{viewers} viewers of their own records, 200 records/s: CPU time for each record"), &cpu_us, "µs");
     print("memory for each of these viewers", &memory_kib, "KiB");
 }
@@ -60,8 +69,8 @@ fn print(what: &str, sides: &[Turns], unit: &str) {
 }
 
 impl Load {
-    /// For each side, the CPU time for a delivery and the memory for a viewer. Each turn has a new server.
-    fn compare(&self, turns: u64) -> [Vec<Turns>; 2] {
+    /// For each side, the CPU time for a delivery, the memory for a viewer, and the mean delay of a delivery. Each turn has a new server.
+    fn compare(&self, turns: u64) -> [Vec<Turns>; 3] {
         let module = nchan::module();
         let sides = if module.is_some() { &[Side::Levada, Side::Nchan][..] } else { &[Side::Levada] };
         in_turns(sides, turns, |side| {
@@ -81,8 +90,9 @@ impl Load {
         })
     }
 
-    async fn measure(&self, server: &Server, side: Side) -> [f64; 2] {
-        let delivered = Arc::new(AtomicU64::new(0));
+    async fn measure(&self, server: &Server, side: Side) -> [f64; 3] {
+        let delivered =
+            Arc::new(Deliveries { began: Instant::now(), count: AtomicU64::new(0), times_us: AtomicU64::new(0) });
         let mut producer = TcpStream::connect(("127.0.0.1", server.port)).await.expect("it listens");
         producer.set_nodelay(true).expect("a fresh socket");
         // What only the first viewers and records need does not count.
@@ -97,28 +107,34 @@ impl Load {
         self.produce(&mut producer, side, 1).await;
         sleep_until(Instant::now() + Duration::from_millis(500)).await;
 
-        delivered.store(0, Ordering::Relaxed);
+        delivered.count.store(0, Ordering::Relaxed);
+        delivered.times_us.store(0, Ordering::Relaxed);
         let cpu_seconds = server.cpu_seconds();
-        let records = self.produce(&mut producer, side, self.seconds).await;
+        let sent = self.produce(&mut producer, side, self.seconds).await;
+        let records = sent.len() as u64;
         let deliveries = if self.is_routed { records } else { records * self.viewers };
         let deadline = Instant::now() + Duration::from_secs(60);
-        while delivered.load(Ordering::Relaxed) < deliveries {
-            assert!(Instant::now() < deadline, "only {delivered:?} of {deliveries} records have arrived");
+        while delivered.count.load(Ordering::Relaxed) < deliveries {
+            assert!(Instant::now() < deadline, "only {:?} of {deliveries} records have arrived", delivered.count);
             sleep_until(Instant::now() + Duration::from_millis(5)).await;
         }
         let cpu_us = (server.cpu_seconds() - cpu_seconds) * 1e6 / deliveries as f64;
-        [cpu_us, server.resident_kib().saturating_sub(memory_kib) as f64 / self.viewers as f64]
+        let sent_us =
+            sent.iter().map(|time| (*time - delivered.began).as_micros() as f64).sum::<f64>() / records as f64;
+        let delay_ms = (delivered.times_us.load(Ordering::Relaxed) as f64 / deliveries as f64 - sent_us) / 1e3;
+        [cpu_us, server.resident_kib().saturating_sub(memory_kib) as f64 / self.viewers as f64, delay_ms]
     }
 
-    /// Returns the number of records.
-    async fn produce(&self, producer: &mut TcpStream, side: Side, seconds: u64) -> u64 {
-        let records = self.records_a_second * seconds;
+    /// Returns when each record was sent.
+    async fn produce(&self, producer: &mut TcpStream, side: Side, seconds: u64) -> Vec<Instant> {
+        let mut sent = Vec::new();
         let mut pace = interval(Duration::from_secs(1) / self.records_a_second as u32);
-        for record in 0..records {
+        for record in 0..self.records_a_second * seconds {
             pace.tick().await;
+            sent.push(Instant::now());
             self.send(producer, side, record * 7_919 % self.viewers).await;
         }
-        records
+        sent
     }
 
     async fn send(&self, producer: &mut TcpStream, side: Side, user: u64) {
@@ -143,7 +159,7 @@ impl Load {
 }
 
 /// Opens an event stream, whose records a task then counts.
-async fn watch(server: &Server, path: &str, delivered: &Arc<AtomicU64>) {
+async fn watch(server: &Server, path: &str, delivered: &Arc<Deliveries>) {
     let mut stream = TcpStream::connect(("127.0.0.1", server.port)).await.expect("it listens");
     stream.write_all(&request("GET", path, &[("Accept", "text/event-stream")], &[])).await.expect("it reads");
     let mut buffer = vec![0; 4 << 10];
@@ -153,7 +169,9 @@ async fn watch(server: &Server, path: &str, delivered: &Arc<AtomicU64>) {
     let delivered = Arc::clone(delivered);
     tokio::spawn(async move {
         while let Ok(count @ 1..) = stream.read(&mut buffer).await {
-            delivered.fetch_add(buffer[..count].iter().filter(|byte| **byte == b'~').count() as u64, Ordering::Relaxed);
+            let records = buffer[..count].iter().filter(|byte| **byte == b'~').count() as u64;
+            delivered.count.fetch_add(records, Ordering::Relaxed);
+            delivered.times_us.fetch_add(records * delivered.began.elapsed().as_micros() as u64, Ordering::Relaxed);
         }
     });
 }
