@@ -39,7 +39,6 @@ use levada_threads::absorb_own_wakes;
 use levada_tls::{NodeTls, Protocol, Stream};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, watch};
-use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::options::ServerOptions;
 use crate::peers::{self, PeerCaller, PeerEndpoint};
@@ -114,6 +113,7 @@ impl Acceptor {
     /// Accepts until the server drains.
     pub(crate) async fn run(self, listener: TcpListener) {
         let _vital = Vital;
+        tokio::spawn(OpenConnections::find_late(Arc::downgrade(&self.open), self.times));
         let this = Arc::new(self);
         let mut phase = this.phase.clone();
         let mut waiting = WaitingConnections::default();
@@ -201,13 +201,11 @@ impl Acceptor {
         let remote = stream.peer_addr()?.ip();
         let activity = Arc::new(Activity::new(&self.open));
         let _listed = self.open.list(&activity);
-        let mut check = interval(self.times.check_interval());
-        check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // The handshake counts as a part of the head of the first request.
         let stream = tokio::select! {
             biased;
             stream = self.handshake(stream) => stream?,
-            _ = self.until_closing(&activity, &mut check, false) => return Ok(()),
+            _ = self.until_closing(&activity, false) => return Ok(()),
         };
         let client = Arc::new(Client::new(remote, local, stream.is_tls(), stream.client_identity()));
         let info = ConnectionInfo { remote, node_key: stream.node_key(), client, permit, phase: self.phase.clone() };
@@ -218,7 +216,7 @@ impl Acceptor {
         let mut is_draining = false;
         loop {
             // The set polls its future only after that was woken. Otherwise each request would take locks that all connections share.
-            let mut watcher = FuturesUnordered::from_iter([self.until_closing(&activity, &mut check, is_draining)]);
+            let mut watcher = FuturesUnordered::from_iter([self.until_closing(&activity, is_draining)]);
             tokio::select! {
                 done = connection.as_mut() => return Ok(done?),
                 closing = watcher.select_next_some() => match closing {
@@ -250,7 +248,7 @@ impl Acceptor {
     }
 
     /// Returns when a connection has to close. If it `is_draining`, the result is always [`Closing::Now`].
-    async fn until_closing(&self, activity: &Activity, check: &mut Interval, is_draining: bool) -> Closing {
+    async fn until_closing(&self, activity: &Activity, is_draining: bool) -> Closing {
         let mut phase = self.phase.clone();
         let awaited = if is_draining { Phase::Aborting } else { Phase::Draining };
         loop {
@@ -264,7 +262,7 @@ impl Acceptor {
                 () = activity.close_requested(), if !is_draining => {
                     return if activity.is_silent(now_ms()) { Closing::Now } else { Closing::AfterResponse };
                 }
-                _ = check.tick() => if let Some(reason) = activity.close_reason(now_ms(), self.times) {
+                reason = activity.until_late(self.times) => {
                     tracing::debug!(reason, "a connection is closed");
                     return Closing::Now;
                 }

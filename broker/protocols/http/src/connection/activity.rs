@@ -4,8 +4,8 @@
 use std::collections::HashMap;
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use levada_tls::Stream;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
-use tokio::time::timeout;
+use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use crate::options::ServerOptions;
 
@@ -41,7 +41,7 @@ impl Times {
     }
 
     /// How often to check whether a connection is late.
-    pub(super) fn check_interval(self) -> Duration {
+    fn check_interval(self) -> Duration {
         Duration::from_millis((self.header_ms.min(self.idle_ms).min(self.write_ms) / 2).max(1))
     }
 }
@@ -50,7 +50,7 @@ fn whole_ms(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The open connections, to find an idle one that can be closed for another.
+/// The open connections, to find the late ones, and an idle one that can be closed for another.
 #[derive(Default)]
 pub(super) struct OpenConnections {
     listed: Mutex<HashMap<u64, Arc<Activity>>>,
@@ -61,6 +61,21 @@ pub(super) struct OpenConnections {
 }
 
 impl OpenConnections {
+    /// Notifies the connections that are late, until the list is dropped. With a timer for each connection, every waiting stream
+    /// would wake for each check.
+    pub(super) async fn find_late(list: Weak<Self>, times: Times) {
+        let mut check = interval(times.check_interval());
+        check.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            check.tick().await;
+            let Some(open) = list.upgrade() else { return };
+            let now_ms = now_ms();
+            for late in open.listed.lock().values().filter(|activity| activity.close_reason(now_ms, times).is_some()) {
+                late.found_late.notify_one();
+            }
+        }
+    }
+
     /// Sets whether a connection waits for a permit. Only then the others notify when they become idle.
     pub(super) fn set_full(&self, is_full: bool) {
         self.is_full.store(is_full, Ordering::SeqCst);
@@ -111,6 +126,7 @@ pub(super) struct Activity {
     stalled_ms: AtomicU64,
     /// Notified when the connection has to close as soon as it is idle.
     close_requests: Notify,
+    found_late: Notify,
     open: Arc<OpenConnections>,
 }
 
@@ -136,6 +152,7 @@ impl Activity {
             since_ms: AtomicU64::new(now_ms()),
             stalled_ms: AtomicU64::new(NEVER),
             close_requests: Notify::new(),
+            found_late: Notify::new(),
             open: Arc::clone(open),
         }
     }
@@ -143,6 +160,17 @@ impl Activity {
     /// Returns when the connection has to close as soon as it is idle.
     pub(super) async fn close_requested(&self) {
         self.close_requests.notified().await;
+    }
+
+    /// Returns why the connection has to close at once.
+    pub(super) async fn until_late(&self, times: Times) -> &'static str {
+        loop {
+            self.found_late.notified().await;
+            // Bytes may have passed since the check.
+            if let Some(reason) = self.close_reason(now_ms(), times) {
+                return reason;
+            }
+        }
     }
 
     /// Notes that another node uses the connection, which is then never closed for a client.
@@ -190,7 +218,7 @@ impl Activity {
     }
 
     /// Why the connection has to be closed, if it has to.
-    pub(super) fn close_reason(&self, now_ms: u64, times: Times) -> Option<&'static str> {
+    fn close_reason(&self, now_ms: u64, times: Times) -> Option<&'static str> {
         let times = if self.is_peer.load(Ordering::Relaxed) { PEER_TIMES } else { times };
         if is_over(&self.stalled_ms, times.write_ms, now_ms) {
             return Some("the client reads nothing");
