@@ -24,7 +24,7 @@ use levada_api::SqlLine;
 use levada_engine::{FetchError, Place};
 use levada_sql::limits::{SQL_BACKLOG_BYTES_MAX, SQL_IDLE_RUN_MS, SQL_LONE_ROWS_BYTES_MAX};
 use levada_threads::{CpuWork, run_for};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::error::QueryCause;
 use crate::lines::{LineSender, Permissions};
@@ -174,16 +174,26 @@ impl Query {
         Ok(())
     }
 
+    /// Waits until a round would do something. The `progress` lines meanwhile need no round.
     async fn wait_for_work(&mut self) {
-        let Self { run, stages, results, lines, .. } = self;
-        let work = async {
+        let due_at = self.stages.due_at().into_iter().chain(self.results.due_at()).min();
+        loop {
+            let until = due_at.into_iter().fold(self.lines.progress_at(), Instant::min);
             tokio::select! {
                 biased;
-                () = run.until_arrival() => {}
-                () = stages.wait_for_news(results.due_at()) => {}
+                () = self.run.until_arrival() => return,
+                () = self.stages.wait_for_news() => return,
+                () = sleep_until(until) => if due_at == Some(until) {
+                    return;
+                }
             }
-        };
-        lines.during(pin!(work)).await;
+            // The cursor of a routed query follows the topic, although the records of others do not wake that query.
+            if self.lines.progress.cursor.is_some() && !self.run.is_held() {
+                self.stages.sources.follow_seats();
+                self.lines.progress = self.stages.progress();
+            }
+            self.lines.report_progress().await;
+        }
     }
 
     /// Current rows and idle runs only save work, so they go before the run fails.

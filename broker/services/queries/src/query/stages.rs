@@ -288,12 +288,16 @@ impl Stages {
         Ok(Some(Vec::new()))
     }
 
-    /// Waits until a round would do something, or until a time.
-    pub(super) async fn wait_for_news(&mut self, until: Option<Instant>) {
-        let until = self.documents().filter_map(MemoryRun::due_at).chain(until).min();
+    /// When a round would do something without news.
+    pub(super) fn due_at(&self) -> Option<Instant> {
+        self.documents().filter_map(MemoryRun::due_at).chain(self.sources.clock.delayed_until()).min()
+    }
+
+    /// Waits for new records or omissions. The future may be dropped.
+    pub(super) async fn wait_for_news(&mut self) {
         tokio::select! {
             biased;
-            () = self.sources.wait_for_news(until) => {}
+            () = self.sources.wait_for_news() => {}
             () = self.omissions.wait_for_more() => {}
         }
     }

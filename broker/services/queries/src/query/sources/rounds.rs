@@ -4,21 +4,14 @@
 //! is a source. Not here: the order of these steps ([`StreamClock`](levada_streams::StreamClock)), the end of one partition
 //! (`partition_part`), and the wait itself (`levada_processors`).
 
-use std::time::Duration;
-
 use levada_engine::{FetchError, Isolation, refresh_marks};
 use levada_model::Offset;
 use levada_streams::{PendingRows, RoundOrder, RoundStep, SourceEnd, SourceSelection};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::{Begin, Part, PartKind, Source, Sources};
 use crate::error::QueryCause;
-use crate::lines::SILENCE_MAX;
 use crate::query::partition_part::PartitionPart;
-
-/// How often a routed query without records has a round, so that its cursor follows the topic. It is a little less than the longest
-/// time between two `progress` lines.
-const SKIP_INTERVAL: Duration = SILENCE_MAX.saturating_sub(Duration::from_millis(100));
 
 /// When the rounds of a query with these sources wait for the writers.
 pub(super) fn order(sources: &[Source], has_join: bool) -> RoundOrder {
@@ -62,27 +55,21 @@ impl Sources {
         Ok(())
     }
 
-    /// Waits until a round would read something, or until a time. The future may be dropped.
-    pub(in crate::query) async fn wait_for_news(&self, until: Option<Instant>) {
-        let mut until = self.clock.delayed_until().into_iter().chain(until).min();
+    /// Waits until a round would read something. The future may be dropped.
+    pub(in crate::query) async fn wait_for_news(&self) {
         let mut waiters = Vec::new();
         let mut has_news = false;
         for (index, Source { topic, .. }) in self.sources.iter().enumerate() {
             if let Some(has_fed_news) = self.has_fed_news(index) {
                 has_news |= has_fed_news;
-                if self.is_routed(index) {
-                    until = until.into_iter().chain([Instant::now() + SKIP_INTERVAL]).min();
-                }
                 continue;
             }
             let lists = [topic.watchers(), topic.readers()];
             waiters.extend(lists.map(|list| list.register(Isolation::ReadCommitted, Offset(0), &self.woken)));
             has_news |= self.has_news_in_log(index);
         }
-        match until {
-            _ if has_news => (),
-            Some(until) => drop(timeout_at(until, self.woken.notified()).await),
-            None => self.woken.notified().await,
+        if !has_news {
+            self.woken.notified().await;
         }
     }
 

@@ -33,7 +33,7 @@ impl Sources {
     }
 
     /// Moves the readers past the offsets that the query may skip, and notes how far the feeds of the topics have read.
-    pub(super) fn follow_seats(&mut self) {
+    pub(in crate::query) fn follow_seats(&mut self) {
         for source in 0..self.sources.len() {
             for FedOffsets { part, next, end } in self.fed_offsets(source) {
                 if let PartKind::Partition(part) = &mut self.parts[part].kind {
