@@ -151,6 +151,15 @@ impl<'a> Catalog<'a> {
         self.used_names.borrow_mut().insert(name.to_lowercase());
     }
 
+    /// Notes a topic that the planner needs, if the principal may neither see nor create it.
+    fn sees_needed_topic(&self, name: &TopicName) -> bool {
+        let is_visible = self.sees(Resource::Topic(name));
+        if !is_visible && self.engine.check_access(self.who, Operation::Create, Resource::Topic(name)).is_err() {
+            self.hidden.get_or_init(|| name.clone());
+        }
+        is_visible
+    }
+
     fn sees_schema(&self, id: SchemaId) -> bool {
         let mut subjects = self.image.registry.subjects.iter();
         subjects.any(|(name, subject)| subject.has(id) && self.sees(Resource::Topic(&name.topic())))
@@ -199,10 +208,7 @@ impl plan::Catalog for Catalog<'_> {
 
     fn topic(&self, name: &str) -> Option<TopicFacts> {
         let name = TopicName::new(name).ok()?;
-        if !self.sees(Resource::Topic(&name)) {
-            if self.engine.check_access(self.who, Operation::Create, Resource::Topic(&name)).is_err() {
-                self.hidden.get_or_init(|| name);
-            }
+        if !self.sees_needed_topic(&name) {
             return None;
         }
         let topic = self.image.topics.get(&name)?;
@@ -243,7 +249,7 @@ impl plan::Catalog for Catalog<'_> {
     fn schema(&self, topic: &str, part: RecordPart, named: &NamedSchema) -> Result<Option<SchemaFacts>, String> {
         let registry = &self.image.registry;
         let name = TopicName::new(topic).map_err(|error| error.to_string())?;
-        let is_visible = self.topic(topic).is_some() || self.sees(Resource::Topic(&name));
+        let is_visible = self.sees_needed_topic(&name);
         let id = match named.id.map(SchemaId) {
             Some(id) if self.sees_schema(id) => Some(id),
             Some(id) => return Err(format!("there is no schema {id}: levada schema list shows the ids")),

@@ -68,12 +68,12 @@ impl Query {
         permissions: Arc<Permissions>,
         cursor: Option<&str>,
     ) -> Result<Box<Self>, QueryCause> {
-        let PreparedQuery { plan, specs, properties, wait, interval_ms, .. } = prepared;
+        let PreparedQuery { plan, properties, interval_ms, .. } = prepared;
         let who = &permissions.who;
         let needs_place = !properties.is_push || properties.has_state || (properties.scans && cursor.is_none());
         let mut place = if needs_place { Some(service.take_place(who).await?) } else { None };
         let mut share = service.indexes.memory.for_query(who);
-        let mut stages = Stages::new(service, &permissions, plan, specs, *wait, share.bytes_max()).await?;
+        let mut stages = Stages::new(service, &permissions, prepared, share.bytes_max()).await?;
         stages.sources.open(cursor).await?;
         // Most viewers with a cursor have missed little, and all of them come back at once after a restart.
         if cursor.is_some() && stages.progress().lag > STREAM_LAG_MAX {

@@ -46,7 +46,7 @@ pub(crate) async fn prepare(
     let request = &script.request;
     let costs = Costs::new(&plan, &specs, &planned.image, &service.feeds, &script.who);
     let properties = costs.properties(request.interval_ms);
-    let documents = costs.documents;
+    let Costs { documents, terms, .. } = costs;
     let mut prepared = PreparedQuery {
         sql: script.text_of(statement).chars().take(SQL_LISTED_TEXT_CHARS_MAX).collect::<String>().into(),
         topics: stored_topics(&plan, &specs).into(),
@@ -61,6 +61,7 @@ pub(crate) async fn prepare(
         planned_at: Instant::now(),
         plan: *plan,
         specs,
+        terms,
     };
     if properties.sharing != Sharing::None && request.cursor.is_none() {
         prepared.run_hash = Some(run_hash(service, &script.who, &prepared, &documents).await);

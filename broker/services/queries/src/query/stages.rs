@@ -9,8 +9,7 @@ use levada_engine::{ColdReadError, FetchError, Topic};
 use levada_extension::{CallBatch, CallSection, Moment};
 use levada_model::{Backoff, PartitionIndex, Timestamp, TopicName, limits};
 use levada_processors::{
-    InputRole, MemoryRun, ProcessorError, ProcessorSpec, ReadSize, RunMode, RunStep, SinkRecord, SourceSpec,
-    reads_stored,
+    InputRole, MemoryRun, ProcessorError, ReadSize, RunMode, RunStep, SinkRecord, SourceSpec, reads_stored,
 };
 use levada_sql::RoutingTerm;
 use levada_sql::plan::{self, QueryPlan};
@@ -23,6 +22,7 @@ use super::sources::{Begin, KeyFilter, QueryKind, Source, SourceOptions, Sources
 use super::table_scan::RowSelection;
 use crate::error::QueryCause;
 use crate::lines::Permissions;
+use crate::prepared::PreparedQuery;
 use crate::run::Progress;
 use crate::service::QueryService;
 
@@ -88,9 +88,7 @@ impl Stages {
     pub(super) async fn new(
         service: &Arc<QueryService>,
         permissions: &Arc<Permissions>,
-        plan: &QueryPlan,
-        specs: &[ProcessorSpec],
-        wait: Duration,
+        PreparedQuery { plan, specs, terms, wait, .. }: &PreparedQuery,
         memory_bytes: usize,
     ) -> Result<Self, QueryCause> {
         let engine = &service.engine;
@@ -136,7 +134,7 @@ impl Stages {
             if gives_history {
                 run.give_history();
             }
-            for source in &spec.sources {
+            for (source, term) in spec.sources.iter().zip(&terms[stage]) {
                 if let Some(earlier) = stages.iter().position(|earlier| earlier.sink == source.topic) {
                     for role in run.roles(&source.topic) {
                         run.add_input(&source.topic, role, i64::MAX);
@@ -151,7 +149,6 @@ impl Stages {
                 }
                 let topic = engine.readable_topic(&permissions.who, &source.topic).await?;
                 let [reads_stored_keys, _] = reads_stored(spec, &source.topic);
-                let term = RoutingTerm::of(&planned.document, source.topic.as_str());
                 let route = term.as_ref().filter(|term| can_route(&planned.document, term));
                 for role in run.roles(&source.topic) {
                     let begin =
@@ -183,7 +180,7 @@ impl Stages {
         let options = SourceOptions {
             kind: kind_of(plan),
             has_join: joins.count() > 0,
-            wait,
+            wait: *wait,
             delay: Duration::from_millis(delays.max().unwrap_or(0)),
         };
         Ok(Self {
