@@ -87,7 +87,7 @@ pub enum RestoreError {
 pub(crate) struct ChangeLog {
     pub(crate) slack_bytes: usize,
     pub(crate) extent: LogExtent,
-    sweep: Option<Sweep>,
+    sweep: Option<Box<Sweep>>,
 }
 
 /// The blocks that the state comes from. A checkpoint stores this.
@@ -163,7 +163,7 @@ impl ChangeLog {
         let mut changes = encode_changes(store, progress.gone_before);
         let begins_sweep = self.sweep.is_none() && self.needs_sweep(store);
         if begins_sweep {
-            self.sweep = Some(Sweep::new(self.extent.next_block, self.extent.bytes, store));
+            self.sweep = Some(Box::new(Sweep::new(self.extent.next_block, self.extent.bytes, store)));
         }
         // A sweep writes twice as much as the changes, so that it ends even if all of them add keys ahead of it.
         let until_bytes = changes.len() + (2 * changes.len()).max(self.slack_bytes / 8);

@@ -41,7 +41,7 @@ pub struct Operator {
     pub(crate) committed: Progress,
     progress: Progress,
     before_run: Progress,
-    closing: Option<KeyQueue>,
+    closing: Option<Box<KeyQueue>>,
     allows_entries: bool,
     steps: BatchSize,
     plan_rows_max: usize,

@@ -27,7 +27,7 @@ pub(crate) struct Planner<'a> {
     pub(crate) store: &'a mut Store,
     pub(crate) progress: &'a mut Progress,
     /// The groups whose window with the end `emitted_before` has not given its final row. It is computed again when it is missing.
-    pub(crate) closing: &'a mut Option<KeyQueue>,
+    pub(crate) closing: &'a mut Option<Box<KeyQueue>>,
     /// Only if the parts may have entries.
     pub(crate) entry_aggregator: Option<&'a dyn EntryAggregator>,
     pub(crate) plan: Plan,
@@ -211,7 +211,7 @@ impl Planner<'_> {
             return true;
         }
         if self.closing.is_none() {
-            *self.closing = self.find_closing();
+            *self.closing = self.find_closing().map(Box::new);
         }
         let Some(closing) = self.closing else { return false };
         let end = self.progress.emitted_before;
