@@ -39,20 +39,23 @@ impl Omissions {
             return;
         }
         let freshness = if self.has_checked { Freshness::Recent } else { Freshness::Latest };
+        // A check that is dropped must add nothing, or the next wait would not take its causes for new ones.
+        let mut omissions = Vec::new();
         for topic in self.permissions.topics.iter() {
-            for omission in self.processors.topic_omissions(&self.permissions.who, topic, freshness).await {
-                // A later check is repeated soon, so a failover needs no warning.
-                let is_wanted = omission.is_known || !self.has_checked;
-                if is_wanted && self.found.iter().all(|known| known.key != omission.key) {
-                    self.found.push(omission);
-                }
+            omissions.extend(self.processors.topic_omissions(&self.permissions.who, topic, freshness).await);
+        }
+        for omission in omissions {
+            // A later check is repeated soon, so a failover needs no warning.
+            let is_wanted = omission.is_known || !self.has_checked;
+            if is_wanted && self.found.iter().all(|known| known.key != omission.key) {
+                self.found.push(omission);
             }
         }
         self.has_checked = true;
         self.is_outdated = false;
     }
 
-    /// Returns when it has found a new cause.
+    /// Returns when it has found a new cause. The future may be dropped.
     pub(super) async fn wait_for_more(&mut self) {
         let known = self.found.len();
         while self.found.len() == known {
