@@ -1,5 +1,6 @@
 //! Push queries that a feed routes get the lines of the same query alone.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use levada_api::SqlRequest;
@@ -11,6 +12,8 @@ use levada_model::Offset;
 use levada_model::limits::FEED_COLUMNS_MAX;
 use levada_soak::soak;
 use serde_json::{Value, json};
+use tokio::sync::Notify;
+use tokio::time::timeout;
 
 use crate::key_index::in_partition;
 use crate::support::{Cluster, Node, Subscription, on_one_node, record_at, rows_of, sql_request, warnings_of};
@@ -303,6 +306,38 @@ fn the_cursor_of_a_viewer_without_rows_follows_the_topic() {
 
         let mut again = node.subscribe(&me(), SqlRequest { cursor: viewer.cursor.clone(), ..sql_request(sql) }).await;
         assert_eq!(rows_of(&again.lines_within(100).await), [] as [Value; 0]);
+    });
+}
+
+async fn is_woken_within(woken: &Notify, ms: u64) -> bool {
+    timeout(Duration::from_millis(ms), woken.notified()).await.is_ok()
+}
+
+#[test]
+fn only_many_viewers_of_all_records_wait_for_records_that_come_close_together() {
+    on_one_node(async |node| {
+        // 3,100 seats have a pause of 150 ms.
+        for (count, has_pause) in [(100, false), (3_100, true)] {
+            let topic = format!("s{count}");
+            node.create_stream(&topic, 1).await;
+            let id = node.processors.engine().topic(&name(&topic)).expect("it exists").id();
+            let mut routed = watch(&node, &format!("SELECT n FROM {topic} WHERE shop = 1 EMIT CHANGES")).await;
+            let woken = Arc::default();
+            let _seats: Vec<_> = (0..count).map(|_| node.queries.feeds().seat(id, &me(), &woken)).collect();
+            pass(Duration::from_millis(100)).await;
+            node.write(&topic, &[("", r#"{"shop":1,"n":1}"#, 1)]).await;
+            pass(Duration::from_secs(1)).await;
+            assert_eq!(changes(&mut routed).await.len(), 1);
+            assert!(is_woken_within(&woken, 1).await);
+
+            node.write(&topic, &[("", "{}", 1)]).await;
+            pass(Duration::from_millis(10)).await;
+            assert!(is_woken_within(&woken, 1).await, "a record after a quiet time waits, with {count}");
+            node.write(&topic, &[("", r#"{"shop":1,"n":2}"#, 1)]).await;
+            assert_eq!(rows_of(&routed.lines_within(20).await), [json!({ "n": 2 })], "a routed query never waits");
+            assert_eq!(is_woken_within(&woken, 1).await, !has_pause, "with {count}");
+            assert_eq!(is_woken_within(&woken, 150).await, has_pause, "after the pause, with {count}");
+        }
     });
 }
 
