@@ -17,7 +17,7 @@ use super::Access;
 
 /// The wait that a client with too many connections is told.
 const CONNECTION_RETRY: Duration = Duration::from_secs(1);
-/// What a subject has used counts half as much after this time.
+/// What a subject has used or asked for counts half as much after this time.
 const HALF_LIFE_MS: f64 = 1_000.0;
 
 /// The quotas of one principal at the time when the meter was created. Long-lived work gets a new one for each step.
@@ -80,10 +80,13 @@ impl Meter {
         let Some(principal) = &self.principal else { return Ok(()) };
         let Some(subject) = &self.subject else { return principal.check(quota) };
         subject.check(quota).map_err(|exceeded| QuotaExceeded { is_of_subject: true, ..exceeded })?;
-        match principal.check(quota) {
-            Err(_) if principal.has_reserve_for(subject, quota, amount) => Ok(()),
-            checked => checked,
+        let Err(exceeded) = principal.check(quota) else { return Ok(()) };
+        if principal.has_reserve_for(subject, quota, amount) {
+            return Ok(());
         }
+        // Otherwise a subject that sends without a pause, and is always rejected, would look quiet.
+        subject.add_recent_use(quota, amount as f64);
+        Err(exceeded)
     }
 
     /// Checks that a request may pass, and counts it.
