@@ -141,10 +141,9 @@ impl Selection<'_> {
         let input = &rows.inputs[index];
         let looks_up = matches!(&rows.operation, Operation::Join(join) if join.reads_table == [false, true]);
         let own = terms.iter().filter(|term| {
-            let is_own = trees::columns(term).iter().all(|name| input.columns.iter().any(|it| it.name == name.text));
             // The join puts NULL in the place of a row that is dropped, which only an equality is sure to reject.
             let is_exact = !keeps_unmatched(kind, 1 - index) || is_plain_equality(term);
-            is_own && is_exact && (!self.values.has_page_value(term) || (looks_up && index == 0))
+            input.has_columns_of(term) && is_exact && (!self.values.has_page_value(term) || (looks_up && index == 0))
         });
         own.cloned().collect()
     }
@@ -161,6 +160,12 @@ impl Selection<'_> {
         self.strengths[source] = of_ticket.first().and_then(|term| values.strength_of(term)).unwrap_or_default();
         let later = of_ticket.split_off(of_ticket.len().min(1));
         scan.filter(of_ticket).filter(later).filter(of_page)
+    }
+}
+
+impl Relation {
+    fn has_columns_of(&self, term: &Expr) -> bool {
+        trees::columns(term).iter().all(|name| self.columns.iter().any(|column| column.name == name.text))
     }
 }
 

@@ -2,7 +2,6 @@
 
 use super::{Selection, Strength, keeps_unmatched};
 use crate::error::{Span, SqlError};
-use crate::functions::is_aggregate;
 use crate::once::JoinResult;
 use crate::plan::planner::Mode;
 use crate::plan::relation::{Operation, Relation};
@@ -37,7 +36,8 @@ impl Selection<'_> {
             Operation::Aggregate(aggregate) => {
                 let having = parse_expression(aggregate.calls.having.as_deref()?).ok()?;
                 let mut terms = trees::conjuncts(having);
-                terms.retain(|term| trees::find_call(term, &is_aggregate).is_none());
+                // The other terms test the results of calls.
+                terms.retain(|term| rows.inputs[0].has_columns_of(term));
                 // Only the text of `HAVING` is left, so the error gets the place of the query.
                 return terms.iter().find_map(|term| self.values.find_equality(term)).map(|_| Span::default());
             }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use levada_api::{NamedQuery, SqlRequest};
-use levada_harness::me;
+use levada_harness::{me, pass};
 use levada_model::TicketQuery;
 use levada_queries::{HolderError, HolderLines};
 use serde_json::value::to_raw_value;
@@ -130,6 +130,7 @@ fn a_public_page_needs_no_selector() {
                 "SELECT p.name, COUNT(*) AS n FROM s JOIN products p ON s.product = p.id WHERE p.size < 5 GROUP BY p.name",
                 1,
             ),
+            ("SELECT shop FROM orders EXCEPT SELECT seller FROM s", 2),
             ("SELECT o.shop FROM orders o JOIN parcels p ON o.id = p.id", 3),
             ("SELECT shop FROM s QUALIFY ROW_NUMBER() OVER (PARTITION BY shop ORDER BY size DESC) = 1", 2),
         ];
@@ -207,6 +208,7 @@ fn the_values_of_the_ticket_and_of_a_public_page_route_their_queries() {
         ] {
             viewers.push(run(&node, &format!("{text} EMIT CHANGES")).await.expect(text));
         }
+        pass(Duration::from_millis(100)).await;
         let (listed, _) = node.queries.running(&me()).await;
         assert_eq!(listed.iter().filter(|query| query.routed).count(), viewers.len(), "{listed:?}");
     });
