@@ -1,6 +1,7 @@
 //! The storage of a directory. It counts what the limit of open files, the search for a hung disk and the metrics need.
 
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
@@ -119,6 +120,11 @@ impl File for CountedFile {
     fn set_len(&self, len: u64) -> io::Result<()> {
         let _call = self.hangs.begin_call();
         self.file.set_len(len)
+    }
+
+    fn start_write_back(&self, positions: Range<u64>) {
+        let _call = self.hangs.begin_call();
+        self.file.start_write_back(positions);
     }
 
     fn sync_data(&self) -> io::Result<()> {

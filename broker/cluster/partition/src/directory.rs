@@ -30,6 +30,9 @@ use crate::partition::local_retention;
 /// Most reads of log files at once. Each has a thread, and hundreds of them would leave no CPU time for other requests.
 const FILE_READS_AT_ONCE_MAX: usize = 16;
 
+/// Most unsynced bytes of one log, which a start after a crash must read. Writers are slowed from half of it on.
+const UNSYNCED_BYTES_MAX: u64 = 512 << 20;
+
 /// The settings of a log directory.
 pub struct DirectoryOptions {
     /// Where all files are.
@@ -66,6 +69,7 @@ pub struct LogDirectory {
     producer_expiration: Duration,
     compaction_memory_bytes: usize,
     file_bytes_max: u64,
+    unsynced_bytes_max: u64,
     journal: OnceLock<Arc<Journal>>,
     producer_memory: ByteBudget,
     #[cfg(feature = "sim")]
@@ -137,6 +141,7 @@ impl LogDirectory {
             producer_expiration: options.producer_expiration,
             compaction_memory_bytes: options.compaction_memory_bytes,
             file_bytes_max: options.file_bytes_max.unwrap_or(u64::MAX),
+            unsynced_bytes_max: UNSYNCED_BYTES_MAX,
             journal: OnceLock::new(),
             producer_memory: ByteBudget::new(limits::PRODUCER_MEMORY_BYTES_MAX, 0),
             #[cfg(feature = "sim")]
@@ -156,6 +161,16 @@ impl LogDirectory {
     #[cfg(feature = "sim")]
     pub fn with_faults(self, faults: levada_log::PlantedFaults) -> Self {
         Self { faults, ..self }
+    }
+
+    /// Lowers the limit of a log's unsynced bytes, so that a test reaches it.
+    #[cfg(feature = "sim")]
+    pub fn with_unsynced_bytes_max(self, unsynced_bytes_max: u64) -> Self {
+        Self { unsynced_bytes_max, ..self }
+    }
+
+    pub(crate) fn unsynced_bytes_max(&self) -> u64 {
+        self.unsynced_bytes_max
     }
 
     /// Notified when a leader has a proposal that should not wait for the next heartbeat.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use levada_log::Journal;
+use levada_log::{Journal, WriteBack};
 use levada_model::{TopicId, Vital};
 use levada_threads::is_simulated;
 use parking_lot::{Condvar, Mutex};
@@ -25,6 +25,8 @@ use crate::{LogDirectory, Partition};
 use fair_queue::FairQueue;
 
 const LOG_THREADS: usize = 16;
+/// Most threads with jobs that no append waits for. These can take seconds, and the other threads stay free for appends.
+const BACKGROUND_THREADS_MAX: usize = LOG_THREADS / 2;
 /// Most jobs of a round. It limits how long the first one waits, and how far the journal exceeds its size.
 const ROUND_JOBS_MAX: usize = 128;
 /// Most rounds at once that have one job and sync its segment. So two clients do not wait for each other.
@@ -37,13 +39,17 @@ const ROUND_WAIT_MAX: Duration = Duration::from_millis(5);
 pub(crate) enum Job {
     /// Stores the appends in its queue.
     Append,
-    /// Moves its recovery point.
-    MoveRecoveryPoint,
+    /// Writes the appends in its queue while their owner syncs.
+    WriteAhead,
+    /// Lets the disk begin to write unsynced bytes.
+    WriteBack(WriteBack),
+    /// Settles its rolls, and moves its recovery point.
+    Settle,
     /// Stores what its leader has sent.
     StoreReply(Box<ReceivedReply>),
 }
 
-/// Partitions that wait for a log thread, each at most once for each job.
+/// Partitions that wait for a log thread, each at most once for each job but a write-back.
 pub(crate) struct RunQueue {
     /// How long a job waits before it runs.
     linger: Duration,
@@ -60,6 +66,9 @@ struct State {
     ready: FairQueue<TopicId, (Arc<Partition>, Job)>,
     /// Jobs that wait for the next round.
     small: FairQueue<TopicId, (Arc<Partition>, Job)>,
+    /// Jobs that no append waits for.
+    background: FairQueue<TopicId, (Arc<Partition>, Job)>,
+    background_threads: usize,
     /// If all jobs of the next round wait for a further append: the end of that wait.
     round_at: Option<Instant>,
     lone_rounds: usize,
@@ -85,6 +94,12 @@ pub struct LogThreads {
     _hang_checks: Option<HangChecks>,
 }
 
+impl Job {
+    fn is_background(&self) -> bool {
+        matches!(self, Self::WriteBack(_) | Self::Settle)
+    }
+}
+
 impl State {
     /// Makes the first lingering job ready, if its linger ends at a time that `is_due`. Returns whether it did.
     fn end_linger(&mut self, is_due: impl Fn(Instant) -> bool) -> bool {
@@ -93,7 +108,13 @@ impl State {
     }
 
     fn add(&mut self, partition: Arc<Partition>, job: Job, is_for_round: bool) {
-        let queue = if is_for_round { &mut self.small } else { &mut self.ready };
+        let queue = if is_for_round {
+            &mut self.small
+        } else if job.is_background() {
+            &mut self.background
+        } else {
+            &mut self.ready
+        };
         queue.push(partition.key().0, (partition, job));
     }
 
@@ -104,19 +125,26 @@ impl State {
             && self.lone_rounds < LONE_ROUNDS_MAX
     }
 
+    fn is_background_due(&self) -> bool {
+        !self.background.is_empty() && self.background_threads < BACKGROUND_THREADS_MAX
+    }
+
     /// Whether one more thread has something to do, or a linger to wait for.
     fn needs_thread(&self) -> bool {
-        self.is_round_due() || !self.ready.is_empty() || self.next_time().is_some()
+        self.is_round_due() || self.is_background_due() || !self.ready.is_empty() || self.next_time().is_some()
     }
 
     /// When the next linger or the wait of the round ends.
     fn next_time(&self) -> Option<Instant> {
-        self.lingering.front().map(|(at, ..)| *at).or(self.round_at)
+        self.lingering.front().map(|(at, ..)| *at).into_iter().chain(self.round_at).min()
     }
 
     fn take_turn(&mut self) -> Option<Turn> {
         if !self.is_round_due() {
-            return self.ready.pop().map(|(partition, job)| Turn::Alone(partition, job));
+            let is_background = self.is_background_due();
+            self.background_threads += usize::from(is_background);
+            let queue = if is_background { &mut self.background } else { &mut self.ready };
+            return queue.pop().map(|(partition, job)| Turn::Alone(partition, job));
         }
         let jobs: Vec<_> = std::iter::from_fn(|| self.small.pop()).take(ROUND_JOBS_MAX).collect();
         let is_shared = jobs.len() > 1 || jobs[0].0.is_dirty();
@@ -159,8 +187,12 @@ impl RunQueue {
 
     /// As [`schedule`](Self::schedule), but wakes no thread. Returns whether one is needed.
     pub(crate) fn push(&self, partition: Arc<Partition>, job: Job) -> bool {
-        // The leader has lingered already, and no more batches come until these are stored.
-        let linger = if matches!(job, Job::StoreReply(_)) { Duration::ZERO } else { self.linger };
+        let linger = match job {
+            Job::Append => self.linger.max(partition.take_pause()),
+            // The leader has lingered already, and no more batches come until these are stored.
+            Job::StoreReply(_) => partition.take_pause(),
+            Job::WriteAhead | Job::WriteBack(_) | Job::Settle => Duration::ZERO,
+        };
         let is_for_round = partition.is_for_round(&job);
         self.push_as(partition, job, linger, is_for_round)
     }
@@ -177,7 +209,9 @@ impl RunQueue {
         if linger.is_zero() {
             state.add(partition, job, is_for_round);
         } else {
-            state.lingering.push_back((Instant::now() + linger, partition, job, is_for_round));
+            let at = Instant::now() + linger;
+            let place = state.lingering.partition_point(|(other, ..)| *other <= at);
+            state.lingering.insert(place, (at, partition, job, is_for_round));
         }
         state.needs_thread()
     }
@@ -193,7 +227,7 @@ impl RunQueue {
     pub(crate) fn run_now(&self) -> bool {
         let mut state = self.state.lock();
         state.round_at = None;
-        if state.ready.is_empty() && state.small.is_empty() {
+        if state.ready.is_empty() && state.small.is_empty() && state.background.is_empty() {
             state.end_linger(|_| true);
         }
         let Some(turn) = state.take_turn() else { return false };
@@ -226,18 +260,21 @@ impl RunQueue {
     }
 
     fn run_alone(&self, partition: Arc<Partition>, job: Job) {
+        let is_background = job.is_background();
         // After a panic, which is a bug, the partition has fenced the directory. The other partitions still need this thread.
-        let has_more = panic::catch_unwind(AssertUnwindSafe(|| match job {
-            Job::Append => partition.store_group(),
-            Job::StoreReply(received) => {
-                partition.store_received(*received);
-                false
+        let has_more = panic::catch_unwind(AssertUnwindSafe(|| {
+            match job {
+                Job::Append => return partition.store_group(),
+                Job::WriteAhead => partition.write_ahead(),
+                Job::WriteBack(write_back) => write_back.start(),
+                Job::Settle => partition.settle(),
+                Job::StoreReply(received) => partition.store_received(*received),
             }
-            Job::MoveRecoveryPoint => {
-                partition.move_recovery_point();
-                false
-            }
+            false
         }));
+        if is_background {
+            self.state.lock().background_threads -= 1;
+        }
         if has_more.unwrap_or(false) {
             // No thread is woken for it: this one takes the next job at once.
             self.push(partition, Job::Append);

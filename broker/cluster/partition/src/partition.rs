@@ -10,18 +10,20 @@ mod following;
 mod leading;
 mod mapped;
 mod misplaced;
+mod overlap;
 mod owner;
 mod queue;
 mod repeats;
 mod retention;
 mod role;
 mod round;
+mod settling;
 mod tail_cache;
 mod tier;
 mod waiters;
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use levada_log::{
@@ -65,7 +67,7 @@ pub struct Partition {
     start_at: Offset,
     path: PathBuf,
     directory: Arc<LogDirectory>,
-    /// None if it is closed, or if its directory has another partition's log.
+    /// None if it is closed, or if its directory has another partition's log. All but appends and syncs use `lock_log`.
     log: Mutex<Option<PartitionLog>>,
     misplaced: Option<MisplacedLog>,
     reader: LogReader,
@@ -87,8 +89,10 @@ pub struct Partition {
     committing: Committing,
     /// Whether records were written and their segment was not synced. They may be in the journal.
     dirty: AtomicBool,
-    /// Whether a log thread is scheduled to move the recovery point.
-    moves_recovery_point: AtomicBool,
+    /// Whether a log thread settles the log, or is scheduled to.
+    settles: AtomicBool,
+    /// How long the next write waits, because much is unsynced.
+    pause_ns: AtomicU64,
     tail: Arc<TailCache>,
     tier: Tier,
     waiters: Arc<WaitingReaders>,
@@ -160,7 +164,8 @@ impl Partition {
             role_changes: WatchedValue::default(),
             committing: Committing::default(),
             dirty: AtomicBool::new(false),
-            moves_recovery_point: AtomicBool::new(false),
+            settles: AtomicBool::new(false),
+            pause_ns: AtomicU64::new(0),
             tail: Arc::new(TailCache::new(directory.tail_budget().clone())),
             tier: Tier::new(spec.config),
             waiters: spec.waiters.clone(),
@@ -247,6 +252,9 @@ impl Partition {
     pub fn close_files(&self) -> bool {
         let Some(mut log) = self.log.try_lock() else { return false };
         let Some(log) = &mut *log else { return true };
+        if log.is_settling() || self.queue.lock().has_written() {
+            return false;
+        }
         // If a write fails after its file was closed, the error may never be reported.
         if let Err(error) = self.flush(log) {
             self.directory.fence(&error);
@@ -355,13 +363,14 @@ impl Partition {
         let page_cache = config.durability == Durability::PageCache;
         self.append_time.store(config.timestamp_type == TimestampType::LogAppendTime, Ordering::Release);
         {
-            let mut log = self.log.lock();
+            let mut log = self.lock_log();
             self.page_cache.store(page_cache, Ordering::Release);
             self.tier.reconfigure(config);
             self.keyed_only.store(config.cleanup.compact, Ordering::Release);
             if let Some(log) = &mut *log {
                 log.set_options(self.directory.log_options(config, retiring));
                 if !page_cache {
+                    log.allow_unsynced_rolls(false);
                     self.flush(log)?;
                 }
                 self.report_safe_end(&log.marks());
@@ -406,7 +415,7 @@ impl Partition {
     /// Recovers the log if its last write found no space. Meanwhile the directory must reject writes. Returns false if a
     /// compaction has to end first. Blocks.
     pub fn reopen(&self) -> Result<bool, OpenError> {
-        let mut held = self.log.lock();
+        let mut held = self.lock_log();
         let Some(log) = held.as_mut().filter(|log| log.is_out_of_space()) else { return Ok(true) };
         if self.is_compacting() {
             return Ok(false);
@@ -418,25 +427,24 @@ impl Partition {
         Ok(true)
     }
 
-    /// Syncs the log, then does the work with it. Returns none if the log is closed. A thread that waits for the log gets it
-    /// next, even if this is called again at once.
-    fn with_flushed<T>(
+    /// Syncs the records that are written now, and then does the work with the log. Appends continue during the sync.
+    fn with_synced<T>(
         &self,
         work: impl FnOnce(&mut PartitionLog) -> Result<T, Arc<StorageError>>,
     ) -> Result<Option<T>, Arc<StorageError>> {
-        // So appends continue while a page-cache topic syncs most of its records.
-        let ahead = if self.dirty.load(Ordering::Acquire) { self.reader.sync_ahead() } else { Ok(()) };
-        let mut held = self.log.lock();
-        // The files of a log that was abandoned meanwhile may be deleted.
+        self.sync_beside()?;
+        self.with_log(work)
+    }
+
+    /// Does the work with the log. Returns none if the log is closed. A thread that waits for the log gets it next, even if this is
+    /// called again at once.
+    fn with_log<T>(
+        &self,
+        work: impl FnOnce(&mut PartitionLog) -> Result<T, Arc<StorageError>>,
+    ) -> Result<Option<T>, Arc<StorageError>> {
+        let mut held = self.lock_log();
         let Some(log) = &mut *held else { return Ok(None) };
-        // Without a file descriptor for the early sync, the one below syncs all.
-        if let Err(error) = ahead
-            && !error.is_out_of_files()
-        {
-            return Err(error.into());
-        }
         log.raise_high_watermark(self.high_watermark());
-        self.flush(log)?;
         let done = work(log);
         MutexGuard::unlock_fair(held);
         done.map(Some)
@@ -452,27 +460,27 @@ impl Partition {
 
     /// The producers that the log remembers, by id. Blocks.
     pub fn producer_states(&self) -> Vec<ProducerState> {
-        self.log.lock().as_ref().map(|log| log.producer_states()).unwrap_or_default()
+        self.lock_log().as_ref().map(|log| log.producer_states()).unwrap_or_default()
     }
 
     /// Sets whether records need a key. Returns the end of the log at that moment: records below it were stored before.
     /// Blocks.
     pub fn require_keys(&self, required: bool) -> Offset {
-        let log = self.log.lock();
+        let log = self.lock_log();
         self.keyed_only.store(required, Ordering::Release);
         log.as_ref().map_or(self.log_start(), |log| log.marks().log_end)
     }
 
     /// Closes the log after [`stop_appends`](Self::stop_appends), so that the next start need not check it. Blocks.
     pub fn close(&self) -> Result<(), Arc<StorageError>> {
-        let Some(mut log) = self.log.lock().take() else { return Ok(()) };
+        let Some(mut log) = self.lock_log().take() else { return Ok(()) };
         log.raise_high_watermark(self.high_watermark());
         log.close()
     }
 
     /// Drops the log as it is, because its directory is deleted next. Blocks.
     pub fn abandon(&self) {
-        let log = self.log.lock().take();
+        let log = self.lock_log().take();
         if let Some(Err(error)) = log.map(|mut log| log.leave_journal()) {
             // Also on a full disk: no new log in this directory may be written before a replay has dropped the entries.
             self.directory.fence_as(&error, false);

@@ -21,8 +21,8 @@ pub use partition::{
     CompactionOptions, CompactionPass, CompactionPlan, CompactionState, Damage, FileRange, JOURNAL_BYTES_MAX,
     JOURNAL_FILE, Journal, JournalContents, JournalEntry, JournalHost, LogIdentity, LogOptions, LogReader, LogSnapshot,
     Marks, OpenError, OpenTransaction, PartitionLog, ProducerState, ReadChunk, ReadError, Recovery, Retained,
-    RetentionLimits, SegmentExtent, SegmentFile, SegmentScan, SequenceCheck, Stretch, Uncompacted, UncompactedReason,
-    segment_files,
+    RetentionLimits, SegmentExtent, SegmentFile, SegmentScan, SequenceCheck, Stretch, Syncs, Uncompacted,
+    UncompactedReason, WriteBack, segment_files,
 };
 pub use producers::{derived_producer_id, is_derived};
 #[cfg(feature = "sim")]

@@ -26,6 +26,7 @@ mod segment;
 mod snapshot;
 mod stable;
 mod state;
+mod syncs;
 mod types;
 mod walk;
 mod writer;
@@ -43,6 +44,7 @@ pub use last_records::AbortedBatches;
 pub use reader::LogReader;
 pub use scan::{SegmentFile, SegmentScan, Stretch, segment_files};
 pub use snapshot::LogSnapshot;
+pub use syncs::{Syncs, WriteBack};
 #[cfg(feature = "sim")]
 pub use types::PlantedFaults;
 pub use types::{

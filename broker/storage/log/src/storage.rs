@@ -6,6 +6,7 @@ mod held;
 mod sim;
 
 use std::io::{self, ErrorKind, IoSlice};
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
@@ -135,27 +136,35 @@ pub(crate) fn replace_file_with(
     unfinished: &Path,
     write: impl FnOnce(&dyn File) -> io::Result<()>,
 ) -> Result<(), StorageError> {
-    if let Err(error) = write_new(storage, unfinished, write) {
-        if error.is_out_of_space() {
-            storage.remove_file(unfinished).map_err(StorageError::at("remove", unfinished))?;
-        }
-        return Err(error);
-    }
+    let file = write_unfinished(storage, unfinished, write)?;
+    // Some file systems report a full disk only now. Nothing that was there before is lost by it.
+    let synced = file.sync_data().map_err(StorageError::at("allocate", unfinished));
+    drop(file);
+    remove_if_full(storage, unfinished, synced)?;
     storage.rename(unfinished, path).map_err(StorageError::at("rename", unfinished))?;
     let dir = path.parent().unwrap_or(Path::new("."));
     storage.sync_dir(dir).map_err(StorageError::at("sync", dir))
 }
 
-fn write_new(
+/// The first step of [`replace_file_with`]: the file has its bytes, and neither a sync nor its name.
+pub(crate) fn write_unfinished(
     storage: &dyn Storage,
     path: &Path,
     write: impl FnOnce(&dyn File) -> io::Result<()>,
-) -> Result<(), StorageError> {
-    let file = storage.open(path).map_err(StorageError::at("create", path))?;
-    file.set_len(0).map_err(StorageError::at("cut", path))?;
-    write(&*file).map_err(StorageError::at("write", path))?;
-    // Some file systems report a full disk only now. Nothing that was there before is lost by it.
-    file.sync_data().map_err(StorageError::at("allocate", path))
+) -> Result<Arc<dyn File>, StorageError> {
+    let written = storage.open(path).map_err(StorageError::at("create", path)).and_then(|file| {
+        file.set_len(0).map_err(StorageError::at("cut", path))?;
+        write(&*file).map_err(StorageError::at("write", path))?;
+        Ok(file)
+    });
+    remove_if_full(storage, path, written)
+}
+
+fn remove_if_full<T>(storage: &dyn Storage, path: &Path, result: Result<T, StorageError>) -> Result<T, StorageError> {
+    if result.as_ref().is_err_and(StorageError::is_out_of_space) {
+        storage.remove_file(path).map_err(StorageError::at("remove", path))?;
+    }
+    result
 }
 
 /// An open file; shared by a writer and many readers. All calls take a position, none moves a cursor.
@@ -179,6 +188,9 @@ pub trait File: Send + Sync + 'static {
     fn len(&self) -> io::Result<u64>;
     /// Cuts or extends (with zeros) the file.
     fn set_len(&self, len: u64) -> io::Result<()>;
+    /// Lets the disk begin to write these bytes. It makes nothing durable, and the next sync reports a failure.
+    fn start_write_back(&self, _positions: Range<u64>) {}
+
     /// Makes all written bytes and the length durable (fdatasync).
     fn sync_data(&self) -> io::Result<()>;
 }

@@ -270,7 +270,7 @@ impl Partition {
         if let Some(reason) = self.directory.fenced() {
             return Err(CompactError::Fenced(reason));
         }
-        match self.with_flushed(work) {
+        match self.with_synced(work) {
             Ok(Some(done)) => Ok(done),
             Ok(None) => Err(CompactError::Gone),
             Err(error) if error.is_out_of_files() => Err(CompactError::Failed(error.to_string().into())),

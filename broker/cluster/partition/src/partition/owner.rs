@@ -5,7 +5,8 @@
 //!
 //! In `page-cache` topics the producer that finds the queue idle stores the waiting appends on its own thread, for a few groups
 //! at most and never if that may need a sync. Everywhere else a log thread of the directory does it. While one group is
-//! written, the next one forms. Not here: how small groups of several partitions share a sync (`round`).
+//! written, the next one forms. Not here: writes during a sync (`overlap`), how small groups of several partitions share a sync
+//! (`round`), and the syncs that no append waits for (`settling`).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -71,6 +72,9 @@ impl Partition {
         } else if was_waiting && !queue.waits_for_next() {
             drop(queue);
             self.end_round_wait();
+        } else if queue.begin_write_ahead() {
+            drop(queue);
+            self.schedule(Job::WriteAhead);
         }
         Ok(results)
     }
@@ -93,24 +97,12 @@ impl Partition {
         self.directory.run_queue().schedule(self.clone(), job);
     }
 
-    /// Stores one group on a log thread. Returns whether more appends wait; then the caller schedules this again.
-    pub(crate) fn store_group(self: &Arc<Self>) -> bool {
-        let _guard = PanicGuard(self);
-        let mut log = self.log.lock();
-        let Some(group) = self.take_group() else { return false };
-        self.store(log.as_mut(), group);
-        if let Some(log) = &mut *log {
-            self.prepare_ahead(log);
-        }
-        drop(log);
-        self.has_more()
-    }
-
-    /// Makes the next sync of the segment cheaper, if the last group needed one.
-    pub(super) fn prepare_ahead(&self, log: &mut PartitionLog) {
+    /// Makes the next sync of the segment cheaper, if the last group needed one, and begins what is due after many appends.
+    pub(super) fn prepare_next(self: &Arc<Self>, log: &mut PartitionLog) {
         if !self.page_cache.load(Ordering::Acquire) && log.is_synced() {
             log.prepare_ahead();
         }
+        self.schedule_settling(log);
     }
 
     fn is_inline(&self) -> bool {
@@ -139,10 +131,10 @@ impl Partition {
         }
     }
 
-    /// Whether storing the waiting appends may need a sync.
+    /// Whether storing the waiting appends may need a sync or a pause.
     fn may_sync(&self, log: &PartitionLog, queue: &Queue) -> bool {
         let (size_bytes, offsets) = queue.extent();
-        queue.has_end() || self.may_sync_to_write(log, size_bytes, offsets)
+        queue.has_end() || self.is_slowed(log, size_bytes) || self.may_sync_to_write(log, size_bytes, offsets)
     }
 
     /// Whether already the write of so many bytes and offsets may need a sync.
@@ -176,10 +168,12 @@ impl Partition {
     fn store(self: &Arc<Self>, mut log: Option<&mut PartitionLog>, group: VecDeque<Pending>) {
         if let (Some(written), Some(log)) = (self.write_group(log.as_deref_mut(), group), log) {
             self.complete_group(log, written);
+            self.schedule_settling(log);
         }
     }
 
-    /// Stages and writes a group. Returns none if it has rejected all of it. The caller holds the log until it completes the group.
+    /// Stages and writes a group. Returns none if it has rejected all of it. The caller holds the log until it completes the group
+    /// or gives it to the queue.
     pub(super) fn write_group(
         self: &Arc<Self>,
         log: Option<&mut PartitionLog>,
@@ -214,13 +208,14 @@ impl Partition {
                 results.push((reply, accepted_at, acks, self.stage(log, append, now, &mut staged)));
             }
         }
-        Some(WrittenGroup { results, written: self.write(log, now.latest, staged) })
+        let written = self.write(log, now.latest, staged);
+        Some(WrittenGroup { results, written, end: self.log_end() })
     }
 
     /// Syncs a group where that is promised and the journal has not, and sends its results or lets them wait.
-    pub(super) fn complete_group(self: &Arc<Self>, log: &mut PartitionLog, group: WrittenGroup) {
-        let WrittenGroup { results, written } = group;
-        let written = written.and_then(|written| self.report_written(log, &written));
+    pub(super) fn complete_group(&self, log: &mut PartitionLog, group: WrittenGroup) {
+        let WrittenGroup { results, written, end } = group;
+        let written = written.and_then(|written| self.report_written(log, &written, end));
         let written = written.map_err(|error| self.fenced_error(self.directory.fence(&error), true));
         let stored_at = Instant::now();
         for (reply, accepted_at, acks, mut results) in results {
@@ -232,13 +227,6 @@ impl Partition {
                 Acks::All => self.committing.send_when_committed(results, reply),
                 Acks::Leader | Acks::None => drop(reply.send(results)),
             }
-        }
-        self.move_recovery_point_if_due(log);
-    }
-
-    pub(super) fn move_recovery_point_if_due(self: &Arc<Self>, log: &PartitionLog) {
-        if log.is_settle_due() && !self.moves_recovery_point.swap(true, Ordering::AcqRel) {
-            self.schedule(Job::MoveRecoveryPoint);
         }
     }
 
@@ -273,22 +261,6 @@ impl Partition {
             open_files.make_room();
         }
         log.ready(size_bytes, offsets, epoch)
-    }
-
-    /// Moves the recovery point to the end after many appends, on a log thread. Appends continue for most of that time.
-    pub(crate) fn move_recovery_point(&self) {
-        let _guard = PanicGuard(self);
-        let moved = self.with_flushed(|log| {
-            self.moves_recovery_point.store(false, Ordering::Release);
-            log.settle()
-        });
-        match moved {
-            Err(error) if error.is_out_of_files() => {
-                tracing::warn!(path = %self.path.display(), %error, "the recovery point is moved later");
-            }
-            Err(error) => drop(self.directory.fence(&error)),
-            Ok(_) => (),
-        }
     }
 
     /// Stages the batches of an append. After the first that is rejected all others are rejected too.
@@ -363,12 +335,13 @@ impl Partition {
     }
 
     /// Syncs what was written where the topic promises that, and reports it.
-    fn report_written(&self, log: &mut PartitionLog, written: &Written) -> Result<(), Arc<StorageError>> {
+    fn report_written(&self, log: &mut PartitionLog, written: &Written, end: Offset) -> Result<(), Arc<StorageError>> {
         let Written { records, bytes, has_end, duplicates_end, .. } = *written;
         // The result of a retry promises as much as that of the first try.
         if bytes > 0 || duplicates_end > log.marks().durable_end {
-            self.sync_as_promised(log, has_end)?;
+            self.sync_as_promised(log, end, has_end)?;
         }
+        self.slow_down(log, bytes);
         let counters = self.directory.counters();
         counters.appended_records.add(records);
         counters.appended_bytes.add(bytes);
@@ -392,11 +365,18 @@ impl Partition {
         ClusterError::new(ClusterCause::LeaderMoved, message).or_possible(possible).into()
     }
 
-    /// Syncs what was written and is not in the journal, if the topic promises that or it ends a transaction.
-    pub(super) fn sync_as_promised(&self, log: &mut PartitionLog, has_end: bool) -> Result<(), Arc<StorageError>> {
+    /// Makes the log durable up to `end`, if the topic promises that, a transaction ends there, or too much is unsynced.
+    pub(super) fn sync_as_promised(
+        &self,
+        log: &mut PartitionLog,
+        end: Offset,
+        has_end: bool,
+    ) -> Result<(), Arc<StorageError>> {
         // The coordinator forgets a transaction when its marker is stored. If the marker were lost, the transaction would stay
         // open for ever.
-        if (has_end || !self.is_safe_unsynced()) && !log.is_durable() {
+        let needs_sync =
+            has_end || !self.is_safe_unsynced() || log.unsynced_bytes() >= self.directory.unsynced_bytes_max();
+        if needs_sync && log.marks().durable_end < end {
             log.sync()?;
             self.directory.counters().syncs.add(1);
         }
@@ -421,6 +401,8 @@ pub(super) fn aborted_by(
 pub(super) struct WrittenGroup {
     results: Vec<(oneshot::Sender<AppendResults>, Instant, Acks, AppendResults)>,
     written: Result<Written, Arc<StorageError>>,
+    /// The end of the log after the write.
+    pub(super) end: Offset,
 }
 
 struct Written {
@@ -475,6 +457,8 @@ impl Drop for PanicGuard<'_> {
         let partition = self.0;
         let reason = partition.directory.fence_as(&"the owner of a partition panicked", false);
         let error = PartitionError::Fenced(FenceError { reason, possible: true });
+        // The clients of dropped groups get this error too.
+        drop(partition.queue.lock().take_written(Offset(u64::MAX)));
         while let Some(group) = partition.take_group() {
             reject(group, &error);
         }

@@ -8,10 +8,14 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::owner::WrittenGroup;
 use crate::{FenceError, PartitionError};
 
 /// More appends of one partition do not wait for a next one, because their producers will soon wait for them.
 const WAITING_FOR_NEXT_MAX: usize = 8;
+
+/// The appends of a partition are *small* up to so many bytes in all. They are worth neither a sync nor a thread of their own.
+pub(super) const SMALL_BYTES_MAX: usize = 64 << 10;
 
 /// Batches to append, one after another, to one partition.
 #[derive(Debug)]
@@ -145,13 +149,22 @@ impl Pending {
 }
 
 /// The appends that wait for one partition's owner.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Queue {
     waiting: VecDeque<Pending>,
     size_bytes: usize,
     offsets: u64,
     /// How many of them end transactions.
     ends: usize,
+    /// The groups that are written and wait for the owner's sync, oldest first. They change only while the log is held.
+    written: VecDeque<WrittenGroup>,
+    /// The appends and bytes that were written during the owner's sync. For the limits they count as waiting.
+    ahead_appends: usize,
+    ahead_bytes: usize,
+    /// Whether the owner syncs without holding the log.
+    pub(crate) is_syncing: bool,
+    /// Whether a second thread is scheduled to write the waiting appends.
+    writes_ahead: bool,
     /// Whether a thread stores the appends, or is scheduled to.
     pub(crate) has_owner: bool,
     /// Why no more appends are accepted.
@@ -187,9 +200,9 @@ impl StopReason {
 impl Queue {
     /// Adds an append, or returns it if too many wait. An empty queue accepts an append of any size.
     pub(crate) fn push(&mut self, pending: Pending) -> Result<(), Pending> {
-        let full = self.waiting.len() >= limits::PARTITION_QUEUE_APPENDS_MAX
-            || self.size_bytes + pending.size_bytes > limits::PARTITION_QUEUE_BYTES_MAX;
-        if full && !self.waiting.is_empty() {
+        let full = self.len() >= limits::PARTITION_QUEUE_APPENDS_MAX
+            || self.ahead_bytes + self.size_bytes + pending.size_bytes > limits::PARTITION_QUEUE_BYTES_MAX;
+        if full && self.len() > 0 {
             return Err(pending);
         }
         self.size_bytes += pending.size_bytes;
@@ -201,18 +214,23 @@ impl Queue {
 
     /// Whether one more append is accepted, if it has at most half of the bytes.
     pub(crate) fn has_room(&self) -> bool {
-        self.waiting.len() < limits::PARTITION_QUEUE_APPENDS_MAX
-            && self.size_bytes <= limits::PARTITION_QUEUE_BYTES_MAX / 2
+        self.len() < limits::PARTITION_QUEUE_APPENDS_MAX
+            && self.ahead_bytes + self.size_bytes <= limits::PARTITION_QUEUE_BYTES_MAX / 2
     }
 
     /// How many appends wait.
     pub(crate) fn len(&self) -> usize {
-        self.waiting.len()
+        self.ahead_appends + self.waiting.len()
     }
 
     /// Bytes and offsets of all waiting appends.
     pub(crate) fn extent(&self) -> (usize, u64) {
         (self.size_bytes, self.offsets)
+    }
+
+    /// Whether the waiting appends are small, and no written group waits before them.
+    pub(crate) fn is_for_round(&self) -> bool {
+        self.size_bytes <= SMALL_BYTES_MAX && !self.has_written()
     }
 
     /// Whether it has only a few appends, and all of them wait for another one.
@@ -232,13 +250,58 @@ impl Queue {
             self.has_owner = false;
             return None;
         }
-        (self.size_bytes, self.offsets, self.ends) = (0, 0, 0);
-        Some(std::mem::take(&mut self.waiting))
+        Some(self.take_waiting())
     }
 
-    /// Whether appends wait. If not, the queue has no owner from now on.
+    /// Removes all waiting appends, for the owner.
+    pub(crate) fn take_waiting(&mut self) -> VecDeque<Pending> {
+        (self.size_bytes, self.offsets, self.ends) = (0, 0, 0);
+        (self.ahead_appends, self.ahead_bytes) = (0, 0);
+        std::mem::take(&mut self.waiting)
+    }
+
+    /// Whether the caller must schedule a second thread, which calls [`take_ahead`](Self::take_ahead).
+    pub(crate) fn begin_write_ahead(&mut self) -> bool {
+        let begins = self.is_syncing && !self.writes_ahead && self.size_bytes > SMALL_BYTES_MAX;
+        self.writes_ahead |= begins;
+        begins
+    }
+
+    /// Removes all waiting appends, if there are some and the owner still syncs.
+    pub(crate) fn take_ahead(&mut self) -> Option<VecDeque<Pending>> {
+        self.writes_ahead = false;
+        if !self.is_syncing || self.waiting.is_empty() {
+            return None;
+        }
+        let appends = self.len();
+        let bytes = self.ahead_bytes + self.size_bytes;
+        let waiting = self.take_waiting();
+        self.ahead_appends = appends;
+        self.ahead_bytes = bytes;
+        Some(waiting)
+    }
+
+    /// Whether groups wait for a sync.
+    pub(crate) fn has_written(&self) -> bool {
+        !self.written.is_empty()
+    }
+
+    pub(super) fn push_written(&mut self, group: WrittenGroup) {
+        self.written.push_back(group);
+    }
+
+    /// Removes the groups that were written up to an offset.
+    pub(super) fn take_written(&mut self, end: Offset) -> Vec<WrittenGroup> {
+        let count = self.written.partition_point(|group| group.end <= end);
+        if count == self.written.len() {
+            (self.ahead_appends, self.ahead_bytes) = (0, 0);
+        }
+        self.written.drain(..count).collect()
+    }
+
+    /// Whether appends or written groups wait. If not, the queue has no owner from now on.
     pub(crate) fn has_more(&mut self) -> bool {
-        self.has_owner = !self.waiting.is_empty();
+        self.has_owner = !self.waiting.is_empty() || self.has_written();
         self.has_owner
     }
 

@@ -14,8 +14,11 @@ use super::Partition;
 impl Partition {
     /// Maintenance of the log: rolls by age, retention, the recovery point. Retention keeps the records from `kept_from` on. Blocks.
     pub fn maintain(&self, now: TimeRange, kept_from: Offset) -> Result<Retained, Arc<StorageError>> {
-        let retained = self.with_flushed(|log| {
-            let retained = log.maintain(now, self.expirable_end(kept_from))?;
+        self.sync_beside()?;
+        self.settle_beside(|log| log.begin_maintenance(now))?;
+        let retained = self.with_log(|log| {
+            let retained = log.retain(now, self.expirable_end(kept_from))?;
+            log.close_quiet_files();
             self.finish_retention(log, now, retained)
         })?;
         self.close_files_at_limit();
@@ -24,7 +27,7 @@ impl Partition {
 
     /// Removes what retention allows, and writes nothing else. Blocks.
     pub fn retain(&self, now: TimeRange, kept_from: Offset) -> Result<(), Arc<StorageError>> {
-        let mut held = self.log.lock();
+        let mut held = self.lock_log();
         let Some(log) = &mut *held else { return Ok(()) };
         let retained = log.retain(now, self.expirable_end(kept_from))?;
         self.finish_retention(log, now, retained).map(drop)
@@ -32,7 +35,7 @@ impl Partition {
 
     /// Removes the segments that local retention allows, as far as the caller has found their objects in the store. Blocks.
     pub fn retain_locally(&self, now: TimeRange, found_end: Offset) -> Result<(), Arc<StorageError>> {
-        let mut held = self.log.lock();
+        let mut held = self.lock_log();
         let (Some(log), Some(limits), tier) = (&mut *held, self.tier.limits(), self.tier()) else { return Ok(()) };
         if !tier.is_tiered || self.leads_in() != Some(tier.leader_epoch) {
             return Ok(());
@@ -51,7 +54,7 @@ impl Partition {
     /// Removes the records below an offset; with a tier, only those that the store has or that are below its start. Returns the new
     /// log start. Blocks.
     pub fn truncate_front(&self, before: Offset) -> Result<Offset, Arc<StorageError>> {
-        let mut held = self.log.lock();
+        let mut held = self.lock_log();
         let Some(log) = &mut *held else { return Ok(self.log_start()) };
         log.truncate_front(before.min(self.removable_end()))?;
         self.report_safe_end(&log.marks());

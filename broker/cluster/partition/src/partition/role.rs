@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use levada_log::{PartitionLog, StorageError};
 use levada_model::{ClusterError, Incarnation, LeaderEpoch, NodeId, Offset};
-use levada_replication::{ClusterTiming, Follower, Leader, LogTrust, PartitionImage, PlantedFault, RowView, TierMarks};
+use levada_replication::{
+    ClusterTiming, Follower, Leader, LogTrust, PartitionImage, PlantedFault, RELEASE_5_LEVEL, RowView, TierMarks,
+};
 use tokio::time::timeout;
 
 use super::following::Following;
@@ -83,7 +85,7 @@ impl Partition {
     /// # Errors
     /// When the log cannot be read or synced. A leadership has ended all the same.
     pub fn assign(&self, assignment: &Assignment<'_>) -> Result<(), Arc<StorageError>> {
-        let mut log = self.log.lock();
+        let mut log = self.lock_log();
         let led_in = self.leads_in();
         // A proposal to drop the partition counts only in its epoch.
         if assignment.view.row.leader_epoch != self.leader_epoch() {
@@ -97,6 +99,9 @@ impl Partition {
         self.announce_role();
         changed?;
         let Some(log) = &mut *log else { return Ok(()) };
+        // Below that level, this node may return to a program that cannot recover such a log.
+        let has_level = assignment.view.nodes.feature_level() >= RELEASE_5_LEVEL;
+        log.allow_unsynced_rolls(has_level && self.page_cache.load(Ordering::Acquire));
         if self.leads_in() > led_in && self.directory.fenced().is_none() {
             self.flush(log)?;
         }
@@ -169,7 +174,7 @@ impl Partition {
     /// neither leads nor follows, and the caller proposes its resignation. Blocks if it has just found damage.
     pub fn resign_if_damaged(&self) -> bool {
         if self.must_resign() || self.replica.lock().leader().is_some_and(Leader::lacks_committed) {
-            let _log = self.log.lock();
+            let _log = self.lock_log();
             self.resign();
         }
         matches!(self.replica.lock().role, Role::Resigning(_))

@@ -31,7 +31,7 @@ pub struct UploadRange {
     pub log_start: Offset,
     /// If it is above the end of the stored range, the records between them are lost.
     pub local_start: Offset,
-    /// The last stable offset. All below is synced. It may be below the end of the stored range.
+    /// The last stable offset of what is synced. It may be below the end of the stored range.
     pub to: Offset,
 }
 
@@ -110,12 +110,14 @@ impl Partition {
             return Ok(None);
         }
         // With the log held, so that a removal which began with older marks has ended.
-        let range = self.with_flushed(|_| {
+        let range = self.with_synced(|log| {
             let is_current = self.tier() == tier && self.settled_in() == Some(tier.leader_epoch);
             let log_start = self.log_start();
             let local_start = self.local_start();
-            let to =
-                if PlantedFault::UnstableUploaded.is_planted() { self.log_end() } else { self.last_stable_offset() };
+            // Appends have continued during the sync.
+            let marks = log.marks();
+            let stable = self.last_stable_offset().min(marks.durable_stable).min(marks.synced_end);
+            let to = if PlantedFault::UnstableUploaded.is_planted() { self.log_end() } else { stable };
             Ok(is_current.then_some(UploadRange { log_start, local_start, to }))
         });
         range.inspect_err(|error| self.fence_unless_out_of_files(error)).map(Option::flatten)
@@ -123,7 +125,7 @@ impl Partition {
 
     /// The transactions whose markers the log does not have. Blocks.
     pub fn open_transactions(&self) -> Option<Vec<OpenTransaction>> {
-        self.log.lock().as_ref().map(PartitionLog::open_transactions)
+        self.lock_log().as_ref().map(PartitionLog::open_transactions)
     }
 
     /// The offset below which this replica may remove records.
@@ -158,7 +160,7 @@ impl Partition {
         Ok(())
     }
 
-    fn fence_unless_out_of_files(&self, error: &Arc<StorageError>) {
+    pub(super) fn fence_unless_out_of_files(&self, error: &Arc<StorageError>) {
         if !error.is_out_of_files() {
             self.directory.fence(error);
         }

@@ -27,6 +27,7 @@ use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
 const INCARNATION: Incarnation = Incarnation(1);
+pub(crate) const UNSYNCED_BYTES_MAX: u64 = 64 << 10;
 
 /// Three live nodes.
 static NODES: LazyLock<Nodes> = LazyLock::new(|| {
@@ -172,7 +173,7 @@ impl Node {
 
     fn open(id: NodeId, disk: SimStorage, config: TopicConfig, row: &PartitionImage) -> Self {
         let clock = Arc::new(TestClock { time: ManualClock::at(Timestamp(1)), panics: AtomicBool::new(false) });
-        let directory = Arc::new(LogDirectory::new(DirectoryOptions {
+        let directory = LogDirectory::new(DirectoryOptions {
             storage: Arc::new(disk.clone()),
             data_dir: "data".into(),
             clock: clock.clone(),
@@ -182,7 +183,8 @@ impl Node {
             log_files_max: usize::MAX,
             file_bytes_max: None,
             linger: Duration::ZERO,
-        }));
+        });
+        let directory = Arc::new(directory.with_unsynced_bytes_max(UNSYNCED_BYTES_MAX));
         let topic = TopicId(Uuid::from_u128(7));
         let index = PartitionIndex(0);
         let path = directory.partition_dir(topic, index);

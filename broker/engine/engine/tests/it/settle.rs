@@ -1,11 +1,14 @@
-//! What a `page-cache` topic costs its producers and the next start: no sync on a producer's thread, a short scan.
+//! Syncs beside the appends: a producer waits only for those that its topic promises, and the next start has a short scan.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_harness::{Bench, Gate, START, create, offsets, produce, record, until};
-use levada_log::{LogIdentity, LogOptions, PartitionLog, Recovery, SimStorage};
+use levada_engine::{AlterTopic, Engine, Produced};
+use levada_harness::{Bench, Gate, START, all, create, me, name, offsets, produce, record, until};
+use levada_log::{CrashPlan, LogIdentity, LogOptions, PartitionLog, Recovery, SimStorage};
 use levada_model::{ByteBudget, PartitionIndex, TopicId};
 use serde_json::json;
+use tokio::task::JoinHandle;
 
 /// The recovery of partition 0 after a kill -9 at this moment.
 fn killed(disk: &SimStorage, topic: TopicId) -> Recovery {
@@ -25,6 +28,112 @@ fn killed(disk: &SimStorage, topic: TopicId) -> Recovery {
     let identity = LogIdentity { topic, partition: PartitionIndex(0) };
     let opened = PartitionLog::open(Arc::new(disk.restart()), path.as_ref(), identity, options, START, false);
     opened.expect("the log opens").1
+}
+
+/// Produces a record that is too large for the journal, on a task of its own.
+fn produce_large(engine: &Engine) -> JoinHandle<Produced> {
+    let engine = engine.clone();
+    tokio::spawn(async move { produce(&engine, "t", vec![record("", &"v".repeat(100 << 10))]).await })
+}
+
+/// The sync of a first record waits at the gate, and a second record was written meanwhile.
+async fn overlap(engine: &Engine, gate: &Gate) -> [JoinHandle<Produced>; 2] {
+    create(engine, "t", 1, &[]).await;
+    gate.shut();
+    let first = produce_large(engine);
+    gate.until_waiting(1).await;
+    let groups = engine.stats().groups_written;
+    let second = produce_large(engine);
+    until("the second record is written", async || engine.stats().groups_written > groups).await;
+    assert!(!first.is_finished() && !second.is_finished());
+    [first, second]
+}
+
+#[tokio::test]
+async fn a_group_is_written_during_the_last_sync_and_acknowledged_after_its_own() {
+    let (bench, disk) = Bench::sim();
+    let gate = Gate::before(disk.clone());
+    let engine = bench.with(gate.clone()).open();
+    let [first, second] = overlap(&engine, &gate).await;
+    let syncs = engine.stats().syncs;
+    gate.open();
+    assert_eq!((offsets(&first.await.expect("stored")), offsets(&second.await.expect("stored"))), (vec![0], vec![1]));
+    assert_eq!(engine.stats().syncs - syncs, 2);
+    assert_eq!(all(&bench.with(disk.crash(&CrashPlan::all_lost())).open(), "t", 0, 0).await.len(), 2);
+}
+
+#[tokio::test]
+async fn a_failed_sync_fails_the_group_that_was_written_during_it() {
+    let (bench, disk) = Bench::sim();
+    let gate = Gate::before(disk.clone());
+    let engine = bench.with(gate.clone()).open();
+    let [first, second] = overlap(&engine, &gate).await;
+    disk.fail_sync(true);
+    let syncs = disk.file_syncs();
+    gate.open();
+    for produced in [first, second] {
+        assert!(produced.await.expect("answered").records[0].is_err());
+    }
+    assert_eq!(disk.file_syncs() - syncs, 1, "a sync is never repeated");
+}
+
+#[tokio::test]
+async fn a_group_that_was_written_for_fsync_is_synced_although_the_topic_ends_that_promise() {
+    let (bench, disk) = Bench::sim();
+    let gate = Gate::before(disk.clone());
+    let engine = bench.with(gate.clone()).open();
+    let [first, second] = overlap(&engine, &gate).await;
+    let config = BTreeMap::from([("durability".to_owned(), Some(json!("page-cache")))]);
+    let (altered, ()) = tokio::join!(
+        async { engine.alter_topic(&me(), &name("t"), AlterTopic { config, ..AlterTopic::default() }).await },
+        async { gate.open() }
+    );
+    altered.expect("altered");
+    assert_eq!((offsets(&first.await.expect("stored")), offsets(&second.await.expect("stored"))), (vec![0], vec![1]));
+    assert_eq!(all(&bench.with(disk.crash(&CrashPlan::all_lost())).open(), "t", 0, 0).await.len(), 2);
+}
+
+#[tokio::test]
+async fn page_cache_appends_continue_while_a_roll_or_the_recovery_point_or_the_maintenance_waits_for_a_sync() {
+    for (segment_bytes, before) in [(1 << 20, 3), (64 << 20, 12), (1 << 30, 1)] {
+        let (bench, disk) = Bench::sim();
+        let gate = Gate::before(disk);
+        let engine = bench.with(gate.clone()).open();
+        create(&engine, "t", 1, &[("durability", json!("page-cache")), ("segment.bytes", json!(segment_bytes))]).await;
+        let value = "v".repeat(400 << 10);
+        gate.shut();
+        for _ in 0..before {
+            produce(&engine, "t", vec![record("", &value)]).await;
+        }
+        let maintained = engine.clone();
+        let maintenance = (before == 1).then(|| tokio::spawn(async move { maintained.run_maintenance().await }));
+        gate.until_waiting(1).await;
+        let waited = engine.sync_stats().oldest_pending;
+        for offset in before..before + 4 {
+            assert_eq!(offsets(&produce(&engine, "t", vec![record("", &value)]).await), [offset]);
+        }
+        assert!(
+            engine.sync_stats().oldest_pending > waited,
+            "the sync has not returned, with segments of {segment_bytes}"
+        );
+        gate.open();
+        if let Some(maintenance) = maintenance {
+            maintenance.await.expect("it ends");
+        }
+    }
+}
+
+#[tokio::test]
+async fn below_level_15_a_log_stays_readable_for_older_programs() {
+    for (level, version) in [(14, 1), (15, 2)] {
+        let (bench, disk) = Bench::sim();
+        let mut options = bench.options();
+        options.cluster.feature_level = level;
+        let engine = Engine::open(options).expect("it opens");
+        let topic = create(&engine, "t", 1, &[("durability", json!("page-cache"))]).await;
+        produce(&engine, "t", vec![record("", "v")]).await;
+        assert_eq!(disk.contents(format!("data/log/{}/0/checkpoint", topic.id))[5], version);
+    }
 }
 
 #[tokio::test]

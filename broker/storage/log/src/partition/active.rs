@@ -1,11 +1,12 @@
 //! The writer's side of the active segment: where the next batch goes, and the zeros written ahead of it.
 
 use std::io::IoSlice;
+use std::ops::Range;
 use std::sync::Arc;
 
 use levada_model::Timestamp;
 
-use super::index::AppendSpan;
+use super::index::{AppendSpan, IndexChunk};
 use super::segment::{Segment, write_batches};
 use super::state::State;
 use super::walk::BatchBoundary;
@@ -24,6 +25,8 @@ pub(super) struct Active {
     pub(super) end: BatchBoundary,
     /// Length of the file; what lies after `end` is zeros.
     file_bytes: u64,
+    /// The bytes before this position were given to a sync or a write-back.
+    pub(super) written_back: u64,
     /// None while it is empty.
     pub(super) first_append: Option<Timestamp>,
     /// The CRC of its first batch.
@@ -45,6 +48,7 @@ impl Active {
             segment,
             end,
             file_bytes: end.position,
+            written_back: end.position,
             first_append,
             first_crc: None,
             last_append: last,
@@ -79,8 +83,9 @@ impl Active {
         Ok(())
     }
 
-    pub(super) fn sync(&self, state: &State) -> Result<(), StorageError> {
-        state.sync_segment(&self.segment)
+    /// The positions of the batches that were written since the last call.
+    pub(super) fn take_write_back(&mut self) -> Range<u64> {
+        std::mem::replace(&mut self.written_back, self.end.position)..self.end.position
     }
 
     /// Cuts the zeros, so that the file is exactly its batches; true if there were some, and a sync is due.
@@ -99,9 +104,9 @@ impl Active {
         self.first_append.map(|first| AppendSpan { first, last: self.last_append })
     }
 
-    /// Appends to the index file what it lacks.
-    pub(super) fn write_index(&self, state: &State, sync: bool) -> Result<(), StorageError> {
-        self.span().map_or(Ok(()), |span| self.segment.write_index(state, span, sync))
+    /// What the index file lacks.
+    pub(super) fn next_index_chunk(&self, state: &State) -> Result<Option<IndexChunk>, StorageError> {
+        self.span().map_or(Ok(None), |span| self.segment.next_index_chunk(state, span))
     }
 
     /// Writes zeros ahead and syncs them, if the last group was small and little room is left. A rejected write (a full
@@ -121,7 +126,7 @@ impl Active {
             self.is_ahead_off = true;
             return Ok(());
         }
-        self.sync(state)
+        state.sync_segment(&self.segment)
     }
 
     /// From where to where zeros should be written now.

@@ -18,6 +18,8 @@ pub(super) const CHECKPOINT: &str = "checkpoint";
 
 const MAGIC: u32 = u32::from_be_bytes(*b"LVCP");
 const VERSION: u16 = 1;
+/// The mark of a log with unsynced rolls. It is a version and no flag, because older programs must not recover such a log.
+const MARKED_VERSION: u16 = 2;
 const SLOT_BYTES: usize = 512;
 /// Slots lie in blocks of their own, so that no torn block takes both.
 const SLOT_STRIDE_BYTES: u64 = 4096;
@@ -55,6 +57,8 @@ pub(super) struct Checkpoint {
     pub(super) log_start: Offset,
     /// The log was closed; the active segment ends at the recovery point.
     pub(super) clean: bool,
+    /// The *mark*: the name of a segment does not prove that the segments before it are synced.
+    pub(super) has_unsynced_rolls: bool,
     /// Base offset of the active segment.
     pub(super) active_base: Offset,
     /// Valid bytes of the active segment up to the recovery point.
@@ -95,6 +99,10 @@ pub(super) struct CheckpointFile {
     is_newest_unsure: bool,
     /// Whether the newest slot that was read has all epochs of the log.
     has_all_epochs: bool,
+    /// Whether the checkpoint that was written last has the mark.
+    is_marked: bool,
+    /// Whether all checkpoints that a power cut can leave as the newest have the mark.
+    is_mark_durable: bool,
 }
 
 impl CheckpointFile {
@@ -108,6 +116,8 @@ impl CheckpointFile {
             is_start_unsure: false,
             is_newest_unsure: false,
             has_all_epochs: false,
+            is_marked: false,
+            is_mark_durable: false,
         }
     }
 
@@ -154,12 +164,19 @@ impl CheckpointFile {
         self.has_all_epochs
     }
 
+    /// Whether a recovery would find the mark, whenever the power fails.
+    pub(super) fn is_mark_durable(&self) -> bool {
+        self.is_mark_durable
+    }
+
     /// Writes the checkpoint without a sync. A power cut may take it back to the last one that was synced.
     pub(super) fn note(&mut self, storage: &dyn Storage, checkpoint: &Checkpoint) -> Result<(), StorageError> {
         if self.is_newest_unsure {
             self.sync(storage)?;
         }
         self.sequence += 1;
+        self.is_marked = checkpoint.has_unsynced_rolls;
+        self.is_mark_durable &= self.is_marked;
         let bytes = encode(checkpoint, self.sequence);
         let file = self.file(storage)?;
         let position = self.next_slot * SLOT_STRIDE_BYTES;
@@ -170,8 +187,24 @@ impl CheckpointFile {
     pub(super) fn save(&mut self, storage: &dyn Storage, checkpoint: &Checkpoint) -> Result<(), StorageError> {
         self.note(storage, checkpoint)?;
         self.sync(storage)?;
-        self.next_slot = 1 - self.next_slot;
+        self.end_save();
         Ok(())
+    }
+
+    /// The first half of [`save`](Self::save). The caller syncs the file, and writes no other checkpoint before the second half.
+    pub(super) fn begin_save(
+        &mut self,
+        storage: &dyn Storage,
+        checkpoint: &Checkpoint,
+    ) -> Result<Arc<dyn File>, StorageError> {
+        self.note(storage, checkpoint)?;
+        self.file(storage)
+    }
+
+    /// The second half of [`save`](Self::save), after the sync.
+    pub(super) fn end_save(&mut self) {
+        self.next_slot = 1 - self.next_slot;
+        self.is_mark_durable = self.is_marked;
     }
 
     /// Makes both slots durable as they are.
@@ -226,7 +259,7 @@ fn encode(checkpoint: &Checkpoint, sequence: u64) -> Vec<u8> {
     let clean_flag = if checkpoint.clean { CLEAN } else { 0 };
     let mut bytes = Vec::with_capacity(SLOT_BYTES);
     bytes.put_u32(MAGIC);
-    bytes.put_u16(VERSION);
+    bytes.put_u16(if checkpoint.has_unsynced_rolls { MARKED_VERSION } else { VERSION });
     bytes.put_u16(clean_flag | snapshot_flag);
     bytes.put_u64(sequence);
     bytes.put_u64(checkpoint.recovery_point.0);
@@ -268,10 +301,10 @@ fn decode(slot: &[u8], path: &Path) -> Result<Option<(u64, Checkpoint)>, OpenErr
         return Ok(None);
     }
     let version = body.get_u16();
-    if version != VERSION {
+    if !(VERSION..=MARKED_VERSION).contains(&version) {
         return Err(OpenError::Inconsistent {
             path: path.display().to_string(),
-            detail: format!("checkpoint version {version} is of a newer program; this one knows {VERSION}"),
+            detail: format!("checkpoint version {version} is of a newer program; this one knows {MARKED_VERSION}"),
         });
     }
     let flags = body.get_u16();
@@ -300,6 +333,7 @@ fn decode(slot: &[u8], path: &Path) -> Result<Option<(u64, Checkpoint)>, OpenErr
         recovery_point,
         log_start,
         clean: flags & CLEAN != 0,
+        has_unsynced_rolls: version == MARKED_VERSION,
         active_base,
         active_bytes,
         first_append,
@@ -332,6 +366,7 @@ mod tests {
             recovery_point: Offset(90),
             log_start: Offset(3),
             clean: false,
+            has_unsynced_rolls: epochs == 1,
             active_base: Offset(80),
             active_bytes: 700,
             first_append: None,

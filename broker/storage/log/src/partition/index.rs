@@ -41,6 +41,12 @@ pub(super) struct AppendSpan {
     pub(super) last: Timestamp,
 }
 
+/// Bytes for an index file. They may be written when the batches that they describe are synced.
+pub(super) struct IndexChunk {
+    position: u64,
+    bytes: Vec<u8>,
+}
+
 /// All stretches of one segment in order.
 #[derive(Debug, Default)]
 pub(super) struct Index {
@@ -184,37 +190,30 @@ impl Index {
         self.span
     }
 
-    /// Appends the stretches that are not in the file yet as one chunk, after a chunk with what is new about transactions.
-    /// In a new file the origin comes first.
-    pub(super) fn append_chunk(
+    /// The stretches that are not in the file yet as one chunk, after a chunk with what is new about transactions. In a new file
+    /// the origin comes first. From now on they count as written. None if there are none.
+    pub(super) fn next_chunk(
         &mut self,
-        file: &dyn File,
         origin: Option<Origin>,
         base_offset: Offset,
         span: AppendSpan,
         aborted: &mut AbortedIndex,
-    ) -> std::io::Result<()> {
+    ) -> Option<IndexChunk> {
         let new = &self.stretches[self.written..];
         if new.is_empty() {
-            return Ok(());
+            return None;
         }
-        // Else old bytes after the valid chunks could be read as a chunk, when this one is shorter.
-        if file.len()? > self.file_bytes {
-            file.set_len(self.file_bytes)?;
-        }
-        let origin = origin.filter(|_| !self.is_in_file()).map(|origin| origin.encode(base_offset));
-        let ahead = aborted.chunk(base_offset);
-        let chunk = encode_chunk(new, base_offset, span);
-        let parts = [origin.as_deref(), ahead.as_deref(), Some(&chunk)].into_iter().flatten();
-        let parts: Vec<_> = parts.map(IoSlice::new).collect();
-        file.write_at(&parts, self.file_bytes)?;
-        self.file_bytes += parts.iter().map(|part| part.len() as u64).sum::<u64>();
-        if ahead.is_some() {
+        let mut bytes = origin.filter(|_| !self.is_in_file()).map(|it| it.encode(base_offset)).unwrap_or_default();
+        if let Some(transactions) = aborted.chunk(base_offset) {
+            bytes.extend(transactions);
             aborted.wrote_chunk();
         }
+        bytes.extend(encode_chunk(new, base_offset, span));
+        let position = self.file_bytes;
+        self.file_bytes += bytes.len() as u64;
         self.written = self.stretches.len();
         self.span = Some(span);
-        Ok(())
+        Some(IndexChunk { position, bytes })
     }
 
     /// Reads the chunk at the front of `bytes`, of either kind, and returns the bytes after it; none if it is not valid.
@@ -276,6 +275,16 @@ impl Index {
         self.stretches.append(&mut stretches);
         self.span = Some(span);
         Some(&bytes[body_bytes + CRC_BYTES..])
+    }
+}
+
+impl IndexChunk {
+    pub(super) fn write(&self, file: &dyn File) -> std::io::Result<()> {
+        // Else old bytes after the valid chunks could be read as a chunk, when this one is shorter.
+        if file.len()? > self.position {
+            file.set_len(self.position)?;
+        }
+        file.write_at(&[IoSlice::new(&self.bytes)], self.position)
     }
 }
 

@@ -1,28 +1,32 @@
 //! Opening a log: what lies in its directory, and where it truly ends.
 //!
 //! Below the recovery point nothing is ever cut: damage is reported, and the log continues after it. At and beyond it
-//! the first byte that is not the next batch ends the log. Every step can be repeated after a crash in its middle.
-//! Reasons: `broker/docs/formats/log-directory.md`. The steps are in one long file because each depends on those before it.
+//! the first byte that is not the next batch ends the log, in whichever segment. Every step can be repeated after a crash in its
+//! middle. Reasons: `broker/docs/formats/log-directory.md`. Not here: the scan of the segments (`tail`).
 
-use std::io::{self, ErrorKind, IoSlice};
+mod tail;
+
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
 use levada_model::{Offset, Timestamp};
 
+use self::tail::{Replay, Tail};
 use super::active::Active;
 use super::checkpoint::{Checkpoint, CheckpointFile, SnapshotAt};
 use super::compaction;
 use super::error::OpenError;
 use super::identity;
+use super::index::AppendSpan;
 use super::listing::{Kind, Listing};
-use super::segment::{Extent, Segment, WALK_WINDOW_BYTES};
+use super::segment::{Extent, Segment};
 use super::snapshot;
 use super::state::State;
 use super::types::{Damage, Recovery};
-use super::walk::{BatchBoundary, Step, Walk};
-use crate::producers::{AppendTimes, Producers};
-use crate::{Batch, Storage, StorageError};
+use super::walk::BatchBoundary;
+use crate::producers::Producers;
+use crate::{Storage, StorageError};
 
 /// What the writer continues with.
 pub(super) struct Found {
@@ -138,15 +142,6 @@ struct Opening<'a> {
     recovery: Recovery,
 }
 
-/// Where the newest segment's scan ended.
-struct Tail {
-    end: BatchBoundary,
-    /// Damage reaches to the end of the file: what follows must go into another one.
-    is_stranded: bool,
-    /// Beyond the recovery point something was found, or something was cut: a sync is due.
-    is_changed: bool,
-}
-
 impl Opening<'_> {
     /// Finishes or removes what a crash left: swaps of a compaction, files being written, segments below the log start,
     /// indexes without a segment.
@@ -253,29 +248,50 @@ impl Opening<'_> {
 
         let noted = self.checkpoint.as_ref().map(|checkpoint| checkpoint.epochs.clone()).unwrap_or_default();
         self.state.with_epochs(|epochs| *epochs = noted);
-        let segments = self.segments(Extent { bytes: None, next_offset: Offset(u64::MAX) });
+        let mut segments = self.segments(Extent { bytes: None, next_offset: Offset(u64::MAX) });
         if let Some(first) = segments.first().map(|segment| segment.base_offset()).filter(|first| *first > log_start) {
             self.recovery.damage.push(Damage { from: log_start, to: first });
         }
         let scan_from = replay_from.min(recovery_point);
-        let holding = segments.partition_point(|segment| segment.base_offset() <= scan_from).saturating_sub(1);
-        for segment in &segments[holding.min(segments.len())..segments.len().saturating_sub(1)] {
-            let mut walk = self.walk_from(segment, scan_from)?;
-            self.scan_below(segment, &mut walk, &mut replay)?;
-        }
         let end_least = recovery_point.max(log_start);
-        let tail = match segments.last() {
-            Some(newest) => self.scan_newest(newest, scan_from, recovery_point, &mut replay)?,
-            None => {
-                if log_start < end_least {
-                    self.recovery.damage.push(Damage { from: log_start, to: end_least });
-                }
-                Tail { end: BatchBoundary { position: 0, offset: end_least }, is_stranded: true, is_changed: false }
+        let tail = if segments.is_empty() {
+            if log_start < end_least {
+                self.recovery.damage.push(Damage { from: log_start, to: end_least });
             }
+            Tail { end: BatchBoundary { position: 0, offset: end_least }, is_stranded: true, is_changed: false }
+        } else {
+            self.scan(&mut segments, scan_from, recovery_point, &mut replay)?
         };
         self.state.with_epochs(|epochs| epochs.cut(tail.end.offset.max(end_least)));
         self.state.set_log_start(log_start);
-        self.finish(file, segments, tail, end_least, replay.producers, snapshot)
+        let found = self.finish(file, segments, tail, end_least, replay.producers, snapshot)?;
+        if self.has_unsynced_rolls() {
+            self.complete_indexes(producers_from.unwrap_or(recovery_point));
+        }
+        Ok(found)
+    }
+
+    fn has_unsynced_rolls(&self) -> bool {
+        self.checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.has_unsynced_rolls)
+    }
+
+    /// Writes what the indexes lack of the sealed segments that end after `settled_end`. Else retention would count from an earlier
+    /// append than their last. An index can be built again, so a failure does not stop the open.
+    fn complete_indexes(&self, settled_end: Offset) {
+        let segments = self.state.segments();
+        for segment in segments[..segments.len() - 1].iter().filter(|sealed| sealed.next_offset() > settled_end) {
+            if let Err(error) = self.complete_index(segment) {
+                tracing::warn!(%error, "the index of a recovered segment could not be written");
+            }
+            segment.close();
+        }
+    }
+
+    fn complete_index(&self, segment: &Segment) -> Result<(), StorageError> {
+        let first = segment.span(self.state)?.map_or(self.now, |span| span.first);
+        let chunk = segment.next_index_chunk(self.state, AppendSpan { first, last: self.now })?;
+        let file = segment.write_index(self.state, chunk.as_ref())?;
+        file.sync_data().map_err(StorageError::at("sync", segment.index_path()))
     }
 
     /// Makes what was found the state, and durable.
@@ -337,6 +353,7 @@ impl Opening<'_> {
             recovery_point: end.offset,
             log_start: self.state.log_start(),
             clean: false,
+            has_unsynced_rolls: false,
             active_base: found.active.segment.base_offset(),
             active_bytes: end.position,
             first_append,
@@ -369,12 +386,13 @@ impl Opening<'_> {
         }
     }
 
-    /// All below is synced: by the checkpoint, by the name of the newest segment (its predecessor was synced before),
-    /// and by a snapshot (so was what it speaks of).
+    /// All below is synced: by the checkpoint, by a snapshot (so was what it speaks of), and by the name of the newest
+    /// segment (its predecessor was synced before). After unsynced rolls, only the name of the oldest one proves anything.
     fn recovery_point(&self, snapshot: Option<Offset>) -> Offset {
         let noted = self.checkpoint.as_ref().map(|checkpoint| checkpoint.recovery_point);
-        let named = self.listing.segments.last().copied();
-        [noted, named, snapshot].into_iter().flatten().max().unwrap_or_default()
+        let segments = &self.listing.segments;
+        let named = if self.has_unsynced_rolls() { segments.first() } else { segments.last() };
+        [noted, named.copied(), snapshot].into_iter().flatten().max().unwrap_or_default()
     }
 
     /// The newest state of the producers that can be read, and where it ends.
@@ -410,79 +428,6 @@ impl Opening<'_> {
             .collect()
     }
 
-    fn walk_from(&self, segment: &Segment, scan_from: Offset) -> Result<Walk, StorageError> {
-        let start = segment.start_near(self.state, scan_from)?;
-        segment.walk(self.state, start, WALK_WINDOW_BYTES)
-    }
-
-    /// Scans up to the walk's end, around damage.
-    fn scan_below(&mut self, segment: &Segment, walk: &mut Walk, replay: &mut Replay) -> Result<(), StorageError> {
-        let from = walk.boundary().position;
-        while let Some(step) = walk.next().map_err(StorageError::at("read", segment.log_path()))? {
-            match step {
-                Step::Batch(_, batch) => replay.apply(&batch),
-                Step::Gap(damage) => self.recovery.damage.push(damage),
-            }
-        }
-        self.recovery.scanned_bytes += walk.boundary().position - from;
-        Ok(())
-    }
-
-    /// Scans the newest segment: below the recovery point around damage, beyond it up to the first byte that is not
-    /// the next batch. The rest is cut off.
-    fn scan_newest(
-        &mut self,
-        segment: &Segment,
-        scan_from: Offset,
-        recovery_point: Offset,
-        replay: &mut Replay,
-    ) -> Result<Tail, StorageError> {
-        let mut walk = self.walk_from(segment, scan_from)?.until(recovery_point);
-        self.scan_below(segment, &mut walk, replay)?;
-        let from = walk.boundary();
-        if walk.is_stranded() {
-            return Ok(Tail { end: from, is_stranded: true, is_changed: false });
-        }
-        let file = segment.file(self.state)?;
-        let path = segment.log_path();
-        while let Some((position, batch)) = self.next_beyond(&mut walk).map_err(StorageError::at("recover", path))? {
-            replay.apply(&batch);
-            self.state.with_epochs(|epochs| epochs.note(batch.header().leader_epoch, batch.header().base_offset));
-            // A kernel that failed to write these bytes may have marked its copy clean. Written again, they are synced.
-            file.write_at(&[IoSlice::new(batch.bytes())], position).map_err(StorageError::at("recover", path))?;
-        }
-        let end = walk.boundary();
-        self.recovery.scanned_bytes += end.position - from.position;
-        let len = segment.bytes(self.state)?;
-        if len > end.position {
-            self.recovery.cut_bytes +=
-                bytes_without_zeros(&*file, end.position, len).map_err(StorageError::at("recover", path))?;
-            file.set_len(end.position).map_err(StorageError::at("recover", path))?;
-        }
-        let is_changed = len > end.position || end != from;
-        if is_changed {
-            file.sync_data().map_err(StorageError::at("recover", path))?;
-        }
-        Ok(Tail { end, is_stranded: false, is_changed })
-    }
-
-    /// The next batch beyond the recovery point; none at the end.
-    fn next_beyond(&self, walk: &mut Walk) -> io::Result<Option<(u64, Batch)>> {
-        #[cfg(feature = "sim")]
-        if self.state.plants.zeros_are_a_batch {
-            while walk.is_at_zeros()? {
-                let BatchBoundary { position, offset } = walk.boundary();
-                walk.jump(BatchBoundary { position: position + crate::HEADER_BYTES as u64, offset: offset.advance(1) });
-            }
-        }
-        let epochs = self.state.epochs();
-        let offset = walk.boundary().offset;
-        walk.next_contiguous(|epoch| match self.has_all_epochs {
-            true => epochs.at(offset).is_none_or(|known| known == epoch),
-            false => epochs.may_be(offset, epoch),
-        })
-    }
-
     /// First and last append to the active segment, as far as something remembers them.
     fn append_times(
         &self,
@@ -499,41 +444,4 @@ impl Opening<'_> {
         };
         Ok((Some(first), self.now))
     }
-}
-
-/// The producers' state while the log beyond its snapshot is read.
-struct Replay {
-    producers: Producers,
-    from: Offset,
-    now: Timestamp,
-}
-
-impl Replay {
-    fn apply(&mut self, batch: &Batch) {
-        let header = batch.header();
-        if header.base_offset >= self.from {
-            // When it was appended is not known. Counting from now forgets no one too early.
-            let times = AppendTimes { answered: header.max_timestamp, counted: self.now };
-            self.producers.record(header, batch.control(), header.base_offset, times);
-        }
-    }
-}
-
-/// Bytes between the positions without the zeros at their end.
-fn bytes_without_zeros(file: &dyn crate::File, from: u64, to: u64) -> io::Result<u64> {
-    let mut window = vec![0; WALK_WINDOW_BYTES];
-    let mut position = from;
-    let mut last = from;
-    while position < to {
-        let want = usize::try_from(to - position).map_or(window.len(), |left| left.min(window.len()));
-        let have = file.read_at(&mut window[..want], position)?;
-        if have == 0 {
-            break;
-        }
-        if let Some(index) = window[..have].iter().rposition(|byte| *byte != 0) {
-            last = position + index as u64 + 1;
-        }
-        position += have as u64;
-    }
-    Ok(last - from)
 }

@@ -13,7 +13,7 @@ use parking_lot::{Mutex, RwLock};
 
 use super::aborted::AbortedIndex;
 use super::identity::{self, Origin};
-use super::index::{AppendSpan, Index};
+use super::index::{AppendSpan, Index, IndexChunk};
 use super::listing::Kind;
 use super::state::State;
 use super::walk::{BatchBoundary, Step, Walk};
@@ -40,7 +40,7 @@ pub(super) struct Segment {
 
 /// Its files have its names: they may be closed, and opened when they are needed.
 const FREE: u8 = 0;
-/// Its files are about to get its names: they stay open.
+/// Its files are about to get its names, or are not synced: they stay open.
 const PINNED: u8 = 1;
 /// Its names are another segment's: what is open is read on, and nothing is opened any more.
 const REPLACED: u8 = 2;
@@ -102,11 +102,16 @@ impl Segment {
         *segment.aborted.lock() = Some(segment.complete_aborted(state, read.take_aborted())?);
         *index = Some(segment.build_index(state, read)?);
         drop(index);
-        segment.hold.store(PINNED, Ordering::Release);
+        segment.pin();
         Ok(segment)
     }
 
-    /// Its files have their names now.
+    /// Keeps its file open and its index in memory, until [`unpin`](Self::unpin).
+    pub(super) fn pin(&self) {
+        self.hold.store(PINNED, Ordering::Release);
+    }
+
+    /// Lets its files be closed again.
     pub(super) fn unpin(&self) {
         self.hold.store(FREE, Ordering::Release);
     }
@@ -330,22 +335,24 @@ impl Segment {
         }
     }
 
-    /// Appends to the index file what is not in it yet.
-    pub(super) fn write_index(&self, state: &State, span: AppendSpan, sync: bool) -> Result<(), StorageError> {
+    /// What is not in the index file yet.
+    pub(super) fn next_index_chunk(&self, state: &State, span: AppendSpan) -> Result<Option<IndexChunk>, StorageError> {
         self.load_index(state)?;
         let mut index = self.index(state)?;
         let loaded = index.as_mut().expect("loaded above");
         let mut aborted = self.aborted.lock();
         let aborted = aborted.as_mut().expect("the writer alone lets it go");
-        let file = state.storage.open(&self.index_path).map_err(StorageError::at("open", &self.index_path))?;
         let origin = if loaded.is_in_file() { None } else { self.origin(state)? };
-        loaded
-            .append_chunk(&*file, origin, self.base_offset, span, aborted)
-            .map_err(StorageError::at("write", &self.index_path))?;
-        if sync {
-            file.sync_data().map_err(StorageError::at("sync", &self.index_path))?;
+        Ok(loaded.next_chunk(origin, self.base_offset, span, aborted))
+    }
+
+    /// Appends the chunk to the index file, if there is one. Returns that file.
+    pub(super) fn write_index(&self, state: &State, chunk: Option<&IndexChunk>) -> Result<Arc<dyn File>, StorageError> {
+        let file = state.storage.open(&self.index_path).map_err(StorageError::at("open", &self.index_path))?;
+        if let Some(chunk) = chunk {
+            chunk.write(&*file).map_err(StorageError::at("write", &self.index_path))?;
         }
-        Ok(())
+        Ok(file)
     }
 
     /// How the segment is recognised; none if its first batch is missing or damaged.

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::{Buf, BufMut};
 use levada_model::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
@@ -115,9 +115,12 @@ pub(super) fn encode(producers: &Producers, identity: Option<LogIdentity>, offse
 
 /// Writes and syncs the snapshot file of `offset`, name included.
 pub(super) fn write(storage: &dyn Storage, dir: &Path, offset: Offset, bytes: &[u8]) -> Result<(), StorageError> {
-    let path = Kind::Snapshot.path(dir, offset);
-    let unfinished = path.with_extension(format!("snapshot-{UNFINISHED}"));
-    replace_file(storage, &path, &unfinished, bytes)
+    replace_file(storage, &Kind::Snapshot.path(dir, offset), &unfinished_path(dir, offset), bytes)
+}
+
+/// Where the snapshot of `offset` is written, before it gets its name.
+pub(super) fn unfinished_path(dir: &Path, offset: Offset) -> PathBuf {
+    Kind::Snapshot.path(dir, offset).with_extension(format!("snapshot-{UNFINISHED}"))
 }
 
 /// Reads the snapshot file of `offset`; none if it is missing, damaged or of another partition.

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -44,7 +44,7 @@ pub(super) struct State {
     journaled_end: AtomicU64,
     /// The journal's generation in which the log last had an entry.
     journal_generation: AtomicU64,
-    /// Locked during a sync of the newest segment.
+    /// Locked during a sync of records.
     has_sync_failed: Mutex<bool>,
     high_watermark: AtomicU64,
     undecided: Mutex<Undecided>,
@@ -235,14 +235,18 @@ impl State {
         self.sync_segment(self.segments().last().expect("a log has a segment"))
     }
 
-    /// Syncs a segment that is or was written to. The kernel reports a failure to only one of the threads that sync a file, so they
-    /// take turns, and all fail after the first failure.
+    /// Syncs a segment that is or was written to.
     pub(super) fn sync_segment(&self, segment: &Segment) -> Result<(), StorageError> {
         let file = segment.file(self)?;
+        self.sync_in_turn(segment.log_path(), || file.sync_data())
+    }
+
+    /// Runs a sync that records depend on. The kernel reports a failure to only one of the threads that sync a file, so they take
+    /// turns, and all fail after the first failure.
+    pub(super) fn sync_in_turn(&self, path: &Path, sync: impl FnOnce() -> io::Result<()>) -> Result<(), StorageError> {
         let mut has_failed = self.has_sync_failed.lock();
-        let synced = if *has_failed { Err(io::Error::other("an earlier sync has failed")) } else { file.sync_data() };
-        *has_failed = synced.is_err();
-        synced.map_err(StorageError::at("sync", segment.log_path()))
+        let synced = if *has_failed { Err(io::Error::other("an earlier sync has failed")) } else { sync() };
+        synced.map_err(StorageError::at("sync", path)).inspect_err(|error| *has_failed = !error.is_out_of_files())
     }
 
     /// The last one that the log was given.

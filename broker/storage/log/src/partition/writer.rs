@@ -1,10 +1,10 @@
-//! The writer of a partition's log: its state, its marks, syncs and rolls. In files of their own: how a log is opened (`opening`),
-//! appends (`append`), snapshots and checkpoints (`settle`), retention and other maintenance (`maintenance`), compaction
+//! The writer of a partition's log: its state, its marks and rolls. In files of their own: how a log is opened (`opening`), appends
+//! (`append`), syncs (`syncing`), snapshots and checkpoints (`settle`), retention and other maintenance (`maintenance`), compaction
 //! (`compact`), what a follower removes (`cut`), its part in the journal (`journaling`), and which files are open (`files`).
 //!
-//! Order is what makes it safe. Data is synced before anything states that it is (recovery point, snapshot, a newer
-//! segment's name); a log start that has moved is durable before the segments below it go; a leader epoch is durable
-//! before its first batch.
+//! Order is what makes it safe. Data is synced before anything states that it is (recovery point, snapshot, and without the
+//! checkpoint's mark a newer segment's name); a log start that has moved is durable before the segments below it go; a leader
+//! epoch is durable before its first batch.
 
 mod append;
 mod compact;
@@ -14,13 +14,16 @@ mod journaling;
 mod maintenance;
 mod opening;
 mod settle;
+mod syncing;
 
+use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 
 use levada_model::{HeldBytes, Offset, ProducerId, Timestamp};
 
 use self::files::Spares;
+use self::settle::{Cause, Settlement};
 use super::active::Active;
 use super::checkpoint::{CheckpointFile, SnapshotAt};
 use super::error::OpenError;
@@ -30,11 +33,11 @@ use super::reader::LogReader;
 use super::recovery;
 use super::segment::{Extent, Segment};
 use super::stable::Undecided;
-use super::state::State;
+use super::state::{OPEN_SEGMENTS_MAX, State};
 use super::types::{LogOptions, Marks, OpenTransaction, PlantedFaults, Recovery};
 use super::walk::BatchBoundary;
 use crate::producers::Producers;
-use crate::{Batch, Storage, StorageError};
+use crate::{Batch, File, Storage, StorageError};
 
 /// The writer of one partition's log.
 pub struct PartitionLog {
@@ -54,6 +57,12 @@ pub struct PartitionLog {
     /// Bytes appended since the last snapshot, and when the first of them were.
     unsnapshotted_bytes: u64,
     unsnapshotted_since: Option<Timestamp>,
+    /// The ends that are being settled, oldest first. Only the oldest has begun to change files.
+    settlements: VecDeque<Settlement>,
+    /// Bytes that this writer has written to segments, and how many of them are known to be synced.
+    written_bytes: u64,
+    synced_bytes: u64,
+    may_roll_unsynced: bool,
     /// Whether the directory has its first segment and checkpoint.
     is_on_disk: bool,
     /// Whether the checkpoint must be saved before the next write, since a leader epoch began.
@@ -64,6 +73,8 @@ pub struct PartitionLog {
     /// The journal, if it may have entries of this log.
     journal: Option<Arc<Journal>>,
     spares: Spares,
+    /// After an unsynced roll: keeps a file descriptor for the directory, which the next sync of records needs.
+    spare_for_names: Option<Arc<dyn File>>,
     /// The end at the last maintenance.
     maintained_end: Offset,
 }
@@ -148,6 +159,12 @@ impl PartitionLog {
         self.options = options;
     }
 
+    /// Sets whether a roll may leave its syncs to a [settlement](Self::continue_settling). Programs that do not know such rolls
+    /// cannot open the log afterwards.
+    pub fn allow_unsynced_rolls(&mut self, is_allowed: bool) {
+        self.may_roll_unsynced = is_allowed;
+    }
+
     /// The marks now.
     #[must_use]
     pub fn marks(&self) -> Marks {
@@ -190,22 +207,6 @@ impl PartitionLog {
         self.producers.open_since(producer_id)
     }
 
-    /// Syncs all that was written; `synced_end` becomes `log_end` and the recovery point is noted.
-    ///
-    /// # Errors
-    /// When the file system fails: never retried, the log accepts no more writes, `synced_end` stays.
-    pub fn sync(&mut self) -> Result<(), Arc<StorageError>> {
-        self.unless_poisoned(|log| {
-            if log.is_synced() {
-                return Ok(());
-            }
-            log.sync_active()?;
-            // Without a sync: it comes after the data's, so it can be stale and never ahead.
-            let checkpoint = log.checkpoint_now(false);
-            log.checkpoint.note(&*log.state.storage, &checkpoint)
-        })
-    }
-
     /// Syncs everything, cuts zeros written ahead, writes index, snapshot and checkpoint. The next
     /// [`open`](Self::open) with the clean marker scans nothing.
     ///
@@ -217,10 +218,10 @@ impl PartitionLog {
             if !log.is_dirty {
                 return Ok(());
             }
-            log.sync_exactly()?;
-            log.active.write_index(&log.state, false)?;
-            log.write_snapshot()?;
-            log.save_checkpoint(true)
+            log.finish_settling()?;
+            log.trim_zeros()?;
+            log.begin_settlement(Cause::Close, log.encode_snapshot(log.active.end.offset))?;
+            log.finish_settling()
         })?;
         self.leave_journal()?;
         // Readers share the segments, and would keep their files open.
@@ -232,35 +233,19 @@ impl PartitionLog {
     /// could not write, and marked it clean.
     fn unless_poisoned<T>(
         &mut self,
-        run: impl FnOnce(&mut Self) -> Result<T, StorageError>,
+        run: impl FnOnce(&mut Self) -> Result<T, Arc<StorageError>>,
     ) -> Result<T, Arc<StorageError>> {
         if let Some(poison) = &self.poison {
             return Err(poison.clone());
         }
-        run(self).map_err(|error| {
+        run(self).inspect_err(|error| {
             tracing::error!(dir = %self.state.dir.display(), %error, "the log accepts no more writes");
-            let poison = Arc::new(error);
-            self.poison = Some(poison.clone());
-            poison
+            self.poison = Some(error.clone());
         })
     }
 
-    fn sync_active(&mut self) -> Result<(), StorageError> {
-        if !self.state.plants.skip_sync {
-            self.active.sync(&self.state)?;
-        }
-        self.state.set_synced_end(self.active.end.offset);
-        Ok(())
-    }
-
-    /// Syncs the active segment without the zeros after it, if either is not done already.
-    fn sync_exactly(&mut self) -> Result<(), StorageError> {
-        let is_cut = self.active.trim(&self.state)?;
-        if is_cut || self.state.synced_end() != self.active.end.offset { self.sync_active() } else { Ok(()) }
-    }
-
     /// Begins a new segment at the end of what is written. What was staged must be written before.
-    fn roll_here(&mut self) -> Result<(), StorageError> {
+    fn roll_here(&mut self) -> Result<(), Arc<StorageError>> {
         assert!(self.staged.is_empty(), "a roll now would overtake what is staged");
         let snapshot = self.encode_snapshot(self.active.end.offset);
         self.roll(snapshot)?;
@@ -269,18 +254,40 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Seals the active segment and begins the next. The old one is synced before the new one's name is: that a
-    /// segment exists proves all before it.
-    fn roll(&mut self, snapshot: Option<Vec<u8>>) -> Result<(), StorageError> {
-        let offset = self.active.end.offset;
+    /// Seals the active segment and begins the next. Without the checkpoint's mark, the old one is settled first: then the name of a
+    /// segment proves all before it.
+    fn roll(&mut self, snapshot: Option<Vec<u8>>) -> Result<(), Arc<StorageError>> {
         self.spares.clear();
-        self.sync_exactly()?;
-        self.active.write_index(&self.state, true)?;
-        self.store_snapshot(offset, snapshot)?;
+        self.trim_zeros()?;
+        if self.can_roll_unsynced() {
+            self.begin_settlement(Cause::UnsyncedRoll, snapshot)?;
+            // If its file were closed, a failed write might never be reported. And only its memory has all of its index.
+            self.active.segment.pin();
+            self.begin_segment()?;
+            return Ok(self.keep_spare_for_names()?);
+        }
+        self.finish_settling()?;
+        self.begin_settlement(Cause::Roll, snapshot)?;
+        self.finish_settling()?;
+        self.begin_segment()?;
+        self.sync_dir()?;
+        Ok(self.note_recovery_point()?)
+    }
+
+    fn can_roll_unsynced(&self) -> bool {
+        self.may_roll_unsynced
+            && (self.checkpoint.is_mark_durable() || self.state.plants.roll_unmarked)
+            // A replay of the journal writes only to the newest segment.
+            && self.state.durable_end() == self.state.synced_end()
+            && self.unsettled_segments().count() < OPEN_SEGMENTS_MAX
+    }
+
+    /// Creates the next segment, whose name is not durable yet, and makes it the active one.
+    fn begin_segment(&mut self) -> Result<(), StorageError> {
+        let offset = self.active.end.offset;
         let next = Arc::new(Segment::new(&self.state.dir, offset, Extent { bytes: Some(0), next_offset: offset }));
         let file = self.state.storage.open(next.log_path()).map_err(StorageError::at("create", next.log_path()))?;
         file.set_len(0).map_err(StorageError::at("cut", next.log_path()))?;
-        self.sync_dir()?;
         next.keep(file);
         next.follow(&self.state, &self.active.segment)?;
         let end = BatchBoundary { position: 0, offset };
@@ -288,7 +295,6 @@ impl PartitionLog {
         let old = std::mem::replace(&mut self.active, active);
         self.state.push_segment(next);
         self.state.note_used(&old.segment);
-        self.save_checkpoint(false)?;
-        self.remove_old_snapshots()
+        Ok(())
     }
 }

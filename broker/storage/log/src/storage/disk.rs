@@ -129,6 +129,17 @@ impl File for DiskFile {
         self.0.set_len(len)
     }
 
+    #[cfg(target_os = "linux")]
+    #[expect(unsafe_code, reason = "rustix has no such call")]
+    fn start_write_back(&self, positions: std::ops::Range<u64>) {
+        use std::os::fd::AsRawFd;
+
+        let [from, bytes] = [positions.start, positions.end - positions.start].map(u64::cast_signed);
+        // No flag that waits: a wait would take the error that the next sync must report.
+        // SAFETY: the call gets no pointer, and the descriptor is open.
+        unsafe { libc::sync_file_range(self.0.as_raw_fd(), from, bytes, libc::SYNC_FILE_RANGE_WRITE) };
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         self.0.sync_data()
     }

@@ -153,6 +153,29 @@ fn appends_to_many_logs_cost_one_sync_and_outlive_a_power_cut() {
 }
 
 #[test]
+fn a_log_with_entries_syncs_its_roll_although_it_may_roll_without() {
+    let mut node = Node::open(disk(), 1 << 20).expect("it is new");
+    node.logs[0].allow_unsynced_rolls(true);
+    node.append_to_all("a").expect("stored");
+    staged(&mut node.logs[0], &"x".repeat(1000));
+    node.logs[0].write(Timestamp(0)).expect("written");
+    node.disk.sync_dir(&dir(0)).expect("the new name is durable");
+    assert_eq!(node.after_power_cut().ends(), [1; LOGS]);
+}
+
+#[test]
+fn batches_after_an_unsynced_roll_are_not_taken_and_not_compacted() {
+    let mut node = Node::open(disk(), 1 << 20).expect("it is new");
+    node.logs[0].allow_unsynced_rolls(true);
+    staged(&mut node.logs[0], "a");
+    node.logs[0].write(Timestamp(0)).and_then(|()| node.logs[0].sync()).expect("stored");
+    node.append_to_all(&"x".repeat(1000)).expect("stored");
+    assert!(node.logs[0].is_settling() && node.logs[0].is_synced());
+    assert!(node.logs[0].plan_compaction(Timestamp(0), Offset(2), false).expect("plans").is_none());
+    assert_eq!(node.after_power_cut().ends(), [2, 1, 1]);
+}
+
+#[test]
 fn batches_after_unsynced_ones_are_not_taken() {
     let mut node = Node::with_entries();
     staged(&mut node.logs[0], "unsynced");

@@ -202,7 +202,8 @@ impl Output {
         let first_crc = identity::first_crc(&*self.file).map_err(StorageError::at("read", &self.path))?;
         let origin = self.state.identity.zip(first_crc).map(|(identity, first_crc)| Origin { identity, first_crc });
         self.index
-            .append_chunk(&*index_file, origin, self.base, span, &mut aborted)
+            .next_chunk(origin, self.base, span, &mut aborted)
+            .map_or(Ok(()), |chunk| chunk.write(&*index_file))
             .map_err(StorageError::at("write", &index_path))?;
         index_file.sync_data().map_err(StorageError::at("sync", &index_path))?;
         // Read it back, since the sources will be removed.

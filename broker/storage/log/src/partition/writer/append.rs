@@ -144,7 +144,7 @@ impl PartitionLog {
         if self.options.write_ahead_zeros {
             let segment_bytes = self.options.segment_bytes;
             // The error is kept, and the next call returns it.
-            let _ = self.unless_poisoned(|log| log.active.write_ahead(&log.state, segment_bytes));
+            let _ = self.unless_poisoned(|log| Ok(log.active.write_ahead(&log.state, segment_bytes)?));
         }
     }
 
@@ -205,7 +205,7 @@ impl PartitionLog {
         self.staged_base = offset;
     }
 
-    pub(super) fn write_staged(&mut self, now: Timestamp) -> Result<(), StorageError> {
+    pub(super) fn write_staged(&mut self, now: Timestamp) -> Result<(), Arc<StorageError>> {
         if self.staged.is_empty() {
             return Ok(());
         }
@@ -213,7 +213,7 @@ impl PartitionLog {
         if !self.is_on_disk {
             self.create_files()?;
         } else if self.is_epoch_new {
-            self.save_checkpoint(false)?;
+            self.save_checkpoint()?;
         }
         self.is_epoch_new = false;
         for group in std::mem::take(&mut self.staged) {
@@ -222,14 +222,16 @@ impl PartitionLog {
                 self.roll(roll.snapshot)?;
             }
             self.active.append(&self.state, &group.batches, now)?;
-            self.unsnapshotted_bytes += group.batches.iter().map(|b| b.header().size_bytes as u64).sum::<u64>();
+            let size_bytes: u64 = group.batches.iter().map(|batch| batch.header().size_bytes as u64).sum();
+            self.written_bytes += size_bytes;
+            self.unsnapshotted_bytes += size_bytes;
             self.unsnapshotted_since.get_or_insert(now);
         }
         self.spares.clear();
         self.state.set_log_end(self.active.end.offset);
         if self.state.plants.recovery_point_ahead {
             self.state.set_synced_end(self.active.end.offset);
-            self.save_checkpoint(false)?;
+            self.save_checkpoint()?;
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use crate::partition::listing::{Kind, Swap};
 use crate::partition::segment::{Extent, Segment};
 
 impl PartitionLog {
-    /// Plans the next pass over sealed segments that end at or below `bound` and the last stable offset; none if nothing
+    /// Plans the next pass over settled segments that end at or below `bound` and the last stable offset; none if nothing
     /// is due ([`LogReader::compaction_state`](crate::LogReader::compaction_state) returns why), if the log is not to be
     /// compacted, or while an earlier pass is still there. Rolls the active segment when its first record is older than
     /// `max_compaction_lag_ms`. `forced` rolls it anyway, and cleans all that may be cleaned, also what is clean; only
@@ -32,6 +32,10 @@ impl PartitionLog {
         let Some(options) = self.options.compaction else { return Ok(None) };
         // Nothing is written beside a log that accepts no writes.
         self.unless_poisoned(|_| Ok(()))?;
+        if forced && self.is_settling() {
+            self.ready_to_roll()?;
+            self.unless_poisoned(Self::finish_settling)?;
+        }
         let is_roll_due = self
             .active
             .first_append
@@ -40,10 +44,11 @@ impl PartitionLog {
             self.ready_to_roll()?;
             self.unless_poisoned(|log| {
                 log.write_staged(now.latest)?;
-                log.roll_here()
+                log.roll_here()?;
+                log.finish_settling()
             })?;
         }
-        let bound = bound.min(self.state.durable_stable());
+        let bound = self.settled_below(bound.min(self.state.durable_stable()));
         let cleanable = match Cleanable::now(&self.state, &options, now.earliest, bound) {
             Ok(cleanable) => cleanable,
             // An old file that cannot be read is no reason to reject new records.
@@ -85,7 +90,7 @@ impl PartitionLog {
         self.unless_poisoned(|log| {
             log.spares.clear();
             log.note_dropped(compacted.outcome.dropped_end)?;
-            log.install(&written)
+            Ok(log.install(&written)?)
         })?;
         Ok(!compacted.outcome.written.is_empty())
     }
@@ -114,7 +119,7 @@ impl PartitionLog {
                 progress.is_unfinished = !compacted.pass().is_done;
             });
             log.state.forget_damage(&compacted.outcome.lost);
-            log.save_checkpoint(false)
+            log.save_checkpoint()
         })?;
         Ok(Some(compacted.pass()))
     }
@@ -130,12 +135,12 @@ impl PartitionLog {
 
     /// Notes durably which tombstones and markers are about to go: a crash must not leave a log that lacks some without
     /// a note.
-    fn note_dropped(&mut self, end: Offset) -> Result<(), StorageError> {
+    fn note_dropped(&mut self, end: Offset) -> Result<(), Arc<StorageError>> {
         if end <= self.state.compaction().dropped_end {
             return Ok(());
         }
         self.state.with_compaction(|progress| progress.dropped_end = end);
-        self.save_checkpoint(false)
+        self.save_checkpoint()
     }
 
     fn install(&mut self, written: &Written) -> Result<(), StorageError> {

@@ -38,6 +38,7 @@ impl PartitionLog {
             log.write_staged(log.active.last_append)?;
             let end = end.max(log.state.log_start());
             if end < log.active.end.offset {
+                log.finish_settling()?;
                 log.cut(end)?;
             }
             Ok(log.active.end.offset)
@@ -85,7 +86,7 @@ impl PartitionLog {
             log.state.cut_damage(Offset(0));
             log.state.set_log_start(leader.start);
             log.state.set_high_watermark(leader.start);
-            log.recover()
+            Ok(log.recover()?)
         })
     }
 
@@ -124,7 +125,7 @@ impl PartitionLog {
     }
 
     /// Cuts the log at `end`, which lies in it, or at the begin of the batch that holds it.
-    fn cut(&mut self, end: Offset) -> Result<(), StorageError> {
+    fn cut(&mut self, end: Offset) -> Result<(), Arc<StorageError>> {
         let segments = self.state.segments();
         let last = segments.partition_point(|segment| segment.base_offset() <= end).saturating_sub(1);
         let segment = &segments[last];
@@ -141,7 +142,7 @@ impl PartitionLog {
         self.state.cut_damage(end.offset);
         self.cut_files(segment, newer, end)?;
         self.recover()?;
-        self.save_checkpoint(false)
+        self.save_checkpoint()
     }
 
     /// Removes all from `end` on, which lies in `segment`, from the files. The checkpoint allows it already.
@@ -196,6 +197,7 @@ impl PartitionLog {
         };
         let checkpoint = Checkpoint {
             recovery_point: self.state.synced_end().min(end.offset),
+            has_unsynced_rolls: false,
             active_base: segment.base_offset(),
             active_bytes: end.position,
             first_append: if is_active { self.active.first_append } else { span.map(|span| span.first) },
@@ -238,6 +240,7 @@ impl PartitionLog {
         let checkpoint = Checkpoint {
             recovery_point: start,
             log_start: start,
+            has_unsynced_rolls: false,
             active_base: start,
             active_bytes: 0,
             first_append: None,

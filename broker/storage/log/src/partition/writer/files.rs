@@ -33,7 +33,11 @@ impl PartitionLog {
         if !self.is_on_disk && self.staged.is_empty() {
             self.opening(|log| log.create_or_undo(leader_epoch))?;
         }
-        if self.is_beyond_segment(size_bytes, offsets) { self.ready_to_roll() } else { self.opening(Self::open_files) }
+        if self.is_beyond_segment(size_bytes, offsets) {
+            self.ready_to_roll()
+        } else {
+            self.opening(|log| Ok(log.open_files()?))
+        }
     }
 
     /// Opens what a roll, a snapshot or a new log start may need. Fails as [`ready`](Self::ready).
@@ -53,11 +57,11 @@ impl PartitionLog {
     }
 
     /// Closes the files of a log that got no batch since the last call, if all that it has is synced.
-    pub(super) fn close_quiet_files(&mut self) {
+    pub fn close_quiet_files(&mut self) {
         self.spares.clear();
         let end = self.active.end.offset;
         let is_quiet = std::mem::replace(&mut self.maintained_end, end) == end;
-        if is_quiet && self.state.synced_end() == end && self.staged.is_empty() {
+        if is_quiet && self.state.synced_end() == end && self.staged.is_empty() && !self.is_settling() {
             self.active.segment.close();
             self.state.close_sealed();
             self.checkpoint.close();
@@ -71,12 +75,21 @@ impl PartitionLog {
     }
 
     /// Closes all files; they are opened again when they are needed, and the active segment stays known. All that was
-    /// written must be synced, and nothing may be staged.
+    /// written must be synced, and nothing may be staged or [settling](Self::is_settling).
     pub fn close_files(&mut self) {
         self.spares.clear();
         self.active.segment.close_file();
         self.state.close_sealed();
         self.checkpoint.close();
+    }
+
+    pub(super) fn keep_spare_for_names(&mut self) -> Result<(), StorageError> {
+        if self.spare_for_names.is_none() {
+            let path = self.active.segment.log_path();
+            self.spare_for_names =
+                Some(self.state.storage.open_existing(path).map_err(StorageError::at("open", path))?);
+        }
+        Ok(())
     }
 
     fn open_files(&mut self) -> Result<(), StorageError> {
@@ -86,7 +99,7 @@ impl PartitionLog {
     }
 
     /// Creates the first files. If they cannot all be opened, none stays, as after an earlier crash.
-    fn create_or_undo(&mut self, leader_epoch: LeaderEpoch) -> Result<(), StorageError> {
+    fn create_or_undo(&mut self, leader_epoch: LeaderEpoch) -> Result<(), Arc<StorageError>> {
         let was_dirty = self.is_dirty;
         self.is_epoch_new |= self.state.with_epochs(|epochs| epochs.note(leader_epoch, self.staged_end.offset));
         let created = self.create_files();
@@ -104,26 +117,27 @@ impl PartitionLog {
         created
     }
 
-    /// Runs what opens files only: that no descriptor is free has changed nothing, so it poisons nothing.
-    fn opening(&mut self, open: impl FnOnce(&mut Self) -> Result<(), StorageError>) -> Result<(), Arc<StorageError>> {
-        if self.poison.is_some() {
-            return self.unless_poisoned(|_| Ok(()));
-        }
+    /// Runs work that can be repeated if no file descriptor is free. So that error poisons nothing.
+    pub(super) fn opening<T>(
+        &mut self,
+        open: impl FnOnce(&mut Self) -> Result<T, Arc<StorageError>>,
+    ) -> Result<T, Arc<StorageError>> {
+        self.unless_poisoned(|_| Ok(()))?;
         match open(self) {
             Err(error) if error.is_out_of_files() => {
                 self.spares.clear();
-                Err(Arc::new(error))
+                Err(error)
             }
             other => self.unless_poisoned(|_| other),
         }
     }
 
     /// The first segment and checkpoint of a log that was never written to.
-    pub(super) fn create_files(&mut self) -> Result<(), StorageError> {
+    pub(super) fn create_files(&mut self) -> Result<(), Arc<StorageError>> {
         let path = self.active.segment.log_path();
         let file = self.state.storage.open(path).map_err(StorageError::at("create", path))?;
         self.active.segment.keep(file);
-        self.save_checkpoint(false)?;
+        self.save_checkpoint()?;
         self.sync_dir()?;
         self.is_on_disk = true;
         Ok(())

@@ -65,6 +65,9 @@ impl PartitionLog {
     fn new_entry<'a>(&'a self, batches: &'a [Batch]) -> Option<NewEntry<'a>> {
         let durable_end = self.state.durable_end();
         let end = self.active.end;
+        if self.unsynced_rolls().next().is_some() {
+            return None;
+        }
         let batches = &batches[batches.iter().position(|batch| batch.header().base_offset == durable_end)?..];
         if self.poison.is_some() || self.state.plants.skip_sync || batches.last()?.header().next_offset() != end.offset
         {

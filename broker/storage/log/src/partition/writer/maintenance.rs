@@ -12,20 +12,32 @@ use crate::partition::recovery;
 use crate::partition::types::Retained;
 
 impl PartitionLog {
-    /// Maintenance, called regularly: rolls an old active segment, removes what retention allows (never the
-    /// active segment, never at or beyond `removable_end`), forgets expired producers, and after enough appends writes
-    /// a producer snapshot and moves the recovery point, so that a scan after a crash stays short. Ages count up to the
-    /// earliest time that it may be now.
+    /// All steps of the maintenance in one call, which waits for their syncs.
     ///
     /// # Errors
-    /// When the file system fails; the log then accepts no more writes. When no file descriptor is free
-    /// ([`StorageError::is_out_of_files`]), the log continues and the next call does the rest.
+    /// As [`begin_maintenance`](Self::begin_maintenance).
+    #[cfg(feature = "sim")]
     pub fn maintain(
         &mut self,
         now: impl Into<TimeRange>,
         removable_end: Offset,
     ) -> Result<Retained, Arc<StorageError>> {
         let now = now.into();
+        self.begin_maintenance(now)?;
+        self.unless_poisoned(Self::finish_settling)?;
+        let retained = self.retain(now, removable_end)?;
+        self.close_quiet_files();
+        Ok(retained)
+    }
+
+    /// Begins the regular maintenance: rolls an old active segment, forgets expired producers, and after enough appends begins to
+    /// settle the end. The caller then [settles](Self::continue_settling) the log, applies [retention](Self::retain) and closes
+    /// [quiet files](Self::close_quiet_files). Ages count up to the earliest time that it may be now.
+    ///
+    /// # Errors
+    /// When the file system fails; the log then accepts no more writes. When no file descriptor is free
+    /// ([`StorageError::is_out_of_files`]), the log continues and the next call does the rest.
+    pub fn begin_maintenance(&mut self, now: TimeRange) -> Result<(), Arc<StorageError>> {
         let first_append = self.active.first_append;
         let is_roll_due =
             first_append.is_some_and(|first| now.earliest.0.saturating_sub(first.0) > self.options.segment_ms);
@@ -39,19 +51,16 @@ impl PartitionLog {
                 log.roll_here()?;
             }
             if log.is_snapshot_due(now.latest) {
-                log.settle_here()?;
+                log.settle_later()?;
             }
             Ok(())
-        })?;
-        let retained = self.retain(now, removable_end)?;
-        self.close_quiet_files();
-        Ok(retained)
+        })
     }
 
-    /// Removes what retention allows, as [`maintain`](Self::maintain) does. Needs no space on the disk.
+    /// Removes the settled segments that retention allows, never at or beyond `removable_end`. Needs no space on the disk.
     ///
     /// # Errors
-    /// As [`maintain`](Self::maintain).
+    /// As [`begin_maintenance`](Self::begin_maintenance).
     pub fn retain(&mut self, now: impl Into<TimeRange>, removable_end: Offset) -> Result<Retained, Arc<StorageError>> {
         if !self.options.retains {
             return Ok(Retained::default());
@@ -63,14 +72,14 @@ impl PartitionLog {
     /// As [`retain`](Self::retain), with other limits than those of its options.
     ///
     /// # Errors
-    /// As [`maintain`](Self::maintain).
+    /// As [`begin_maintenance`](Self::begin_maintenance).
     pub fn retain_within(
         &mut self,
         limits: RetentionLimits,
         now: TimeRange,
         removable_end: Offset,
     ) -> Result<Retained, Arc<StorageError>> {
-        match self.reader().retention_start(limits, now.earliest, Offset(0), removable_end) {
+        match self.reader().retention_start(limits, now.earliest, Offset(0), self.settled_below(removable_end)) {
             Ok(Some(start)) => {
                 self.ready_to_roll()?;
                 self.unless_poisoned(|log| log.move_start(start))
@@ -111,11 +120,14 @@ impl PartitionLog {
             }
             // A log start beyond what a power cut leaves would be a hole.
             if start > log.state.synced_end() {
-                log.sync_active()?;
+                log.sync_written()?;
             }
             // All of it goes, so its bytes may too.
             if start == log.active.end.offset && !log.active.is_empty() {
                 log.roll_here()?;
+            }
+            if log.settled_below(start) < start {
+                log.finish_settling()?;
             }
             log.move_start(start)
         })
@@ -144,11 +156,11 @@ impl PartitionLog {
     }
 
     /// Moves the log start durably and removes the segments below it.
-    fn move_start(&mut self, start: Offset) -> Result<Retained, StorageError> {
+    fn move_start(&mut self, start: Offset) -> Result<Retained, Arc<StorageError>> {
         self.spares.clear();
         self.state.set_log_start(start.max(self.state.log_start()));
         self.state.set_high_watermark(self.state.high_watermark().max(self.state.log_start()));
-        self.save_checkpoint(false)?;
+        self.save_checkpoint()?;
         let mut retained = Retained::default();
         for segment in self.state.take_segments_below(start) {
             retained.segments += 1;

@@ -1,5 +1,6 @@
 //! A writer at its beginning: what recovery found, as the state for the first append. Not here: recovery itself.
 
+use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -92,7 +93,9 @@ impl PartitionLog {
         self.state.adopt(state);
         // Otherwise the entries would count twice.
         self.producer_memory = self.options.producer_memory.join();
+        let may_roll_unsynced = self.may_roll_unsynced;
         *self = Self::assemble(self.state.clone(), self.options.clone(), found);
+        self.may_roll_unsynced = may_roll_unsynced;
         self.unsnapshotted_bytes = recovery.scanned_bytes;
     }
 
@@ -134,12 +137,17 @@ impl PartitionLog {
             snapshot_files: found.snapshot_files,
             unsnapshotted_bytes: 0,
             unsnapshotted_since: None,
+            settlements: VecDeque::new(),
+            written_bytes: 0,
+            synced_bytes: 0,
+            may_roll_unsynced: false,
             is_on_disk: found.is_on_disk,
             is_epoch_new: false,
             is_dirty: !found.is_clean,
             poison: None,
             journal: None,
             spares: Spares::default(),
+            spare_for_names: None,
             maintained_end: end.offset,
         };
         log.limit_producers();

@@ -33,7 +33,7 @@ pub(super) struct CrashCounts {
 }
 
 /// Runs the trace until the power goes after so many changes.
-fn cut_after(changes: u64, trace: &[Operation], plant: Plant, block_bytes: usize) -> (SimStorage, Model) {
+pub(super) fn cut_after(changes: u64, trace: &[Operation], plant: Plant, block_bytes: usize) -> (SimStorage, Model) {
     let disk = disk(block_bytes);
     disk.ignore_sync_data(plant.ignore_sync_data);
     disk.ignore_sync_dir(plant.ignore_sync_dir);
@@ -100,22 +100,26 @@ fn a_power_cut_that_tears_and_reorders_small_blocks_cuts_only_the_tail() {
 #[test]
 fn a_random_trace_survives_a_power_cut_anywhere() {
     for seed in 0..TRACES * soak() {
-        let mut state = seed + 1;
-        let trace = random(seed, 60);
-        let block_bytes = [64, 512, 4096][(draw(&mut state) % 3) as usize];
-        let mut changes = draw(&mut state) % 20;
-        loop {
-            let (disk, model) = cut_after(changes, &trace, Plant::default(), block_bytes);
-            for plan in 0..3 {
-                let crashed = disk.crash(&CrashPlan::seeded(draw(&mut state), [1, 512][plan % 2]));
-                after_power_cut(&crashed, &model, PlantedFaults::default())
-                    .unwrap_or_else(|error| panic!("trace {seed}, cut after {changes}, plan {plan}: {error}"));
-            }
-            if !model.is_cut {
-                break;
-            }
-            changes += 1 + draw(&mut state) % 15;
+        random_cuts(&random(seed, 60), seed);
+    }
+}
+
+/// Cuts the trace at some of its changes.
+pub(super) fn random_cuts(trace: &[Operation], seed: u64) {
+    let mut state = seed + 1;
+    let block_bytes = [64, 512, 4096][(draw(&mut state) % 3) as usize];
+    let mut changes = draw(&mut state) % 20;
+    loop {
+        let (disk, model) = cut_after(changes, trace, Plant::default(), block_bytes);
+        for plan in 0..3 {
+            let crashed = disk.crash(&CrashPlan::seeded(draw(&mut state), [1, 512][plan % 2]));
+            after_power_cut(&crashed, &model, PlantedFaults::default())
+                .unwrap_or_else(|error| panic!("trace {seed}, cut after {changes}, plan {plan}: {error}"));
         }
+        if !model.is_cut {
+            break;
+        }
+        changes += 1 + draw(&mut state) % 15;
     }
 }
 
@@ -144,8 +148,12 @@ fn count_created_files(kind: &str) -> usize {
 
 #[test]
 fn a_kill_keeps_all_that_was_written() {
+    kill_everywhere(&full());
+}
+
+pub(super) fn kill_everywhere(trace: &[Operation]) {
     for changes in 0.. {
-        let (disk, mut model) = cut_after(changes, &full(), Plant::default(), 512);
+        let (disk, mut model) = cut_after(changes, trace, Plant::default(), 512);
         model.synced_end = model.written_end;
         after_power_cut(&disk.restart(), &model, PlantedFaults::default()).expect("holds");
         if !model.is_cut {
@@ -156,9 +164,13 @@ fn a_kill_keeps_all_that_was_written() {
 
 #[test]
 fn a_recovery_that_is_cut_itself_loses_nothing() {
-    let trace = full();
+    cut_recoveries(&full());
+}
+
+/// Cuts the trace at every change, and the recovery after it too.
+pub(super) fn cut_recoveries(trace: &[Operation]) {
     for changes in 0.. {
-        let (first, model) = cut_after(changes, &trace, Plant::default(), 512);
+        let (first, model) = cut_after(changes, trace, Plant::default(), 512);
         for seed in 0..3 * soak() {
             let crashed = first.crash(&CrashPlan::seeded(changes << 20 | seed, 512));
             for second in 0.. {

@@ -1,8 +1,10 @@
 //! A trace of operations on a log, and the naive model of what it must hold: a list of batches.
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
 use levada_log::{
-    Append, Appended, Batch, BatchBuf, BatchBuilder, LogOptions, NewBatch, PartitionLog, SequenceCheck,
+    Append, Appended, Batch, BatchBuf, BatchBuilder, LogOptions, NewBatch, PartitionLog, SequenceCheck, Syncs,
     derived_producer_id,
 };
 use levada_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Record, Sequence, Timestamp};
@@ -44,6 +46,16 @@ pub(super) enum Operation {
     },
     /// Later batches are of the next leader epoch.
     NextEpoch,
+    AllowUnsyncedRolls(bool),
+    /// Hand out a sync and run it at once, so that it covers as little as it may.
+    BeginSync,
+    /// Report the oldest of these syncs to the log.
+    EndSync,
+    BeginSettling,
+    /// End the stage of a settlement, and run the syncs of the next one.
+    Settle,
+    /// Apply retention alone.
+    Expire,
 }
 
 /// What the log must hold. Marks that an operation was about to move are kept apart from those that it has moved.
@@ -68,6 +80,7 @@ pub(super) struct Runner {
     pub(super) log: PartitionLog,
     pub(super) model: Model,
     options: LogOptions,
+    syncs: VecDeque<Syncs>,
     epoch: i32,
     now: i64,
 }
@@ -90,7 +103,7 @@ impl Model {
 
 impl Runner {
     pub(super) fn new(log: PartitionLog) -> Self {
-        Self { log, model: Model::default(), options: options(), epoch: 0, now: 0 }
+        Self { log, model: Model::default(), options: options(), syncs: VecDeque::new(), epoch: 0, now: 0 }
     }
 
     /// Runs until the end or the first failure, which is the cut.
@@ -135,6 +148,29 @@ impl Runner {
                 self.model.start_least = start;
             }
             Operation::NextEpoch => self.epoch += 1,
+            Operation::AllowUnsyncedRolls(is_allowed) => self.log.allow_unsynced_rolls(is_allowed),
+            Operation::BeginSync => {
+                if let Some(syncs) = self.log.begin_sync().map_err(|e| text(&e))? {
+                    syncs.run().map_err(|e| text(&e))?;
+                    self.syncs.push_back(syncs);
+                }
+            }
+            Operation::EndSync => {
+                if let Some(syncs) = self.syncs.pop_front() {
+                    self.log.end_sync(&syncs).map_err(|e| text(&e))?;
+                    self.model.synced_end = self.log.marks().synced_end;
+                }
+            }
+            Operation::BeginSettling => self.log.begin_settling().map_err(|e| text(&e))?,
+            Operation::Settle => {
+                let syncs = self.log.continue_settling(Offset(u64::MAX)).map_err(|e| text(&e))?;
+                self.model.synced_end = self.log.marks().synced_end;
+                syncs.map_or(Ok(()), |syncs| syncs.run()).map_err(|e| text(&e))?;
+            }
+            Operation::Expire => {
+                self.log.retain(Timestamp(self.now), self.model.written_end).map_err(|e| text(&e))?;
+                self.model.start_least = self.log.marks().log_start;
+            }
         }
         Ok(())
     }

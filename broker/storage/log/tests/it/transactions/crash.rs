@@ -15,6 +15,15 @@ struct Trace {
     is_cut: bool,
 }
 
+/// What the log does besides the appends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Life {
+    Syncs,
+    Compacts,
+    /// It rolls without syncs, and the stages of its settlements lie between the appends.
+    SettlesBeside,
+}
+
 /// Appends of four producers over several segments: interleaved, aborted, committed, left open, fenced in between.
 fn appends() -> Vec<Append> {
     let mut all = Vec::new();
@@ -37,13 +46,24 @@ fn appends() -> Vec<Append> {
 }
 
 impl Trace {
-    /// Two appends a group, now and then a checkpoint; compacted, if `compacts`, after each round.
-    fn run(&mut self, log: &mut PartitionLog, compacts: bool) -> Result<(), String> {
+    /// Two appends a group, now and then a checkpoint.
+    fn run(&mut self, log: &mut PartitionLog, life: Life) -> Result<(), String> {
         let text = |error: &dyn ToString| error.to_string();
+        log.allow_unsynced_rolls(life == Life::SettlesBeside);
         for (number, append) in appends().into_iter().enumerate() {
             let now = Timestamp(i64::try_from(number).expect("few") * 100);
             if let Appended::Stored(batch) = log.stage(append, LeaderEpoch(0), now).map_err(|e| text(&e))? {
                 self.history.push(&batch);
+            }
+            if life == Life::SettlesBeside {
+                log.write(now).map_err(|e| text(&e))?;
+                if number % 17 == 3 {
+                    log.begin_settling().map_err(|e| text(&e))?;
+                }
+                let syncs = log.continue_settling(Offset(u64::MAX)).map_err(|e| text(&e))?;
+                self.synced_end = log.marks().synced_end;
+                syncs.map_or(Ok(()), |syncs| syncs.run()).map_err(|e| text(&e))?;
+                continue;
             }
             if number % 2 == 0 {
                 log.write(now).map_err(|e| text(&e))?;
@@ -54,7 +74,7 @@ impl Trace {
             if number % 13 == 12 {
                 log.settle().map_err(|e| text(&e))?;
             }
-            if compacts && number % 10 == 9 {
+            if life == Life::Compacts && number % 10 == 9 {
                 compact_all(log, now)?;
             }
         }
@@ -88,7 +108,7 @@ fn compact_all(log: &mut PartitionLog, now: Timestamp) -> Result<(), String> {
 }
 
 /// Runs the trace until the disk fails after so many changes.
-fn cut_after(changes: u64, compacts: bool, faults: PlantedFaults) -> (SimStorage, Trace) {
+fn cut_after(changes: u64, life: Life, faults: PlantedFaults) -> (SimStorage, Trace) {
     let disk = disk();
     disk.fail_after(changes);
     let mut trace = Trace::default();
@@ -102,7 +122,7 @@ fn cut_after(changes: u64, compacts: bool, faults: PlantedFaults) -> (SimStorage
         false,
         faults,
     );
-    trace.is_cut = opened.map_or(true, |(mut log, _)| trace.run(&mut log, compacts).is_err());
+    trace.is_cut = opened.map_or(true, |(mut log, _)| trace.run(&mut log, life).is_err());
     (disk, trace)
 }
 
@@ -157,10 +177,14 @@ fn goes_on(mut log: PartitionLog, mut history: History) -> Result<(), String> {
 
 /// Cuts the trace everywhere. Returns what the first cut broke.
 pub(super) fn every_cut(faults: PlantedFaults) -> Result<u64, String> {
-    assert!(!cut_after(u64::MAX, false, faults).1.is_cut, "the trace has a mistake");
+    every_cut_of(Life::Syncs, faults)
+}
+
+fn every_cut_of(life: Life, faults: PlantedFaults) -> Result<u64, String> {
+    assert!(!cut_after(u64::MAX, life, faults).1.is_cut, "the trace has a mistake");
     let mut crashes = 0;
     for changes in 0.. {
-        let (disk, trace) = cut_after(changes, false, faults);
+        let (disk, trace) = cut_after(changes, life, faults);
         for (number, plan) in plans(&disk, changes).iter().enumerate() {
             crashes += 1;
             holds(&disk.crash(plan), &trace, faults)
@@ -183,6 +207,11 @@ pub(super) fn every_cut(faults: PlantedFaults) -> Result<u64, String> {
 fn after_a_power_cut_anywhere_transactions_are_as_the_batches_say() {
     let crashes = every_cut(PlantedFaults::default()).unwrap_or_else(|error| panic!("{error}"));
     assert!(crashes > 500, "a vacuous proof: {crashes}");
+}
+
+#[test]
+fn after_a_power_cut_across_unsynced_rolls_transactions_are_as_the_batches_say() {
+    every_cut_of(Life::SettlesBeside, PlantedFaults::default()).unwrap_or_else(|error| panic!("{error}"));
 }
 
 /// Of a log that was compacted: no aborted or undecided record is read, and of each key the newest one that counts is.
@@ -219,14 +248,14 @@ fn is_compacted_right(disk: &SimStorage, trace: &Trace) -> Result<(), String> {
 
 #[test]
 fn after_a_power_cut_in_a_compaction_no_aborted_record_comes_back_and_none_that_counts_is_lost() {
-    let (disk, trace) = cut_after(u64::MAX, true, PlantedFaults::default());
+    let (disk, trace) = cut_after(u64::MAX, Life::Compacts, PlantedFaults::default());
     let chunk = open(&disk).reader().read(Offset(0), 1 << 20, trace.history.end()).expect("reads");
     let is_gone = |offset| !chunk.batches.iter().any(|batch| batch.header().base_offset == offset);
     let markers = trace.history.0.iter().filter(|entry| entry.marker.is_some());
     let gone = markers.filter(|entry| is_gone(entry.header.base_offset)).count();
     assert!(!trace.is_cut && gone > 3, "the trace takes no markers away: {gone}");
     for changes in 0.. {
-        let (disk, trace) = cut_after(changes, true, PlantedFaults::default());
+        let (disk, trace) = cut_after(changes, Life::Compacts, PlantedFaults::default());
         for (number, plan) in plans(&disk, changes).iter().enumerate() {
             let crashed = disk.crash(plan);
             is_compacted_right(&crashed, &trace)

@@ -1,0 +1,170 @@
+//! The scan of a recovery: reads the segments from the snapshot on, finds where the log ends, and removes what lies beyond.
+
+use std::io::{self, IoSlice};
+use std::sync::Arc;
+
+use levada_model::{Offset, Timestamp};
+
+use super::{Opening, remove};
+use crate::partition::segment::{Segment, WALK_WINDOW_BYTES};
+use crate::partition::walk::{BatchBoundary, Step, Walk};
+use crate::producers::{AppendTimes, Producers};
+use crate::{Batch, File, StorageError};
+
+/// Where the scan ended, in the last segment that stays.
+pub(super) struct Tail {
+    pub(super) end: BatchBoundary,
+    /// Damage reaches to the end of the file: what follows must go into another one.
+    pub(super) is_stranded: bool,
+    /// Beyond the recovery point something was found, or something was cut: a checkpoint is due.
+    pub(super) is_changed: bool,
+}
+
+/// The producers' state while the log beyond its snapshot is read.
+pub(super) struct Replay {
+    pub(super) producers: Producers,
+    pub(super) from: Offset,
+    pub(super) now: Timestamp,
+}
+
+impl Opening<'_> {
+    /// Scans the segments from `scan_from` on; there is one at least. A segment beyond the recovery point stays only if the one
+    /// before it is complete. All that stays is durable afterwards.
+    pub(super) fn scan(
+        &mut self,
+        segments: &mut Vec<Arc<Segment>>,
+        scan_from: Offset,
+        recovery_point: Offset,
+        replay: &mut Replay,
+    ) -> Result<Tail, StorageError> {
+        let mut last = holding(segments, recovery_point);
+        for segment in &segments[holding(segments, scan_from)..last] {
+            let mut walk = self.walk_from(segment, scan_from)?;
+            self.scan_below(segment, &mut walk, replay)?;
+        }
+        let mut tail = self.scan_to_end(&segments[last], scan_from, recovery_point, replay)?;
+        while segments.get(last + 1).is_some_and(|next| next.base_offset() == tail.end.offset) {
+            last += 1;
+            tail = Tail { is_changed: true, ..self.scan_to_end(&segments[last], scan_from, recovery_point, replay)? };
+        }
+        let storage = &*self.state.storage;
+        for segment in segments.drain(last + 1..).rev() {
+            self.recovery.cut_bytes += segment.bytes(self.state)?;
+            remove(storage, segment.index_path())?;
+            remove(storage, segment.log_path())?;
+        }
+        // After a kill, neither the name of a segment nor a removal by the last recovery need be durable.
+        if self.has_unsynced_rolls() {
+            storage.sync_dir(&self.state.dir).map_err(StorageError::at("sync", &self.state.dir))?;
+        }
+        Ok(tail)
+    }
+
+    fn walk_from(&self, segment: &Segment, scan_from: Offset) -> Result<Walk, StorageError> {
+        let start = segment.start_near(self.state, scan_from)?;
+        segment.walk(self.state, start, WALK_WINDOW_BYTES)
+    }
+
+    /// Scans up to the walk's end, around damage.
+    fn scan_below(&mut self, segment: &Segment, walk: &mut Walk, replay: &mut Replay) -> Result<(), StorageError> {
+        let from = walk.boundary().position;
+        while let Some(step) = walk.next().map_err(StorageError::at("read", segment.log_path()))? {
+            match step {
+                Step::Batch(_, batch) => replay.apply(&batch),
+                Step::Gap(damage) => self.recovery.damage.push(damage),
+            }
+        }
+        self.recovery.scanned_bytes += walk.boundary().position - from;
+        Ok(())
+    }
+
+    /// Scans a segment that may be the last: below the recovery point around damage, beyond it up to the first byte that is not
+    /// the next batch. The rest is cut off.
+    fn scan_to_end(
+        &mut self,
+        segment: &Segment,
+        scan_from: Offset,
+        recovery_point: Offset,
+        replay: &mut Replay,
+    ) -> Result<Tail, StorageError> {
+        let mut walk = self.walk_from(segment, scan_from)?.until(recovery_point);
+        self.scan_below(segment, &mut walk, replay)?;
+        let from = walk.boundary();
+        if walk.is_stranded() {
+            return Ok(Tail { end: from, is_stranded: true, is_changed: false });
+        }
+        let file = segment.file(self.state)?;
+        let path = segment.log_path();
+        while let Some((position, batch)) = self.next_beyond(&mut walk).map_err(StorageError::at("recover", path))? {
+            replay.apply(&batch);
+            self.state.with_epochs(|epochs| epochs.note(batch.header().leader_epoch, batch.header().base_offset));
+            // A kernel that failed to write these bytes may have marked its copy clean. Written again, they are synced.
+            file.write_at(&[IoSlice::new(batch.bytes())], position).map_err(StorageError::at("recover", path))?;
+        }
+        let end = walk.boundary();
+        self.recovery.scanned_bytes += end.position - from.position;
+        let len = segment.bytes(self.state)?;
+        if len > end.position {
+            self.recovery.cut_bytes +=
+                bytes_without_zeros(&*file, end.position, len).map_err(StorageError::at("recover", path))?;
+            file.set_len(end.position).map_err(StorageError::at("recover", path))?;
+        }
+        let is_changed = len > end.position || end != from;
+        if is_changed {
+            file.sync_data().map_err(StorageError::at("recover", path))?;
+        }
+        Ok(Tail { end, is_stranded: false, is_changed })
+    }
+
+    /// The next batch beyond the recovery point; none at the end.
+    fn next_beyond(&self, walk: &mut Walk) -> io::Result<Option<(u64, Batch)>> {
+        #[cfg(feature = "sim")]
+        if self.state.plants.zeros_are_a_batch {
+            while walk.is_at_zeros()? {
+                let BatchBoundary { position, offset } = walk.boundary();
+                walk.jump(BatchBoundary { position: position + crate::HEADER_BYTES as u64, offset: offset.advance(1) });
+            }
+        }
+        let epochs = self.state.epochs();
+        let offset = walk.boundary().offset;
+        walk.next_contiguous(|epoch| match self.has_all_epochs {
+            true => epochs.at(offset).is_none_or(|known| known == epoch),
+            false => epochs.may_be(offset, epoch),
+        })
+    }
+}
+
+impl Replay {
+    fn apply(&mut self, batch: &Batch) {
+        let header = batch.header();
+        if header.base_offset >= self.from {
+            // When it was appended is not known. Counting from now forgets no one too early.
+            let times = AppendTimes { answered: header.max_timestamp, counted: self.now };
+            self.producers.record(header, batch.control(), header.base_offset, times);
+        }
+    }
+}
+
+/// Bytes between the positions without the zeros at their end.
+fn bytes_without_zeros(file: &dyn File, from: u64, to: u64) -> io::Result<u64> {
+    let mut window = vec![0; WALK_WINDOW_BYTES];
+    let mut position = from;
+    let mut last = from;
+    while position < to {
+        let want = usize::try_from(to - position).map_or(window.len(), |left| left.min(window.len()));
+        let have = file.read_at(&mut window[..want], position)?;
+        if have == 0 {
+            break;
+        }
+        if let Some(index) = window[..have].iter().rposition(|byte| *byte != 0) {
+            last = position + index as u64 + 1;
+        }
+        position += have as u64;
+    }
+    Ok(last - from)
+}
+
+/// The place of the segment that holds an offset, or of the first one.
+fn holding(segments: &[Arc<Segment>], offset: Offset) -> usize {
+    segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1)
+}
