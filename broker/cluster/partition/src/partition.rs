@@ -13,6 +13,7 @@ mod misplaced;
 mod overlap;
 mod owner;
 mod queue;
+mod reading;
 mod repeats;
 mod retention;
 mod role;
@@ -27,12 +28,11 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use levada_log::{
-    LogIdentity, LogOptions, LogReader, LogSnapshot, OpenError, PartitionLog, ProducerState, ReadChunk, ReadError,
-    StorageError,
+    LogIdentity, LogOptions, LogReader, LogSnapshot, OpenError, PartitionLog, ProducerState, StorageError,
 };
 use levada_model::{Durability, LeaderEpoch, Offset, PartitionIndex, Timestamp, TimestampType, TopicConfig, TopicId};
 use levada_replication::Stage;
-use levada_threads::{WatchedValue, is_simulated, run_blocking, run_to_completion};
+use levada_threads::{WatchedValue, is_simulated};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 pub use compaction::{CompactError, CompactionLimit, CompactionPause, PassFailure, remedy};
@@ -290,71 +290,6 @@ impl Partition {
     /// Whether the next append is accepted, if it has at most half of the bytes that may wait.
     pub fn has_room(&self) -> bool {
         !self.committing.is_full() && self.queue.lock().has_room()
-    }
-
-    /// Reads from the tail cache, else from the files. All reads of records use this, or [`map`](Self::map). `from` must be
-    /// below `bound`, and `bound` at most what [`bound`](Self::bound) returns for the isolation. With
-    /// [`Isolation::ReadCommitted`] the chunk names the aborted transactions, whose records the caller skips.
-    ///
-    /// # Errors
-    /// As [`LogReader::read`]: also for records that are only in the store.
-    pub async fn read(
-        self: &Arc<Self>,
-        from: Offset,
-        max_bytes: usize,
-        bound: Offset,
-        isolation: Isolation,
-    ) -> Result<ReadChunk, ReadError> {
-        let log_start = self.local_start();
-        if from < log_start {
-            return Err(ReadError::BelowStart { requested: from, log_start });
-        }
-        let counters = self.directory.counters();
-        let mut chunk = match self.tail.read(from, max_bytes, bound) {
-            Some(chunk) => {
-                counters.tail_cache_hits.add(1);
-                chunk
-            }
-            None => {
-                counters.file_reads.add(1);
-                self.read_files(from, max_bytes, bound, isolation).await?
-            }
-        };
-        if isolation == Isolation::ReadUncommitted {
-            chunk.aborted.clear();
-        }
-        let size_bytes: usize = chunk.batches.iter().map(|batch| batch.bytes().len()).sum();
-        counters.read_bytes.add(size_bytes as u64);
-        Ok(chunk)
-    }
-
-    /// Reads on this thread if the page cache has the bytes, so that the core that sends them has them in its cache. Else it reads on
-    /// a thread that may block.
-    async fn read_files(
-        self: &Arc<Self>,
-        from: Offset,
-        max_bytes: usize,
-        bound: Offset,
-        isolation: Isolation,
-    ) -> Result<ReadChunk, ReadError> {
-        if let Some(chunk) = self.reader.read_cached(from, max_bytes, bound) {
-            self.directory.open_files().note_use(self);
-            // Otherwise a reader of a long log would keep its thread.
-            tokio::task::yield_now().await;
-            return Ok(chunk);
-        }
-        let partition = self.clone();
-        let directory = self.directory.clone();
-        // A task, because the future of a stream whose client does not read would keep its permit.
-        let read = run_to_completion(async move {
-            let _permit = directory.file_reads().acquire().await.expect("it is never closed");
-            let read = run_blocking(move || match isolation {
-                Isolation::ReadCommitted => partition.reader().read_committed(from, max_bytes, bound),
-                Isolation::ReadUncommitted => partition.reader().read(from, max_bytes, bound),
-            });
-            read.await
-        });
-        read.await
     }
 
     /// Changes settings and whether appends are accepted. If the topic begins to promise `fsync`, earlier records

@@ -167,13 +167,15 @@ impl<'a> PartitionReader<'a> {
         max_bytes: usize,
         bound: Offset,
     ) -> Result<ReadChunk, QueryError> {
-        let mut offsets = (max_records as u64).saturating_add(MARKERS_AFTER);
+        // Each further offset can have a large batch. So a read of one record looks for markers only after a transactional batch.
+        let mut offsets = if max_records == 1 { 1 } else { (max_records as u64).saturating_add(MARKERS_AFTER) };
         loop {
             // This is enough if none of the records was removed or aborted, or is a marker.
             let near = bound.min(end_after(from, offsets));
             let chunk = self.partition.read(from, max_bytes, near, self.isolation).await?;
             let is_all = near == bound || size_bytes(&chunk) >= max_bytes || chunk.next_offset < near;
-            if is_all || counting::record_count(&chunk, from) >= max_records as u64 {
+            let may_have_marker = offsets == 1 && chunk.batches.iter().any(|batch| batch.header().is_transactional());
+            if is_all || (counting::record_count(&chunk, from) >= max_records as u64 && !may_have_marker) {
                 return Ok(chunk);
             }
             offsets = offsets.saturating_mul(OFFSETS_FACTOR);

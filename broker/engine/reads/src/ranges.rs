@@ -180,7 +180,7 @@ impl PartitionReader<'_> {
     async fn read_chunk_of(&self, wanted: Range<Offset>, record_bytes: usize) -> Result<Chunk, FetchError> {
         self.context.learn_offset(self.partition, wanted.end).await?;
         let max_records = length(&wanted) as usize;
-        // The log reads so much of a file, however few records are wanted.
+        // A read covers some further offsets, and their batch must not fit.
         let max_bytes = max_records.saturating_mul(record_bytes).min(limits::READ_BYTES_DEFAULT);
         match self.peek(wanted.start, max_records, max_bytes).await {
             Ok(fetched) if fetched.next_offset > wanted.start => {

@@ -1,5 +1,8 @@
 //! Reads of a partition's log, by offset and by time.
 
+mod cached;
+mod gathering;
+
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,13 +15,9 @@ use super::recovery;
 use super::segment::Segment;
 use super::state::State;
 use super::types::{AbortedTransaction, Damage, PlantedFaults, ReadChunk};
-use super::walk::{Step, Walk};
+use super::walk::{Step, WINDOW_BYTES_MIN, Walk};
 use crate::{Batch, BatchHeader, DiskStorage, StorageError};
-
-/// Least and most bytes of one read of a file.
-const READ_WINDOW_BYTES: std::ops::RangeInclusive<usize> = (4 << 10)..=(8 << 20);
-/// Most bytes of a read that must not block. It keeps its thread for about a tenth of a millisecond.
-const CACHED_READ_BYTES_MAX: usize = 1 << 20;
+use gathering::Gathering;
 
 /// A reader of one partition's log; cheap to clone. Calls read files and so may block.
 #[derive(Clone)]
@@ -68,37 +67,6 @@ impl LogReader {
             }
             Ok(chunk)
         })
-    }
-
-    /// What [`read`](Self::read) and [`read_committed`](Self::read_committed) return, if the page cache has it. It never waits for
-    /// the disk. None for all that needs more than one short read: damage, transactions, a second segment, or an error.
-    #[must_use]
-    pub fn read_cached(&self, from: Offset, max_bytes: usize, bound: Offset) -> Option<ReadChunk> {
-        let segments = self.state.segments();
-        let end = bound.min(self.state.log_end());
-        if max_bytes > CACHED_READ_BYTES_MAX || !(self.state.log_start()..end).contains(&from) {
-            return None;
-        }
-        let segment = segment_at(&segments, from)?;
-        // The use of the segment is not noted, because that may close another one.
-        let mut walk = segment.cached_walk(&self.state, from)?;
-        let mut gathering =
-            Gathering { chunk: ReadChunk::empty_at(from), bytes: 0, max_bytes, end, is_wanted: |_| true };
-        while !gathering.is_complete() {
-            let header = walk.next_header().ok()??;
-            if !gathering.chunk.batches.is_empty() && header.size_bytes > gathering.bytes_left() {
-                break;
-            }
-            if header.record_count == 0 || header.is_transactional() || header.size_bytes > CACHED_READ_BYTES_MAX {
-                return None;
-            }
-            walk.set_window_bytes(self.window_for(&gathering));
-            gathering.take(walk.next_intact().ok()??);
-            // The next batch may not fit.
-            walk.set_window_bytes(0);
-        }
-        segment.note_checked(&self.state, &walk);
-        Some(gathering.chunk)
     }
 
     /// Reads batches as they are stored, for the log of a follower
@@ -166,7 +134,7 @@ impl LogReader {
         if from > end {
             return Err(ReadError::BeyondEnd { requested: from, end });
         }
-        let mut gathering = Gathering { chunk: ReadChunk::empty_at(from), bytes: 0, max_bytes, end, is_wanted };
+        let mut gathering = Gathering::new(from, max_bytes, end, is_wanted);
         for (segment, first) in from_offset(segments, from) {
             if gathering.chunk.next_offset < first {
                 let missing = Damage { from: gathering.chunk.next_offset, to: first };
@@ -244,27 +212,6 @@ impl LogReader {
         self.state.log_end()
     }
 
-    /// Syncs the bytes of the newest segment beside the writer, so that the writer's own sync is short. This is
-    /// no promise: what is written meanwhile may not be synced.
-    ///
-    /// # Errors
-    /// When the file system fails: as with the writer's sync, nothing more may be written then.
-    pub fn sync_ahead(&self) -> Result<(), StorageError> {
-        const ROUNDS_MAX: usize = 4;
-        const SHORT_SYNC_BYTES: u64 = 4 << 20;
-        let segments = self.state.segments();
-        let newest = segments.last().expect("a log has a segment");
-        // Fast producers write much during a sync. They would have to wait while the writer syncs that.
-        for _ in 0..ROUNDS_MAX {
-            let synced_bytes = newest.bytes(&self.state)?;
-            self.state.sync_segment(newest)?;
-            if newest.bytes(&self.state)? < synced_bytes + SHORT_SYNC_BYTES {
-                break;
-            }
-        }
-        Ok(())
-    }
-
     /// Bytes of all log segments (valid bytes, without zeros written ahead or indexes). A file that cannot be measured
     /// counts nothing.
     #[must_use]
@@ -326,10 +273,21 @@ impl LogReader {
         }
     }
 
-    /// The bytes to read from a boundary that the index has returned.
-    fn window_for(&self, gathering: &Gathering) -> usize {
-        let interval = usize::try_from(self.state.index_interval_bytes()).unwrap_or(usize::MAX);
-        window(gathering.bytes_left().saturating_add(interval))
+    /// About where the bytes end that a read needs of a segment, whose walk is at a boundary that the index has returned. The last
+    /// wanted batch may reach further.
+    fn wanted_end(&self, segment: &Segment, walk: &Walk, gathering: &Gathering) -> u64 {
+        // All batches of a stretch begin within this distance from its start.
+        let interval = self.state.index_interval_bytes();
+        let start = walk.boundary();
+        let skipped_max = if start.offset < gathering.chunk.next_offset { interval } else { 0 };
+        let bytes_max = skipped_max.saturating_add(gathering.bytes_left() as u64);
+        let position_max = start.position.saturating_add(bytes_max);
+        let wants_all = gathering.end >= segment.next_offset() && walk.bytes_left() <= bytes_max;
+        match segment.last_boundary(position_max, gathering.end) {
+            Some(last) if last.offset == gathering.end => last.position,
+            Some(last) if !wants_all => position_max.min(last.position + interval),
+            _ => position_max,
+        }
     }
 
     /// Adds the batches of one segment; false once the chunk is complete.
@@ -339,22 +297,20 @@ impl LogReader {
         }
         let boundary = segment.locate(&self.state, gathering.chunk.next_offset)?;
         self.state.note_used(segment);
-        let mut walk = segment.walk(&self.state, boundary, self.window_for(gathering))?;
+        let mut walk = segment.walk(&self.state, boundary, 0)?;
         let has_more = self.gather_from(segment, &mut walk, gathering)?;
         segment.note_checked(&self.state, &walk);
         Ok(has_more)
     }
 
     fn gather_from(&self, segment: &Segment, walk: &mut Walk, gathering: &mut Gathering) -> Result<bool, ReadError> {
+        let wanted_end = self.wanted_end(segment, walk, gathering);
         loop {
+            walk.set_window_end(wanted_end);
             // A batch that does not fit is not fetched.
             if !gathering.chunk.batches.is_empty() {
-                walk.set_window_bytes(window(gathering.bytes_left()));
-                if walk
-                    .next_header()
-                    .map_err(StorageError::at("read", segment.log_path()))?
-                    .is_some_and(|header| header.size_bytes > gathering.bytes_left())
-                {
+                let header = walk.next_header().map_err(StorageError::at("read", segment.log_path()))?;
+                if header.is_some_and(|header| !gathering.has_room_for(&header)) {
                     return Ok(false);
                 }
             }
@@ -398,7 +354,7 @@ impl LogReader {
             let stretch = segment.stretch_reaching(&self.state, time, from)?;
             self.state.note_used(segment);
             let Some((boundary, stretch_end)) = stretch else { return Ok(None) };
-            let mut walk = segment.walk(&self.state, boundary, *READ_WINDOW_BYTES.start())?;
+            let mut walk = segment.walk(&self.state, boundary, WINDOW_BYTES_MIN)?;
             let mut is_reached = false;
             while walk.boundary().offset < stretch_end.min(end) {
                 match walk.next().map_err(StorageError::at("read", segment.log_path()))? {
@@ -422,58 +378,6 @@ impl LogReader {
                 segment.rebuild_index(&self.state)?;
                 is_rebuilt = true;
             }
-        }
-    }
-}
-
-/// How many bytes to read at once where so many are wanted.
-fn window(want_bytes: usize) -> usize {
-    want_bytes.clamp(*READ_WINDOW_BYTES.start(), *READ_WINDOW_BYTES.end())
-}
-
-/// A chunk while it is being gathered.
-struct Gathering {
-    chunk: ReadChunk,
-    bytes: usize,
-    max_bytes: usize,
-    end: Offset,
-    is_wanted: fn(&BatchHeader) -> bool,
-}
-
-impl Gathering {
-    fn is_complete(&self) -> bool {
-        self.chunk.next_offset >= self.end
-    }
-
-    fn bytes_left(&self) -> usize {
-        self.max_bytes.saturating_sub(self.bytes)
-    }
-
-    /// Adds a batch unless it lies before what is requested; false if it does not fit into the chunk.
-    fn take(&mut self, batch: Batch) -> bool {
-        let header = batch.header();
-        if header.next_offset() <= self.chunk.next_offset {
-            return true;
-        }
-        if !(self.is_wanted)(header) {
-            self.chunk.next_offset = header.next_offset();
-            return true;
-        }
-        if !self.chunk.batches.is_empty() && header.size_bytes > self.bytes_left() {
-            return false;
-        }
-        self.bytes += header.size_bytes;
-        self.chunk.next_offset = header.next_offset();
-        self.chunk.batches.push(batch);
-        true
-    }
-
-    /// Continues after lost offsets.
-    fn skip(&mut self, damage: Damage) {
-        let lost = Damage { from: damage.from.max(self.chunk.next_offset), to: damage.to.min(self.end) };
-        if lost.from < lost.to {
-            self.chunk.next_offset = lost.to;
-            self.chunk.gaps.push(lost);
         }
     }
 }

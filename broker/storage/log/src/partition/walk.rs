@@ -3,11 +3,13 @@
 //! This module alone decides which bytes of a file are a batch of the log: the CRC must match, and since the
 //! CRC covers neither base offset nor leader epoch, both must also fit the neighbours and the known epochs.
 
+mod buffer;
+
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use levada_model::{LeaderEpoch, Offset};
 
 use super::epochs::Epochs;
@@ -15,6 +17,10 @@ use super::types::Damage;
 use crate::batch::Window;
 use crate::{Batch, BatchHeader, File, HEADER_BYTES};
 
+/// Least bytes of one read of a file for a reader.
+pub(super) const WINDOW_BYTES_MIN: usize = 4 << 10;
+/// Most bytes of one read of a file for a reader, unless a batch is larger.
+const WINDOW_BYTES_MAX: usize = 8 << 20;
 const MAGIC: u8 = 2;
 const MAGIC_AT: usize = 16;
 const LENGTH_AT: usize = 8;
@@ -96,6 +102,12 @@ impl Walk {
     /// Reads so many bytes at a time from now on (more for a larger batch).
     pub(super) fn set_window_bytes(&mut self, window_bytes: usize) {
         self.window_bytes = window_bytes.max(HEADER_BYTES);
+    }
+
+    /// Lets the next read of the file end at about this position.
+    pub(super) fn set_window_end(&mut self, position: u64) {
+        let bytes = usize::try_from(position.saturating_sub(self.at.position)).unwrap_or(usize::MAX);
+        self.window_bytes = bytes.clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
     }
 
     /// The next batch's header, if there is one; nothing is checked.
@@ -181,6 +193,14 @@ impl Walk {
             self.jump(after);
         }
         Some(())
+    }
+
+    /// Skips the next batch, and returns its header. None at the end, or if the header is wrong.
+    pub(super) fn next_unchecked(&mut self) -> Option<BatchHeader> {
+        let after = self.after_unchecked().filter(|after| after.offset <= self.end)?;
+        let header = self.next_header().ok()??;
+        self.jump(after);
+        Some(header)
     }
 
     /// The boundary after the next batch, by its header alone. None if that is wrong.
@@ -334,17 +354,21 @@ impl Walk {
         }
         let window_end = self.window_position + self.window.bytes().len() as u64;
         if position < self.window_position || position + need as u64 > window_end {
-            let mut buf = BytesMut::zeroed(left.min(self.window_bytes.max(need)));
-            if !self.only_cached {
-                let have = self.file.read_at(&mut buf, position)?;
-                buf.truncate(have);
-            } else if !self.file.read_cached_at(&mut buf, position) {
-                return Err(io::ErrorKind::WouldBlock.into());
-            }
-            self.window = Window::new(buf.freeze());
+            self.window =
+                Window::new(buffer::fill(left.min(self.window_bytes.max(need)), |buf| self.read(buf, position))?);
             self.window_position = position;
         }
         let start = usize::try_from(position - self.window_position).expect("within the window");
         Ok((start + need <= self.window.bytes().len()).then_some(start))
+    }
+
+    fn read(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        if !self.only_cached {
+            self.file.read_at(buf, position)
+        } else if self.file.read_cached_at(buf, position) {
+            Ok(buf.len())
+        } else {
+            Err(io::ErrorKind::WouldBlock.into())
+        }
     }
 }

@@ -117,6 +117,50 @@ fn a_transaction_is_left_to_a_read_that_knows_its_outcome() {
     assert_eq!(reader.read_cached(Offset(198), 9_000, END.advance(1)), None);
 }
 
+/// The offset after the headers from an offset on, which must be those of a read.
+fn end_of_headers(log: &PartitionLog, from: u64, max_bytes: usize, bound: Offset) -> Option<u64> {
+    let reader = log.reader();
+    let headers = reader.read_cached_headers(Offset(from), max_bytes, bound);
+    let end = headers.last()?.next_offset();
+    let batches = reader.read(Offset(from), usize::MAX, end).expect("it is readable").batches;
+    assert_eq!(headers, batches.iter().map(|batch| *batch.header()).collect::<Vec<_>>());
+    Some(end.0)
+}
+
+#[test]
+fn headers_end_at_the_limits_of_the_read_and_before_a_transaction() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut log = filled(dir.path());
+    append(&mut log, transactional(), 0);
+    append(&mut log, batch_at(0, &["after"]), 0);
+    let end = log.marks().log_end;
+    for (from, max_bytes, bound, expected) in
+        [(195, 9_000, end, 200), (195, 1, end, 196), (195, 9_000, Offset(198), 198), (201, 9_000, end, 202)]
+    {
+        let found = end_of_headers(&log, from, max_bytes, bound);
+        assert_eq!(found.unwrap_or(0), if has_cached_reads(dir.path()) { expected } else { 0 }, "from {from}");
+    }
+    assert_eq!(end_of_headers(&log, 200, 9_000, end), None);
+    assert_eq!(end_of_headers(&log, 202, 9_000, end), None);
+}
+
+#[test]
+fn a_flipped_bit_never_gives_a_header_other_offsets_and_known_damage_ends_reads_of_headers() {
+    // In the base offset, the length, the leader epoch, the last offset, the count and the records of the first batch.
+    for position in [7, 11, 15, 26, 60, 66] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let log = filled(dir.path());
+        let reader = log.reader();
+        reader.read(Offset(0), 1, END).expect("it opens the segment");
+        flip_bit(dir.path(), position);
+        for (number, header) in (0..).zip(reader.read_cached_headers(Offset(0), 9_000, END)) {
+            assert_eq!((header.base_offset.0, header.next_offset().0), (2 * number, 2 * number + 2), "{position}");
+        }
+        assert_eq!(reader.read(Offset(0), 1, END).expect("it is readable").gaps.len(), 1, "{position}");
+        assert_eq!(reader.read_cached_headers(Offset(0), 9_000, END), [], "{position}");
+    }
+}
+
 fn transactional() -> BatchBuf {
     let producer = Some((ProducerId(1 << 52), ProducerEpoch(0), Sequence(0)));
     build(NewBatch { producer, transactional: true, ..NewBatch::default() }, [(0, "c")])

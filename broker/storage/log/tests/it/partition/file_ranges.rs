@@ -111,6 +111,17 @@ fn nothing_counts_from_before_a_start_an_eviction_or_damage() {
 }
 
 #[test]
+fn a_read_of_headers_is_no_check() {
+    let dir = folder();
+    let log = filled(dir.path());
+    let later = WRITTEN_AT + MINUTE;
+    assert!(find(&log, 0, later).is_none());
+    let headers = log.reader().read_cached_headers(Offset(0), usize::MAX, Offset(300));
+    assert!(headers.iter().map(|header| header.size_bytes).sum::<usize>() > 2 * MAX_BYTES);
+    assert!(find(&log, 0, later).is_none());
+}
+
+#[test]
 fn a_cut_leaves_the_bytes_of_a_range_as_they_are() {
     let dir = folder();
     let mut log = filled(dir.path());
