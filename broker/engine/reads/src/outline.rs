@@ -8,7 +8,7 @@ use std::time::Duration;
 use levada_coordinator::{Due, Outline, OutlineForm, OutlineSpan};
 use levada_engine_errors::{ClusterError, QueryError};
 use levada_extension::TopicPartition;
-use levada_log::{Batch, ReadChunk, ReadError};
+use levada_log::{Batch, BatchHeader, ReadChunk, ReadError};
 use levada_model::{Counting, Offset, Principal, Record, TimeReading, Timestamp};
 use levada_node_context::Context;
 use levada_partition::Isolation;
@@ -75,6 +75,13 @@ impl ReadOutline {
         if self.from >= bound {
             return Err(ClusterError::leader_moved(partition.index()).into());
         }
+        if !self.needs_records() {
+            let headers = partition.read_headers(self.from, self.max_bytes, isolation);
+            let spans: Vec<_> = headers.iter().take(self.spans_max).map(|header| self.span_of(header)).collect();
+            if let Some(to) = spans.last().map(|last| last.offsets.end) {
+                return Ok(Outline { log_start: partition.log_start().min(self.from), to, leader_epoch, spans });
+            }
+        }
         let chunk = match partition.read(self.from, self.max_bytes, bound, isolation).await {
             Err(QueryError::Log(ReadError::BelowStart { log_start, .. })) => {
                 return Ok(Outline { log_start, to: log_start, leader_epoch, spans: Vec::new() });
@@ -110,13 +117,11 @@ impl ReadOutline {
     /// Adds the spans of a batch, until there is one more than the outline may have.
     fn add_batch(&self, batch: &Batch, spans: &mut Vec<OutlineSpan>) {
         let header = batch.header();
-        let record_bytes = batch.bytes().len() as u64 / u64::from(header.record_count.max(1));
-        let mut next = header.base_offset.max(self.from);
         if !self.must_unpack(batch) {
-            let offsets = next..header.next_offset();
-            let size_bytes = record_bytes * (header.next_offset().0 - next.0);
-            return spans.push(OutlineSpan { offsets, size_bytes, ends_batch: true, key: None, due: Due::Now });
+            return spans.push(self.span_of(header));
         }
+        let record_bytes = record_bytes(header);
+        let mut next = header.base_offset.max(self.from);
         let Ok(records) = batch.records() else { return spans.extend(lost(next, header.next_offset())) };
         let first_span = spans.len();
         for record in records {
@@ -146,8 +151,19 @@ impl ReadOutline {
         }
     }
 
+    /// The span of a batch that need not be unpacked.
+    fn span_of(&self, header: &BatchHeader) -> OutlineSpan {
+        let offsets = header.base_offset.max(self.from)..header.next_offset();
+        let size_bytes = record_bytes(header) * (offsets.end.0 - offsets.start.0);
+        OutlineSpan { offsets, size_bytes, ends_batch: true, key: None, due: Due::Now }
+    }
+
+    fn needs_records(&self) -> bool {
+        self.form.has_keys || self.form.delay_header.is_some()
+    }
+
     fn must_unpack(&self, batch: &Batch) -> bool {
-        self.form.has_keys || self.form.delay_header.is_some() || !is_dense(batch)
+        self.needs_records() || !is_dense(batch)
     }
 
     /// Queues store this hash. It is cryptographic, so that no producer can make a key wait for another one.
@@ -172,6 +188,11 @@ impl ReadOutline {
 /// The isolation of the read for an outline of this form.
 pub fn isolation_of(form: &OutlineForm) -> Isolation {
     if form.reads_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted }
+}
+
+/// The average size of a batch's records, as stored.
+fn record_bytes(header: &BatchHeader) -> u64 {
+    header.size_bytes as u64 / u64::from(header.record_count.max(1))
 }
 
 /// A number in another unit would be delivered at once, or wait for ever. So it is no time, except for 0.

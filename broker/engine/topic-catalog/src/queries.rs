@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use levada_engine_errors::{ClusterError, QueryError};
-use levada_log::{AppendNumbers, Batch, ProducerState, ReadChunk, ReadError};
+use levada_log::{AppendNumbers, Batch, BatchHeader, ProducerState, ReadChunk, ReadError};
 use levada_model::{LeaderEpoch, NodeId, Offset, limits};
 use levada_partition::{Isolation, MappedBatches, Partition, PartitionError, Repeat};
 use levada_replication::RELEASE_2_LEVEL;
@@ -99,6 +99,17 @@ impl PartitionHandle {
             return None;
         }
         replica.map(from, max_bytes, bound)
+    }
+
+    /// As [`Partition::read_headers`], up to the bound of the replica on this node. Empty without a replica.
+    pub fn read_headers(&self, from: Offset, max_bytes: usize, isolation: Isolation) -> Vec<BatchHeader> {
+        let replica = self.view.read().current().cloned();
+        match replica {
+            Some(replica) if from >= self.log_start() => {
+                replica.read_headers(from, max_bytes, replica.bound(isolation))
+            }
+            _ => Vec::new(),
+        }
     }
 
     /// As [`Partition::read`], but the chunk may end earlier.

@@ -25,6 +25,8 @@ mod log;
 mod messages;
 mod module_proofs;
 mod modules;
+#[cfg(target_os = "linux")]
+mod old_records;
 mod one_meaning;
 mod produce;
 mod program;
