@@ -48,7 +48,7 @@ func init() {
 	globalRand.Store(rand.New(&random))
 	globalRandV2 = randv2.New(&random)
 	if expected := random; rand.Uint64() != expected.Uint64() || randv2.Uint64() != expected.Uint64() {
-		panic("the SDK cannot seed math/rand in this version of Go: build with the toolchain that go.mod names")
+		panic("the SDK cannot seed math/rand in this version of Go: set GOTOOLCHAIN to the toolchain that go.mod names")
 	}
 }
 

@@ -18,7 +18,7 @@ type Value []byte
 // Get returns the JSON text of a member, such as Get("user", "id") for 7 in {"user":{"id":7}}. It returns nil if the member is absent,
 // or if the value is not JSON. Of several members with one name, the last one counts.
 //
-// For a few members, Get is many times faster than [Value.Decode].
+// For a few members, Get is faster than [Value.Decode].
 func (v Value) Get(path ...string) Value {
 	if len(path) == 0 {
 		return v.trimmed()
@@ -78,7 +78,11 @@ func (v Value) Text() (string, bool) {
 }
 
 // Decode works as json.Unmarshal, except that a number in a target of the type any becomes a json.Number, and keeps all its digits.
+// After an error, the target may have changed.
 func (v Value) Decode(target any) error {
+	if v.decodePlain(target) {
+		return nil
+	}
 	decoder := json.NewDecoder(bytes.NewReader(v))
 	decoder.UseNumber()
 	switch err := decoder.Decode(target); {

@@ -86,6 +86,7 @@ const GO_SDK: &[(&str, &str)] = files![
     "sdk-go/record.go",
     "sdk-go/scan.go",
     "sdk-go/stateful.go",
+    "sdk-go/structs.go",
     "sdk-go/system_wasip1.go",
     "sdk-go/transform.go",
     "sdk-go/value.go",
