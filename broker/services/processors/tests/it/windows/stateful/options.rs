@@ -87,6 +87,9 @@ fn a_running_processor_can_become_sorted_but_needs_a_reset_to_stop_sorting() {
     });
 }
 
+/// The key and the time of an event, and the partition and the offset of its record.
+type PlaceLine = (String, i64, Option<(u32, u64)>);
+
 /// Emits the place of each record, and a line when its key has been silent for 3 ms.
 #[expect(clippy::unnecessary_wraps, reason = "it is a Handle")]
 fn places(_: &Value, event: &Event<'_>) -> Result<Value, &'static str> {
@@ -145,9 +148,8 @@ fn records_within_the_grace_give_the_same_results_live_with_failovers_and_in_a_l
             }
             let live = lines_by_key(&engine, "out").await;
             assert_eq!(live, lines_by_key(&engine, "later").await, "seed {seed}");
-            let events = live.iter().map(|line| serde_json::from_str(line).expect("a line of the module"));
-            let events: Vec<(String, i64, Option<(u32, u64)>)> = events.collect();
-            assert!(events.is_sorted(), "seed {seed}: {events:?}");
+            let events = live.iter().map(|line| serde_json::from_str::<PlaceLine>(line).expect("a line of the module"));
+            assert!(events.is_sorted(), "seed {seed}: {live:?}");
         });
     }
 }
