@@ -251,21 +251,19 @@ impl Acceptor {
     async fn until_closing(&self, activity: &Activity, is_draining: bool) -> Closing {
         let mut phase = self.phase.clone();
         let awaited = if is_draining { Phase::Aborting } else { Phase::Draining };
-        loop {
-            tokio::select! {
-                // If the sender was dropped, the server has stopped.
-                reached = phase.wait_for(|phase| *phase >= awaited) => {
-                    let may_respond = reached.is_ok_and(|phase| *phase == Phase::Draining);
-                    return if may_respond { Closing::AfterResponse } else { Closing::Now };
-                }
-                // If a request has arrived since, it still gets its response.
-                () = activity.close_requested(), if !is_draining => {
-                    return if activity.is_silent(now_ms()) { Closing::Now } else { Closing::AfterResponse };
-                }
-                reason = activity.until_late(self.times) => {
-                    tracing::debug!(reason, "a connection is closed");
-                    return Closing::Now;
-                }
+        tokio::select! {
+            // If the sender was dropped, the server has stopped.
+            reached = phase.wait_for(|phase| *phase >= awaited) => {
+                let may_respond = reached.is_ok_and(|phase| *phase == Phase::Draining);
+                if may_respond { Closing::AfterResponse } else { Closing::Now }
+            }
+            // If a request has arrived since, it still gets its response.
+            () = activity.close_requested(), if !is_draining => {
+                if activity.is_silent(now_ms()) { Closing::Now } else { Closing::AfterResponse }
+            }
+            reason = activity.until_late(self.times) => {
+                tracing::debug!(reason, "a connection is closed");
+                Closing::Now
             }
         }
     }
