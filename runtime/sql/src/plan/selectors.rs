@@ -113,11 +113,13 @@ impl Selection<'_> {
                 terms.append(conditions);
                 return self.copy_to_sources(rows.inputs.remove(0), terms);
             }
-            // An equality of the page is copied too, because it can route the query.
-            Operation::Filter(conditions) => {
-                let copied = conditions.iter().filter(|it| !self.values.has_page_value(it) || is_plain_equality(it));
-                terms.extend(copied.cloned());
+            Operation::Filter(conditions) if conditions.iter().any(|it| self.values.has_page_value(it)) => {
+                // The ticket's terms become an earlier step. An equality of the page is copied, because it can route the query.
+                let of_ticket = conditions.extract_if(.., |it| !self.values.has_page_value(it)).collect();
+                terms.extend(conditions.iter().filter(|it| is_plain_equality(it)).cloned());
+                rows.inputs = vec![rows.inputs.remove(0).filter(of_ticket)];
             }
+            Operation::Filter(conditions) => terms.extend_from_slice(conditions),
             Operation::Project(items) => terms.retain_mut(|term| rename_to_input(term, items)),
             _ => (),
         }
@@ -129,21 +131,23 @@ impl Selection<'_> {
 
     /// The terms on some rows that one of their inputs can test, without another result.
     fn terms_of_input(&self, rows: &Relation, index: usize, terms: &[Expr]) -> Vec<Expr> {
+        let looks_up = matches!(&rows.operation, Operation::Join(join) if join.reads_table == [false, true]);
         let kind = match &rows.operation {
             Operation::Filter(_) | Operation::Project(_) | Operation::Call(_) | Operation::Union { .. } => {
                 return terms.to_vec();
             }
+            // An early record of the stream gets the first row of its key, which would be another row after a filter.
+            Operation::Join(_) if looks_up && index == 1 => return Vec::new(),
             Operation::Join(join) => join.kind,
             Operation::OnceJoin(join) if let JoinResult::Pairs(rules) = &join.result => rules.kind,
             Operation::OnceJoin(_) if index == 0 => JoinKindWord::Left,
             _ => return Vec::new(),
         };
         let input = &rows.inputs[index];
-        let looks_up = matches!(&rows.operation, Operation::Join(join) if join.reads_table == [false, true]);
         let own = terms.iter().filter(|term| {
             // The join puts NULL in the place of a row that is dropped, which only an equality is sure to reject.
             let is_exact = !keeps_unmatched(kind, 1 - index) || is_plain_equality(term);
-            input.has_columns_of(term) && is_exact && (!self.values.has_page_value(term) || (looks_up && index == 0))
+            input.has_columns_of(term) && is_exact && (!self.values.has_page_value(term) || looks_up)
         });
         own.cloned().collect()
     }

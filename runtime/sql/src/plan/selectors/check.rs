@@ -53,7 +53,8 @@ impl Selection<'_> {
             let value = if needed.has_ticket_value { "?" } else { "value" };
             let detail = format!(
                 "the query reads the rows of all customers in {}, so the holder of the ticket could learn about them: \
-                 select its rows with `column = {value}` too, or store the result with CREATE … AS SELECT and select from that",
+                 select its rows with `column = {value}` too, if need be in an inner query, or store the result with \
+                 CREATE … AS SELECT and select from that",
                 Name::exact(&source.name)
             );
             return Err(SqlError::invalid(source.span, detail));

@@ -118,6 +118,18 @@ fn a_bad_value_of_another_customer_causes_no_warning_and_no_error() {
 }
 
 #[test]
+fn a_stream_looks_up_the_same_rows_as_with_a_token_and_the_page_meets_only_the_accepted_ones() {
+    on_one_node(async |node| {
+        declare(&node).await;
+        node.write("s", &[("", r#"{"shop":7,"product":"fig"}"#, 1)]).await;
+        node.write("products", &[("fig", r#"{"size":1000000000}"#, 2), ("fig", r#"{"size":1}"#, 3)]).await;
+        let text = "SELECT p.size FROM s JOIN products p ON s.product = p.id \
+                    WHERE LEN(REPEAT('x', p.size * $)) > 0 AND s.shop = ? AND p.size < 5";
+        assert_quiet(&node, &[(text, 0)]).await;
+    });
+}
+
+#[test]
 fn a_public_page_needs_no_selector() {
     on_one_node(async |node| {
         declare(&node).await;
@@ -151,7 +163,8 @@ fn a_query_that_works_on_the_rows_of_all_customers_is_rejected_at_its_place() {
         ("SELECT shop, SUM(n) AS n FROM s GROUP BY shop HAVING shop = 7", "SELECT"),
         ("SELECT n FROM totals WHERE shop = ?", "?"),
         ("SELECT b.n FROM orders a JOIN orders b ON a.product = b.id WHERE a.shop = ?", "orders b"),
-        ("SELECT s.n FROM s JOIN orders o ON s.product = o.id WHERE o.shop = ?", "s JOIN"),
+        ("SELECT s.n FROM s JOIN orders o ON s.product = o.id WHERE o.shop = ?", "?"),
+        ("SELECT s.n FROM s JOIN (SELECT id FROM orders WHERE shop = ?) o ON s.product = o.id", "s JOIN"),
         ("SELECT b.n FROM s a JOIN s b WITHIN 1 HOUR ON a.n = b.n WHERE a.shop = ? AND b.seller = 1", "s b"),
         ("SELECT n FROM s WHERE shop = ? UNION ALL SELECT n FROM s WHERE n > 0", "s WHERE n"),
         (
