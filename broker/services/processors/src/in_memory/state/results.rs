@@ -57,8 +57,8 @@ impl State {
         causes.extend(places.map(Cause::of_record));
         let mut emitted = SectionWriter::default();
         let handled = handled_inputs(outcome.handled.clone());
-        let inputs = handled.as_deref().unwrap_or(&self.merged.outputs[first..]);
         for (index, emission) in (0..).zip(&outcome.emitted) {
+            let inputs = handled.as_deref().unwrap_or_else(|| &self.merged.outputs[first..]);
             let (timestamp, record) = complete_record(emission, inputs);
             emitted.push(Offset(index), timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
             let subject =
