@@ -72,7 +72,11 @@ func (t *turn) run(address string, settings []string) {
 	start = t.readClocks()
 	t.report("one record at a time, 1 connection", start, t.produce(0, small, t.records))
 	syscall.Sync()
-	t.reportLatency(small)
+	t.reportLatency(fmt.Sprintf("latency at %d records/s", recordsPerSecond), func(partition int32) func() int64 { return t.newSender(partition, small) })
+	// In a cluster, only one connection goes to the leader of a partition.
+	if len(t.pids) == 1 {
+		t.reportLatencyBeside(newConnection(must(dial(address))), small, large)
+	}
 	if len(t.pids) > 1 && !t.connectToLeaders() {
 		log.Panic("a replica is not in sync")
 	}
@@ -130,19 +134,28 @@ func (t *turn) produce(partition int32, batch []byte, recordsMax int) (records i
 	return records
 }
 
-// The function that it returns produces the batch, and returns the number of its records.
+// The function that it returns produces the batch, and returns the number of its records. No other client may write to the partition.
 func (t *turn) newSender(partition int32, batch []byte) func() int64 {
-	data := []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch}}
-	topics := []kmsg.ProduceRequestTopic{{Topic: t.topic, Partitions: data}}
-	request := &kmsg.ProduceRequest{Version: 8, Acks: -1, TimeoutMillis: timeoutMs, Topics: topics}
-	frame, records := encode(request), int64(wire.Uint32(batch[countAt:]))
+	produce, records := t.newProducer(t.connections[partition], partition, batch), int64(wire.Uint32(batch[countAt:]))
 	return func() int64 {
-		result := t.connections[partition].exchange(frame, request).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
-		if result.ErrorCode != 0 || result.BaseOffset != t.ends[partition] {
-			log.Panicf("unexpected result of a produce: %+v", result)
+		if offset := produce(); offset != t.ends[partition] {
+			log.Panicf("a produce got offset %d, not %d", offset, t.ends[partition])
 		}
 		t.ends[partition] += records
 		return records
+	}
+}
+
+// The function that it returns produces the batch, and returns its offset.
+func (t *turn) newProducer(c *connection, partition int32, batch []byte) func() int64 {
+	data := []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch}}
+	topics := []kmsg.ProduceRequestTopic{{Topic: t.topic, Partitions: data}}
+	request := &kmsg.ProduceRequest{Version: 8, Acks: -1, TimeoutMillis: timeoutMs, Topics: topics}
+	frame := encode(request)
+	return func() int64 {
+		result := c.exchange(frame, request).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+		check(kerr.ErrorForCode(result.ErrorCode))
+		return result.BaseOffset
 	}
 }
 
