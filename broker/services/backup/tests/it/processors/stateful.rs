@@ -79,6 +79,31 @@ fn rules_come_back_with_their_tier_and_are_named_without_one_until_the_processor
 }
 
 #[test]
+fn records_that_wait_to_be_sorted_and_the_shared_time_continue_where_the_backup_was_made() {
+    on_site(1, async |site| {
+        let node = site.node(1);
+        for (topic, partitions) in [("in", 4), ("out", 1), ("alerts", 1)] {
+            create(&node, topic, partitions, &[("retention.ms", json!(-1))]).await;
+        }
+        modules::put(&node, "m", stateful_counter(json!({}))).await;
+        let outputs = json!({"alerts": {"topic": "alerts"}});
+        let stateful = json!({"module": "m", "sorted": true, "grace_ms": 50, "shared_time": true, "outputs": outputs});
+        put(&node, parsed(&json!({ "stateful": stateful }))).await;
+        write(&node, &[("a", 30), ("a", 1)]).await;
+        assert!(site.back_up().await.behind_processors.is_empty());
+
+        let (new, report) = site.restore().await;
+        assert_all_fit(&report);
+        let node = new.node(1);
+        resume_all(&node).await;
+        write(&node, &[("a", 5), ("b", 100), ("c", 100), ("d", 100)]).await;
+        pass(3 * SECOND).await;
+        assert_eq!(texts(&node, "out").await, ["a=1", "a=2", "a=3"]);
+        assert_eq!(texts(&node, "alerts").await, ["a=2", "a=3"], "the records of 1 and 5 share a timer");
+    });
+}
+
+#[test]
 fn an_output_without_a_tier_is_named_with_all_topics_to_empty() {
     on_site(1, async |site| {
         start(&site.node(1), false).await;
