@@ -28,7 +28,6 @@ func probe(record levada.Record) levada.Verdict {
 	case "print":
 		fmt.Println("out \xff")
 		levada.Log(levada.Debug, "log \xff")
-		levada.Counter("printed", 2)
 		fmt.Fprint(os.Stderr, "no line feed")
 	case "panic":
 		return answer(math.NaN())
@@ -45,9 +44,9 @@ func probe(record levada.Record) levada.Verdict {
 	case "collect":
 		var statistics runtime.MemStats
 		runtime.ReadMemStats(&statistics)
-		return answer(statistics.NumGC)
+		levada.Counter("collections", uint64(statistics.NumGC))
 	}
-	return levada.Drop()
+	return levada.Pass()
 }
 
 func answer(value any) levada.Verdict {
