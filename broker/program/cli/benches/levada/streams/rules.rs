@@ -47,7 +47,12 @@ pub(super) fn rules(setting: &Setting<'_>) {
 /// Returns the rates for CPU time and for wall time. The start of the processor is not measured.
 fn take_turn(broker: &Broker, requests: &[Vec<u8>], records: u64, rules: Rules) -> [f64; 2] {
     store_rules(broker, vec![rule(0, THRESHOLD)]);
-    create(broker, "in", 1);
+    // The orders are old, and a turn fills segments.
+    broker.json(
+        Method::POST,
+        "/v1/topics",
+        &json!({ "name": "in", "partitions": 1, "config": { "retention.ms": -1 } }),
+    );
     create(broker, "out", 1);
     put(broker, json!({ "steps": [{ "transform": { "module": "thresholds", "rules_topic": "rules" } }] }));
     process(broker, requests, records);
