@@ -1281,6 +1281,7 @@ export interface paths {
          * @description Returns the records that the processor would write for stored records of its sources. Nothing is stored. The document may be
          *     another than the processor's, and the processor need not exist. An aggregate and a stateful module begin with an empty
          *     state. With `compare_with`, it returns the rows that differ: try `NAME@2` of a module against `active` before you activate it.
+         *     With `rules`, it returns the rows that these changes of the rules would alter.
          */
         post: operations["dry_run_processor"];
         delete?: never;
@@ -1627,7 +1628,8 @@ export interface paths {
         /**
          * Create or replace the webhook of a queue
          * @description The broker posts each record to the URL, signed as Standard Webhooks describes. A status of 2xx accepts the record, 410 pauses the
-         *     queue, and any other result releases the record. The broker calls only addresses that `--webhook-allow` lists.
+         *     queue, and any other result releases the record. The broker calls only addresses that `--webhook-allow` lists. A webhook with
+         *     a `reply_topic` stores the responses, and calls only addresses that `--webhook-reply-allow` lists.
          */
         put: operations["put_webhook"];
         post?: never;
@@ -3544,6 +3546,13 @@ export interface components {
              */
             max_records?: number;
             /**
+             * @description Changes of the rules to try, such as `{"fraud.rules":{"limit":500,"old":null}}`: for each `rules_topic`, keys with their
+             *     new values; `null` deletes a rule. The run is compared with one that has today's rules, so this excludes `compare_with`.
+             */
+            rules?: {
+                [key: string]: unknown;
+            };
+            /**
              * @description After the last record, stream time moves to this time, so that windows close and timers fire: milliseconds since
              *     1970, or a date as text.
              */
@@ -4889,7 +4898,7 @@ export interface components {
             build_command: string;
             /** @description The command that installs the build tools. */
             install_command: string;
-            /** @description `rust`, `js` or `python`. */
+            /** @description `rust`, `js`, `ts`, `python` or `go`. */
             language: string;
             /** @description The command that writes the project and enters its directory. The other commands run there. */
             new_command: string;
@@ -4901,12 +4910,12 @@ export interface components {
             test_command: string;
             /** @description The path of the built module. */
             wasm_path: string;
-            /** @description `transform`, `partitioner`, `assignor` or `aggregator`. */
+            /** @description `transform`, `partitioner`, `assignor`, `aggregator` or `stateful`. */
             world: string;
         };
         /** @description All templates. */
         ModuleTemplateList: {
-            /** @description One for each world and language. */
+            /** @description One for each world and language. Go has only `transform` and `stateful`. */
             templates: components["schemas"]["ModuleTemplate"][];
         };
         /** @description The limits of a module's CPU time, in milliseconds. */
@@ -5648,7 +5657,7 @@ export interface components {
         };
         /** @description The result of a dry run of a processor. */
         ProcessorDryRun: {
-            /** @description Only with `compare_with`: the rows that differ. Of an aggregate, the last rows of each key and window are compared. */
+            /** @description Only with `compare_with` or `rules`: the rows that differ. Of an aggregate, the last rows of each key and window are compared. */
             differences?: components["schemas"]["RowDifference"][];
             /**
              * Format: int64
@@ -5666,7 +5675,7 @@ export interface components {
             records_in: number;
             /**
              * @description The records for the sink and the outputs. Each has the `topic` that would get it, and the partition and offset of the
-             *     record that it was made from. With `compare_with`: only those that differ.
+             *     record that it was made from. With `compare_with` or `rules`: only those that differ.
              */
             rows: components["schemas"]["ReadRecord"][];
             /**
@@ -5977,6 +5986,20 @@ export interface components {
                 [key: string]: components["schemas"]["ProcessorOutput"];
             };
             /**
+             * @description A compacted topic with at most 1 MiB of current rules. The module gets their keys and JSON values as the member `rules` of
+             *     its config.
+             */
+            rules_topic?: string;
+            /** @description Whether all tasks have one stream time, so that the records of any key fire the timers of all keys. */
+            shared_time?: boolean;
+            /** @description Whether records wait for `grace_ms` too, so that the module gets those of each key in the order of their times. */
+            sorted?: boolean;
+            /**
+             * Format: int64
+             * @description The largest state of one key, as JSON text: at most 1048576, and 65536 if it is absent.
+             */
+            state_bytes_max?: number;
+            /**
              * Format: int64
              * @description A key without a timer expires this long after its state was stored or its timer ended. If it is absent, no key expires.
              */
@@ -6090,6 +6113,11 @@ export interface components {
             stream_time: number | null;
             /** @description The topic. */
             topic: string;
+            /**
+             * Format: int64
+             * @description Number of records that came too late for `stateful.sorted`. The module got them, but perhaps after later ones.
+             */
+            unsorted: number;
             waiting: components["schemas"]["TaskWaiting"] | null;
         };
         /** @description The time of a record. */
@@ -6445,6 +6473,13 @@ export interface components {
                 [key: string]: unknown;
             };
             /**
+             * @description An existing topic that gets a reply for each successful request, in one transaction with the accept. A reply has the key of
+             *     the record, and a value such as `{"status":200,"body":{"city":"Porto"}}`.
+             */
+            reply_topic?: string;
+            /** @description Whether each reply also has the field `record`: the record before the steps, as reads return it. */
+            reply_with_record?: boolean;
+            /**
              * @description The key of the signatures: `whsec_` and Base64. If it is absent, a new webhook gets a random one, and an existing
              *     webhook keeps its own.
              */
@@ -6456,7 +6491,10 @@ export interface components {
              * @description Longest time of a request; 15000 if it is absent, and at most 300000.
              */
             timeout_ms?: number;
-            /** @description An `http` or `https` URL without credentials. `--webhook-allow` must allow it. */
+            /**
+             * @description An `http` or `https` URL without credentials. `--webhook-allow` must allow it, or with a `reply_topic`
+             *     `--webhook-reply-allow`.
+             */
             url: string;
         };
         /** @description A queue. */
@@ -7290,7 +7328,7 @@ export interface components {
         };
         /** @description A row that two documents write differently. */
         RowDifference: {
-            /** @description The row of `compare_with`; absent if it writes none. */
+            /** @description The row of `compare_with`, or with today's rules; absent if it writes none. */
             compared?: components["schemas"]["ReadRecord"];
             /** @description The row of the document; absent if it writes none. */
             row?: components["schemas"]["ReadRecord"];
@@ -8565,6 +8603,11 @@ export interface components {
             };
             /** @description `NAME` (always the active version) or `NAME@2`. */
             module: string;
+            /**
+             * @description A compacted topic with at most 1 MiB of current rules. The module gets their keys and JSON values as the member `rules` of
+             *     its config. The steps of a webhook have no rules.
+             */
+            rules_topic?: string;
         };
         /**
          * @description The state of a trial.
@@ -8671,6 +8714,10 @@ export interface components {
             owner: string;
             /** @description Its queue. */
             queue: string;
+            /** @description The topic that gets its replies; absent if it stores none. */
+            reply_topic?: string;
+            /** @description Whether each reply also has the record; absent if not. */
+            reply_with_record?: boolean;
             /** @description The key of the signatures. Only the response that generates the key has it. */
             secret?: string;
             /** @description The steps for each record. */
@@ -16578,7 +16625,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description A template for each world and language */
+            /** @description The templates of all worlds and languages */
             200: {
                 headers: {
                     [name: string]: unknown;
