@@ -1,4 +1,4 @@
-# Each step is a script of .ci/, so that it also runs without GitHub. broker/docs/contributing.md describes them.
+# Each step is a script of .ci/, so that it also runs without GitHub. broker/docs/internals/contributing.md describes them.
 name: CI
 
 on:

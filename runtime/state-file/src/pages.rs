@@ -1,6 +1,6 @@
 //! The storage below redb. It checks each page that redb reads, because redb takes a damaged page for data.
 //!
-//! `broker/docs/formats/state-file.md` has the layout. A header has the checksum of all checksums, so it vouches for each page.
+//! `broker/docs/internals/formats/state-file.md` has the layout. A header has the checksum of all checksums, so it vouches for each page.
 
 use std::fmt;
 use std::io::{self, ErrorKind, IoSlice};

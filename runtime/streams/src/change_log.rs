@@ -1,6 +1,6 @@
 //! The change log, which is the only durable copy of the state: its commits and blocks.
 //!
-//! `broker/docs/formats/processor-state.md` describes the bytes. Not here: the topic and its transactions.
+//! `broker/docs/internals/formats/processor-state.md` describes the bytes. Not here: the topic and its transactions.
 
 mod sweep;
 

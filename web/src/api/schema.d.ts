@@ -2596,7 +2596,7 @@ export interface paths {
          * @description Frames are JSON objects with a `type`: `subscribe`, `credit`, `commit`, `acknowledge`, `unsubscribe`, `produce`, `authenticate` and
          *     `ping` from the client; `welcome`, `subscribed`, `records`, `sql`, `committed`, `acknowledged`, `produced`, `caught_up`, `gap`,
          *     `rebalance`, `unsubscribed`, `expiring`, `authenticated`, `error`, `goaway` and `pong` from the server.
-         *     `broker/docs/formats/websocket.md` describes all of them.
+         *     `broker/docs/internals/formats/websocket.md` describes all of them.
          */
         get: operations["open_socket"];
         put?: never;

@@ -1,5 +1,5 @@
 // Follows topics and SQL queries over a WebSocket, with flow control and resume. The broker serves this module at
-// /client/levada.js for other pages. Its types are in types/levada.d.ts, and the protocol in broker/docs/formats/websocket.md.
+// /client/levada.js for other pages. Its types are in types/levada.d.ts, and the protocol in broker/docs/internals/formats/websocket.md.
 
 import type { components } from '../api/schema';
 import { addressOf, backoffMs, getTicket, noBroker, RETRY_MS_MAX } from './broker';

@@ -10,7 +10,7 @@ import { ROOT } from './harness/broker';
 import { numbered } from './harness/records';
 
 const MANUAL =
-  /```nginx\n([^`]*)```/.exec(readFileSync(join(ROOT, 'broker/docs/security.md'), 'utf8'))?.[1] ?? '';
+  /```nginx\n([^`]*)```/.exec(readFileSync(join(ROOT, 'broker/docs/operate/security.md'), 'utf8'))?.[1] ?? '';
 const TEMPORARY = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
   (name) => `${name}_temp_path ${name};`,
 );

@@ -1,7 +1,7 @@
 //! The log threads: they write and sync for all partitions of a directory. The topics take turns.
 //!
 //! A sync waits for the device and not for a core, so there are more threads than cores
-//! (`broker/docs/design/log.md#one-writer-for-each-partition`).
+//! (`broker/docs/internals/design/log.md#one-writer-for-each-partition`).
 //! Small appends are stored in rounds, which share a sync; those that arrive during one form the next.
 //! In a [simulation](levada_threads::Simulation) no thread runs: each job has a task, and a caller that waits for a job runs it itself.
 

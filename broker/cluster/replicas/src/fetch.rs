@@ -1,4 +1,4 @@
-//! The call by which a follower copies from a leader. Format: `broker/docs/formats/replica-fetch.md`.
+//! The call by which a follower copies from a leader. Format: `broker/docs/internals/formats/replica-fetch.md`.
 
 use levada_model::{PartitionIndex, TopicId};
 use levada_partition::{FetchPosition, FetchReply, Fetcher, PartitionKey};

@@ -1,4 +1,4 @@
-//! The one rule that is added to Raft's voting. Why it is safe: `broker/docs/design/metadata.md#voting`.
+//! The one rule that is added to Raft's voting. Why it is safe: `broker/docs/internals/design/metadata.md#voting`.
 //!
 //! Not here: Raft itself (`levada_raft`).
 

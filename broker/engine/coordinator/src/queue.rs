@@ -3,7 +3,7 @@
 //! Each partition has a `next` offset. Below it, a record is finished, or open and in a run. `head`, `positions`, `runs`,
 //! `accepts` and `members` are stored. Outlines, turns and deadlines start again when the queue is loaded.
 //!
-//! Here: its settings, its timers and its description. See `broker/docs/design/queues.md` for the reasons.
+//! Here: its settings, its timers and its description. See `broker/docs/internals/design/queues.md` for the reasons.
 
 mod acknowledge;
 pub(crate) mod error;

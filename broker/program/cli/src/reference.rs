@@ -72,7 +72,7 @@ fn the_page_of_topic_settings_is_up_to_date() {
     let own = QueueConfig::for_topic(&topic, Default::default()).expect("the defaults are valid");
     let own: Vec<_> = own.set().iter().map(|(name, value)| code(&format!("{name}={}", plain(value)))).collect();
     page.paragraph(&format!(
-        "Each [queue](../queues.md) has these settings. The table has the defaults of a queue that a Kafka client creates. A queue \
+        "Each [queue](../use/queues.md) has these settings. The table has the defaults of a queue that a Kafka client creates. A queue \
          from `levada queue create` or from HTTP begins with {}.",
         own.join(", ")
     ));

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Moves a topic and its groups from a real Kafka to Levada, with the settings in broker/docs/kafka.md, and checks the result."""
+"""Moves a topic and its groups from a real Kafka to Levada, with the settings in broker/docs/start/kafka.md, and checks the result."""
 
 import argparse
 import re
@@ -24,7 +24,7 @@ def migrate(sandbox, kafka, levada):
     run_tool(sandbox, kafka, "kafka-topics --create --topic orders --partitions 3 --config retention.ms=2592000000")
     sandbox.run(*application, kafka.address, "produce", lines=orders(0, 200))
 
-    settings = re.search(r"```properties\n(.*?)```", (HERE / "../../../docs/kafka.md").read_text(), re.DOTALL)[1]
+    settings = re.search(r"```properties\n(.*?)```", (HERE / "../../../docs/start/kafka.md").read_text(), re.DOTALL)[1]
     (sandbox.folder / "mirror.properties").write_text(settings.replace("kafka:9092", kafka.address).replace("levada:9092", levada.address))
     mirror = sandbox.start(*java_command("connect-mirror-maker", "broker"), "mirror.properties", "--clusters", "levada")
     wait_for(lambda: "orders" in [topic["name"] for topic in levada.http("topics")["topics"]] and len(levada.records()), 200)

@@ -100,7 +100,7 @@ def test_old_kafka_python_logs_in_with_frames_that_have_no_header(sandbox: Sandb
 
 def run_tool(sandbox: Sandbox, broker: SecureLevada, line: str) -> str:
     """Runs one of Kafka's tools as the operator, with the settings of the manual."""
-    manual = (HERE.parents[2] / "docs/kafka.md").read_text()
+    manual = (HERE.parents[2] / "docs/start/kafka.md").read_text()
     settings = manual.split("```ini\n")[1].split("```")[0].replace("ca.pem", str(broker.authority))
     settings = settings.replace('"TOKEN"', f'"{broker.operator_token}"').replace('"ID"', f'"{broker.operator_token.split("_")[1]}"')
     (sandbox.folder / "client.properties").write_text(settings)

@@ -1,5 +1,5 @@
 //! The *cut* of a backup: the positions of all processors, and the ends of the topics that they write, from a moment at which no task
-//! has uncommitted work. A restore ends these topics there. Design: `broker/docs/design/store.md`.
+//! has uncommitted work. A restore ends these topics there. Design: `broker/docs/internals/design/store.md`.
 //!
 //! Nothing here fails a backup: what cannot be confirmed is left out of the cut. Not here: what a restore makes of that (`fit`).
 

@@ -1,4 +1,4 @@
-//! The object of a backup, and the listing of `backups/`. Format: `broker/docs/formats/backup.md`.
+//! The object of a backup, and the listing of `backups/`. Format: `broker/docs/internals/formats/backup.md`.
 //!
 //! Not here: how a backup is made (`backup`).
 

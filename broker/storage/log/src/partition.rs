@@ -3,7 +3,7 @@
 //! One owner holds the [`PartitionLog`] and calls `stage` for each batch, `write` once for all that was staged, and
 //! `sync` where the data must be durable; readers hold [`LogReader`]s and never wait for the owner.
 //!
-//! What lies in a directory and why it is safe: `broker/docs/formats/log-directory.md`.
+//! What lies in a directory and why it is safe: `broker/docs/internals/formats/log-directory.md`.
 
 mod aborted;
 mod active;

@@ -1,4 +1,4 @@
-//! The list of a partition's objects. Format: `broker/docs/formats/store.md`.
+//! The list of a partition's objects. Format: `broker/docs/internals/formats/store.md`.
 //!
 //! Not here: reading and writing the files (`tier`).
 

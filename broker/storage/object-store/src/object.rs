@@ -1,5 +1,5 @@
 //! An object of a tier: batches as they are stored, and a footer that divides them into blocks. Format:
-//! `broker/docs/formats/store.md`.
+//! `broker/docs/internals/formats/store.md`.
 //!
 //! Not here: reading and writing the files (`tier`).
 

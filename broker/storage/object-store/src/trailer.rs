@@ -1,4 +1,4 @@
-//! The end of every file of a tier: JSON, its length, its CRC-32C and `LVOB`. Format: `broker/docs/formats/store.md`.
+//! The end of every file of a tier: JSON, its length, its CRC-32C and `LVOB`. Format: `broker/docs/internals/formats/store.md`.
 
 use bytes::{BufMut, Bytes};
 use levada_log::crc32c;

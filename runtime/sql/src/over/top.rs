@@ -1,5 +1,6 @@
 //! A rank in a processor. The rows of a partition are entries, whose keys have their order. Of a stream only the top stays. Of a
-//! table all rows stay, because a deletion can bring any row into the top. `broker/docs/formats/sql-accumulator.md` has the bytes.
+//! table all rows stay, because a deletion can bring any row into the top. `broker/docs/internals/formats/sql-accumulator.md` has the
+//! bytes.
 //!
 //! A call reads the top before and after its changes, and gives a result for each position that differs.
 

@@ -110,7 +110,7 @@ pub(super) fn read(part: &Part) -> WaitingRecord {
     bytes.and_then(|bytes| decode(&bytes, part.origin)).expect("`encode` has written it")
 }
 
-/// `broker/docs/formats/processor-state.md` describes the bytes.
+/// `broker/docs/internals/formats/processor-state.md` describes the bytes.
 fn encode(record: &KeyedRecord<'_>, place: RecordPlace<'_>, bytes: &mut Vec<u8>) {
     bytes.clear();
     bytes.put_i64_le(record.stored_at.0);

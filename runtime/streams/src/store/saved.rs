@@ -1,4 +1,4 @@
-//! Reads of the state file, and the keys of its tables. `broker/docs/formats/processor-state.md` describes them.
+//! Reads of the state file, and the keys of its tables. `broker/docs/internals/formats/processor-state.md` describes them.
 //!
 //! A read that fails finds nothing, and notes the failure. So the rules of windows and joins need no error paths: the operator checks
 //! for a failure before it returns any result.

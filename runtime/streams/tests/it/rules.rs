@@ -259,7 +259,7 @@ fn a_missing_or_cut_block_fails_the_restore() {
 fn a_block_has_the_documented_bytes() {
     let mut task = Task::new(TUMBLING, Emit::Changes);
     task.rows("a@12=x a@13=y");
-    let page = include_str!("../../../../broker/docs/formats/processor-state.md");
+    let page = include_str!("../../../../broker/docs/internals/formats/processor-state.md");
     let head = page.lines().find(|line| line.starts_with("{\"needed_from\"")).expect("an example");
     let expected = [
         &[1, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0][..],

@@ -1,4 +1,4 @@
-//! The record of a transactional id in `__transaction_state`. See `broker/docs/formats/transaction-state.md`.
+//! The record of a transactional id in `__transaction_state`. See `broker/docs/internals/formats/transaction-state.md`.
 
 use bytes::{BufMut, Bytes};
 use levada_extension::TopicPartition;

@@ -1,4 +1,4 @@
-//! The topic `__audit`, as `broker/docs/formats/audit-topic.md` describes it.
+//! The topic `__audit`, as `broker/docs/internals/formats/audit-topic.md` describes it.
 //!
 //! Every entry passes through the metadata, where it gets its number: with its command, or from the tally of a node. The controller
 //! copies the entries to the topic, and then lets the metadata forget them.

@@ -1,4 +1,4 @@
-//! The bytes of modules in a cluster: chunks in the topic `__modules`, as `broker/docs/formats/modules-topic.md` describes them.
+//! The bytes of modules in a cluster: chunks in the topic `__modules`, as `broker/docs/internals/formats/modules-topic.md` describes them.
 //!
 //! A single node has only its files. It writes them to the topic when a second node joins.
 

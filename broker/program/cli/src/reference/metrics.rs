@@ -39,7 +39,7 @@ async fn the_page_of_metrics_is_up_to_date() {
     page.paragraph(
         "`GET /metrics` returns these as OpenMetrics, for Prometheus. A histogram has the series `_bucket`, `_sum` and \
          `_count`. A metric with labels appears with its first value, and those of Kafka need `--kafka-listen`. \
-         [monitoring.md](../monitoring.md) has the alerts, and says which names get a series.",
+         [monitoring.md](../operate/monitoring.md) has the alerts, and says which names get a series.",
     );
     let text = tokio::time::timeout(Duration::from_secs(120), scrape()).await.expect("each metric gets a value");
     let mut rows = BTreeMap::<_, Vec<_>>::new();

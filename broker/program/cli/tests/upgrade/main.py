@@ -1,4 +1,4 @@
-"""Upgrades a cluster from the program OLD to the program NEW, with the steps of broker/docs/operations/upgrade.md: `main.py OLD NEW`.
+"""Upgrades a cluster from the program OLD to the program NEW, with the steps of broker/docs/operate/upgrade.md: `main.py OLD NEW`.
 
 The first node returns to OLD once. All loads must advance after each step, and in the end each acknowledged order counts once. A load
 that OLD cannot run begins after the last node. .ci/upgrade builds OLD, and installs the Kafka client.

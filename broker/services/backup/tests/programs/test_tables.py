@@ -135,7 +135,7 @@ def test_spark_finds_the_records_of_the_topic(sandbox: Sandbox, program: str, st
 
 def example(language: str, node: Node) -> str:
     """The block of the manual in this language, for this node."""
-    page = (Path(__file__).parents[4] / "docs/tables.md").read_text()
+    page = (Path(__file__).parents[4] / "docs/use/tables.md").read_text()
     return page.split(f"```{language}\n")[1].split("```")[0].replace("http://127.0.0.1:8080", node.url)
 
 

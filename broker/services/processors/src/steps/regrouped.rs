@@ -1,4 +1,4 @@
-//! The records of the topic `__processor.NAME.groups`, as `broker/docs/formats/processor-groups.md` describes them.
+//! The records of the topic `__processor.NAME.groups`, as `broker/docs/internals/formats/processor-groups.md` describes them.
 
 use bytes::{Buf, BufMut, Bytes};
 use levada_engine::RecordLocation;

@@ -1,4 +1,4 @@
-"""Measures Nexmark's queries in Levada, five of them also in Flink, and prints the tables of broker/docs/performance.md. Linux only."""
+"""Measures Nexmark's queries in Levada, five of them also in Flink, and prints the tables of broker/docs/operate/performance.md. Linux only."""
 
 import argparse
 import statistics

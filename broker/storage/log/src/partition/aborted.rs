@@ -2,7 +2,7 @@
 //!
 //! Like the index, in whose file it lies, it is derived from the log. A segment alone is not enough: a transaction may
 //! have begun in an earlier one. So it is built from what is open where the segment begins, which the one before knows.
-//! Not here: the walk through the log (`segment`). Format: `broker/docs/formats/log-directory.md`.
+//! Not here: the walk through the log (`segment`). Format: `broker/docs/internals/formats/log-directory.md`.
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 

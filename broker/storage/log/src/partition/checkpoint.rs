@@ -1,6 +1,6 @@
 //! The checkpoint: what a partition's log knows of itself, in two slots of one small file.
 //!
-//! Format and reasons: `broker/docs/formats/log-directory.md`. Not here: when a checkpoint is due.
+//! Format and reasons: `broker/docs/internals/formats/log-directory.md`. Not here: when a checkpoint is due.
 
 use std::io;
 use std::path::{Path, PathBuf};

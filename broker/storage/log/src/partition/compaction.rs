@@ -3,7 +3,7 @@
 //! A pass has three steps. The owner plans it ([`PartitionLog::plan_compaction`]), a thread of its own reads sealed
 //! segments and writes what is left of them beside the log ([`CompactionPlan::run`]), and the owner replaces them by
 //! that ([`PartitionLog::install_compacted`]). What is kept and how the swap survives a power cut:
-//! `broker/docs/formats/log-directory.md` and `broker/docs/design/log.md#compaction`. Not here:
+//! `broker/docs/internals/formats/log-directory.md` and `broker/docs/internals/design/log.md#compaction`. Not here:
 //! when a pass is begun and what a damaged log means for others, which is the engine's.
 
 mod map;

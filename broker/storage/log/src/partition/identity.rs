@@ -1,7 +1,7 @@
 //! The partition that a log belongs to. The checkpoint and the indexes name it, and it is compared before an opening changes
 //! anything. A directory or segment of another partition is rejected, since its batches are valid too.
 //!
-//! Format: `broker/docs/formats/log-directory.md`. Not here: what is done with a partition that is rejected.
+//! Format: `broker/docs/internals/formats/log-directory.md`. Not here: what is done with a partition that is rejected.
 
 use std::fmt;
 use std::io::{self, ErrorKind, IoSlice};

@@ -2,7 +2,7 @@
 //!
 //! One table has both columns, for lookups by offset and by time. Its file also holds whose segment it describes
 //! (`identity`) and what is known of transactions (`aborted`). It is derived from the log and never trusted: an entry
-//! is proven in the log before it is used (see `segment`). Format: `broker/docs/formats/log-directory.md`.
+//! is proven in the log before it is used (see `segment`). Format: `broker/docs/internals/formats/log-directory.md`.
 
 use std::io::IoSlice;
 use std::ops::Range;

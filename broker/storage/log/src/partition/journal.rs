@@ -2,7 +2,7 @@
 //!
 //! An entry is a copy of bytes that were written to a segment and not synced. Before a log with entries is cut, recovered or
 //! removed, the journal is emptied: all its segments are synced, and then its entries are void. So a replay writes only bytes that
-//! belong where it writes them (`broker/docs/design/log.md#the-journal`).
+//! belong where it writes them (`broker/docs/internals/design/log.md#the-journal`).
 //!
 //! Not here: its bytes (`format`), the replay (`replay`), entries whose log cannot be opened (`waiting`), a log's part
 //! (`writer::journaling`), and which appends share a sync.

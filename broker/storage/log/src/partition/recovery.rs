@@ -2,7 +2,7 @@
 //!
 //! Below the recovery point nothing is ever cut: damage is reported, and the log continues after it. At and beyond it
 //! the first byte that is not the next batch ends the log, in whichever segment. Every step can be repeated after a crash in its
-//! middle. Reasons: `broker/docs/formats/log-directory.md`. Not here: the scan of the segments (`tail`).
+//! middle. Reasons: `broker/docs/internals/formats/log-directory.md`. Not here: the scan of the segments (`tail`).
 
 mod tail;
 

@@ -1,6 +1,6 @@
 //! The producers' state up to an offset, as a file.
 //!
-//! Format: `broker/docs/formats/log-directory.md`. Not here: what the state means (`producers`), and when a snapshot is
+//! Format: `broker/docs/internals/formats/log-directory.md`. Not here: what the state means (`producers`), and when a snapshot is
 //! due.
 
 use std::collections::VecDeque;

@@ -94,7 +94,7 @@ struct Roll {
 }
 
 impl PartitionLog {
-    /// Opens the log of a partition in `dir`, or creates it there; recovers as `broker/docs/formats/log-directory.md` describes.
+    /// Opens the log of a partition in `dir`, or creates it there; recovers as `broker/docs/internals/formats/log-directory.md` describes.
     /// `trust_clean_marker` is whether the directory as a whole was shut down cleanly (the engine consumes that marker
     /// before it opens any log).
     ///

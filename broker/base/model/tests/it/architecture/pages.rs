@@ -9,8 +9,8 @@ use super::layers::LAYERS;
 use super::markdown::{anchors, code_spans, items, links};
 use super::{root, rust_files};
 
-const ARCHITECTURE: &str = "broker/docs/architecture.md";
-const DEVELOPER_PAGES: [&str; 2] = [ARCHITECTURE, "broker/docs/contributing.md"];
+const ARCHITECTURE: &str = "broker/docs/internals/architecture.md";
+const DEVELOPER_PAGES: [&str; 2] = [ARCHITECTURE, "broker/docs/internals/contributing.md"];
 /// Paths begin with one of these.
 const FOLDERS: [&str; 6] = ["broker/", "runtime/", "plugins/", "openapi/", "web/", ".ci/"];
 /// Folders that tools write. Their pages are not ours.
@@ -63,7 +63,7 @@ fn every_page_of_the_manual_is_linked_from_another_page() {
 #[test]
 fn every_alert_links_to_the_section_that_names_it() {
     let rules = read(&root().join("broker/program/deploy/monitoring/alerts.yml"));
-    let page = read(&root().join("broker/docs/monitoring.md"));
+    let page = read(&root().join("broker/docs/operate/monitoring.md"));
     let alerts: Vec<_> = rules.split("- alert: ").skip(1).collect();
     for alert in &alerts {
         let name = alert.lines().next().expect("a name");
@@ -105,11 +105,11 @@ fn the_architecture_page_names_every_crate() {
 
 #[test]
 fn wrong_links_images_and_anchors_are_found() {
-    let text = "[a](glossary.md#glossary) [b](#the-crates) [c](formats) [d](https://example.com/#x) [e](nothing.md)\n\
-                [f](glossary.md#nothing) [g](#nothing) ![h](nothing.png) <img src=\"nothing.webp\">";
+    let text = "[a](design/log.md#the-journal) [b](#the-crates) [c](formats) [d](https://example.com/#x) [e](nothing.md)\n\
+                [f](design/log.md#nothing) [g](#nothing) ![h](nothing.png) <img src=\"nothing.webp\">";
     let expected = [
         "nothing.md does not exist",
-        "glossary.md#nothing names no heading",
+        "design/log.md#nothing names no heading",
         "#nothing names no heading",
         "nothing.png does not exist",
         "nothing.webp does not exist",

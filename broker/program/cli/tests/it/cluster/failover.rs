@@ -106,7 +106,7 @@ pub(super) async fn coordinate_at_node_1(nodes: &Nodes) -> String {
     of_group
 }
 
-/// The steps of "Kill a node under load" in `broker/docs/cluster.md`.
+/// The steps of "Kill a node under load" in `broker/docs/operate/cluster.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kill_9_under_load_loses_and_doubles_nothing_and_the_node_returns_to_the_in_sync_set() {
     let mut nodes = Nodes::new().with_three().await;

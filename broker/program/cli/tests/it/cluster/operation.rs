@@ -1,4 +1,4 @@
-//! The commands of `levada cluster`, as `broker/docs/cluster.md` uses them.
+//! The commands of `levada cluster`, as `broker/docs/operate/cluster.md` uses them.
 
 use std::fs;
 

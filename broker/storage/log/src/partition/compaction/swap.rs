@@ -1,7 +1,7 @@
 //! How a cleaned segment replaces its sources, and how an opening finishes what a crash cut off.
 //!
 //! The new segment counts from one rename on; its name then has the offsets that it replaces. A source is removed only after
-//! the whole new segment was read. Steps and reasons: `broker/docs/formats/log-directory.md`.
+//! the whole new segment was read. Steps and reasons: `broker/docs/internals/formats/log-directory.md`.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};

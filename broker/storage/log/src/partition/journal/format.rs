@@ -1,4 +1,4 @@
-//! The bytes of the journal: `broker/docs/formats/journal.md`. Not here: when they are written.
+//! The bytes of the journal: `broker/docs/internals/formats/journal.md`. Not here: when they are written.
 
 use std::ops::Range;
 use std::path::Path;

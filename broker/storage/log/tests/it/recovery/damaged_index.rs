@@ -6,7 +6,7 @@ use super::damage::{Left, files, left};
 use super::trace::Model;
 use super::verdict::{Loss, after_damage};
 
-/// See `broker/docs/formats/log-directory.md`.
+/// See `broker/docs/internals/formats/log-directory.md`.
 const ORIGIN_BYTES: usize = 44;
 const CHUNK_HEAD_BYTES: usize = 36;
 const COUNT_AT: usize = 32;
