@@ -16,7 +16,7 @@ tests:
           - exp_labels: {severity: warning}
             exp_annotations:
               summary: 'Prometheus has no job whose name begins with levada.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#set-up
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#set-up
 
   - interval: 1m
     input_series:
@@ -31,7 +31,7 @@ tests:
           - exp_labels: {severity: critical, job: levada, instance: a}
             exp_annotations:
               summary: 'Prometheus cannot read the metrics of a.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-node-is-down
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-node-is-down
 
   - interval: 1m
     input_series:
@@ -46,7 +46,7 @@ tests:
           - exp_labels: {severity: warning, job: levada}
             exp_annotations:
               summary: 'levada has dead nodes: 2.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-node-is-down
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-node-is-down
 
   - interval: 1m
     input_series:
@@ -60,7 +60,7 @@ tests:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
               summary: 'a has restarted 3 times in 30 minutes.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-node-is-down
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-node-is-down
 
   - interval: 1m
     input_series:
@@ -76,7 +76,7 @@ tests:
           - exp_labels: {severity: critical, job: levada, instance: a}
             exp_annotations:
               summary: 'a accepts no writes.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-node-is-not-ready
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-node-is-not-ready
 
   - interval: 1m
     input_series:
@@ -90,7 +90,7 @@ tests:
           - exp_labels: {severity: critical, job: levada, instance: a}
             exp_annotations:
               summary: 'a has no quorum.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#no-quorum
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#no-quorum
 
   - interval: 1m
     input_series:
@@ -106,7 +106,7 @@ tests:
           - exp_labels: {severity: warning, job: levada}
             exp_annotations:
               summary: 'The nodes of levada have different versions.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#an-upgrade-is-not-finished
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#an-upgrade-is-not-finished
 
   - interval: 1m
     input_series:
@@ -120,7 +120,7 @@ tests:
           - exp_labels: {severity: warning, job: levada}
             exp_annotations:
               summary: 'A drain or a partition of levada waits for an operator.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#the-cluster-waits-for-you
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#the-cluster-waits-for-you
 
   - interval: 1m
     input_series:
@@ -134,7 +134,7 @@ tests:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
               summary: 'The clock of a differs from the expected time by more than a day.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-wrong-clock
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-wrong-clock
 
   - interval: 1m
     input_series:
@@ -150,7 +150,7 @@ tests:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
               summary: 'a uses more than 90 % of its memory.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#memory-or-files-run-out
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#memory-or-files-run-out
 
   - interval: 1m
     input_series:
@@ -166,7 +166,7 @@ tests:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
               summary: 'a uses more than 90 % of the files that it may open.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#memory-or-files-run-out
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#memory-or-files-run-out
 
   - interval: 1m
     input_series:
@@ -186,15 +186,15 @@ tests:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
               summary: 'a is at its limit of connections.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#connections-run-out
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#connections-run-out
           - exp_labels: {severity: warning, job: levada, instance: b}
             exp_annotations:
               summary: 'b is at its limit of connections.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#connections-run-out
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#connections-run-out
           - exp_labels: {severity: warning, job: levada, instance: c}
             exp_annotations:
               summary: 'c is at its limit of connections.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#connections-run-out
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#connections-run-out
 
   - interval: 1m
     input_series:
@@ -210,7 +210,7 @@ tests:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
               summary: 'The limit of open files of a lowers its --max-connections.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#connections-run-out
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#connections-run-out
 
   - interval: 1m
     input_series:
@@ -227,7 +227,7 @@ tests:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
               summary: 'More than 5 % of the HTTP requests to a fail.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#requests-fail
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#requests-fail
 
   - interval: 1m
     input_series:
@@ -241,7 +241,7 @@ tests:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
               summary: 'The certificate of a ends in less than 14 days.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-certificate-ends
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-certificate-ends
 
   - interval: 1m
     input_series:
@@ -255,7 +255,7 @@ tests:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
               summary: 'a cannot use its new certificate files.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-certificate-ends
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-certificate-ends
 
   - interval: 1m
     input_series:
@@ -273,7 +273,7 @@ tests:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
               summary: 'At the present rate, the disk of a is full within 4 hours.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-disk-fills-up
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-fills-up
 
   - interval: 1m
     input_series:
@@ -287,7 +287,7 @@ tests:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
               summary: 'a has little free disk space.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-disk-fills-up
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-fills-up
 
   - interval: 1m
     input_series:
@@ -301,7 +301,7 @@ tests:
           - exp_labels: {severity: critical, job: levada, instance: a}
             exp_annotations:
               summary: 'a rejects producers, because its disk is nearly full.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-disk-fills-up
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-fills-up
 
   - interval: 1m
     input_series:
@@ -319,7 +319,7 @@ tests:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
               summary: 'More than 1 % of the syncs of a take over half a second.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-disk-is-slow
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-is-slow
 
   - interval: 1m
     input_series:
@@ -333,7 +333,7 @@ tests:
           - exp_labels: {severity: critical, job: levada, instance: a}
             exp_annotations:
               summary: 'A sync of a has not returned for more than 5 seconds.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-disk-is-slow
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-is-slow
 
   - interval: 1m
     input_series:
@@ -347,7 +347,7 @@ tests:
           - exp_labels: {severity: critical, job: levada, instance: a}
             exp_annotations:
               summary: 'a has damaged records.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#damaged-files
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#damaged-files
 
   - interval: 1m
     input_series:
@@ -361,7 +361,7 @@ tests:
           - exp_labels: {severity: critical, job: levada, instance: a}
             exp_annotations:
               summary: 'a cannot open the files of some partitions.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#damaged-files
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#damaged-files
 
   - interval: 1m
     input_series:
@@ -375,7 +375,7 @@ tests:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
               summary: 'a cannot compact some partitions.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#damaged-files
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#damaged-files
 
   - interval: 1m
     input_series:
@@ -390,7 +390,7 @@ tests:
           - exp_labels: {severity: critical, job: levada}
             exp_annotations:
               summary: 'levada has partitions without a leader: 2.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#partitions-lack-replicas
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#partitions-lack-replicas
 
   - interval: 1m
     input_series:
@@ -405,7 +405,7 @@ tests:
           - exp_labels: {severity: critical, job: levada}
             exp_annotations:
               summary: 'levada has partitions that reject acks=all: 2.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#partitions-lack-replicas
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#partitions-lack-replicas
 
   - interval: 1m
     input_series:
@@ -420,7 +420,7 @@ tests:
           - exp_labels: {severity: warning, job: levada}
             exp_annotations:
               summary: 'levada has partitions with a replica that is not in sync: 2.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#partitions-lack-replicas
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#partitions-lack-replicas
 
   - interval: 1m
     input_series:
@@ -436,7 +436,7 @@ tests:
           - exp_labels: {severity: critical, job: levada, group: bills}
             exp_annotations:
               summary: 'In 1h 30m 0s, retention removes records that the group bills has not read.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-reader-falls-behind
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-reader-falls-behind
 
   - interval: 1m
     input_series:
@@ -451,7 +451,7 @@ tests:
           - exp_labels: {severity: warning, job: levada}
             exp_annotations:
               summary: 'At the present rates, the group (other) never catches up.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-reader-falls-behind
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-reader-falls-behind
 
   - interval: 1m
     input_series:
@@ -467,7 +467,7 @@ tests:
           - exp_labels: {severity: critical, job: levada, processor: bills}
             exp_annotations:
               summary: 'In 1h 30m 0s, retention removes records that the processor bills has not read.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-reader-falls-behind
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-reader-falls-behind
 
   - interval: 1m
     input_series:
@@ -482,7 +482,7 @@ tests:
           - exp_labels: {severity: warning, job: levada}
             exp_annotations:
               summary: 'At the present rates, the processor (other) never catches up.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-reader-falls-behind
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-reader-falls-behind
 
   - interval: 1m
     input_series:
@@ -497,7 +497,7 @@ tests:
           - exp_labels: {severity: warning, job: levada}
             exp_annotations:
               summary: 'levada has processors that have stopped because of an error.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-processor-has-failed
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-processor-has-failed
 
   - interval: 1m
     input_series:
@@ -513,7 +513,7 @@ tests:
           - exp_labels: {severity: warning, job: levada}
             exp_annotations:
               summary: 'A new version of a module of levada has failed its trial, and was rolled back.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-module-was-rolled-back
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-module-was-rolled-back
       - {alertname: LevadaModuleRolledBack, eval_time: 71m, exp_alerts: []}
 
   - interval: 1m
@@ -536,7 +536,7 @@ tests:
           - exp_labels: {severity: warning, job: levada, queue: stuck}
             exp_annotations:
               summary: 'The queue stuck does not catch up. Records that wait for a worker: 7.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-queue-falls-behind
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-queue-falls-behind
 
   - interval: 1m
     input_series:
@@ -552,7 +552,7 @@ tests:
           - exp_labels: {severity: critical, job: levada, queue: late}
             exp_annotations:
               summary: 'Records were removed before the queue late had finished them.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-queue-falls-behind
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-queue-falls-behind
       - {alertname: LevadaQueueLosesRecords, eval_time: 71m, exp_alerts: []}
 
   - interval: 1m
@@ -571,11 +571,11 @@ tests:
           - exp_labels: {severity: warning, job: levada, queue: stores}
             exp_annotations:
               summary: 'The queue stores has given up records in the last hour.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-queue-gives-up-records
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-queue-gives-up-records
           - exp_labels: {severity: warning, job: levada, queue: discards}
             exp_annotations:
               summary: 'The queue discards has given up records in the last hour.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-queue-gives-up-records
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-queue-gives-up-records
       - {alertname: LevadaQueueDeadLetters, eval_time: 71m, exp_alerts: []}
 
   - interval: 1m
@@ -594,7 +594,7 @@ tests:
           - exp_labels: {severity: warning, job: levada, queue: down}
             exp_annotations:
               summary: 'The webhook of the queue down has failed 5 times in a row.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-webhook-fails
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-webhook-fails
 
   - interval: 1m
     input_series:
@@ -608,7 +608,7 @@ tests:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
               summary: 'a cannot use the object store.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#the-object-store-is-unavailable
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#the-object-store-is-unavailable
 
   - interval: 1m
     input_series:
@@ -623,7 +623,7 @@ tests:
           - exp_labels: {severity: critical, job: levada}
             exp_annotations:
               summary: 'Another cluster owns the object store of levada.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#the-object-store-is-taken-over
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#the-object-store-is-taken-over
 
   - interval: 1m
     input_series:
@@ -638,7 +638,7 @@ tests:
           - exp_labels: {severity: critical, job: levada}
             exp_annotations:
               summary: 'The object store of levada has 2 missing or damaged objects.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#the-object-store-is-damaged
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#the-object-store-is-damaged
       - {alertname: LevadaStoreDamaged, eval_time: 31m, exp_alerts: []}
 
   - interval: 1m
@@ -653,7 +653,7 @@ tests:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
               summary: 'a cannot upload 3 partitions.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#uploads-or-sweeps-fail
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#uploads-or-sweeps-fail
 
   - interval: 1m
     input_series:
@@ -667,7 +667,7 @@ tests:
           - exp_labels: {severity: warning, job: levada}
             exp_annotations:
               summary: 'Deleted records of levada stay in the object store, because its sweep fails.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#uploads-or-sweeps-fail
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#uploads-or-sweeps-fail
 
   - interval: 1m
     input_series:
@@ -682,7 +682,7 @@ tests:
           - exp_labels: {severity: warning, job: levada, instance: a}
             exp_annotations:
               summary: 'a uploads records more slowly than they arrive.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#uploads-or-backups-are-late
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#uploads-or-backups-are-late
 
   - interval: 1m
     input_series:
@@ -699,7 +699,7 @@ tests:
           - exp_labels: {severity: warning, job: levada}
             exp_annotations:
               summary: 'levada has no backup of the last hour.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#uploads-or-backups-are-late
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#uploads-or-backups-are-late
 
   - interval: 1m
     input_series:
@@ -713,7 +713,7 @@ tests:
           - exp_labels: {severity: warning, job: levada, topic: orders}
             exp_annotations:
               summary: 'An error stops the table of orders.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-table-is-late
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-table-is-late
 
   - interval: 1m
     input_series:
@@ -728,7 +728,7 @@ tests:
           - exp_labels: {severity: warning, job: levada, topic: orders}
             exp_annotations:
               summary: 'The table of orders gets records more slowly than they arrive.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-table-is-late
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-table-is-late
 
   - interval: 1m
     input_series:
@@ -742,7 +742,7 @@ tests:
           - exp_labels: {severity: warning, job: levada, topic: orders}
             exp_annotations:
               summary: 'Records of orders were gone before its table had them.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-table-lacks-values
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-table-lacks-values
 
   - interval: 1m
     input_series:
@@ -756,4 +756,4 @@ tests:
           - exp_labels: {severity: warning, job: levada, topic: orders}
             exp_annotations:
               summary: 'Records of orders do not fit the schema of its table.'
-              runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-table-lacks-values
+              runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-table-lacks-values

@@ -9,7 +9,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Prometheus has no job whose name begins with levada.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#set-up
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#set-up
 
       - alert: LevadaNodeDown
         expr: up{job=~"levada.*"} == 0
@@ -17,7 +17,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'Prometheus cannot read the metrics of {{ $labels.instance }}.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-node-is-down
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-node-is-down
 
       - alert: LevadaNodeDead
         expr: max by (job) (levada_nodes_dead) > 0
@@ -25,14 +25,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.job }} has dead nodes: {{ $value }}.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-node-is-down
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-node-is-down
 
       - alert: LevadaNodeRestarts
         expr: changes(process_start_time_seconds{job=~"levada.*"}[30m]) >= 3
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} has restarted {{ $value }} times in 30 minutes.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-node-is-down
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-node-is-down
 
       # A node that starts has no levada_ready yet.
       - alert: LevadaNodeNotReady
@@ -41,7 +41,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} accepts no writes.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-node-is-not-ready
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-node-is-not-ready
 
       - alert: LevadaNoController
         expr: levada_controller == 0
@@ -49,7 +49,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} has no quorum.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#no-quorum
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#no-quorum
 
       - alert: LevadaOperatorNeeded
         expr: max by (job) (levada_cluster_obstacles) > 0
@@ -57,7 +57,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'A drain or a partition of {{ $labels.job }} waits for an operator.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#the-cluster-waits-for-you
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#the-cluster-waits-for-you
 
       - alert: LevadaVersionsDiffer
         expr: count by (job) (count by (job, version, commit) (levada_build_info)) > 1
@@ -65,14 +65,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The nodes of {{ $labels.job }} have different versions.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#an-upgrade-is-not-finished
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#an-upgrade-is-not-finished
 
       - alert: LevadaClockDoubted
         expr: levada_clock_doubted_seconds > 0
         labels: {severity: warning}
         annotations:
           summary: 'The clock of {{ $labels.instance }} differs from the expected time by more than a day.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-wrong-clock
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-wrong-clock
 
       - alert: LevadaMemoryHigh
         expr: process_resident_memory_bytes / levada_memory_bytes_max > 0.9
@@ -80,7 +80,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} uses more than 90 % of its memory.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#memory-or-files-run-out
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#memory-or-files-run-out
 
       - alert: LevadaFilesHigh
         expr: process_open_fds{job=~"levada.*"} / process_max_fds > 0.9
@@ -88,7 +88,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} uses more than 90 % of the files that it may open.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#memory-or-files-run-out
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#memory-or-files-run-out
 
       - alert: LevadaConnectionsFull
         expr: |
@@ -101,7 +101,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} is at its limit of connections.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#connections-run-out
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#connections-run-out
 
       - alert: LevadaConnectionsLowered
         expr: max by (job, instance) (levada_connections_wanted - levada_connections_max) > 0
@@ -109,7 +109,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The limit of open files of {{ $labels.instance }} lowers its --max-connections.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#connections-run-out
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#connections-run-out
 
       - alert: LevadaRequestsFail
         expr: |
@@ -119,7 +119,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'More than 5 % of the HTTP requests to {{ $labels.instance }} fail.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#requests-fail
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#requests-fail
 
       # The metric is 0 without TLS.
       - alert: LevadaCertificateExpires
@@ -127,7 +127,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The certificate of {{ $labels.instance }} ends in less than 14 days.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-certificate-ends
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-certificate-ends
 
       - alert: LevadaCertificateInvalid
         expr: levada_tls_reload_failed > 0
@@ -135,7 +135,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} cannot use its new certificate files.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-certificate-ends
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-certificate-ends
 
   - name: levada-disks
     rules:
@@ -148,7 +148,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'At the present rate, the disk of {{ $labels.instance }} is full within 4 hours.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-disk-fills-up
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-fills-up
 
       - alert: LevadaDiskLow
         expr: levada_disk_low > 0
@@ -156,14 +156,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} has little free disk space.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-disk-fills-up
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-fills-up
 
       - alert: LevadaDiskCritical
         expr: levada_disk_critical > 0
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} rejects producers, because its disk is nearly full.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-disk-fills-up
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-fills-up
 
       - alert: LevadaSyncsSlow
         expr: histogram_quantile(0.99, rate(levada_sync_duration_seconds_bucket[5m])) > 0.5
@@ -171,21 +171,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'More than 1 % of the syncs of {{ $labels.instance }} take over half a second.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-disk-is-slow
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-is-slow
 
       - alert: LevadaSyncHangs
         expr: levada_sync_pending_seconds > 5
         labels: {severity: critical}
         annotations:
           summary: 'A sync of {{ $labels.instance }} has not returned for more than 5 seconds.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-disk-is-slow
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-disk-is-slow
 
       - alert: LevadaRecordsDamaged
         expr: levada_damaged_ranges > 0
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} has damaged records.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#damaged-files
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#damaged-files
 
       - alert: LevadaPartitionsUnavailable
         expr: levada_partitions_unavailable > 0
@@ -193,7 +193,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} cannot open the files of some partitions.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#damaged-files
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#damaged-files
 
       - alert: LevadaCompactionFails
         expr: levada_compaction_failing > 0
@@ -201,7 +201,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} cannot compact some partitions.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#damaged-files
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#damaged-files
 
   - name: levada-partitions
     rules:
@@ -211,7 +211,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.job }} has partitions without a leader: {{ $value }}.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#partitions-lack-replicas
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#partitions-lack-replicas
 
       - alert: LevadaPartitionsBelowMinimum
         expr: max by (job) (levada_partitions_below_minimum) > 0
@@ -219,7 +219,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.job }} has partitions that reject acks=all: {{ $value }}.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#partitions-lack-replicas
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#partitions-lack-replicas
 
       - alert: LevadaPartitionsUnderReplicated
         expr: max by (job) (levada_partitions_under_replicated) > 0
@@ -227,7 +227,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.job }} has partitions with a replica that is not in sync: {{ $value }}.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#partitions-lack-replicas
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#partitions-lack-replicas
 
   - name: levada-readers
     rules:
@@ -238,7 +238,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'In {{ $value | humanizeDuration }}, retention removes records that the group {{ or $labels.group "(other)" }} has not read.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-reader-falls-behind
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-reader-falls-behind
 
       - alert: LevadaGroupFallsBehind
         expr: max by (job, group) (levada_group_catch_up_seconds) == Inf
@@ -246,7 +246,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'At the present rates, the group {{ or $labels.group "(other)" }} never catches up.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-reader-falls-behind
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-reader-falls-behind
 
       - alert: LevadaProcessorLosesRecords
         expr: min by (job, processor) (levada_processor_loss_in_seconds) < 6 * 3600
@@ -254,7 +254,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'In {{ $value | humanizeDuration }}, retention removes records that the processor {{ or $labels.processor "(other)" }} has not read.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-reader-falls-behind
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-reader-falls-behind
 
       - alert: LevadaProcessorFallsBehind
         expr: max by (job, processor) (levada_processor_catch_up_seconds) == Inf
@@ -262,7 +262,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'At the present rates, the processor {{ or $labels.processor "(other)" }} never catches up.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-reader-falls-behind
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-reader-falls-behind
 
       - alert: LevadaProcessorFailed
         expr: max by (job) (levada_processors_failed) > 0
@@ -270,14 +270,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.job }} has processors that have stopped because of an error.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-processor-has-failed
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-processor-has-failed
 
       - alert: LevadaModuleRolledBack
         expr: max by (job) (increase(levada_module_rollbacks_total[1h])) > 0
         labels: {severity: warning}
         annotations:
           summary: 'A new version of a module of {{ $labels.job }} has failed its trial, and was rolled back.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-module-was-rolled-back
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-module-was-rolled-back
 
   - name: levada-queues
     rules:
@@ -291,21 +291,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The queue {{ or $labels.queue "(other)" }} does not catch up. Records that wait for a worker: {{ $value }}.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-queue-falls-behind
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-queue-falls-behind
 
       - alert: LevadaQueueLosesRecords
         expr: sum by (job, queue) (increase(levada_queue_lost_total[1h])) > 0
         labels: {severity: critical}
         annotations:
           summary: 'Records were removed before the queue {{ or $labels.queue "(other)" }} had finished them.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-queue-falls-behind
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-queue-falls-behind
 
       - alert: LevadaQueueDeadLetters
         expr: sum by (job, queue) (increase(levada_queue_dead_letters_total[1h]) + increase(levada_queue_discarded_total[1h])) > 0
         labels: {severity: warning}
         annotations:
           summary: 'The queue {{ or $labels.queue "(other)" }} has given up records in the last hour.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-queue-gives-up-records
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-queue-gives-up-records
 
       # Without records, a webhook has no chance to succeed again.
       - alert: LevadaWebhookFails
@@ -314,7 +314,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The webhook of the queue {{ or $labels.queue "(other)" }} has failed {{ $value }} times in a row.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-webhook-fails
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-webhook-fails
 
   - name: levada-store
     rules:
@@ -324,14 +324,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} cannot use the object store.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#the-object-store-is-unavailable
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#the-object-store-is-unavailable
 
       - alert: LevadaStoreTakenOver
         expr: max by (job) (levada_store_taken_over) > 0
         labels: {severity: critical}
         annotations:
           summary: 'Another cluster owns the object store of {{ $labels.job }}.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#the-object-store-is-taken-over
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#the-object-store-is-taken-over
 
       - alert: LevadaStoreDamaged
         expr: max by (job) (levada_store_bad_objects) > 0
@@ -339,7 +339,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The object store of {{ $labels.job }} has {{ $value }} missing or damaged objects.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#the-object-store-is-damaged
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#the-object-store-is-damaged
 
       - alert: LevadaUploadsFail
         expr: levada_store_failing_uploads > 0
@@ -347,7 +347,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} cannot upload {{ $value }} partitions.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#uploads-or-sweeps-fail
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#uploads-or-sweeps-fail
 
       - alert: LevadaSweepFails
         expr: max by (job) (levada_store_sweep_failing) > 0
@@ -355,7 +355,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Deleted records of {{ $labels.job }} stay in the object store, because its sweep fails.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#uploads-or-sweeps-fail
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#uploads-or-sweeps-fail
 
       # The value rises and falls with each upload. Here its lowest point is above its highest point of an hour ago.
       - alert: LevadaUploadsFallBehind
@@ -364,7 +364,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} uploads records more slowly than they arrive.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#uploads-or-backups-are-late
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#uploads-or-backups-are-late
 
       # The second line is for a store that has records, and no backup yet.
       - alert: LevadaBackupOld
@@ -375,7 +375,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.job }} has no backup of the last hour.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#uploads-or-backups-are-late
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#uploads-or-backups-are-late
 
       - alert: LevadaTableFails
         expr: max by (job, topic) (levada_table_failing) > 0
@@ -383,7 +383,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'An error stops the table of {{ or $labels.topic "(other)" }}.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-table-is-late
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-table-is-late
 
       - alert: LevadaTableFallsBehind
         expr: |
@@ -393,18 +393,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The table of {{ or $labels.topic "(other)" }} gets records more slowly than they arrive.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-table-is-late
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-table-is-late
 
       - alert: LevadaTableSkipsRecords
         expr: max by (job, topic) (delta(levada_table_skipped[1h])) > 0
         labels: {severity: warning}
         annotations:
           summary: 'Records of {{ or $labels.topic "(other)" }} were gone before its table had them.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-table-lacks-values
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-table-lacks-values
 
       - alert: LevadaTableGetsBadRows
         expr: max by (job, topic) (delta(levada_table_bad_rows[1h])) > 0
         labels: {severity: warning}
         annotations:
           summary: 'Records of {{ or $labels.topic "(other)" }} do not fit the schema of its table.'
-          runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#a-table-lacks-values
+          runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#a-table-lacks-values

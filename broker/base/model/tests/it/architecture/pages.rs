@@ -17,7 +17,44 @@ const FOLDERS: [&str; 6] = ["broker/", "runtime/", "plugins/", "openapi/", "web/
 const UNTRACKED: [&str; 6] = [".git", ".venv", "generated", "node_modules", "target", "test-results"];
 /// The words before a name in its definition.
 const DEFINITIONS: [&str; 9] = ["fn", "struct", "enum", "trait", "type", "const", "static", "mod", "macro_rules"];
-const README_LINES_MAX: usize = 150;
+const README_WORDS_MAX: usize = 700;
+/// The folders of the manual that users and operators read, and not only search.
+const GUIDE_FOLDERS: [&str; 3] = ["broker/docs/start", "broker/docs/use", "broker/docs/operate"];
+const GUIDE_WORDS_MAX: usize = 65_000;
+/// The package also installs this page as `manual/monitoring.md`, where the alerts of earlier releases expect it.
+const MONITORING: &str = "broker/docs/operate/monitoring.md";
+/// The sections that the alerts of releases link to. Operators keep their copies of those rules, so never remove an entry.
+const RELEASED_SECTIONS: [&str; 27] = [
+    "a-certificate-ends",
+    "a-disk-fills-up",
+    "a-disk-is-slow",
+    "a-module-was-rolled-back",
+    "a-node-is-down",
+    "a-node-is-not-ready",
+    "a-processor-has-failed",
+    "a-queue-falls-behind",
+    "a-queue-gives-up-records",
+    "a-reader-falls-behind",
+    "a-table-is-late",
+    "a-table-lacks-values",
+    "a-webhook-fails",
+    "a-wrong-clock",
+    "an-upgrade-is-not-finished",
+    "damaged-files",
+    "memory-or-files-run-out",
+    "no-quorum",
+    "partitions-lack-replicas",
+    "requests-fail",
+    "set-up",
+    "the-cluster-waits-for-you",
+    "the-object-store-is-damaged",
+    "the-object-store-is-taken-over",
+    "the-object-store-is-unavailable",
+    "uploads-or-backups-are-late",
+    "uploads-or-sweeps-fail",
+];
+/// The OpenAPI documents and the JavaScript clients of releases name this page. It says where its text is.
+const RELEASED_PAGE: &str = "broker/docs/formats/websocket.md";
 
 #[test]
 fn every_link_and_path_of_a_page_exists() {
@@ -50,7 +87,7 @@ fn every_page_that_a_comment_cites_exists() {
 #[test]
 fn every_page_of_the_manual_is_linked_from_another_page() {
     let pages = pages();
-    let mut linked = BTreeSet::new();
+    let mut linked = BTreeSet::from([root().join(RELEASED_PAGE)]);
     for page in &pages {
         let files = links(&read(page)).into_iter().filter_map(|link| resolve(page, &link).0.canonicalize().ok());
         linked.extend(files.filter(|file| file != page));
@@ -63,23 +100,42 @@ fn every_page_of_the_manual_is_linked_from_another_page() {
 #[test]
 fn every_alert_links_to_the_section_that_names_it() {
     let rules = read(&root().join("broker/program/deploy/monitoring/alerts.yml"));
-    let page = read(&root().join("broker/docs/operate/monitoring.md"));
+    let page = read(&root().join(MONITORING));
     let alerts: Vec<_> = rules.split("- alert: ").skip(1).collect();
     for alert in &alerts {
         let name = alert.lines().next().expect("a name");
         let (before, _) = page.split_once(&format!("`{name}`")).unwrap_or_else(|| panic!("no section names {name}"));
         let heading = before.lines().rfind(|line| line.starts_with('#')).expect("a heading");
         let anchor = anchors(heading).pop_first().expect("an anchor");
-        let link = format!("runbook_url: file:///usr/share/doc/levada/manual/monitoring.md#{anchor}\n");
+        let link = format!("runbook_url: file:///usr/share/doc/levada/manual/operate/monitoring.html#{anchor}\n");
         assert!(alert.contains(&link), "{name} needs {link}");
     }
     assert_eq!(page.matches("`Levada").count(), alerts.len(), "the page names each alert once, and no others");
 }
 
 #[test]
+fn the_pages_and_sections_that_releases_point_to_exist() {
+    let sections = anchors(&read(&root().join(MONITORING)));
+    for section in RELEASED_SECTIONS {
+        assert!(sections.contains(section), "released alerts link to {MONITORING}#{section}; keep that heading");
+    }
+    assert_eq!(links(&read(&root().join(RELEASED_PAGE))), ["../internals/formats/websocket.md"]);
+}
+
+#[test]
 fn the_readme_is_short() {
-    let lines = read(&root().join("README.md")).lines().count();
-    assert!(lines <= README_LINES_MAX, "the README has {lines} lines; move some to a page of the manual");
+    let words = count_words(&root().join("README.md"));
+    assert!(words <= README_WORDS_MAX, "the README has {words} words; move some to a page of the manual");
+}
+
+#[test]
+#[ignore = "the guides are still too long"]
+fn the_guides_are_short() {
+    let folders = GUIDE_FOLDERS.map(|folder| root().join(folder));
+    let mut guides = pages();
+    guides.retain(|page| folders.iter().any(|folder| page.starts_with(folder)));
+    let words: usize = guides.iter().map(|page| count_words(page)).sum();
+    assert!(words <= GUIDE_WORDS_MAX, "{GUIDE_FOLDERS:?} have {words} words; move rare cases to broker/docs/reference");
 }
 
 #[test]
@@ -157,6 +213,11 @@ fn is_page(path: &Path) -> bool {
 
 fn read(file: &Path) -> String {
     fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
+}
+
+/// Counts as `wc -w` does, so code and the bars of tables are words too.
+fn count_words(page: &Path) -> usize {
+    read(page).split_whitespace().count()
 }
 
 fn wrong_links(page: &Path, text: &str) -> Vec<String> {
