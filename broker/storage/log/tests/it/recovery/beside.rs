@@ -95,7 +95,7 @@ fn a_random_trace_with_syncs_beside_it_survives_a_power_cut_anywhere() {
                 8..=9 => vec![EndSync],
                 10 => vec![Write, BeginSettling],
                 11 => vec![Expire],
-                12 => vec![AllowUnsyncedRolls(draw(&mut state) % 4 > 0)],
+                12 => vec![AllowUnsyncedRolls(!draw(&mut state).is_multiple_of(4))],
                 _ => Vec::new(),
             });
         }
@@ -107,9 +107,9 @@ fn a_random_trace_with_syncs_beside_it_survives_a_power_cut_anywhere() {
 fn a_roll_without_the_mark_and_a_sync_that_counts_for_later_writes_are_found() {
     let unmarked = PlantedFaults { roll_unmarked: true, ..PlantedFaults::default() };
     let covering = PlantedFaults { sync_covers_later: true, ..PlantedFaults::default() };
-    for faults in [unmarked, covering] {
+    for (faults, words) in [(unmarked, "a power cut damages nothing"), (covering, "was acknowledged")] {
         let found = every_cut(&trace(), Plant { faults, ..Plant::default() }, 512, 5).expect_err("it goes unnoticed");
-        assert!(found.contains("a power cut damages nothing") || found.contains("gaps after"), "{faults:?}: {found}");
+        assert!(found.contains(words), "{found}");
     }
 }
 
