@@ -117,6 +117,13 @@ impl PartMemory {
         Self { of_reads, of_webhooks }
     }
 
+    /// Further memory that counts only for webhooks, and so is never refused.
+    fn count_more(&self, bytes: usize) -> Self {
+        let mut of_webhooks = self.of_webhooks.budget().join();
+        _ = of_webhooks.set(bytes);
+        Self { of_reads: None, of_webhooks }
+    }
+
     /// Further memory of the same user, unless the memory for reads is full.
     fn take_more(&self, bytes: usize) -> Result<Self, Failure> {
         let mut of_reads = self.of_reads.as_ref().map(|held| held.join());
@@ -145,7 +152,9 @@ impl<'a> Replies<'a> {
             );
             return Err(Failure::refused(reason));
         }
-        self.memory.push(memory.take_more(reply.size_bytes())?);
+        // A refusal would repeat a request that has succeeded. The open requests limit the first replies, but not the further ones.
+        let bytes = reply.size_bytes();
+        self.memory.push(if self.records.is_empty() { memory.count_more(bytes) } else { memory.take_more(bytes)? });
         self.records.push(reply);
         Ok(())
     }

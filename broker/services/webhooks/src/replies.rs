@@ -53,7 +53,7 @@ impl ReplyWriter {
         self.engine.check_write_quota(&self.owner().ok()?).err().map(|exceeded| exceeded.pause())
     }
 
-    /// Prepares the replies for a record. Fails if the topic would not take them, so that no request is wasted.
+    /// Prepares the replies for a record. Fails if their topic is missing or has no space, so that no request is wasted meanwhile.
     pub(crate) async fn prepare(
         &self,
         partition: PartitionIndex,

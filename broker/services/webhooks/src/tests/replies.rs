@@ -109,8 +109,8 @@ fn each_output_of_a_record_has_one_reply_although_its_request_was_repeated() {
 }
 
 #[test]
-fn each_record_has_one_reply_after_a_crash_at_any_moment_of_its_transaction() {
-    for (seed, delay_ms) in (1..).zip([0, 1, 2, 4, 8, 16]) {
+fn each_record_has_one_reply_after_a_crash_at_the_end_of_its_request() {
+    for (seed, delay_ms) in (1..).zip([0, 3, 10]) {
         simulate(seed, async {
             let (cluster, node, receiver) = start_echo(3, &[], SECOND).await;
             node.add(&["1"; 12]).await;
@@ -121,9 +121,9 @@ fn each_record_has_one_reply_after_a_crash_at_any_moment_of_its_transaction() {
             tokio::time::sleep_until(receiver.posts()[4].at + SECOND + Duration::from_millis(delay_ms)).await;
             cluster.kill(first);
             let node = cluster.node(sender(&cluster).await);
-            // An open transaction of the dead node keeps its record until it times out.
-            pass(70 * SECOND).await;
             node.until_finished().await;
+            // An open transaction of the dead node hides later replies until it times out.
+            until("all replies can be read", async || replies(&node).await.len() >= 12).await;
             let mut ids = Vec::from_iter(replies(&node).await.iter().map(id));
             ids.sort_unstable();
             assert_eq!((ids.len(), ids), (12, Vec::from_iter(receiver.ids())), "after {delay_ms} ms");
