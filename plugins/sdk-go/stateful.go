@@ -122,7 +122,7 @@ type output struct {
 // checkExported panics if encoding/json would leave out a field that has no tag `json:"-"`.
 func checkExported(kind reflect.Type, seen map[reflect.Type]bool) {
 	pointer := reflect.PointerTo(kind)
-	if seen[kind] || pointer.Implements(reflect.TypeFor[json.Marshaler]()) || pointer.Implements(reflect.TypeFor[encoding.TextMarshaler]()) {
+	if seen[kind] || implements[json.Marshaler](pointer) || implements[encoding.TextMarshaler](pointer) {
 		return
 	}
 	seen[kind] = true

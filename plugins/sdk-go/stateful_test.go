@@ -38,11 +38,12 @@ func TestReactionsAreWrittenAsTheContractSays(t *testing.T) {
 	bare := Emitted{}.WithKey(nil).WithValue(nil).WithHeaders()
 	full := Emitted{}.WithKey([]byte(`"`)).WithValue([]byte("1.0")).WithHeaders(Header{"a", []byte{}}, Header{"b", nil}).WithTimestampMs(0)
 	three := nothing.WithRecord(Emitted{}).WithRecord(Emitted{}).WithRecord(Emitted{})
+	const fullText = `{"to":"late","key":"\"","value":1.0,"headers":[["a",""],["b",null]],"timestamp":0}`
 	for want, reaction := range map[string]Reaction[any]{
 		`{"state":[],"timer":0}`:                                         nothing.WithState([]int{}).WithTimerMs(0),
 		`{"state":null,"timer":null}`:                                    nothing.WithState(1).WithoutState().WithoutTimer(),
 		`{"emit":[{},{},{},{"key":null,"tombstone":true,"headers":[]}]}`: three.WithRecord(bare),
-		`{"emit":[{},{},{},{"to":"late","key":"\"","value":1.0,"headers":[["a",""],["b",null]],"timestamp":0}]}`: three.WithRecordTo("late", full),
+		`{"emit":[{},{},{},` + fullText + `]}`:                           three.WithRecordTo("late", full),
 	} {
 		got, err := appendReaction(nil, &reaction)
 		equal(t, err, nil)

@@ -82,7 +82,7 @@ func setFrom[T any](target *T, read func() (T, bool)) bool {
 
 // plainFields returns the fields of the struct that a pointer points to, or nil if encoding/json has special rules for one of them.
 func plainFields(pointer reflect.Type) (fields []plainField) {
-	decodesItself := pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) || pointer.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
+	decodesItself := implements[json.Unmarshaler](pointer) || implements[encoding.TextUnmarshaler](pointer)
 	if pointer.Elem().Kind() != reflect.Struct || decodesItself {
 		return nil
 	}
@@ -101,4 +101,8 @@ func plainFields(pointer reflect.Type) (fields []plainField) {
 		}
 	}
 	return fields
+}
+
+func implements[Interface any](kind reflect.Type) bool {
+	return kind.Implements(reflect.TypeFor[Interface]())
 }

@@ -67,7 +67,8 @@ func TestBatchesAreReadAsTheVectorsSay(t *testing.T) {
 
 func TestVerdictsAreWrittenAsTheVectorsSay(t *testing.T) {
 	bare := Emitted{}.WithKey(nil).WithValue(nil).WithHeaders().WithTimestampMs(0)
-	full := Emitted{}.WithKey([]byte("k")).WithValue([]byte("v")).WithTimestampMs(-1).WithHeaders(Header{"h", []byte{0, 255}}, Header{"ü", nil})
+	full := Emitted{}.WithKey([]byte("k")).WithValue([]byte("v")).WithTimestampMs(-1)
+	full = full.WithHeaders(Header{"h", []byte{0, 255}}, Header{"ü", nil})
 	all := [][]Verdict{
 		{},
 		{Pass(), Drop(), Pass()},

@@ -40,7 +40,8 @@ func probe(record levada.Record) levada.Verdict {
 		start := time.Now()
 		time.Sleep(time.Hour)
 		_, err := os.ReadFile("/file")
-		return answer([]any{start.UnixMilli() == record.Call.TimeMs, time.Since(start).Hours(), err != nil, len(os.Environ()), config.Rules})
+		isCallsTime := start.UnixMilli() == record.Call.TimeMs
+		return answer([]any{isCallsTime, time.Since(start).Hours(), err != nil, len(os.Environ()), config.Rules})
 	case "collect":
 		var statistics runtime.MemStats
 		runtime.ReadMemStats(&statistics)
