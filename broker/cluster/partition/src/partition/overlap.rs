@@ -48,10 +48,10 @@ impl Partition {
     }
 
     /// Writes the waiting appends on a log thread, if the owner still syncs.
-    pub(crate) fn write_ahead(self: &Arc<Self>) {
+    pub(crate) fn write_during_sync(self: &Arc<Self>) {
         let _guard = PanicGuard(self);
         let mut held = self.log.lock();
-        let Some(waiting) = self.queue.lock().take_ahead() else { return };
+        let Some(waiting) = self.queue.lock().take_during_sync() else { return };
         let Some(group) = self.write_group(held.as_mut(), waiting) else { return };
         self.queue.lock().push_written(group);
         let write_back = held.as_mut().and_then(PartitionLog::take_write_back);
@@ -64,10 +64,10 @@ impl Partition {
     fn sync_beside_writes(self: &Arc<Self>, held: &mut HeldLog<'_>) {
         let mut queue = self.queue.lock();
         queue.is_syncing = true;
-        let writes_ahead = queue.begin_write_ahead();
+        let needs_writer = queue.begin_second_writer();
         drop(queue);
-        if writes_ahead {
-            self.schedule(Job::WriteAhead);
+        if needs_writer {
+            self.schedule(Job::WriteDuringSync);
         }
         // The log keeps an error, so each group that is not durable gets it.
         if let Err(error) = self.sync_unlocked(held) {

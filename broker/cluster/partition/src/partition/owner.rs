@@ -72,9 +72,9 @@ impl Partition {
         } else if was_waiting && !queue.waits_for_next() {
             drop(queue);
             self.end_round_wait();
-        } else if queue.begin_write_ahead() {
+        } else if queue.begin_second_writer() {
             drop(queue);
-            self.schedule(Job::WriteAhead);
+            self.schedule(Job::WriteDuringSync);
         }
         Ok(results)
     }

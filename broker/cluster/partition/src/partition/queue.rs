@@ -159,12 +159,12 @@ pub(crate) struct Queue {
     /// The groups that are written and wait for the owner's sync, oldest first. They change only while the log is held.
     written: VecDeque<WrittenGroup>,
     /// The appends and bytes that were written during the owner's sync. For the limits they count as waiting.
-    ahead_appends: usize,
-    ahead_bytes: usize,
+    overlap_appends: usize,
+    overlap_bytes: usize,
     /// Whether the owner syncs without holding the log.
     pub(crate) is_syncing: bool,
     /// Whether a second thread is scheduled to write the waiting appends.
-    writes_ahead: bool,
+    has_second_writer: bool,
     /// Whether a thread stores the appends, or is scheduled to.
     pub(crate) has_owner: bool,
     /// Why no more appends are accepted.
@@ -201,7 +201,7 @@ impl Queue {
     /// Adds an append, or returns it if too many wait. An empty queue accepts an append of any size.
     pub(crate) fn push(&mut self, pending: Pending) -> Result<(), Pending> {
         let full = self.len() >= limits::PARTITION_QUEUE_APPENDS_MAX
-            || self.ahead_bytes + self.size_bytes + pending.size_bytes > limits::PARTITION_QUEUE_BYTES_MAX;
+            || self.overlap_bytes + self.size_bytes + pending.size_bytes > limits::PARTITION_QUEUE_BYTES_MAX;
         if full && self.len() > 0 {
             return Err(pending);
         }
@@ -215,12 +215,12 @@ impl Queue {
     /// Whether one more append is accepted, if it has at most half of the bytes.
     pub(crate) fn has_room(&self) -> bool {
         self.len() < limits::PARTITION_QUEUE_APPENDS_MAX
-            && self.ahead_bytes + self.size_bytes <= limits::PARTITION_QUEUE_BYTES_MAX / 2
+            && self.overlap_bytes + self.size_bytes <= limits::PARTITION_QUEUE_BYTES_MAX / 2
     }
 
     /// How many appends wait.
     pub(crate) fn len(&self) -> usize {
-        self.ahead_appends + self.waiting.len()
+        self.overlap_appends + self.waiting.len()
     }
 
     /// Bytes and offsets of all waiting appends.
@@ -256,28 +256,28 @@ impl Queue {
     /// Removes all waiting appends, for the owner.
     pub(crate) fn take_waiting(&mut self) -> VecDeque<Pending> {
         (self.size_bytes, self.offsets, self.ends) = (0, 0, 0);
-        (self.ahead_appends, self.ahead_bytes) = (0, 0);
+        (self.overlap_appends, self.overlap_bytes) = (0, 0);
         std::mem::take(&mut self.waiting)
     }
 
-    /// Whether the caller must schedule a second thread, which calls [`take_ahead`](Self::take_ahead).
-    pub(crate) fn begin_write_ahead(&mut self) -> bool {
-        let begins = self.is_syncing && !self.writes_ahead && self.size_bytes > SMALL_BYTES_MAX;
-        self.writes_ahead |= begins;
+    /// Whether the caller must schedule a second thread, which calls [`take_during_sync`](Self::take_during_sync).
+    pub(crate) fn begin_second_writer(&mut self) -> bool {
+        let begins = self.is_syncing && !self.has_second_writer && self.size_bytes > SMALL_BYTES_MAX;
+        self.has_second_writer |= begins;
         begins
     }
 
     /// Removes all waiting appends, if there are some and the owner still syncs.
-    pub(crate) fn take_ahead(&mut self) -> Option<VecDeque<Pending>> {
-        self.writes_ahead = false;
+    pub(crate) fn take_during_sync(&mut self) -> Option<VecDeque<Pending>> {
+        self.has_second_writer = false;
         if !self.is_syncing || self.waiting.is_empty() {
             return None;
         }
         let appends = self.len();
-        let bytes = self.ahead_bytes + self.size_bytes;
+        let bytes = self.overlap_bytes + self.size_bytes;
         let waiting = self.take_waiting();
-        self.ahead_appends = appends;
-        self.ahead_bytes = bytes;
+        self.overlap_appends = appends;
+        self.overlap_bytes = bytes;
         Some(waiting)
     }
 
@@ -294,7 +294,7 @@ impl Queue {
     pub(super) fn take_written(&mut self, end: Offset) -> Vec<WrittenGroup> {
         let count = self.written.partition_point(|group| group.end <= end);
         if count == self.written.len() {
-            (self.ahead_appends, self.ahead_bytes) = (0, 0);
+            (self.overlap_appends, self.overlap_bytes) = (0, 0);
         }
         self.written.drain(..count).collect()
     }

@@ -57,7 +57,7 @@ impl Partition {
             && match job {
                 Job::Append => self.queue.lock().is_for_round(),
                 Job::StoreReply(reply) => reply.plain_bytes().is_some_and(|bytes| bytes <= SMALL_BYTES_MAX),
-                Job::WriteAhead | Job::WriteBack(_) | Job::Settle => false,
+                Job::WriteDuringSync | Job::WriteBack(_) | Job::Settle => false,
             }
     }
 
@@ -97,7 +97,7 @@ impl Partition {
             {
                 Work::Reply(self.write_reply(&mut log, *reply))
             }
-            Job::StoreReply(_) | Job::WriteAhead | Job::WriteBack(_) | Job::Settle => return Err(job),
+            Job::StoreReply(_) | Job::WriteDuringSync | Job::WriteBack(_) | Job::Settle => return Err(job),
         };
         Ok(Member { partition: self, log, work })
     }

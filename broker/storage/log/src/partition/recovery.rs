@@ -12,13 +12,13 @@ use std::sync::Arc;
 
 use levada_model::{Offset, Timestamp};
 
-use self::tail::{Replay, Tail};
+use self::tail::{PassedRoll, Replay, Tail};
 use super::active::Active;
 use super::checkpoint::{Checkpoint, CheckpointFile, SnapshotAt};
 use super::compaction;
 use super::error::OpenError;
 use super::identity;
-use super::index::AppendSpan;
+use super::index::{AppendSpan, IndexChunk};
 use super::listing::{Kind, Listing};
 use super::segment::{Extent, Segment};
 use super::snapshot;
@@ -35,6 +35,7 @@ pub(super) struct Found {
     pub(super) checkpoint: CheckpointFile,
     pub(super) snapshot: SnapshotAt,
     pub(super) snapshot_files: Vec<Offset>,
+    pub(super) unsettled_rolls: Vec<UnsettledRoll>,
     /// The last one that was noted; the log end where an older program noted none, since it had no replicas.
     pub(super) high_watermark: Offset,
     /// Where records were known to be lost.
@@ -43,6 +44,15 @@ pub(super) struct Found {
     pub(super) is_on_disk: bool,
     /// Whether the directory is as a clean close leaves it.
     pub(super) is_clean: bool,
+}
+
+/// A roll whose settlement a crash has interrupted. The records are synced now, and the writer does the rest.
+pub(super) struct UnsettledRoll {
+    /// The sealed segment, which is pinned.
+    pub(super) segment: Arc<Segment>,
+    pub(super) index: Option<IndexChunk>,
+    /// The producers' state at its end, if any are remembered.
+    pub(super) snapshot_bytes: Option<Vec<u8>>,
 }
 
 /// Opens what is in the state's directory, which is created if it is not there.
@@ -115,6 +125,7 @@ fn fresh(state: &Arc<State>, checkpoint: CheckpointFile, now: Timestamp) -> Foun
         checkpoint,
         snapshot: SnapshotAt::Empty(Offset(0)),
         snapshot_files: Vec::new(),
+        unsettled_rolls: Vec::new(),
         high_watermark: Offset(0),
         damaged_from: None,
         is_on_disk: false,
@@ -189,6 +200,7 @@ impl Opening<'_> {
                 checkpoint: file,
                 snapshot,
                 snapshot_files: std::mem::take(&mut self.listing.snapshots),
+                unsettled_rolls: Vec::new(),
                 high_watermark: checkpoint.high_watermark.unwrap_or(checkpoint.recovery_point),
                 damaged_from: checkpoint.damaged_from,
                 is_on_disk: true,
@@ -244,7 +256,8 @@ impl Opening<'_> {
         let (producers_from, producers, snapshot) = self.newest_snapshot()?;
         let recovery_point = self.recovery_point(producers_from.filter(|_| producers.is_some()));
         let replay_from = producers_from.unwrap_or(Offset(0));
-        let mut replay = Replay { producers: producers.unwrap_or_default(), from: replay_from, now: self.now };
+        let mut replay =
+            Replay { producers: producers.unwrap_or_default(), from: replay_from, now: self.now, rolls: Vec::new() };
 
         let noted = self.checkpoint.as_ref().map(|checkpoint| checkpoint.epochs.clone()).unwrap_or_default();
         self.state.with_epochs(|epochs| *epochs = noted);
@@ -264,34 +277,25 @@ impl Opening<'_> {
         };
         self.state.with_epochs(|epochs| epochs.cut(tail.end.offset.max(end_least)));
         self.state.set_log_start(log_start);
-        let found = self.finish(file, segments, tail, end_least, replay.producers, snapshot)?;
-        if self.has_unsynced_rolls() {
-            self.complete_indexes(producers_from.unwrap_or(recovery_point));
-        }
-        Ok(found)
+        self.finish(file, segments, tail, end_least, replay, snapshot)
     }
 
     fn has_unsynced_rolls(&self) -> bool {
         self.checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.has_unsynced_rolls)
     }
 
-    /// Writes what the indexes lack of the sealed segments that end after `settled_end`. Else retention would count from an earlier
-    /// append than their last. An index can be built again, so a failure does not stop the open.
-    fn complete_indexes(&self, settled_end: Offset) {
+    /// Prepares the settlements of the rolls that the scan has passed. Their last batches count as appended now.
+    fn unsettled_rolls(&self, rolls: Vec<PassedRoll>) -> Result<Vec<UnsettledRoll>, StorageError> {
         let segments = self.state.segments();
-        for segment in segments[..segments.len() - 1].iter().filter(|sealed| sealed.next_offset() > settled_end) {
-            if let Err(error) = self.complete_index(segment) {
-                tracing::warn!(%error, "the index of a recovered segment could not be written");
-            }
-            segment.close();
+        let mut unsettled = Vec::new();
+        for PassedRoll { offset, snapshot_bytes } in rolls {
+            let segment = segments[segments.partition_point(|segment| segment.base_offset() < offset) - 1].clone();
+            segment.pin();
+            let first = segment.span(self.state)?.map_or(self.now, |span| span.first);
+            let index = segment.next_index_chunk(self.state, AppendSpan { first, last: self.now })?;
+            unsettled.push(UnsettledRoll { segment, index, snapshot_bytes });
         }
-    }
-
-    fn complete_index(&self, segment: &Segment) -> Result<(), StorageError> {
-        let first = segment.span(self.state)?.map_or(self.now, |span| span.first);
-        let chunk = segment.next_index_chunk(self.state, AppendSpan { first, last: self.now })?;
-        let file = segment.write_index(self.state, chunk.as_ref())?;
-        file.sync_data().map_err(StorageError::at("sync", segment.index_path()))
+        Ok(unsettled)
     }
 
     /// Makes what was found the state, and durable.
@@ -301,7 +305,7 @@ impl Opening<'_> {
         mut segments: Vec<Arc<Segment>>,
         tail: Tail,
         end_least: Offset,
-        producers: Producers,
+        replay: Replay,
         snapshot: SnapshotAt,
     ) -> Result<Found, OpenError> {
         let log_start = self.state.log_start();
@@ -340,10 +344,11 @@ impl Opening<'_> {
         active.first_crc = first_crc;
         let mut found = Found {
             active,
-            producers,
+            producers: replay.producers,
             checkpoint: file,
             snapshot,
             snapshot_files: std::mem::take(&mut self.listing.snapshots),
+            unsettled_rolls: self.unsettled_rolls(replay.rolls)?,
             high_watermark: noted.and_then(|noted| noted.high_watermark).unwrap_or(end.offset).min(end.offset),
             damaged_from,
             is_on_disk: true,
@@ -353,7 +358,7 @@ impl Opening<'_> {
             recovery_point: end.offset,
             log_start: self.state.log_start(),
             clean: false,
-            has_unsynced_rolls: false,
+            has_unsynced_rolls: !found.unsettled_rolls.is_empty(),
             active_base: found.active.segment.base_offset(),
             active_bytes: end.position,
             first_append,

@@ -21,6 +21,8 @@ use levada_log::{
 };
 use levada_model::{ByteBudget, LeaderEpoch, ManualClock, Offset, Record, Timestamp};
 
+use crate::Maintain as _;
+
 const DIR: &str = "/p";
 
 /// Cleans all that is sealed at each request, and keeps tombstones for 1000 ms.

@@ -10,9 +10,34 @@ mod replication;
 mod storage;
 mod transactions;
 
-use levada_log::LogIdentity;
-use levada_model::{PartitionIndex, TopicId};
+use std::sync::Arc;
+
+use levada_log::{LogIdentity, PartitionLog, Retained, StorageError};
+use levada_model::{Offset, PartitionIndex, TimeRange, TopicId};
 use uuid::Uuid;
 
 /// Whose log the tests open.
 const IDENTITY: LogIdentity = LogIdentity { topic: TopicId(Uuid::from_u128(7)), partition: PartitionIndex(0) };
+
+/// All steps of a log's maintenance in one call.
+trait Maintain {
+    fn maintain(&mut self, now: impl Into<TimeRange>, removable_end: Offset) -> Result<Retained, Arc<StorageError>>;
+}
+
+impl Maintain for PartitionLog {
+    fn maintain(&mut self, now: impl Into<TimeRange>, removable_end: Offset) -> Result<Retained, Arc<StorageError>> {
+        let now = now.into();
+        self.begin_maintenance(now)?;
+        while let Some(syncs) = self.continue_settling(Offset(u64::MAX))? {
+            // The next call returns every other error.
+            if let Err(error) = syncs.run()
+                && error.is_out_of_files()
+            {
+                return Err(error);
+            }
+        }
+        let retained = self.retain(now, removable_end)?;
+        self.close_quiet_files();
+        Ok(retained)
+    }
+}

@@ -24,6 +24,8 @@ use levada_model::{
     ByteBudget, LeaderEpoch, ManualClock, Offset, ProducerEpoch, ProducerId, Record, Sequence, Timestamp,
 };
 
+use crate::Maintain as _;
+
 const DIR: &str = "/p";
 const COMMIT: TransactionEnd = TransactionEnd::Commit;
 const ABORT: TransactionEnd = TransactionEnd::Abort;

@@ -7,6 +7,8 @@ use levada_model::{Offset, Timestamp};
 
 use super::{Opening, remove};
 use crate::partition::segment::{Segment, WALK_WINDOW_BYTES};
+use crate::partition::snapshot;
+use crate::partition::state::OPEN_SEGMENTS_MAX;
 use crate::partition::walk::{BatchBoundary, Step, Walk};
 use crate::producers::{AppendTimes, Producers};
 use crate::{Batch, File, StorageError};
@@ -25,6 +27,14 @@ pub(super) struct Replay {
     pub(super) producers: Producers,
     pub(super) from: Offset,
     pub(super) now: Timestamp,
+    /// The unsynced rolls after the snapshot.
+    pub(super) rolls: Vec<PassedRoll>,
+}
+
+/// The begin of a segment, and the producers' state there if any are remembered.
+pub(super) struct PassedRoll {
+    pub(super) offset: Offset,
+    pub(super) snapshot_bytes: Option<Vec<u8>>,
 }
 
 impl Opening<'_> {
@@ -38,13 +48,15 @@ impl Opening<'_> {
         replay: &mut Replay,
     ) -> Result<Tail, StorageError> {
         let mut last = holding(segments, recovery_point);
-        for segment in &segments[holding(segments, scan_from)..last] {
+        for (place, segment) in segments[..last].iter().enumerate().skip(holding(segments, scan_from)) {
             let mut walk = self.walk_from(segment, scan_from)?;
             self.scan_below(segment, &mut walk, replay)?;
+            self.pass_roll(&segments[place + 1..], replay);
         }
         let mut tail = self.scan_to_end(&segments[last], scan_from, recovery_point, replay)?;
         while segments.get(last + 1).is_some_and(|next| next.base_offset() == tail.end.offset) {
             last += 1;
+            self.pass_roll(&segments[last..], replay);
             tail = Tail { is_changed: true, ..self.scan_to_end(&segments[last], scan_from, recovery_point, replay)? };
         }
         let storage = &*self.state.storage;
@@ -58,6 +70,18 @@ impl Opening<'_> {
             storage.sync_dir(&self.state.dir).map_err(StorageError::at("sync", &self.state.dir))?;
         }
         Ok(tail)
+    }
+
+    /// Notes the roll to the first of the `later` segments, if it may be unsettled. Without its snapshot, the removal of the segment
+    /// before it would lose sequences and the ends of transactions.
+    fn pass_roll(&self, later: &[Arc<Segment>], replay: &mut Replay) {
+        let offset = later[0].base_offset();
+        if self.has_unsynced_rolls() && offset > replay.from && later.len() <= OPEN_SEGMENTS_MAX {
+            let has_producers = !replay.producers.is_empty();
+            let snapshot_bytes =
+                has_producers.then(|| snapshot::encode(&replay.producers, self.state.identity, offset));
+            replay.rolls.push(PassedRoll { offset, snapshot_bytes });
+        }
     }
 
     fn walk_from(&self, segment: &Segment, scan_from: Offset) -> Result<Walk, StorageError> {

@@ -75,7 +75,7 @@ impl PartitionLog {
     }
 
     /// Closes all files; they are opened again when they are needed, and the active segment stays known. All that was
-    /// written must be synced, and nothing may be staged or [settling](Self::is_settling).
+    /// written must be synced, and nothing may be staged.
     pub fn close_files(&mut self) {
         self.spares.clear();
         self.active.segment.close_file();

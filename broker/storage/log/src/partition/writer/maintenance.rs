@@ -12,24 +12,6 @@ use crate::partition::recovery;
 use crate::partition::types::Retained;
 
 impl PartitionLog {
-    /// All steps of the maintenance in one call, which waits for their syncs.
-    ///
-    /// # Errors
-    /// As [`begin_maintenance`](Self::begin_maintenance).
-    #[cfg(feature = "sim")]
-    pub fn maintain(
-        &mut self,
-        now: impl Into<TimeRange>,
-        removable_end: Offset,
-    ) -> Result<Retained, Arc<StorageError>> {
-        let now = now.into();
-        self.begin_maintenance(now)?;
-        self.unless_poisoned(Self::finish_settling)?;
-        let retained = self.retain(now, removable_end)?;
-        self.close_quiet_files();
-        Ok(retained)
-    }
-
     /// Begins the regular maintenance: rolls an old active segment, forgets expired producers, and after enough appends begins to
     /// settle the end. The caller then [settles](Self::continue_settling) the log, applies [retention](Self::retain) and closes
     /// [quiet files](Self::close_quiet_files). Ages count up to the earliest time that it may be now.

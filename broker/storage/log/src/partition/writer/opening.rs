@@ -151,6 +151,7 @@ impl PartitionLog {
             maintained_end: end.offset,
         };
         log.limit_producers();
+        found.unsettled_rolls.into_iter().for_each(|roll| log.resume_settlement(roll));
         log
     }
 }

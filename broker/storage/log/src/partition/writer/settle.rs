@@ -14,6 +14,7 @@ use crate::StorageError;
 use crate::partition::checkpoint::{Checkpoint, SnapshotAt};
 use crate::partition::index::IndexChunk;
 use crate::partition::listing::Kind;
+use crate::partition::recovery::UnsettledRoll;
 use crate::partition::syncs::{Syncs, Target, WrittenEnd};
 use crate::partition::{recovery, snapshot};
 use crate::storage::write_unfinished;
@@ -98,6 +99,7 @@ impl PartitionLog {
     /// When the file system fails; the log then accepts no more writes. When no file descriptor is free
     /// ([`StorageError::is_out_of_files`]), the log continues and the next call does the rest.
     pub fn continue_settling(&mut self, until: Offset) -> Result<Option<Syncs>, Arc<StorageError>> {
+        self.spares.clear();
         self.opening(|log| {
             while let Some(first) = log.settlements.front().filter(|first| first.end.offset <= until) {
                 if !first.syncs.has_run() {
@@ -168,16 +170,33 @@ impl PartitionLog {
     ) -> Result<(), Arc<StorageError>> {
         let end = self.written_end();
         let index = self.active.next_index_chunk(&self.state)?;
+        (self.unsnapshotted_bytes, self.unsnapshotted_since) = (0, None);
+        self.push_settlement(cause, end, index, snapshot_bytes);
+        Ok(())
+    }
+
+    /// Begins the settlement of a roll again that a recovery has found.
+    pub(super) fn resume_settlement(&mut self, roll: UnsettledRoll) {
+        let UnsettledRoll { segment, index, snapshot_bytes } = roll;
+        let end = WrittenEnd { offset: segment.next_offset(), segment, written_bytes: 0 };
+        self.push_settlement(Cause::UnsyncedRoll, end, index, snapshot_bytes);
+    }
+
+    fn push_settlement(
+        &mut self,
+        cause: Cause,
+        end: WrittenEnd,
+        index: Option<IndexChunk>,
+        snapshot_bytes: Option<Vec<u8>>,
+    ) {
         let (snapshot, snapshot_bytes) = match (self.snapshot, snapshot_bytes) {
             (SnapshotAt::Empty(at) | SnapshotAt::File(at), _) if at == end.offset => (self.snapshot, None),
             (_, Some(bytes)) => (SnapshotAt::File(end.offset), Some(bytes)),
             (_, None) => (SnapshotAt::Empty(end.offset), None),
         };
-        (self.unsnapshotted_bytes, self.unsnapshotted_since) = (0, None);
         let syncs = Syncs::new(&self.state, Vec::new(), None);
         let stage = Stage::Waiting;
         self.settlements.push_back(Settlement { cause, end, index, snapshot, snapshot_bytes, stage, syncs });
-        Ok(())
     }
 
     /// Ends all settlements, and waits for their syncs.
@@ -323,7 +342,7 @@ impl PartitionLog {
             clean,
             has_unsynced_rolls: !clean
                 && !self.state.plants.roll_unmarked
-                && (self.may_roll_unsynced || self.unsynced_rolls().next().is_some()),
+                && (self.may_roll_unsynced || self.unsettled_segments().next().is_some()),
             active_base: self.active.segment.base_offset(),
             active_bytes: self.active.end.position,
             first_append: self.active.first_append,

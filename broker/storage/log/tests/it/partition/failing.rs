@@ -7,6 +7,7 @@ use levada_log::{Append, AppendError, CrashPlan, LogOptions, PartitionLog, Seque
 use levada_model::{LeaderEpoch, ManualClock, Offset, Timestamp};
 
 use super::{append, batch_at, batch_of, options, read_all, stage};
+use crate::Maintain as _;
 
 fn sim() -> (SimStorage, PartitionLog) {
     let disk = SimStorage::new(Arc::new(ManualClock::at(Timestamp(0))));

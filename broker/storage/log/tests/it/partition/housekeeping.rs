@@ -7,6 +7,7 @@ use levada_log::{DiskStorage, LogOptions, PartitionLog, ReadError, Retained, Ret
 use levada_model::{Offset, Timestamp};
 
 use super::{append, batch_at, open, options, read_all};
+use crate::Maintain as _;
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 /// Long after any time of change in the file system.

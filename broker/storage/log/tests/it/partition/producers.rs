@@ -4,6 +4,7 @@ use levada_log::{Append, AppendError, Appended, LogOptions, PartitionLog, Sequen
 use levada_model::{ByteBudget, LeaderEpoch, Offset, ProducerId, Sequence, Timestamp};
 
 use super::{append, batch_at, batch_of, open, options, stage};
+use crate::Maintain as _;
 
 fn refused(log: &mut PartitionLog, epoch: i16, sequence: i32, now: i64) -> AppendError {
     let batch = batch_of(7, epoch, sequence, &["x"]);

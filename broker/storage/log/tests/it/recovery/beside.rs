@@ -186,6 +186,28 @@ fn a_recovered_segment_is_no_older_for_retention_than_its_last_append() {
 }
 
 #[test]
+fn a_roll_is_still_unsettled_after_a_kill_so_its_producers_outlive_its_segment() {
+    for is_synced in [false, true] {
+        let mut trace = [&[AllowUnsyncedRolls(true)][..], &large(1), &large(2), &large(3)].concat();
+        if is_synced {
+            trace.push(Sync);
+        }
+        let (disk, first) = run(&trace);
+        // The second recovery must find the rolls too.
+        let disk = disk.restart();
+        open(&disk, options(), false, PlantedFaults::default()).expect("opens");
+        let disk = disk.restart();
+        let mut runner = Runner::new(open(&disk, options(), false, PlantedFaults::default()).expect("opens").0);
+        runner.model = first.model;
+        runner.run(&[Retain { bytes: Some(0) }, Expire]);
+        assert_eq!(runner.log.marks().log_start, Offset(0));
+        runner.run(&[Truncate { before: 8 }]);
+        assert_eq!(segments(&disk), 1);
+        after_power_cut(&disk.restart(), &runner.model, PlantedFaults::default()).expect("all producers are known");
+    }
+}
+
+#[test]
 fn retention_takes_only_settled_segments() {
     let (_, mut runner) = rolled(2);
     runner.run(&[Sync, Retain { bytes: Some(0) }, Expire]);

@@ -10,6 +10,7 @@ use levada_log::{
 use levada_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Record, Sequence, Timestamp};
 
 use super::options;
+use crate::Maintain as _;
 
 /// The producer of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
