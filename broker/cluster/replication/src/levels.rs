@@ -38,5 +38,8 @@ pub const RELEASE_4_LEVEL: u32 = 14;
 /// - the owner of a queue, a queue's new records apart from its retries, and a webhook's `Content-Type`;
 /// - the owner of a table, and of a search by time at another node;
 /// - the epoch from which an unclean election uses offsets again;
-/// - tickets with a subject, queries or writes.
+/// - tickets with a subject, queries or writes;
+/// - in documents: `rules_topic`, and a stateful module's `sorted`, `shared_time` and `state_bytes_max`;
+/// - a webhook's `reply_topic`;
+/// - logs that roll without a sync.
 pub const RELEASE_5_LEVEL: u32 = 15;

@@ -46,7 +46,7 @@ const CERTAIN_UNITS: &[(&str, usize, &str)] = &[
     ("broker/base/model/src/connect.rs", 7, "the writer's schema has the unit"),
     ("broker/base/model/src/time.rs", 2, "the one function uses it"),
     ("broker/engine/reads/src/outline.rs", 1, "a constant"),
-    ("broker/services/processors/src/state/positions.rs", 1, "a task has written it"),
+    ("broker/services/processors/src/state/positions.rs", 2, "a task has written it"),
     ("broker/services/webhooks/src/request.rs", 1, "a date of HTTP"),
     ("runtime/sql/src/aggregates/aggregator.rs", 1, "SQL has written the key"),
     ("runtime/sql/src/aggregates/list.rs", 1, "SQL has written the state"),
