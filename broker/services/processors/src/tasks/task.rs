@@ -8,32 +8,26 @@ pub(crate) mod batches;
 mod bisection;
 mod commit_pace;
 pub(crate) mod commit_session;
+mod plan;
 mod read_ahead;
 mod rules_check;
 pub(crate) mod source;
 pub(crate) mod stage_rows;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Weak};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use levada_access::QuotaExceeded;
-use levada_engine::{Committed, Encoding, ExpectedCommit, ModuleUser, Topic, refresh_marks};
+use levada_engine::{Committed, ExpectedCommit, refresh_marks};
 use levada_extension::{LogLevel, TopicPartition};
-use levada_metadata::{ProcessorSpec, Then};
-use levada_model::{Backoff, GroupName, Offset, Principal, TopicId, limits};
+use levada_model::{Backoff, Offset, TopicId, limits};
 use levada_partition::Isolation;
 use levada_replication::RELEASE_3_LEVEL;
-use levada_threads::WatchedValue;
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::definition::Definition;
-use crate::document::permissions::read_topics;
-use crate::document::wording::in_words_of;
-use crate::registry::batch_places::{BatchPermit, BatchPermits};
-use crate::registry::control::Control;
+use crate::registry::batch_places::BatchPermit;
 use crate::registry::processors::Processors;
 use crate::state::positions::{Position, committed_counts};
 use crate::steps::findings::{Findings, Warning, WarningRule};
@@ -42,6 +36,7 @@ use crate::task_error::{Halt, TaskEnd};
 use crate::types::ProcessorWaiting;
 use commit_pace::CommitPace;
 use commit_session::CommitSession;
+pub(crate) use plan::Plan;
 use source::Source;
 use stage_rows::delete_read_rows;
 
@@ -52,31 +47,6 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), RETRY_WAIT_MAX)
 
 /// A task that needs more turns after a wait has much to do, so the commits of other tasks do not wait for its commit.
 const EXPECTED_TURNS_MAX: u32 = 4;
-
-/// A processor's document, prepared for its tasks.
-pub(crate) struct Plan {
-    pub(crate) definition: Definition,
-    /// The group with the positions.
-    pub(crate) group: GroupName,
-    /// The processor's owner, as the user of its modules.
-    pub(crate) user: ModuleUser,
-    pub(crate) spec: Arc<ProcessorSpec>,
-    pub(crate) sink: Arc<Topic>,
-    /// The schemas that the row of its sink names.
-    pub(crate) encoding: Option<Arc<Encoding>>,
-    /// The other topics that its stateful module writes, each once.
-    pub(crate) outputs: Vec<Arc<Topic>>,
-    /// The topic for late records.
-    pub(crate) late: Option<Arc<Topic>>,
-    /// For the batches of this processor that are processed at the same time.
-    pub(crate) permits: BatchPermits,
-    pub(crate) control: Arc<Control>,
-    pub(crate) processors: Weak<Processors>,
-    /// True when the tasks must stop after their current batch.
-    pub(crate) stop: Arc<WatchedValue<bool>>,
-    /// The causes of the findings that are in the log.
-    pub(crate) logged: Mutex<BTreeSet<String>>,
-}
 
 /// What distinguishes the kinds of tasks.
 pub(crate) trait Work {
@@ -492,49 +462,6 @@ impl Task {
     /// Waits for a time. Returns false if the task must stop.
     async fn sleep(&self, time: Duration) -> bool {
         timeout_at(Instant::now() + time, self.plan.stopped()).await.is_err()
-    }
-}
-
-impl Plan {
-    /// The sink and the outputs.
-    pub(crate) fn sinks(&self) -> impl Iterator<Item = &Arc<Topic>> {
-        std::iter::once(&self.sink).chain(&self.outputs)
-    }
-
-    /// Whether a turn may call a module: one of the document, or of a topic that it writes.
-    fn has_modules(&self) -> bool {
-        let letters = match &self.spec.on_error.then {
-            Then::DeadLetter(Some(name)) => self.processors.upgrade().and_then(|it| it.engine.topic(name)),
-            _ => None,
-        };
-        let mut written = self.sinks().chain(&self.late).chain(&letters);
-        self.spec.modules().next().is_some() || written.any(|topic| topic.state().has_modules())
-    }
-
-    /// Returns when the tasks must stop.
-    pub(crate) async fn stopped(&self) {
-        self.stop.wait_for(|stops| stops.then_some(())).await;
-    }
-
-    /// The principal for which records are written.
-    pub(crate) fn owner(&self, processors: &Processors) -> Principal {
-        processors.engine.owner(&self.definition.image.owner)
-    }
-
-    /// Writes a line to the processor's log.
-    pub(crate) fn log(&self, level: LogLevel, message: &str) {
-        if let Some(processors) = self.processors.upgrade() {
-            let message = in_words_of(&self.spec, message);
-            self.control.log.write(processors.engine.now(), level, &message, Some(read_topics(&self.spec)));
-        }
-    }
-
-    fn is_outdated(&self) -> bool {
-        self.processors.upgrade().is_some_and(|processors| self.definition.is_outdated(&processors.engine))
-    }
-
-    fn is_stopped(&self) -> bool {
-        self.stop.read(|stops| *stops)
     }
 }
 
