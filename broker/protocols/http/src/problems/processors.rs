@@ -3,7 +3,7 @@
 use levada_api::{ErrorCode, Problem};
 use levada_processors::ProcessorError;
 
-use super::{cluster, denied, effect, fenced};
+use super::{cluster, denied, effect, fenced, invalid_field};
 
 /// A call that failed.
 pub(crate) fn problem(error: ProcessorError) -> Problem {
@@ -41,9 +41,21 @@ pub(crate) fn problem(error: ProcessorError) -> Problem {
 
 /// An invalid document. Each error has a JSON pointer and the detail.
 pub(crate) fn document(errors: Vec<(String, String)>) -> Problem {
-    let detail = match &errors[..] {
-        [(pointer, detail)] => format!("{pointer}: {detail}"),
-        several => format!("the document has {} errors", several.len()),
-    };
-    Problem::new(ErrorCode::InvalidField, detail).at_each(errors.into_iter())
+    if let [(pointer, detail)] = &errors[..] {
+        return invalid_field(pointer, detail);
+    }
+    Problem::new(ErrorCode::InvalidField, format!("the document has {} errors", errors.len()))
+        .at_each(errors.into_iter())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_detail_names_a_field_only_if_the_error_has_one() {
+        for (pointer, expected) in [("/sink", "/sink: wrong"), ("", "wrong")] {
+            assert_eq!(document(vec![(pointer.to_owned(), "wrong".to_owned())]).detail, expected);
+        }
+    }
 }
