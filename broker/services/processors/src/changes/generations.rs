@@ -12,7 +12,7 @@ use levada_threads::random_id;
 
 use crate::definition::Definition;
 use crate::document::is_table;
-use crate::document::permissions::source_topics;
+use crate::document::permissions::{source_topics, why_denied};
 use crate::error::ProcessorError;
 use crate::kinds::properties::{Routing, StreamTime};
 use crate::kinds::properties_of;
@@ -30,6 +30,16 @@ struct Start {
     topic: Arc<Topic>,
     partition: Arc<PartitionHandle>,
     at: SourcePosition,
+}
+
+/// What the tasks of a processor do.
+#[derive(PartialEq)]
+enum Activity {
+    Running,
+    /// The processor counts as failed, but its tasks continue as soon as the rules are mended.
+    WaitsForRules,
+    /// All tasks have ended.
+    Stopped,
 }
 
 impl Processors {
@@ -63,7 +73,7 @@ impl Processors {
         let image = Definition::get(known, name)?.image;
         let spec = image.spec.clone();
         let has_state = spec.has_state();
-        if !(has_state && reset.dry_run) && self.is_running(name).await? {
+        if !(has_state && reset.dry_run) && self.activity(name).await? == Activity::Running {
             return Err(ProcessorError::Running);
         }
         let starts = self.starts(&image.owner, &spec, Some(reset.start), |_, _| None).await?;
@@ -114,7 +124,7 @@ impl Processors {
             },
             _ if !spec.has_state() => return Ok(None),
             (None, None) => self.starts(owner, spec, None, |_, _| None).await,
-            _ if self.is_running(name).await? => {
+            _ if self.activity(name).await? != Activity::Stopped => {
                 let reason = "the windows begin at the processor's positions: pause it first, and reset it for others"
                     .to_owned();
                 let field = spec.operator.as_ref().map_or("", |it| it.kind.field()).to_owned();
@@ -128,13 +138,17 @@ impl Processors {
         starts.map(Some)
     }
 
-    /// Whether the processor runs. If not, its tasks on all live nodes have stopped when this returns.
-    async fn is_running(self: &Arc<Self>, name: &ProcessorName) -> Result<bool, ProcessorError> {
+    /// What the tasks of a processor do on all live nodes.
+    async fn activity(self: &Arc<Self>, name: &ProcessorName) -> Result<Activity, ProcessorError> {
         let definition = self.definition(name)?;
-        match self.gather(&definition).await.state {
-            ProcessorState::Running => return Ok(true),
-            _ if self.engine.image().was_always_alone() => return Ok(false),
+        let report = self.gather(&definition).await;
+        match report.state {
+            ProcessorState::Running => return Ok(Activity::Running),
+            _ if report.waits_for_rules => return Ok(Activity::WaitsForRules),
+            _ if self.engine.image().was_always_alone() => return Ok(Activity::Stopped),
             ProcessorState::Paused => {}
+            // Each node finds a denial itself. As a reported failure, it would outlast the next grant.
+            ProcessorState::Failed { .. } if why_denied(&self.engine, &definition.image).is_some() => {}
             // A node may have missed the failure.
             ProcessorState::Failed { reason, at } => {
                 let notice = Notice::Failed { version: definition.image.version, failure: Failure { reason, at } };
@@ -143,7 +157,7 @@ impl Processors {
                 self.serve_notice(call).await?;
             }
         }
-        followed(self.clone(), name.clone(), false).await.map(|_| false)
+        followed(self.clone(), name.clone(), false).await.map(|_| Activity::Stopped)
     }
 
     async fn preview(

@@ -68,11 +68,20 @@ impl Control {
 
     /// A processor whose tasks wait for mended rules counts as failed, like one whose owner lacks a permission.
     pub(crate) fn state(&self) -> ProcessorState {
-        let state = self.status.read(|status| status.state.clone());
-        match (state, self.rules_faults.lock().values().next()) {
-            (ProcessorState::Running, Some(reason)) => ProcessorState::Failed { reason: reason.clone(), at: None },
+        match (self.runner_state(), self.rules_fault()) {
+            (ProcessorState::Running, Some(reason)) => ProcessorState::Failed { reason, at: None },
             (state, _) => state,
         }
+    }
+
+    /// The state without regard to the rules.
+    pub(crate) fn runner_state(&self) -> ProcessorState {
+        self.status.read(|status| status.state.clone())
+    }
+
+    /// Why a task of this node waits for mended rules.
+    pub(crate) fn rules_fault(&self) -> Option<String> {
+        self.rules_faults.lock().values().next().cloned()
     }
 
     /// Why tasks start later.

@@ -56,6 +56,9 @@ pub(crate) struct RunnerReport {
     /// For each of its standbys, the input of the task and the lag in bytes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     standbys: Vec<(PartitionKey, u64)>,
+    /// Why one of its tasks waits for mended rules. `state` does not show that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    rules_fault: Option<String>,
 }
 
 impl PeerCall for ReadTasks {
@@ -66,6 +69,8 @@ impl PeerCall for ReadTasks {
 /// The reports of all nodes that have answered.
 pub(crate) struct ClusterReport {
     pub(crate) state: ProcessorState,
+    /// Whether the rules are the only cause of a failed state. The tasks have not ended then.
+    pub(crate) waits_for_rules: bool,
     waiting: Option<String>,
     pub(crate) reports: BTreeMap<PartitionKey, Report>,
 }
@@ -105,7 +110,7 @@ impl Processors {
             .ok()
             .filter(|now| now.is_same(definition))
             .unwrap_or_else(|| definition.clone());
-        let ClusterReport { mut state, waiting, reports } = self.gather(definition).await;
+        let ClusterReport { mut state, waiting, reports, .. } = self.gather(definition).await;
         let (reported, warning) = match self.committed_reports(definition, reports).await {
             Err(error @ (ProcessorError::Busy { .. } | ProcessorError::Cluster(_))) => {
                 (Vec::new(), (!matches!(state, ProcessorState::Failed { .. })).then(|| error.to_string()))
@@ -165,10 +170,11 @@ impl Processors {
         let mut answers = self.engine.ask_others(&call, ANSWER_WAIT_MAX).await;
         answers.push((self.engine.node(), Ok(self.serve_tasks(&call))));
         let state = if definition.image.paused { ProcessorState::Paused } else { ProcessorState::Running };
-        let mut all = ClusterReport { state, waiting: None, reports: BTreeMap::new() };
+        let mut all = ClusterReport { state, waits_for_rules: false, waiting: None, reports: BTreeMap::new() };
         let mut all_standbys = BTreeSet::new();
+        let mut first_rules_fault = None;
         for (node, answer) in answers {
-            let Ok(Some(RunnerReport { state, waiting, reports, standbys })) = answer else {
+            let Ok(Some(RunnerReport { state, waiting, reports, standbys, rules_fault })) = answer else {
                 all.waiting = all.waiting.or(answer.err().map(|error| error.to_string()));
                 continue;
             };
@@ -176,10 +182,17 @@ impl Processors {
                 all.state = state;
             }
             all.waiting = all.waiting.or(waiting);
+            first_rules_fault = first_rules_fault.or(rules_fault);
             all_standbys.extend(standbys.into_iter().map(|(input, lag_bytes)| (input, node, lag_bytes)));
             let own =
                 reports.into_iter().filter(|(key, _)| definition.node_of(definition.reader_of(*key)) == Some(node));
             all.reports.extend(own);
+        }
+        if let Some(reason) = first_rules_fault
+            && all.state == ProcessorState::Running
+        {
+            all.state = ProcessorState::Failed { reason, at: None };
+            all.waits_for_rules = true;
         }
         for (input, node, lag_bytes) in all_standbys {
             if let Some(report) = all.reports.get_mut(&input) {
@@ -192,7 +205,8 @@ impl Processors {
     pub(crate) fn serve_tasks(&self, ReadTasks { name, change_log }: &ReadTasks) -> Option<RunnerReport> {
         let control = self.control(name)?;
         // First, so that the tasks of a processor that has stopped are final.
-        let state = control.state();
+        let state = control.runner_state();
+        let rules_fault = control.rules_fault();
         let waiting = control.waiting();
         let stores = control.stores.read(Clone::clone).filter(|stores| stores.is_of(*change_log));
         let mut all = control.progress.lock().clone();
@@ -209,7 +223,7 @@ impl Processors {
         });
         let standbys = stores.iter().flat_map(|stores| &stores.all);
         let standbys = standbys.filter_map(|it| Some(((it.shared.input_id, it.index), it.standby_lag_bytes()?)));
-        Some(RunnerReport { state, reports: reports.collect(), waiting, standbys: standbys.collect() })
+        Some(RunnerReport { state, reports: reports.collect(), waiting, standbys: standbys.collect(), rules_fault })
     }
 
     /// All partitions that a processor reads, each with its committed position and with an end that was read after that.
