@@ -15,7 +15,7 @@ use levada_streams::{StateEntry, StateQuery};
 use levada_threads::boxed;
 
 use crate::changes::statements::StatementChange;
-use crate::document::permissions::{authorize_put, check_inputs, check_sources, why_denied};
+use crate::document::permissions::{authorize_put, check_inputs, check_sources, describe_read_topics, why_denied};
 use crate::document::wording::in_words_of;
 use crate::dry_runs::{CompareWith, Explanation, ProcessorDryRun, Span, dry_run_processor, explain_window};
 use crate::error::ProcessorError;
@@ -26,9 +26,6 @@ use crate::status::omissions::Freshness;
 use crate::status::writers::WriterLag;
 use crate::steps::findings::join_warnings;
 use crate::types::{Omission, ProcessorInfo, ProcessorReset, ProcessorState, ResetOutcome};
-
-/// Replaces a text that may quote records.
-const HIDDEN: &str = "the details need the permission to read the sources of the processor";
 
 impl ProcessorService {
     /// Creates a processor, or changes its document at the next batch boundary. Returns when the tasks run with the new
@@ -367,7 +364,7 @@ impl ProcessorService {
         if reads_sources.is_ok() {
             return info;
         }
-        let hidden = image.as_ref().map_or_else(|| HIDDEN.to_owned(), |image| in_words_of(&image.spec, HIDDEN));
+        let hidden = hidden_details(image.as_ref().map(|image| &*image.spec));
         if let ProcessorState::Failed { reason, at } = &mut info.state {
             *reason = image.and_then(|image| why_denied(&self.engine, &image)).unwrap_or_else(|| hidden.clone());
             at.iter_mut().for_each(|at| at.record = None);
@@ -400,6 +397,16 @@ impl ProcessorService {
             }
         }
         Ok(())
+    }
+}
+
+/// Replaces a text that may quote records. A processor that was just deleted has no document.
+fn hidden_details(spec: Option<&ProcessorSpec>) -> String {
+    let topics = spec.map_or("sources", describe_read_topics);
+    let text = format!("the details need the permission to read the {topics} of the processor");
+    match spec {
+        Some(spec) => in_words_of(spec, &text),
+        None => text,
     }
 }
 

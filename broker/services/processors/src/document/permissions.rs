@@ -84,6 +84,11 @@ pub(crate) fn read_topics(spec: &ProcessorSpec) -> Arc<[TopicName]> {
     source_topics(spec).iter().chain(spec.rules_topics()).cloned().collect()
 }
 
+/// The [`read_topics`] in words, for a message.
+pub(crate) fn describe_read_topics(spec: &ProcessorSpec) -> &'static str {
+    if spec.rules_topics().is_empty() { "sources" } else { "rules topics and sources" }
+}
+
 /// The topics whose records a processor processes.
 pub(crate) fn source_topics(spec: &ProcessorSpec) -> Arc<[TopicName]> {
     match &spec.sql.query {

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 use self::join_rules::join_doubt;
 use super::writers::with_earlier;
 use crate::definition::Definition;
-use crate::document::permissions::check_sources;
+use crate::document::permissions::{check_sources, describe_read_topics};
 use crate::document::wording::in_words_of;
 use crate::registry::processors::Processors;
 use crate::registry::recent_findings::Answer;
@@ -69,6 +69,7 @@ impl Processors {
         let answers = join_all(all.iter().map(|definition| self.findings(definition, freshness))).await;
         let mut omissions = Vec::new();
         let mut hidden = BTreeMap::<Fate, u64>::new();
+        let mut needs_rules = false;
         for (definition, findings) in all.iter().zip(&answers) {
             let written = result.through(image, &definition.image.spec, &all);
             if let Some(doubt) = join_doubt(image, &definition.image.spec) {
@@ -76,8 +77,10 @@ impl Processors {
             }
             let may_read =
                 check_sources(&definition.image.spec, &|how, it| self.engine.check_access(who, how, it)).is_ok();
+            let topics = describe_read_topics(&definition.image.spec);
+            let no_details = format!("the details need the permission to read its {topics}");
             for fault in self.recent_findings.earlier_faults(image, definition).await.iter() {
-                let doubt = if may_read { fault } else { "the details need the permission to read its sources" };
+                let doubt = if may_read { fault.as_str() } else { no_details.as_str() };
                 omissions.push(self.describe_doubt(who, result, written, definition, doubt));
             }
             for omitted in findings.iter().flat_map(|findings| findings.omitted()) {
@@ -85,10 +88,12 @@ impl Processors {
                     omissions.push(self.describe_omitted(who, result, written, definition, &omitted));
                 } else {
                     *hidden.entry(omitted.fate).or_default() += omitted.count;
+                    needs_rules |= !definition.image.spec.rules_topics().is_empty();
                 }
             }
         }
-        omissions.extend(hidden.into_iter().map(|(fate, count)| result.without_details(fate, count)));
+        let needed = if needs_rules { "their source and the rules topics" } else { "their source" };
+        omissions.extend(hidden.into_iter().map(|(fate, count)| result.without_details(fate, count, needed)));
         if let Some(unfit) = all.iter().find(|definition| !image.misfits_of(&definition.name).is_empty()) {
             omissions.push(result.after_restore(result.through(image, &unfit.image.spec, &all).topic == result.topic));
         }
@@ -199,11 +204,12 @@ impl<'a> WrittenResult<'a> {
         Self::of(image, spec, |sink| all.iter().any(|reader| reader.image.spec.source(sink).is_some()))
     }
 
-    fn without_details(self, fate: Fate, count: u64) -> Omission {
+    /// `needed` is what a principal must be allowed to read for the details.
+    fn without_details(self, fate: Fate, count: u64, needed: &str) -> Omission {
         let name = self.name;
         let effect = fate.effect();
         let fate = fate.word();
-        let text = format!("{name} {effect}: {count} {fate}; the details need the permission to read their source");
+        let text = format!("{name} {effect}: {count} {fate}; the details need the permission to read {needed}");
         Omission { text, key: format!("{name} {fate}"), is_known: true, own_cause: None }
     }
 
