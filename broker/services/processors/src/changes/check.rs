@@ -27,6 +27,7 @@ use crate::error::ProcessorError;
 use crate::fields::{WrongFields, check_ms};
 use crate::kinds::kind_of;
 use crate::steps::pipeline::Pipeline;
+use crate::steps::rules::keeps_rules;
 
 const INTERNAL: &str = "it is the broker's own topic";
 const OLDER_NODE: &str = "a node of the cluster does not know this yet: upgrade all nodes first";
@@ -170,8 +171,8 @@ fn check_rules_topics(engine: &EngineHandle, spec: &ProcessorSpec, wrong: &mut W
                 "the processor also writes it: write the rules in another processor".to_owned()
             }
             None => format!("there is no topic {name}"),
-            Some(topic) if topic.state().config.cleanup.compact => continue,
-            Some(_) => format!("retention would delete the rules in {name}: set its cleanup.policy to compact"),
+            Some(topic) if keeps_rules(&topic) => continue,
+            Some(_) => format!("retention would delete the rules in {name}: set its cleanup.policy to compact alone"),
         };
         wrong.push((at, detail));
     }

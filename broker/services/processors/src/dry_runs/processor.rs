@@ -13,7 +13,7 @@ use levada_threads::{CpuWork, run_for};
 
 use super::history::History;
 use super::report::Report;
-use super::rules::RunRules;
+use super::rules::Documents;
 use super::types::ProcessorDryRun;
 use crate::error::ProcessorError;
 use crate::in_memory::{DRY_RUN_MOMENT, MemoryRun, RunError, RunMode, RunStep};
@@ -49,18 +49,18 @@ pub(crate) async fn dry_run_processor(
     if specs.iter().any(|spec| spec.modules().next().is_some()) {
         user.check_quota()?;
     }
-    let rules = RunRules::read(engine, who, &specs).await?;
-    let compared = match compared {
-        Some(compared) => Some(rules.put_into(compared).await?),
-        None => None,
-    };
-    let spec = &rules.changed(changed_rules).await?.put_into(spec).await?;
+    let Documents { tried, compared, warning } =
+        Documents::with_rules(engine, who, spec, compared, changed_rules).await?;
     let mut max_records = max_records.min(DRY_RUN_RECORDS_MAX);
     let mut truncated = false;
     loop {
         let histories = read_sources(engine, who, &specs, from, max_records).await.map_err(fetch_error)?;
-        let report = run_document((engine, slices), user, spec, &histories, until).await?;
-        let Some(compared) = &compared else { return check_until(until, &[&report]).map(|()| report.result) };
+        let report = run_document((engine, slices), user, &tried, &histories, until).await?;
+        let Some(compared) = &compared else {
+            check_until(until, &[&report])?;
+            let warning = join_warnings(warning.into_iter().chain(report.result.warning));
+            return Ok(ProcessorDryRun { warning, ..report.result });
+        };
         let other = run_document((engine, slices), user, compared, &histories, until).await?;
         check_until(until, &[&report, &other])?;
         if !report.result.truncated && !other.result.truncated {

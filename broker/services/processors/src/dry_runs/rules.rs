@@ -10,68 +10,84 @@ use levada_engine::{EngineHandle, FromModule};
 use levada_extension::{ModuleWork, Stateful, Transform};
 use levada_metadata::{OperatorKind, ProcessorSpec, ProcessorStep};
 use levada_model::{ModuleRef, Principal, TopicName};
-use levada_threads::{CpuWork, run_blocking, run_for};
-use serde_json::value::RawValue;
+use levada_threads::run_blocking;
 
 use crate::error::ProcessorError;
 use crate::rules_config::with_rules;
-use crate::steps::rules::{RulesEnd, RulesError, RulesReader, WithRules, check_rules_size};
+use crate::steps::rules::{RulesEnd, RulesError, RulesReader, WithRules};
 
 /// How long a run reads one rules topic.
 const READ_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// The rules of all topics that the documents of a run name, each as a JSON object.
-#[derive(Clone)]
-pub(super) struct RunRules<'a> {
-    engine: &'a EngineHandle,
-    who: &'a Principal,
-    topics: BTreeMap<TopicName, Arc<str>>,
-    /// The field of the request that an error names.
-    pointer: &'static str,
+/// The documents of a run, with the rules in their configs.
+pub(super) struct Documents {
+    pub(super) tried: ProcessorSpec,
+    pub(super) compared: Option<ProcessorSpec>,
+    /// Why there is nothing to compare with, although the request has changes of the rules.
+    pub(super) warning: Option<String>,
 }
 
-impl<'a> RunRules<'a> {
-    /// Reads today's rules. The caller has checked that `who` may read them.
-    pub(super) async fn read(
-        engine: &'a EngineHandle,
-        who: &'a Principal,
-        specs: &[&ProcessorSpec],
+/// The rules of all topics that the documents of a run name, each as a JSON object.
+struct RunRules<'a> {
+    engine: &'a EngineHandle,
+    who: &'a Principal,
+    topics: BTreeMap<TopicName, Result<Arc<str>, RulesError>>,
+}
+
+impl Documents {
+    /// Gives `compared` today's rules, and `tried` the same rules after the changes. The changes may mend rules that cannot be used
+    /// today. The caller has checked that `who` may read the rules.
+    pub(super) async fn with_rules(
+        engine: &EngineHandle,
+        who: &Principal,
+        tried: &ProcessorSpec,
+        compared: Option<&ProcessorSpec>,
+        mut changes: RulesByTopic,
     ) -> Result<Self, ProcessorError> {
-        let mut rules = Self { engine, who, topics: BTreeMap::new(), pointer: "" };
-        let mut names = Vec::from_iter(specs.iter().flat_map(|spec| spec.rules_topics()));
-        names.sort();
-        names.dedup();
+        let has_changes = !changes.is_empty();
+        let mut today = RunRules { engine, who, topics: BTreeMap::new() };
+        let mut changed = RunRules { engine, who, topics: BTreeMap::new() };
+        let mut names = tried.rules_topics();
+        names.extend(compared.into_iter().flat_map(ProcessorSpec::rules_topics));
         for name in names {
-            let end = RulesEnd::find(engine, name).await.map_err(|error| rules.error(error))?;
-            let json = RulesReader::default().read_to(engine, who, &end, READ_TIME_MAX).await;
-            let json = json.map_err(|error| rules.error(error))?;
-            rules.topics.insert(name.clone(), json);
-        }
-        Ok(rules)
-    }
-
-    /// The same rules after changes.
-    pub(super) async fn changed(&self, changes: RulesByTopic) -> Result<Self, ProcessorError> {
-        let mut changed = self.clone();
-        for (name, changes) in changes {
-            changed.pointer = "/rules";
-            let Some((topic, today)) = self.topics.iter().find(|(topic, _)| topic.as_str() == name) else {
-                let detail = format!("no module of the document has the rules_topic {name}");
-                return Err(ProcessorError::Document(vec![("/rules".to_owned(), detail)]));
+            let end = RulesEnd::find(engine, name).await.map_err(|error| error_at("", error))?;
+            let reader = RulesReader::default();
+            let json = match reader.read_to(engine, who, &end, READ_TIME_MAX).await {
+                Err(RulesError::Busy(reason)) => return Err(ProcessorError::busy(reason)),
+                json => json,
             };
-            let today = today.clone();
-            let json = run_for(self.who, CpuWork::Parse, usize::MAX, move || apply_changes(&today, &changes)).await;
-            let json = json.map_err(|reason| changed.error(RulesError::Unusable { topic: topic.clone(), reason }))?;
-            changed.topics.insert(topic.clone(), json);
+            let changed_json = match changes.remove(name.as_str()) {
+                Some(changes) => reader.with_changes(who, name, changes).await,
+                None => json.clone(),
+            };
+            today.topics.insert(name.clone(), json);
+            changed.topics.insert(name.clone(), changed_json);
         }
-        Ok(changed)
+        if let Some(name) = changes.keys().next() {
+            let detail = format!("no module of the document has the rules_topic {name}");
+            return Err(ProcessorError::Document(vec![("/rules".to_owned(), detail)]));
+        }
+        let pointer = if has_changes { "/rules" } else { "" };
+        let tried = changed.put_into(tried).await.map_err(|error| error_at(pointer, error))?;
+        let mut documents = Self { tried, compared: None, warning: None };
+        let Some(compared) = compared else { return Ok(documents) };
+        match today.put_into(compared).await {
+            Ok(compared) => documents.compared = Some(compared),
+            Err(error @ RulesError::Unusable { .. }) if has_changes => {
+                documents.warning = Some(format!("these are all rows, not differences, because today {error}"));
+            }
+            Err(error) => return Err(error_at("/compare_with", error)),
+        }
+        Ok(documents)
     }
+}
 
+impl RunRules<'_> {
     /// The document with the rules in its configs, and without rules topics.
     ///
     /// # Errors
     /// Also if a module rejects its rules.
-    pub(super) async fn put_into(&self, spec: &ProcessorSpec) -> Result<ProcessorSpec, ProcessorError> {
+    async fn put_into(&self, spec: &ProcessorSpec) -> Result<ProcessorSpec, RulesError> {
         let mut spec = spec.clone();
         let mut lists = vec![&mut spec.steps];
         lists.extend(spec.sql.inputs.iter_mut().map(|input| &mut input.steps));
@@ -101,38 +117,23 @@ impl<'a> RunRules<'a> {
         module: &ModuleRef,
         config: &str,
         topic: &TopicName,
-    ) -> Result<String, ProcessorError> {
-        let config = with_rules(config, &self.topics[topic]);
-        let version = self.engine.load_module(module).await.map_err(ProcessorError::busy)?;
+    ) -> Result<String, RulesError> {
+        let config = with_rules(config, &self.topics[topic].clone()?);
+        let version = self.engine.load_module(module).await.map_err(|error| RulesError::Busy(error.to_string()))?;
         let engine = self.engine.clone();
-        let version = run_blocking(move || engine.dry_run_version(&*version)).await.map_err(ProcessorError::busy)?;
+        let version = run_blocking(move || engine.dry_run_version(&*version)).await;
+        let version = version.map_err(|error| RulesError::Busy(error.to_string()))?;
         let user = self.engine.dry_run_user(self.who);
         let started = WithRules::<E>::start(&user, ModuleWork::Read, module, config.clone(), &version, None).await;
-        started.map_err(|error| self.error(RulesError::of_module(topic, module, error)))?;
+        started.map_err(|error| RulesError::of_module(topic, module, error))?;
         Ok(config)
-    }
-
-    fn error(&self, error: RulesError) -> ProcessorError {
-        match error {
-            RulesError::Busy(reason) => ProcessorError::busy(reason),
-            RulesError::Unusable { topic, reason } => {
-                let detail = format!("the rules in {topic} cannot be used: {reason}");
-                ProcessorError::Document(vec![(self.pointer.to_owned(), detail)])
-            }
-        }
     }
 }
 
-/// Changes the rules of one topic. Fails with the reason if they are too large then.
-fn apply_changes(rules: &str, changes: &BTreeMap<String, Option<Box<RawValue>>>) -> Result<Arc<str>, String> {
-    let today: BTreeMap<String, &RawValue> = serde_json::from_str(rules).expect("the reader has made the object");
-    let mut all: BTreeMap<_, _> = today.iter().map(|(key, value)| (key.as_str(), *value)).collect();
-    for (key, value) in changes {
-        match value {
-            Some(value) => all.insert(key.as_str(), &**value),
-            None => all.remove(key.as_str()),
-        };
+/// The error of the request. `pointer` is the field that has chosen the rules.
+fn error_at(pointer: &str, error: RulesError) -> ProcessorError {
+    match error {
+        RulesError::Busy(reason) => ProcessorError::busy(reason),
+        error @ RulesError::Unusable { .. } => ProcessorError::Document(vec![(pointer.to_owned(), error.to_string())]),
     }
-    check_rules_size(&all)?;
-    Ok(serde_json::to_string(&all).expect("the keys are texts").into())
 }

@@ -16,7 +16,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::rules_config::with_rules;
-pub(crate) use reader::{RulesEnd, RulesError, RulesReader, check_rules_size};
+pub(crate) use reader::{RulesEnd, RulesError, RulesReader, keeps_rules};
 
 /// How long a task reads rules in one turn. It continues in the next turn.
 const READ_TIME_MAX: Duration = Duration::from_secs(1);

@@ -1,11 +1,13 @@
 //! Modules with rules from a topic. The stateful module of these tests writes the rules that each record sees.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_engine::{Idempotence, ProduceRecord, ProduceRequest, TransactionOutcome};
+use levada_access::{AccessChange, Grant, Pattern, Subject};
+use levada_engine::{AlterTopic, Idempotence, ProduceRecord, ProduceRequest, TransactionOutcome};
 use levada_extension::{EmittedRecord, Part, Reaction};
 use levada_fake_host::{HostHandle, module, stateful_fn};
 use levada_harness::modules::{self, of};
@@ -13,8 +15,8 @@ use levada_harness::processors::parsed;
 use levada_harness::schemas::{OrderForm, Orders};
 use levada_harness::{Cluster, create, eventually, offsets, p, pass, produce, record, request, simulate};
 use levada_model::limits::{MODULE_RULES_BYTES_MAX, MODULE_RULES_READ_BYTES_MAX};
-use levada_model::{NodeId, Offset, TransactionalId};
-use levada_processors::{CompareWith, ProcessorDryRun, RecordSteps};
+use levada_model::{NodeId, Offset, Operation, Principal, ResourceKind, TransactionalId};
+use levada_processors::{CompareWith, ProcessorDryRun, ProcessorReset, RecordSteps};
 use levada_replication::{FEATURE_LEVEL, RELEASE_4_LEVEL};
 use serde_json::json;
 
@@ -150,6 +152,10 @@ fn rules_that_cannot_be_used_stop_the_processor_until_they_are_mended() {
         for (rule, text) in [
             (record("bad", "1"), "module f: the module rejects the config: the test asked for it"),
             (record("a", "{"), r#"rule "a": its value is not JSON"#),
+            (record("a", "1e999"), r#"rule "a": a config cannot have its value: number out of range;"#),
+            (record("a", r#""\ud800""#), r#"rule "a": a config cannot have its value"#),
+            // Too deep only as a part of the config.
+            (record("a", &("[".repeat(126) + &"]".repeat(126))), r#"rule "a": a config cannot have its value"#),
             (binary, "its key is not UTF-8"),
             (ProduceRecord { partition: Some(p(1)), ..record("twice", "2") }, "in partition 1 and in another one"),
         ] {
@@ -161,6 +167,88 @@ fn rules_that_cannot_be_used_stop_the_processor_until_they_are_mended() {
         engine.delete_topic(&me(), &name("rules")).await.expect("it is deleted");
         assert_stops_until_mended(&engine, "the topic was deleted", create_rules(&engine, 1)).await;
         assert_eq!(engine.stats().dead_letters, 0);
+    });
+}
+
+async fn set_cleanup_policy(engine: &Node, policy: &str) {
+    let config = BTreeMap::from([("cleanup.policy".to_owned(), Some(json!(policy)))]);
+    let change = AlterTopic { config, ..AlterTopic::default() };
+    engine.alter_topic(&me(), &name("rules"), change).await.expect("it is altered");
+}
+
+#[test]
+fn a_topic_whose_retention_can_delete_rules_stops_the_processor_and_is_rejected_in_a_document() {
+    const REASON: &str = "retention can delete them";
+    simulate(1, async {
+        let (engine, _) = start(1).await;
+        put(&engine, document()).await;
+        for policy in ["delete", "compact,delete"] {
+            set_cleanup_policy(&engine, policy).await;
+            let refused = engine.processors.put_processor(&me(), &called(P), document()).await;
+            assert!(format!("{refused:?}").contains("retention would delete the rules"), "{policy}: {refused:?}");
+            assert_stops_until_mended(&engine, REASON, set_cleanup_policy(&engine, "compact")).await;
+        }
+        engine.delete_topic(&me(), &name("rules")).await.expect("it is deleted");
+        create(&engine, "rules", 1, &[]).await;
+        assert_stops_until_mended(&engine, REASON, set_cleanup_policy(&engine, "compact")).await;
+    });
+}
+
+const RESET: ProcessorReset = ProcessorReset { start: StartPosition::Latest, dry_run: false };
+
+#[test]
+fn a_processor_that_is_reset_in_a_cluster_still_continues_when_its_rules_are_mended() {
+    simulate(1, async {
+        let cluster = modules::start_cluster(3).await;
+        prepare(&cluster.node(1), 1).await;
+        cluster.in_sync().await;
+        let client = cluster.node(cluster.other_than(&[cluster.leader("in", 0).await]));
+        write(&client, record("bad", "1")).await;
+        put(&client, with_step()).await;
+        pass(CHECKS).await;
+        client.processors.reset_processor(&me(), &called(P), RESET).await.expect("it is reset");
+        // Windows begin at the positions, which move as soon as the rules are mended.
+        let refused = client.processors.put_processor(&me(), &called(P), document()).await;
+        assert!(matches!(refused, Err(ProcessorError::StateConflict { .. })), "{refused:?}");
+        assert_stops_until_mended(&client, "the test asked for it", write(&client, tombstone("bad"))).await;
+    });
+}
+
+async fn grant_to_ada(engine: &Node, kind: ResourceKind, name: &str, operations: &[Operation]) {
+    let grant = Grant::new(kind, Pattern::Literal, name, operations);
+    let change = AccessChange::Grant(Subject::new("ada").expect("a name"), grant);
+    engine.change_access(&Principal::operator(), vec![change]).await.expect("it is granted");
+}
+
+#[test]
+fn a_login_without_the_rules_is_told_so_and_a_reset_does_not_prolong_its_denial() {
+    simulate(1, async {
+        let cluster = modules::start_cluster(3).await;
+        let engine = cluster.node(1);
+        prepare(&engine, 1).await;
+        cluster.in_sync().await;
+        write(&engine, record("bad", "1")).await;
+        put(&engine, with_step()).await;
+        let operator = Principal::operator();
+        let ada = Principal::named("ada");
+        let processors = &engine.processors;
+        grant_to_ada(&engine, ResourceKind::Processor, P, &[Operation::Describe]).await;
+        grant_to_ada(&engine, ResourceKind::Module, "f", &[Operation::Read]).await;
+        for topic in ["in", "out", "in.dlq"] {
+            grant_to_ada(&engine, ResourceKind::Topic, topic, &[Operation::Read, Operation::Write]).await;
+        }
+        processors.set_owner(&operator, &called(P), "operator").await.expect("it has an owner");
+        pass(CHECKS).await;
+        let state = processors.processor(&ada, &called(P)).await.expect("she sees it").state;
+        assert!(format!("{state:?}").contains("to read the rules topics and sources"), "{state:?}");
+
+        engine.produce(&operator, &name("rules"), request(vec![tombstone("bad")])).await.expect("it is stored");
+        let state = processors.set_owner(&operator, &called(P), "ada").await.expect("she owns it").state;
+        assert!(matches!(state, ProcessorState::Failed { .. }), "{state:?}");
+        processors.reset_processor(&operator, &called(P), RESET).await.expect("it is reset");
+        grant_to_ada(&engine, ResourceKind::Topic, "rules", &[Operation::Read]).await;
+        pass(CHECKS).await;
+        assert_eq!(processors.processor(&ada, &called(P)).await.expect("she sees it").state, ProcessorState::Running);
     });
 }
 
@@ -321,5 +409,26 @@ fn a_dry_run_compares_changed_rules_with_todays_and_names_those_that_cannot_be_u
             assert!(fields[0].0 == "/rules" && fields[0].1.contains(text), "{fields:?}");
         }
         assert_eq!(out(&engine, "rules", 0).await, ["1", "1"]);
+    });
+}
+
+#[test]
+fn a_dry_run_tries_the_mend_of_rules_that_cannot_be_used_today() {
+    simulate(1, async {
+        let (engine, _) = start(1).await;
+        send(&engine).await;
+        let half = format!("\"{}\"", "x".repeat(MODULE_RULES_BYTES_MAX / 2));
+        write(&engine, record("kept", &half)).await;
+        for (key, value, text) in
+            [("bad", "1", "the test asked for it"), ("a", "{", "not JSON"), ("b", &half, "are allowed")]
+        {
+            write(&engine, record(key, value)).await;
+            let run = try_rules(&engine, with_step(), json!({"rules": {key: null}})).await.expect(text);
+            assert!(run.rows.len() == 1 && run.differences.is_none(), "{run:?}");
+            assert!(run.warning.as_ref().is_some_and(|warning| warning.contains(text)), "{run:?}");
+            let refused = try_rules(&engine, with_step(), json!({"rules": {"other": 1}})).await;
+            assert!(format!("{refused:?}").contains(text), "{refused:?}");
+            write(&engine, tombstone(key)).await;
+        }
     });
 }

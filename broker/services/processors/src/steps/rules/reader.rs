@@ -12,7 +12,9 @@ use levada_model::limits::{
 use levada_model::{LeaderEpoch, ModuleRef, Offset, Principal, TopicName};
 use levada_partition::Isolation;
 use levada_threads::{CpuWork, run_for};
+use serde_json::Value;
 use serde_json::value::RawValue;
+use thiserror::Error;
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -27,12 +29,17 @@ const RULE_OVERHEAD_BYTES: usize = 48;
 /// A message quotes this much of a key.
 const QUOTED_KEY_BYTES_MAX: usize = 100;
 
+/// New values of rules, by key. None deletes a rule.
+type RuleChanges = BTreeMap<String, Option<Box<RawValue>>>;
+
 /// Why a module cannot get its rules.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Error)]
 pub(crate) enum RulesError {
     /// The rules are not the cause. A retry may succeed.
+    #[error("{0}")]
     Busy(String),
     /// A user must mend the rules. The reason may quote them.
+    #[error("the rules in {topic} cannot be used: {reason}")]
     Unusable { topic: TopicName, reason: String },
 }
 
@@ -100,6 +107,11 @@ impl RulesEnd {
                 false => RulesError::Unusable { topic: name.clone(), reason: "the topic was deleted".to_owned() },
             });
         };
+        if !keeps_rules(&topic) {
+            let reason =
+                "retention can delete them: write missing rules again, and set cleanup.policy to compact alone";
+            return Err(RulesError::Unusable { topic: name.clone(), reason: reason.to_owned() });
+        }
         let handles: Vec<_> = topic.state().partitions().cloned().collect();
         let refreshed = timeout(ANSWER_WAIT_MAX, refresh_marks(&handles)).await;
         let refreshed = refreshed.map_err(|_| RulesError::busy(name, "a partition has no leader that answers"))?;
@@ -148,7 +160,7 @@ impl RulesReader {
             Some(json) => json,
             None => {
                 run_for(who, CpuWork::Parse, rules.memory_bytes(), move || {
-                    let json = rules.to_json();
+                    let json = rules.to_json(&RuleChanges::new());
                     rules.json = Some(json.clone());
                     json
                 })
@@ -156,6 +168,18 @@ impl RulesReader {
             }
         };
         json.map_err(|reason| RulesError::Unusable { topic: topic.name().clone(), reason })
+    }
+
+    /// The rules that are read, after changes. The stored value of a changed rule need not be valid.
+    pub(crate) async fn with_changes(
+        self,
+        who: &Principal,
+        topic: &TopicName,
+        changes: RuleChanges,
+    ) -> Result<Arc<str>, RulesError> {
+        let rules = self.0.lock_owned().await;
+        let json = run_for(who, CpuWork::Parse, usize::MAX, move || rules.to_json(&changes)).await;
+        json.map_err(|reason| RulesError::Unusable { topic: topic.clone(), reason })
     }
 }
 
@@ -224,14 +248,18 @@ impl Rules {
         self.partitions.iter().map(|read| read.memory_bytes).sum()
     }
 
-    fn to_json(&self) -> Result<Arc<str>, String> {
+    fn to_json(&self, changes: &RuleChanges) -> Result<Arc<str>, String> {
         if let Some((reason, _)) = self.partitions.iter().find_map(|read| read.obstacle.as_ref()) {
             return Err(reason.clone());
         }
-        let mut all = BTreeMap::new();
+        let mut all: BTreeMap<&str, &RawValue> =
+            changes.iter().filter_map(|(key, value)| Some((key.as_str(), value.as_deref()?))).collect();
         for read in &self.partitions {
             for (key, value) in &read.values {
                 let text = str::from_utf8(key).map_err(|_| describe_rule(key, "its key is not UTF-8"))?;
+                if changes.contains_key(text) {
+                    continue;
+                }
                 let value = value.as_ref().map_err(|fault| describe_rule(key, fault))?;
                 let value: &RawValue = serde_json::from_slice(value)
                     .map_err(|error| describe_rule(key, &format!("its value is not JSON: {error}")))?;
@@ -243,6 +271,7 @@ impl Rules {
             }
         }
         check_rules_size(&all)?;
+        all.iter().try_for_each(|(key, value)| check_value(key, value))?;
         Ok(serde_json::to_string(&all).expect("the keys are texts").into())
     }
 }
@@ -269,7 +298,7 @@ impl PartitionRules {
         let mut has_changed = false;
         for record in decoded.as_ref().map_or(stored, |decoded| &decoded.section).read() {
             let record = record.ok()?;
-            // A compacted topic has no record without a key.
+            // Only a record from before the topic was compacted can lack a key.
             let key = record.key.unwrap_or_default();
             let value = match faults.binary_search_by_key(&record.offset, |(offset, _)| *offset) {
                 Ok(found) if record.value.is_some() => Some(Err(faults[found].1.to_string().into())),
@@ -293,11 +322,17 @@ impl PartitionRules {
     }
 }
 
+/// Whether the latest value of each key stays in a topic, however old it is.
+pub(crate) fn keeps_rules(topic: &Topic) -> bool {
+    let cleanup = topic.state().config.cleanup;
+    cleanup.compact && !cleanup.delete
+}
+
 /// Checks the limit for the keys and values of all rules.
 ///
 /// # Errors
 /// The reason why they are too large.
-pub(crate) fn check_rules_size(rules: &BTreeMap<&str, &RawValue>) -> Result<(), String> {
+fn check_rules_size(rules: &BTreeMap<&str, &RawValue>) -> Result<(), String> {
     let bytes: usize = rules.iter().map(|(key, value)| key.len() + value.get().len()).sum();
     if bytes <= MODULE_RULES_BYTES_MAX {
         return Ok(());
@@ -306,6 +341,15 @@ pub(crate) fn check_rules_size(rules: &BTreeMap<&str, &RawValue>) -> Result<(), 
         "their keys and values have {bytes} bytes, and at most {MODULE_RULES_BYTES_MAX} are allowed: delete rules, or join a \
          large table in SQL before the module"
     ))
+}
+
+/// Checks that a config can have this value. The syntax of JSON allows more: `1e999`, half of a surrogate pair, and any depth.
+fn check_value(key: &str, value: &RawValue) -> Result<(), String> {
+    // In the config, a rule is two levels deep.
+    let Err(error) = serde_json::from_str::<Value>(&format!("[[{value}]]")) else { return Ok(()) };
+    let position = format!(" at line {} column {}", error.line(), error.column());
+    let cause = error.to_string().replace(&position, "");
+    Err(describe_rule(key.as_bytes(), &format!("a config cannot have its value: {cause}")))
 }
 
 /// Waits until all transactions before the high watermark have ended, and returns the end of the decided records. An acknowledged

@@ -44,9 +44,8 @@ impl Task {
             Ok(()) => self.report_rules(None),
             // A batch that needs the rules reports this wait.
             Err(RulesError::Busy(_)) => (),
-            Err(error @ RulesError::Unusable { topic, reason }) => {
-                let end = "the processor continues when they are mended";
-                self.report_rules(Some(&format!("the rules in {topic} cannot be used: {reason}; {end}")));
+            Err(error @ RulesError::Unusable { .. }) => {
+                self.report_rules(Some(&format!("{error}; the processor continues when they are mended")));
                 return Err(Halt::Backoff(error.clone().into_wait_reason()));
             }
         }
