@@ -234,7 +234,7 @@ fn a_login_without_the_rules_is_told_so_and_a_reset_does_not_prolong_its_denial(
         let processors = &engine.processors;
         grant_to_ada(&engine, ResourceKind::Processor, P, &[Operation::Describe]).await;
         grant_to_ada(&engine, ResourceKind::Module, "f", &[Operation::Read]).await;
-        for topic in ["in", "out", "in.dlq"] {
+        for topic in ["in", "out", "in.dead-letter"] {
             grant_to_ada(&engine, ResourceKind::Topic, topic, &[Operation::Read, Operation::Write]).await;
         }
         processors.set_owner(&operator, &called(P), "operator").await.expect("it has an owner");
