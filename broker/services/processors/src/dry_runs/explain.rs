@@ -4,14 +4,14 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use levada_api::ExplainedRecord;
+use levada_api::{ExplainedRecord, RulesByTopic};
 use levada_engine::EngineHandle;
 use levada_extension::{ModuleCallError, ModuleWork};
 use levada_model::{ModuleDigest, ModuleName, Offset, Principal, ProcessorName, Timestamp, limits};
 use levada_streams::{Calls, ProcessError, Recomputation, StateQuery};
 
 use super::history::History;
-use super::rules::RunRules;
+use super::rules::Documents;
 use super::slots::DryRunSlots;
 use super::types::Explanation;
 use crate::error::ProcessorError;
@@ -50,7 +50,7 @@ pub(crate) async fn explain_window(
     if image.spec.modules().next().is_some() {
         user.check_quota()?;
     }
-    let spec = RunRules::read(engine, who, &[&*image.spec]).await?.put_into(&image.spec).await?;
+    let spec = Documents::with_rules(engine, who, &image.spec, None, RulesByTopic::new()).await?.tried;
     let from = window_start;
     let to = window_start;
     let limit = limits::EXPLAINED_RECORDS_MAX;
