@@ -210,11 +210,9 @@ impl Joiner<'_> {
             Some(JoinShape::ForeignKey { .. }) => self.pair_with_referrers(slot, partners.clone(), probe),
             _ => self.pair_with_records(slot, partners.clone(), probe),
         };
-        self.progress.fan_out = rest.map(|from| FanOut {
-            group: String::from(&*self.store.group(slot).key),
-            from,
-            before: partners.end,
-            time: probe.time,
+        self.progress.fan_out = rest.map(|from| {
+            let group = String::from(&*self.store.group(slot).key);
+            Box::new(FanOut { group, from, before: partners.end, time: probe.time })
         });
         rest.is_some()
     }

@@ -63,7 +63,7 @@ impl Planner<'_> {
             levada_model::give_way();
             if let Some(merge) = self.progress.merge.take() {
                 self.steps += 1;
-                self.continue_merge(merge)?;
+                self.continue_merge(*merge)?;
                 continue;
             }
             if self.progress.has_backlog() && self.close_next_window() {

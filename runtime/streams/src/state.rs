@@ -37,9 +37,9 @@ pub(crate) struct Progress {
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) emitted_sequence: i64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) fan_out: Option<FanOut>,
+    pub(crate) fan_out: Option<Box<FanOut>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) merge: Option<SessionMerge>,
+    pub(crate) merge: Option<Box<SessionMerge>>,
     /// A bounded operator has no change log.
     #[serde(skip)]
     pub(crate) phase: Phase,

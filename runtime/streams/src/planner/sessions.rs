@@ -37,7 +37,7 @@ impl Planner<'_> {
             let mut merged = Part { origin, planned, is_window: !in_steps, ..Part::empty(bounds) };
             if in_steps {
                 let group = String::from(&*group.key);
-                self.progress.merge = Some(SessionMerge { group, sessions, bounds, next_key: Bytes::new() });
+                self.progress.merge = Some(Box::new(SessionMerge { group, sessions, bounds, next_key: Bytes::new() }));
             } else {
                 merged.entries = joined.iter().find_map(|session| session.entries);
                 self.remove_sessions(slot, &sessions);
@@ -63,7 +63,7 @@ impl Planner<'_> {
             merged.accumulator = Some(after[..].into());
             if let Some(next_key) = next_key {
                 self.store.insert(slot, merged);
-                self.progress.merge = Some(SessionMerge { next_key, ..merge });
+                self.progress.merge = Some(Box::new(SessionMerge { next_key, ..merge }));
                 return Ok(());
             }
         }
