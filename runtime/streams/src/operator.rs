@@ -291,10 +291,13 @@ impl Operator {
 
     fn run_keyed(&mut self, calls: Calls<'_>, mut records: &[KeyedRecord<'_>]) -> Result<Outcome, ProcessError> {
         self.begin_run();
+        let has_run = self.progress.state_version.is_some();
         self.progress.state_version.get_or_insert(calls.aggregator.state_version());
         let module = calls.aggregator.as_stateful().expect("the document has a stateful module");
         let mut outcome = Outcome::default();
         if matches!(self.kind, OperatorOptions::Stateful { is_sorted: true, .. }) {
+            let latest = if has_run { self.progress.stream_time.max(self.progress.held_time) } else { None };
+            self.progress.sorted_from.get_or_insert(latest.map_or(0, |time| time + 1));
             if !self.has_backlog() {
                 let Self { options, store, progress, .. } = self;
                 let arrivals = Arrivals { options: *options, calls, names: &module.names, store, progress };

@@ -178,14 +178,14 @@ impl OperatorPlan {
         let mut counts = Counts { skipped: outcome.skipped, ..Counts::default() };
         counts.dropped_late = outcome.late.iter().map(|late| late.windows.len() as u64).sum();
         counts.unsorted = outcome.late.iter().filter(|late| late.windows.is_empty()).count() as u64;
-        // One unsorted record can change all later results of its key.
-        let rule = if counts.unsorted > 0 { WarningRule::Recent } else { WarningRule::Many };
-        counts.findings.count(self.properties.wording.late, rule, outcome.late.len() as u64, || {
-            let output = &outputs[outcome.late[0].index];
-            let stream_time = outcome.late[0].stream_time;
-            let span = span_text(stream_time.0.abs_diff(output.timestamp.0));
-            (locate(output), format!("its time is {span} before the stream time"))
-        });
+        for late in &outcome.late {
+            let output = &outputs[late.index];
+            let behind_ms = late.stream_time.0.saturating_sub(output.timestamp.0);
+            let (cause, rule) = self.late_cause(behind_ms);
+            counts.findings.count(cause, rule, 1, || {
+                (locate(output), format!("its time is {} before the stream time", span_text(behind_ms.unsigned_abs())))
+            });
+        }
         let with_skipped = if outcome.skipped > 0 { outputs } else { &[] };
         for (output, record) in with_skipped.iter().zip(self.keyed(with_skipped, i64::MAX)) {
             let Some((cause, detail)) = self.options.skip_cause(&record).map(describe_skip) else { continue };
@@ -198,6 +198,17 @@ impl OperatorPlan {
     /// The join, if a stream looks up a table in it.
     pub(crate) fn stream_table(&self) -> Option<&ProcessorJoin> {
         self.stream_table.as_deref()
+    }
+
+    /// The finding for a late record that is so far behind stream time. One unsorted record can change all later results of its key.
+    fn late_cause(&self, behind_ms: i64) -> (&'static str, WarningRule) {
+        match self.options {
+            OperatorOptions::Stateful { grace_ms, .. } if behind_ms <= grace_ms => {
+                ("from before the change of sorted or grace_ms, which the module got unsorted", WarningRule::Recent)
+            }
+            OperatorOptions::Stateful { .. } => (self.properties.wording.late, WarningRule::Recent),
+            _ => (self.properties.wording.late, WarningRule::Many),
+        }
     }
 
     fn count_not_numbers(&self, outputs: &[Output], locate: Locate<'_>, counts: &mut Counts) {

@@ -79,13 +79,16 @@ impl Arrivals<'_> {
         let sequence = self.progress.next_sequence() % (1 << SEQUENCE_BITS);
         let start = Bounds::FIRST_WAITING_START + sequence;
         let end = TIMER_BASE + time.0;
-        if end >= self.progress.open_from {
+        let is_late = end < self.progress.open_from;
+        if is_late || Some(time.0) < self.progress.sorted_from {
+            let stream_time = Timestamp(self.progress.stream_time.unwrap_or(0));
+            outcome.late.push(LateRecord { index: outcome.used, windows: Vec::new(), stream_time });
+        }
+        if !is_late {
             let source = self.names.index_of(place.topic) as u64;
             let rank = (source * u64::from(PARTITIONS_MAX) + u64::from(place.partition.0)).cast_signed();
             return Bounds { start: start + (rank << SEQUENCE_BITS), end };
         }
-        let stream_time = Timestamp(self.progress.stream_time.unwrap_or(0));
-        outcome.late.push(LateRecord { index: outcome.used, windows: Vec::new(), stream_time });
         let bounds = Bounds { start: start + (LATE_RANK << SEQUENCE_BITS), end: self.progress.open_from - 1 };
         self.progress.close_from(bounds.min(self.progress.closing_bounds().start));
         bounds

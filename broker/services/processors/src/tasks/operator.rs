@@ -107,6 +107,12 @@ impl Work for OperatorTask {
         task.begin_at(0, committed).await?;
         let mut state = self.state().await;
         state.operator.reconfigure(self.operator_plan.options);
+        // A shorter grace makes timers and waiting records due without a new record.
+        if self.operator_plan.properties.input == OperatorInput::Event
+            && let Some(time) = state.operator.stream_time()
+        {
+            state.operator.advance_to(time);
+        }
         state.waits_for_time = self.operator_plan.waits_for_time();
         state.note.set_position(task.sources[0].position);
         // Below feature level 14 they are only in the change log, and a new input has a new position.

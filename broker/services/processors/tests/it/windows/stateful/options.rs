@@ -87,6 +87,29 @@ fn a_running_processor_can_become_sorted_but_needs_a_reset_to_stop_sorting() {
     });
 }
 
+#[test]
+fn a_shorter_grace_applies_at_once_and_sorting_or_a_longer_grace_counts_the_records_that_they_cannot_sort() {
+    simulate(1, async {
+        let broker = start(1).await;
+        put(&broker, running(StatefulSpec { grace_ms: 1_000, ..scripted() })).await;
+        feed(&broker, vec![echo(1_500)]).await;
+        put(&broker, running(sorted(1_000, scripted()))).await;
+        feed(&broker, vec![echo(1_200), echo(1_600), echo(1_550)]).await;
+        assert_eq!(texts(&broker, "out").await, "1500");
+        assert_eq!(broker.total(|task| task.unsorted).await, 1);
+
+        put(&broker, running(sorted(0, scripted()))).await;
+        pass(SETTLE_TIME).await;
+        assert_eq!(texts(&broker, "out").await, "1500 1200 1550");
+
+        put(&broker, running(sorted(1_000, scripted()))).await;
+        feed(&broker, vec![echo(1_540)]).await;
+        assert_eq!(broker.total(|task| task.unsorted).await, 2);
+        let warning = info(&broker).await.warning.expect("a warning");
+        assert!(warning.contains("from before the change") && !warning.contains("raise grace_ms"), "{warning}");
+    });
+}
+
 /// The key and the time of an event, and the partition and the offset of its record.
 type PlaceLine = (String, i64, Option<(u32, u64)>);
 
