@@ -37,9 +37,12 @@ pub(crate) struct Progress {
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) emitted_sequence: i64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) fan_out: Option<FanOut>,
+    pub(crate) fan_out: Option<Box<FanOut>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) merge: Option<SessionMerge>,
+    pub(crate) merge: Option<Box<SessionMerge>>,
+    /// For a sorted stateful module: records before this time may be earlier than one that it has got without sorting.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) sorted_from: Option<i64>,
     /// A bounded operator has no change log.
     #[serde(skip)]
     pub(crate) phase: Phase,

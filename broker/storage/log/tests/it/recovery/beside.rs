@@ -95,7 +95,7 @@ fn a_random_trace_with_syncs_beside_it_survives_a_power_cut_anywhere() {
                 8..=9 => vec![EndSync],
                 10 => vec![Write, BeginSettling],
                 11 => vec![Expire],
-                12 => vec![AllowUnsyncedRolls(draw(&mut state) % 4 > 0)],
+                12 => vec![AllowUnsyncedRolls(!draw(&mut state).is_multiple_of(4))],
                 _ => Vec::new(),
             });
         }
@@ -107,9 +107,9 @@ fn a_random_trace_with_syncs_beside_it_survives_a_power_cut_anywhere() {
 fn a_roll_without_the_mark_and_a_sync_that_counts_for_later_writes_are_found() {
     let unmarked = PlantedFaults { roll_unmarked: true, ..PlantedFaults::default() };
     let covering = PlantedFaults { sync_covers_later: true, ..PlantedFaults::default() };
-    for faults in [unmarked, covering] {
+    for (faults, words) in [(unmarked, "a power cut damages nothing"), (covering, "was acknowledged")] {
         let found = every_cut(&trace(), Plant { faults, ..Plant::default() }, 512, 5).expect_err("it goes unnoticed");
-        assert!(found.contains("a power cut damages nothing") || found.contains("gaps after"), "{faults:?}: {found}");
+        assert!(found.contains(words), "{found}");
     }
 }
 
@@ -183,6 +183,28 @@ fn a_recovered_segment_is_no_older_for_retention_than_its_last_append() {
         levada_log::PartitionLog::open(storage, "/p".as_ref(), crate::IDENTITY, options(), Timestamp(500), false);
     let (extents, _) = opened.expect("opens").0.reader().extents(Offset(0), Timestamp(900)).expect("reads");
     assert_eq!(extents[0].newest, Timestamp(500));
+}
+
+#[test]
+fn a_roll_is_still_unsettled_after_a_kill_so_its_producers_outlive_its_segment() {
+    for is_synced in [false, true] {
+        let mut trace = [&[AllowUnsyncedRolls(true)][..], &large(1), &large(2), &large(3)].concat();
+        if is_synced {
+            trace.push(Sync);
+        }
+        let (disk, first) = run(&trace);
+        // The second recovery must find the rolls too.
+        let disk = disk.restart();
+        open(&disk, options(), false, PlantedFaults::default()).expect("opens");
+        let disk = disk.restart();
+        let mut runner = Runner::new(open(&disk, options(), false, PlantedFaults::default()).expect("opens").0);
+        runner.model = first.model;
+        runner.run(&[Retain { bytes: Some(0) }, Expire]);
+        assert_eq!(runner.log.marks().log_start, Offset(0));
+        runner.run(&[Truncate { before: 8 }]);
+        assert_eq!(segments(&disk), 1);
+        after_power_cut(&disk.restart(), &runner.model, PlantedFaults::default()).expect("all producers are known");
+    }
 }
 
 #[test]
