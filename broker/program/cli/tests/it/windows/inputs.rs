@@ -90,8 +90,10 @@ async fn the_changes_of_a_table_give_its_rows_and_its_deletes() {
         if op == "tombstone" { NewRecord { value: NewValue::Tombstone, ..record } } else { record }
     });
     broker.store("shop.customers", &changes).await;
-    let manual =
-        include_str!("../../../../../docs/use/streams.md").split("## Changes of a database").nth(1).expect("a section");
+    let manual = include_str!("../../../../../docs/reference/streams.md")
+        .split("## Changes of a database")
+        .nth(1)
+        .expect("a section");
     let document = manual.split("```").nth(1).and_then(|block| block.strip_prefix("json")).expect("a document");
     broker.processor("p", &serde_json::from_str(document).expect("JSON")).await;
     assert_eq!(broker.wait_for_no_lag("p").await.warning, None);
