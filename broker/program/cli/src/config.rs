@@ -203,12 +203,12 @@ pub(crate) struct ServeFlags {
     #[serde(skip_serializing_if = "Option::is_none")]
     compaction_memory_bytes: Option<usize>,
     /// Most memory for the state of all processors, in bytes. Near it, the state moves to disk. [default: a quarter of the
-    /// machine's memory]
+    /// node's memory]
     #[arg(long, env = "LEVADA_STREAMS_MEMORY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     streams_memory_bytes: Option<usize>,
     /// Most memory for running SQL queries and the key indexes of look-ups, in bytes. One query gets a quarter of it. [default: an
-    /// eighth of the machine's memory]
+    /// eighth of the node's memory]
     #[arg(long, env = "LEVADA_SQL_MEMORY_BYTES", value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
     sql_memory_bytes: Option<usize>,

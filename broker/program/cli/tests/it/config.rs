@@ -153,8 +153,8 @@ fn the_help_has_the_right_defaults() {
             Value::Boolean(value) if name == "modules" || name == "auto-rebalance" => value.to_string(),
             Value::Boolean(_) => "true on loopback, else false".to_owned(),
             Value::Integer(_) if name == "max-connections" => "as many as memory and open files allow".to_owned(),
-            Value::Integer(_) if name == "streams-memory-bytes" => "a quarter of the machine's memory".to_owned(),
-            Value::Integer(_) if name == "sql-memory-bytes" => "an eighth of the machine's memory".to_owned(),
+            Value::Integer(_) if name == "streams-memory-bytes" => "a quarter of the node's memory".to_owned(),
+            Value::Integer(_) if name == "sql-memory-bytes" => "an eighth of the node's memory".to_owned(),
             Value::String(text) => text,
             other => other.to_string(),
         };

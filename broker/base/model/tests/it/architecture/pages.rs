@@ -129,7 +129,6 @@ fn the_readme_is_short() {
 }
 
 #[test]
-#[ignore = "the guides are still too long"]
 fn the_guides_are_short() {
     let folders = GUIDE_FOLDERS.map(|folder| root().join(folder));
     let mut guides = pages();
