@@ -300,6 +300,10 @@ impl LogReader {
         let mut walk = segment.walk(&self.state, boundary, 0)?;
         let has_more = self.gather_from(segment, &mut walk, gathering)?;
         segment.note_checked(&self.state, &walk);
+        #[cfg(target_os = "linux")]
+        if gathering.is_large_and_unfinished() {
+            walk.read_ahead();
+        }
         Ok(has_more)
     }
 

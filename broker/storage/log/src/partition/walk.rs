@@ -130,6 +130,24 @@ impl Walk {
         self.plain_from..self.at.position
     }
 
+    /// Asks Linux to load the next bytes into the page cache, and does not wait for them. The read that takes them checks them.
+    #[cfg(target_os = "linux")]
+    pub(super) fn read_ahead(&self) {
+        use std::num::NonZeroU64;
+
+        use rustix::fs::{Advice, fadvise};
+
+        const AHEAD_BYTES: u64 = 2 << 20;
+        /// Linux shortens an advice that is larger than one request to the device.
+        const ADVICE_BYTES: usize = 512 << 10;
+        let Some(file) = self.file.descriptor() else { return };
+        let end = self.limit.min(self.at.position + AHEAD_BYTES);
+        for position in (self.at.position..end).step_by(ADVICE_BYTES) {
+            // The next read works without the advice, and reports a failure of the disk itself.
+            let _ = fadvise(file, position, NonZeroU64::new(ADVICE_BYTES as u64), Advice::WillNeed);
+        }
+    }
+
     pub(super) fn into_file(self) -> Arc<dyn File> {
         self.file
     }

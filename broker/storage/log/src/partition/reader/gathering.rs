@@ -23,6 +23,13 @@ impl Gathering {
         self.chunk.next_offset >= self.end
     }
 
+    /// Whether the reader takes large pieces and has not reached its bound, so that it will probably continue.
+    #[cfg(target_os = "linux")]
+    pub(super) fn is_large_and_unfinished(&self) -> bool {
+        const LARGE_BYTES: usize = 256 << 10;
+        self.bytes >= LARGE_BYTES && !self.is_complete()
+    }
+
     pub(super) fn bytes_left(&self) -> usize {
         self.max_bytes.saturating_sub(self.bytes)
     }
