@@ -8,6 +8,7 @@ mod tally;
 use std::collections::{BTreeMap, HashMap};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use levada_access::{AccessImage, Credential, JwtVerifier, SecretKind, Token};
@@ -15,12 +16,15 @@ use levada_membership::Metadata;
 use levada_model::{Clock, CredentialId, Denied, Operation, Principal, Resource, Timestamp};
 use levada_threads::{WatchedValue, boxed};
 use parking_lot::Mutex;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 pub use login::Presented;
 pub use meter::{CountedConnection, Meter};
 pub use recent::RecentLogin;
 pub use tally::{Tally, TallyKind};
+
+/// A smaller jump of the clock repeats no checks. A stream that gets no records then ends this much after its login.
+const CLOCK_JUMP_MS_MIN: i64 = 100;
 
 /// When clients have to log in. Once a principal is stored, they always have to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -60,6 +64,9 @@ pub struct Access {
     followed: Mutex<Arc<AccessImage>>,
     /// Counts the notifications.
     version: WatchedValue<u64>,
+    started_at: Instant,
+    /// The lowest [lead of the clock](Self::clock_lead_ms) with which a waiting check may have set its timer.
+    lowest_lead_ms: AtomicI64,
     login_codes: Mutex<BTreeMap<CredentialId, Arc<Credential>>>,
     usage: Mutex<HashMap<Box<str>, Arc<meter::Usage>>>,
     /// What the audit topic does not have yet, besides the entries of commands.
@@ -100,6 +107,8 @@ impl Access {
             metadata,
             clock,
             version: WatchedValue::default(),
+            started_at: Instant::now(),
+            lowest_lead_ms: AtomicI64::new(i64::MAX),
             login_codes: Mutex::default(),
             usage: Mutex::default(),
             tally: Tally::default(),
@@ -201,6 +210,7 @@ impl Access {
     /// The time until the login of a principal ends by itself.
     pub fn time_left(&self, who: &Principal) -> Option<Duration> {
         let end = who.read_login(|login| self.metadata.image().access.expiry(login))?;
+        self.lowest_lead_ms.fetch_min(self.clock_lead_ms(), Ordering::SeqCst);
         Some(Duration::from_millis(u64::try_from(end.0.saturating_sub(self.now().0)).unwrap_or(0)))
     }
 
@@ -213,10 +223,19 @@ impl Access {
         }
     }
 
-    /// Forgets the balances of idle principals. Also repeats the waiting checks, whose timers miss a jump of the clock.
+    /// Forgets the balances of idle principals. Also repeats the waiting checks after a jump of the clock, which their timers miss.
     pub fn maintain(&self) {
         self.forget_idle_usage();
-        self.notify();
+        // The checks of 100,000 viewers delay all deliveries for half a second.
+        if self.clock_lead_ms().saturating_sub(self.lowest_lead_ms.load(Ordering::SeqCst)) >= CLOCK_JUMP_MS_MIN {
+            self.lowest_lead_ms.store(i64::MAX, Ordering::SeqCst);
+            self.notify();
+        }
+    }
+
+    /// How far the time of day is ahead of the time of timers. Only a change of this number has a meaning.
+    fn clock_lead_ms(&self) -> i64 {
+        self.now().0.saturating_sub(i64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(i64::MAX))
     }
 
     fn notify(&self) {

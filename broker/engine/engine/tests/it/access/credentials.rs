@@ -1,10 +1,13 @@
 //! Tokens, sessions, login codes and tickets on one node.
 
+use std::sync::atomic::AtomicUsize;
+
 use levada_access::{Credential, Verifier};
 use levada_engine::{AccessOptions, LoginMode, OpenError, RecentLogin, new_operator_token};
 use levada_harness::{simulate, ticket_scope};
 use levada_model::CredentialId;
 use levada_model::limits::{LOGIN_CODE_LIFETIME_MS, SESSION_LIFETIME_MS, TOKENS_MAX};
+use tokio::time::timeout;
 
 use super::*;
 
@@ -30,6 +33,31 @@ fn the_first_token_turns_the_login_on_and_works_until_it_expires() {
         bench.clock.advance(1);
         assert_denied(send(&node, &who, "t", "v").await, "has expired");
         assert_eq!(log_in(&node, &secret), Err(LoginError::Expired));
+    });
+}
+
+#[test]
+fn the_maintenance_repeats_a_waiting_check_only_after_a_jump_of_the_clock() {
+    const MOMENT: Duration = Duration::from_secs(1);
+    simulate(1, async {
+        let (node, bench) = open(&[]).await;
+        let (_, secret) = token(&node, "a", Some(3_600_000)).await;
+        let who = log_in(&node, &secret).expect("a login");
+        pass(MOMENT).await;
+        let checks = AtomicUsize::new(0);
+        let check = &|| {
+            checks.fetch_add(1, Ordering::SeqCst);
+            node.check_login(&who)
+        };
+        let mut denial = node.until_denied(&who, check);
+        for _ in 0..3 {
+            timeout(MOMENT, &mut denial).await.expect_err("the login is valid");
+            node.run_maintenance().await;
+        }
+        assert_eq!(checks.load(Ordering::SeqCst), 1);
+        bench.clock.advance(3_600_000);
+        node.run_maintenance().await;
+        timeout(MOMENT, denial).await.expect("the login has ended");
     });
 }
 
