@@ -136,6 +136,8 @@ impl EventStream {
         if self.has_unwritten() {
             return Ok(self.reader.permissions.check()?);
         }
+        // A stream that waits keeps no room for parts.
+        self.parts = VecDeque::new();
         loop {
             self.follow_reader();
             match self.read_chunk().await {
