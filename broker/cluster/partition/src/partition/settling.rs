@@ -14,7 +14,7 @@ use super::owner::PanicGuard;
 use crate::Partition;
 use crate::log_threads::Job;
 
-/// After so many unsynced bytes the disk begins to write them.
+/// After so many unsynced bytes of a `page-cache` topic the disk begins to write them.
 const WRITE_BACK_BYTES: u64 = 2 << 20;
 /// The rate to which a writer is slowed half-way between the first pause and the limit of unsynced bytes.
 const SLOWED_BYTES_PER_SECOND: u32 = 256 << 20;
@@ -26,7 +26,9 @@ pub(super) type HeldLog<'a> = MutexGuard<'a, Option<PartitionLog>>;
 impl Partition {
     /// Gives log threads the write-back and the settlement that are due after a write.
     pub(super) fn schedule_settling(self: &Arc<Self>, log: &mut PartitionLog) {
-        if log.write_back_bytes() >= WRITE_BACK_BYTES
+        // In other topics it would delay the syncs of the journal.
+        if self.page_cache.load(Ordering::Acquire)
+            && log.write_back_bytes() >= WRITE_BACK_BYTES
             && let Some(write_back) = log.take_write_back()
         {
             self.schedule(Job::WriteBack(write_back));
