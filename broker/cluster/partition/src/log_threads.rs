@@ -39,8 +39,6 @@ const ROUND_WAIT_MAX: Duration = Duration::from_millis(5);
 pub(crate) enum Job {
     /// Stores the appends in its queue.
     Append,
-    /// Writes the appends in its queue while their owner syncs.
-    WriteDuringSync,
     /// Lets the disk begin to write unsynced bytes.
     WriteBack(WriteBack),
     /// Settles its rolls, and moves its recovery point.
@@ -191,7 +189,7 @@ impl RunQueue {
             Job::Append => self.linger.max(partition.take_pause()),
             // The leader has lingered already, and no more batches come until these are stored.
             Job::StoreReply(_) => partition.take_pause(),
-            Job::WriteDuringSync | Job::WriteBack(_) | Job::Settle => Duration::ZERO,
+            Job::WriteBack(_) | Job::Settle => Duration::ZERO,
         };
         let is_for_round = partition.is_for_round(&job);
         self.push_as(partition, job, linger, is_for_round)
@@ -265,7 +263,6 @@ impl RunQueue {
         let has_more = panic::catch_unwind(AssertUnwindSafe(|| {
             match job {
                 Job::Append => return partition.store_group(),
-                Job::WriteDuringSync => partition.write_during_sync(),
                 Job::WriteBack(write_back) => write_back.start(),
                 Job::Settle => partition.settle(),
                 Job::StoreReply(received) => partition.store_received(*received),

@@ -10,7 +10,6 @@ mod following;
 mod leading;
 mod mapped;
 mod misplaced;
-mod overlap;
 mod owner;
 mod queue;
 mod reading;
@@ -67,7 +66,7 @@ pub struct Partition {
     start_at: Offset,
     path: PathBuf,
     directory: Arc<LogDirectory>,
-    /// None if it is closed, or if its directory has another partition's log. All but appends and syncs use `lock_log`.
+    /// None if it is closed, or if its directory has another partition's log.
     log: Mutex<Option<PartitionLog>>,
     misplaced: Option<MisplacedLog>,
     reader: LogReader,
@@ -252,7 +251,7 @@ impl Partition {
     pub fn close_files(&self) -> bool {
         let Some(mut log) = self.log.try_lock() else { return false };
         let Some(log) = &mut *log else { return true };
-        if log.is_settling() || self.queue.lock().has_written() {
+        if log.is_settling() {
             return false;
         }
         // If a write fails after its file was closed, the error may never be reported.
@@ -298,7 +297,7 @@ impl Partition {
         let page_cache = config.durability == Durability::PageCache;
         self.append_time.store(config.timestamp_type == TimestampType::LogAppendTime, Ordering::Release);
         {
-            let mut log = self.lock_log();
+            let mut log = self.log.lock();
             self.page_cache.store(page_cache, Ordering::Release);
             self.tier.reconfigure(config);
             self.keyed_only.store(config.cleanup.compact, Ordering::Release);
@@ -350,7 +349,7 @@ impl Partition {
     /// Recovers the log if its last write found no space. Meanwhile the directory must reject writes. Returns false if a
     /// compaction has to end first. Blocks.
     pub fn reopen(&self) -> Result<bool, OpenError> {
-        let mut held = self.lock_log();
+        let mut held = self.log.lock();
         let Some(log) = held.as_mut().filter(|log| log.is_out_of_space()) else { return Ok(true) };
         if self.is_compacting() {
             return Ok(false);
@@ -377,7 +376,7 @@ impl Partition {
         &self,
         work: impl FnOnce(&mut PartitionLog) -> Result<T, Arc<StorageError>>,
     ) -> Result<Option<T>, Arc<StorageError>> {
-        let mut held = self.lock_log();
+        let mut held = self.log.lock();
         let Some(log) = &mut *held else { return Ok(None) };
         log.raise_high_watermark(self.high_watermark());
         let done = work(log);
@@ -395,27 +394,27 @@ impl Partition {
 
     /// The producers that the log remembers, by id. Blocks.
     pub fn producer_states(&self) -> Vec<ProducerState> {
-        self.lock_log().as_ref().map(|log| log.producer_states()).unwrap_or_default()
+        self.log.lock().as_ref().map(|log| log.producer_states()).unwrap_or_default()
     }
 
     /// Sets whether records need a key. Returns the end of the log at that moment: records below it were stored before.
     /// Blocks.
     pub fn require_keys(&self, required: bool) -> Offset {
-        let log = self.lock_log();
+        let log = self.log.lock();
         self.keyed_only.store(required, Ordering::Release);
         log.as_ref().map_or(self.log_start(), |log| log.marks().log_end)
     }
 
     /// Closes the log after [`stop_appends`](Self::stop_appends), so that the next start need not check it. Blocks.
     pub fn close(&self) -> Result<(), Arc<StorageError>> {
-        let Some(mut log) = self.lock_log().take() else { return Ok(()) };
+        let Some(mut log) = self.log.lock().take() else { return Ok(()) };
         log.raise_high_watermark(self.high_watermark());
         log.close()
     }
 
     /// Drops the log as it is, because its directory is deleted next. Blocks.
     pub fn abandon(&self) {
-        let log = self.lock_log().take();
+        let log = self.log.lock().take();
         if let Some(Err(error)) = log.map(|mut log| log.leave_journal()) {
             // Also on a full disk: no new log in this directory may be written before a replay has dropped the entries.
             self.directory.fence_as(&error, false);

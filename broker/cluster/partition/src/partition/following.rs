@@ -114,7 +114,7 @@ impl Partition {
     /// Stores a reply on a log thread.
     pub(crate) fn store_received(self: &Arc<Self>, received: ReceivedReply) {
         let _guard = PanicGuard(self);
-        if let Some(log) = &mut *self.lock_log()
+        if let Some(log) = &mut *self.log.lock()
             && let Some(written) = self.write_reply(log, received)
         {
             self.complete_reply(log, written);
@@ -217,7 +217,7 @@ impl Partition {
     fn complete_copies(self: &Arc<Self>, log: &mut PartitionLog, copied: Copied) -> Result<(), CopyError> {
         let Copied { leader, size_bytes, staged, is_recent, mismatch } = copied;
         if let Some(last) = staged.batches.last().map(|batch| *batch.header()) {
-            self.sync_as_promised(log, last.next_offset(), staged.has_end)?;
+            self.sync_as_promised(log, staged.has_end)?;
             self.slow_down(log, size_bytes);
             // Old batches would displace what readers need. Readers get no batches without records, and the tail cache has no gaps.
             if is_recent && staged.batches.iter().all(|batch| batch.header().record_count > 0) {

@@ -150,7 +150,7 @@ impl Partition {
     }
 
     fn encode_snapshot(&self) -> Option<Bytes> {
-        let mut log = self.lock_log();
+        let mut log = self.log.lock();
         let log = log.as_mut()?;
         log.raise_high_watermark(self.high_watermark());
         Some(log.snapshot_at(self.copy_start()).inspect_err(|error| self.log_failed_read(error)).ok()?.encode().into())

@@ -5,8 +5,8 @@
 //!
 //! In `page-cache` topics the producer that finds the queue idle stores the waiting appends on its own thread, for a few groups
 //! at most and never if that may need a sync. Everywhere else a log thread of the directory does it. While one group is
-//! written, the next one forms. Not here: writes during a sync (`overlap`), how small groups of several partitions share a sync
-//! (`round`), and the syncs that no append waits for (`settling`).
+//! written, the next one forms. Not here: how small groups of several partitions share a sync (`round`), and the syncs
+//! that no append waits for (`settling`).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -72,9 +72,6 @@ impl Partition {
         } else if was_waiting && !queue.waits_for_next() {
             drop(queue);
             self.end_round_wait();
-        } else if queue.begin_second_writer() {
-            drop(queue);
-            self.schedule(Job::WriteDuringSync);
         }
         Ok(results)
     }
@@ -95,6 +92,16 @@ impl Partition {
 
     pub(super) fn schedule(self: &Arc<Self>, job: Job) {
         self.directory.run_queue().schedule(self.clone(), job);
+    }
+
+    /// Stores one group on a log thread. Returns whether more appends wait; then the caller schedules this again.
+    pub(crate) fn store_group(self: &Arc<Self>) -> bool {
+        let _guard = PanicGuard(self);
+        let mut log = self.log.lock();
+        let Some(group) = self.take_group() else { return false };
+        self.store(log.as_mut(), group);
+        drop(log);
+        self.has_more()
     }
 
     /// Makes the next sync of the segment cheaper, if the last group needed one, and begins what is due after many appends.
@@ -168,12 +175,11 @@ impl Partition {
     fn store(self: &Arc<Self>, mut log: Option<&mut PartitionLog>, group: VecDeque<Pending>) {
         if let (Some(written), Some(log)) = (self.write_group(log.as_deref_mut(), group), log) {
             self.complete_group(log, written);
-            self.schedule_settling(log);
+            self.prepare_next(log);
         }
     }
 
-    /// Stages and writes a group. Returns none if it has rejected all of it. The caller holds the log until it completes the group
-    /// or gives it to the queue.
+    /// Stages and writes a group. Returns none if it has rejected all of it. The caller holds the log until it completes the group.
     pub(super) fn write_group(
         self: &Arc<Self>,
         log: Option<&mut PartitionLog>,
@@ -208,14 +214,13 @@ impl Partition {
                 results.push((reply, accepted_at, acks, self.stage(log, append, now, &mut staged)));
             }
         }
-        let written = self.write(log, now.latest, staged);
-        Some(WrittenGroup { results, written, end: self.log_end() })
+        Some(WrittenGroup { results, written: self.write(log, now.latest, staged) })
     }
 
     /// Syncs a group where that is promised and the journal has not, and sends its results or lets them wait.
     pub(super) fn complete_group(&self, log: &mut PartitionLog, group: WrittenGroup) {
-        let WrittenGroup { results, written, end } = group;
-        let written = written.and_then(|written| self.report_written(log, &written, end));
+        let WrittenGroup { results, written } = group;
+        let written = written.and_then(|written| self.report_written(log, &written));
         let written = written.map_err(|error| self.fenced_error(self.directory.fence(&error), true));
         let stored_at = Instant::now();
         for (reply, accepted_at, acks, mut results) in results {
@@ -335,11 +340,11 @@ impl Partition {
     }
 
     /// Syncs what was written where the topic promises that, and reports it.
-    fn report_written(&self, log: &mut PartitionLog, written: &Written, end: Offset) -> Result<(), Arc<StorageError>> {
+    fn report_written(&self, log: &mut PartitionLog, written: &Written) -> Result<(), Arc<StorageError>> {
         let Written { records, bytes, has_end, duplicates_end, .. } = *written;
         // The result of a retry promises as much as that of the first try.
         if bytes > 0 || duplicates_end > log.marks().durable_end {
-            self.sync_as_promised(log, end, has_end)?;
+            self.sync_as_promised(log, has_end)?;
         }
         self.slow_down(log, bytes);
         let counters = self.directory.counters();
@@ -365,18 +370,13 @@ impl Partition {
         ClusterError::new(ClusterCause::LeaderMoved, message).or_possible(possible).into()
     }
 
-    /// Makes the log durable up to `end`, if the topic promises that, a transaction ends there, or too much is unsynced.
-    pub(super) fn sync_as_promised(
-        &self,
-        log: &mut PartitionLog,
-        end: Offset,
-        has_end: bool,
-    ) -> Result<(), Arc<StorageError>> {
+    /// Syncs what was written and is not in the journal, if the topic promises that, it ends a transaction, or it is too much.
+    pub(super) fn sync_as_promised(&self, log: &mut PartitionLog, has_end: bool) -> Result<(), Arc<StorageError>> {
         // The coordinator forgets a transaction when its marker is stored. If the marker were lost, the transaction would stay
         // open for ever.
         let needs_sync =
             has_end || !self.is_safe_unsynced() || log.unsynced_bytes() >= self.directory.unsynced_bytes_max();
-        if needs_sync && log.marks().durable_end < end {
+        if needs_sync && !log.is_durable() {
             log.sync()?;
             self.directory.counters().syncs.add(1);
         }
@@ -401,8 +401,6 @@ pub(super) fn aborted_by(
 pub(super) struct WrittenGroup {
     results: Vec<(oneshot::Sender<AppendResults>, Instant, Acks, AppendResults)>,
     written: Result<Written, Arc<StorageError>>,
-    /// The end of the log after the write.
-    pub(super) end: Offset,
 }
 
 struct Written {
@@ -457,8 +455,6 @@ impl Drop for PanicGuard<'_> {
         let partition = self.0;
         let reason = partition.directory.fence_as(&"the owner of a partition panicked", false);
         let error = PartitionError::Fenced(FenceError { reason, possible: true });
-        // The clients of dropped groups get this error too.
-        drop(partition.queue.lock().take_written(Offset(u64::MAX)));
         while let Some(group) = partition.take_group() {
             reject(group, &error);
         }

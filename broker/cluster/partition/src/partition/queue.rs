@@ -8,14 +8,10 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::owner::WrittenGroup;
 use crate::{FenceError, PartitionError};
 
 /// More appends of one partition do not wait for a next one, because their producers will soon wait for them.
 const WAITING_FOR_NEXT_MAX: usize = 8;
-
-/// The appends of a partition are *small* up to so many bytes in all. They are worth neither a sync nor a thread of their own.
-pub(super) const SMALL_BYTES_MAX: usize = 64 << 10;
 
 /// Batches to append, one after another, to one partition.
 #[derive(Debug)]
@@ -149,22 +145,13 @@ impl Pending {
 }
 
 /// The appends that wait for one partition's owner.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Queue {
     waiting: VecDeque<Pending>,
     size_bytes: usize,
     offsets: u64,
     /// How many of them end transactions.
     ends: usize,
-    /// The groups that are written and wait for the owner's sync, oldest first. They change only while the log is held.
-    written: VecDeque<WrittenGroup>,
-    /// The appends and bytes that were written during the owner's sync. For the limits they count as waiting.
-    overlap_appends: usize,
-    overlap_bytes: usize,
-    /// Whether the owner syncs without holding the log.
-    pub(crate) is_syncing: bool,
-    /// Whether a second thread is scheduled to write the waiting appends.
-    has_second_writer: bool,
     /// Whether a thread stores the appends, or is scheduled to.
     pub(crate) has_owner: bool,
     /// Why no more appends are accepted.
@@ -200,9 +187,9 @@ impl StopReason {
 impl Queue {
     /// Adds an append, or returns it if too many wait. An empty queue accepts an append of any size.
     pub(crate) fn push(&mut self, pending: Pending) -> Result<(), Pending> {
-        let full = self.len() >= limits::PARTITION_QUEUE_APPENDS_MAX
-            || self.overlap_bytes + self.size_bytes + pending.size_bytes > limits::PARTITION_QUEUE_BYTES_MAX;
-        if full && self.len() > 0 {
+        let full = self.waiting.len() >= limits::PARTITION_QUEUE_APPENDS_MAX
+            || self.size_bytes + pending.size_bytes > limits::PARTITION_QUEUE_BYTES_MAX;
+        if full && !self.waiting.is_empty() {
             return Err(pending);
         }
         self.size_bytes += pending.size_bytes;
@@ -214,23 +201,18 @@ impl Queue {
 
     /// Whether one more append is accepted, if it has at most half of the bytes.
     pub(crate) fn has_room(&self) -> bool {
-        self.len() < limits::PARTITION_QUEUE_APPENDS_MAX
-            && self.overlap_bytes + self.size_bytes <= limits::PARTITION_QUEUE_BYTES_MAX / 2
+        self.waiting.len() < limits::PARTITION_QUEUE_APPENDS_MAX
+            && self.size_bytes <= limits::PARTITION_QUEUE_BYTES_MAX / 2
     }
 
     /// How many appends wait.
     pub(crate) fn len(&self) -> usize {
-        self.overlap_appends + self.waiting.len()
+        self.waiting.len()
     }
 
     /// Bytes and offsets of all waiting appends.
     pub(crate) fn extent(&self) -> (usize, u64) {
         (self.size_bytes, self.offsets)
-    }
-
-    /// Whether the waiting appends are small, and no written group waits before them.
-    pub(crate) fn is_for_round(&self) -> bool {
-        self.size_bytes <= SMALL_BYTES_MAX && !self.has_written()
     }
 
     /// Whether it has only a few appends, and all of them wait for another one.
@@ -250,58 +232,13 @@ impl Queue {
             self.has_owner = false;
             return None;
         }
-        Some(self.take_waiting())
-    }
-
-    /// Removes all waiting appends, for the owner.
-    pub(crate) fn take_waiting(&mut self) -> VecDeque<Pending> {
         (self.size_bytes, self.offsets, self.ends) = (0, 0, 0);
-        (self.overlap_appends, self.overlap_bytes) = (0, 0);
-        std::mem::take(&mut self.waiting)
+        Some(std::mem::take(&mut self.waiting))
     }
 
-    /// Whether the caller must schedule a second thread, which calls [`take_during_sync`](Self::take_during_sync).
-    pub(crate) fn begin_second_writer(&mut self) -> bool {
-        let begins = self.is_syncing && !self.has_second_writer && self.size_bytes > SMALL_BYTES_MAX;
-        self.has_second_writer |= begins;
-        begins
-    }
-
-    /// Removes all waiting appends, if there are some and the owner still syncs.
-    pub(crate) fn take_during_sync(&mut self) -> Option<VecDeque<Pending>> {
-        self.has_second_writer = false;
-        if !self.is_syncing || self.waiting.is_empty() {
-            return None;
-        }
-        let appends = self.len();
-        let bytes = self.overlap_bytes + self.size_bytes;
-        let waiting = self.take_waiting();
-        self.overlap_appends = appends;
-        self.overlap_bytes = bytes;
-        Some(waiting)
-    }
-
-    /// Whether groups wait for a sync.
-    pub(crate) fn has_written(&self) -> bool {
-        !self.written.is_empty()
-    }
-
-    pub(super) fn push_written(&mut self, group: WrittenGroup) {
-        self.written.push_back(group);
-    }
-
-    /// Removes the groups that were written up to an offset.
-    pub(super) fn take_written(&mut self, end: Offset) -> Vec<WrittenGroup> {
-        let count = self.written.partition_point(|group| group.end <= end);
-        if count == self.written.len() {
-            (self.overlap_appends, self.overlap_bytes) = (0, 0);
-        }
-        self.written.drain(..count).collect()
-    }
-
-    /// Whether appends or written groups wait. If not, the queue has no owner from now on.
+    /// Whether appends wait. If not, the queue has no owner from now on.
     pub(crate) fn has_more(&mut self) -> bool {
-        self.has_owner = !self.waiting.is_empty() || self.has_written();
+        self.has_owner = !self.waiting.is_empty();
         self.has_owner
     }
 

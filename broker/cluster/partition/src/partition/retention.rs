@@ -27,7 +27,7 @@ impl Partition {
 
     /// Removes what retention allows, and writes nothing else. Blocks.
     pub fn retain(&self, now: TimeRange, kept_from: Offset) -> Result<(), Arc<StorageError>> {
-        let mut held = self.lock_log();
+        let mut held = self.log.lock();
         let Some(log) = &mut *held else { return Ok(()) };
         let retained = log.retain(now, self.expirable_end(kept_from))?;
         self.finish_retention(log, now, retained).map(drop)
@@ -35,7 +35,7 @@ impl Partition {
 
     /// Removes the segments that local retention allows, as far as the caller has found their objects in the store. Blocks.
     pub fn retain_locally(&self, now: TimeRange, found_end: Offset) -> Result<(), Arc<StorageError>> {
-        let mut held = self.lock_log();
+        let mut held = self.log.lock();
         let (Some(log), Some(limits), tier) = (&mut *held, self.tier.limits(), self.tier()) else { return Ok(()) };
         if !tier.is_tiered || self.leads_in() != Some(tier.leader_epoch) {
             return Ok(());
@@ -54,7 +54,7 @@ impl Partition {
     /// Removes the records below an offset; with a tier, only those that the store has or that are below its start. Returns the new
     /// log start. Blocks.
     pub fn truncate_front(&self, before: Offset) -> Result<Offset, Arc<StorageError>> {
-        let mut held = self.lock_log();
+        let mut held = self.log.lock();
         let Some(log) = &mut *held else { return Ok(self.log_start()) };
         log.truncate_front(before.min(self.removable_end()))?;
         self.report_safe_end(&log.marks());

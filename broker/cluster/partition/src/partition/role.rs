@@ -85,7 +85,7 @@ impl Partition {
     /// # Errors
     /// When the log cannot be read or synced. A leadership has ended all the same.
     pub fn assign(&self, assignment: &Assignment<'_>) -> Result<(), Arc<StorageError>> {
-        let mut log = self.lock_log();
+        let mut log = self.log.lock();
         let led_in = self.leads_in();
         // A proposal to drop the partition counts only in its epoch.
         if assignment.view.row.leader_epoch != self.leader_epoch() {
@@ -174,7 +174,7 @@ impl Partition {
     /// neither leads nor follows, and the caller proposes its resignation. Blocks if it has just found damage.
     pub fn resign_if_damaged(&self) -> bool {
         if self.must_resign() || self.replica.lock().leader().is_some_and(Leader::lacks_committed) {
-            let _log = self.lock_log();
+            let _log = self.log.lock();
             self.resign();
         }
         matches!(self.replica.lock().role, Role::Resigning(_))

@@ -1,8 +1,7 @@
 //! A round: one log thread writes the small appends of many partitions, and makes them durable with one sync of the journal.
 //!
 //! It holds all their logs from the write to the results, as an owner holds one. It never waits for a log, and leaves to other
-//! threads whatever may need a sync of its own. A large group is such a one: the journal would double its bytes, and spare little.
-//! Not here: when a round begins (`log_threads`).
+//! threads whatever may need a sync of its own. Not here: when a round begins (`log_threads`).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,9 +11,11 @@ use parking_lot::{MappedMutexGuard, MutexGuard};
 
 use super::following::WrittenReply;
 use super::owner::{PanicGuard, WrittenGroup};
-use super::queue::SMALL_BYTES_MAX;
 use crate::log_threads::Job;
 use crate::{LogDirectory, Partition};
+
+/// A larger group syncs its own segment: the journal would double its bytes, and spare little.
+const SMALL_BYTES_MAX: usize = 64 << 10;
 
 /// A partition of a round, whose log is held.
 struct Member<'a> {
@@ -55,9 +56,9 @@ impl Partition {
     pub(crate) fn is_for_round(&self, job: &Job) -> bool {
         self.may_use_journal()
             && match job {
-                Job::Append => self.queue.lock().is_for_round(),
+                Job::Append => self.queue.lock().extent().0 <= SMALL_BYTES_MAX,
                 Job::StoreReply(reply) => reply.plain_bytes().is_some_and(|bytes| bytes <= SMALL_BYTES_MAX),
-                Job::WriteDuringSync | Job::WriteBack(_) | Job::Settle => false,
+                Job::WriteBack(_) | Job::Settle => false,
             }
     }
 
@@ -85,7 +86,8 @@ impl Partition {
                 let mut queue = self.queue.lock();
                 let (size_bytes, offsets) = queue.extent();
                 // After a panic, the queue may be empty.
-                if queue.len() == 0 || !queue.is_for_round() || self.may_sync_to_write(&log, size_bytes, offsets) {
+                if queue.len() == 0 || size_bytes > SMALL_BYTES_MAX || self.may_sync_to_write(&log, size_bytes, offsets)
+                {
                     return Err(job);
                 }
                 let group = self.take_from(&mut queue).expect("appends wait");
@@ -97,7 +99,7 @@ impl Partition {
             {
                 Work::Reply(self.write_reply(&mut log, *reply))
             }
-            Job::StoreReply(_) | Job::WriteDuringSync | Job::WriteBack(_) | Job::Settle => return Err(job),
+            Job::StoreReply(_) | Job::WriteBack(_) | Job::Settle => return Err(job),
         };
         Ok(Member { partition: self, log, work })
     }

@@ -1,7 +1,7 @@
 //! Syncs that no append waits for: the log is held only between them. And what keeps the unsynced bytes few: an early write-back, and
 //! pauses for a writer that is faster than the disk.
 //!
-//! Not here: the syncs that a topic promises (`owner`, `overlap`, `round`).
+//! Not here: the syncs that a topic promises (`owner`, `round`).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,7 +21,7 @@ const SLOWED_BYTES_PER_SECOND: u32 = 256 << 20;
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// The lock of a partition's log.
-pub(super) type HeldLog<'a> = MutexGuard<'a, Option<PartitionLog>>;
+type HeldLog<'a> = MutexGuard<'a, Option<PartitionLog>>;
 
 impl Partition {
     /// Gives log threads the write-back and the settlement that are due after a write.
@@ -78,17 +78,9 @@ impl Partition {
         let Some(log) = held.as_mut().filter(|_| self.is_dirty()) else { return Ok(()) };
         // The checkpoint after the sync has it.
         log.raise_high_watermark(self.high_watermark());
-        self.sync_unlocked(&mut held)
-    }
-
-    /// Syncs the records that are written now, and unlocks the log for that time.
-    pub(super) fn sync_unlocked(&self, held: &mut HeldLog<'_>) -> Result<(), Arc<StorageError>> {
-        if let Some(log) = &mut **held
-            && let Some(syncs) = log.begin_sync()?
-        {
-            self.run_beside(held, &syncs)?;
-            self.directory.counters().syncs.add(1);
-        }
+        let Some(syncs) = log.begin_sync()? else { return Ok(()) };
+        self.run_beside(&mut held, &syncs)?;
+        self.directory.counters().syncs.add(1);
         Ok(())
     }
 

@@ -125,7 +125,7 @@ impl Partition {
 
     /// The transactions whose markers the log does not have. Blocks.
     pub fn open_transactions(&self) -> Option<Vec<OpenTransaction>> {
-        self.lock_log().as_ref().map(PartitionLog::open_transactions)
+        self.log.lock().as_ref().map(PartitionLog::open_transactions)
     }
 
     /// The offset below which this replica may remove records.
@@ -160,7 +160,7 @@ impl Partition {
         Ok(())
     }
 
-    pub(super) fn fence_unless_out_of_files(&self, error: &Arc<StorageError>) {
+    fn fence_unless_out_of_files(&self, error: &Arc<StorageError>) {
         if !error.is_out_of_files() {
             self.directory.fence(error);
         }

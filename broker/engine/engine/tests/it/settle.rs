@@ -1,14 +1,12 @@
 //! Syncs beside the appends: a producer waits only for those that its topic promises, and the next start has a short scan.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use levada_engine::{AlterTopic, Engine, Produced};
-use levada_harness::{Bench, Gate, START, all, create, me, name, offsets, produce, record, until};
-use levada_log::{CrashPlan, LogIdentity, LogOptions, PartitionLog, Recovery, SimStorage};
+use levada_engine::Engine;
+use levada_harness::{Bench, Gate, START, create, offsets, produce, record, until};
+use levada_log::{LogIdentity, LogOptions, PartitionLog, Recovery, SimStorage};
 use levada_model::{ByteBudget, PartitionIndex, TopicId};
 use serde_json::json;
-use tokio::task::JoinHandle;
 
 /// The recovery of partition 0 after a kill -9 at this moment.
 fn killed(disk: &SimStorage, topic: TopicId) -> Recovery {
@@ -28,69 +26,6 @@ fn killed(disk: &SimStorage, topic: TopicId) -> Recovery {
     let identity = LogIdentity { topic, partition: PartitionIndex(0) };
     let opened = PartitionLog::open(Arc::new(disk.restart()), path.as_ref(), identity, options, START, false);
     opened.expect("the log opens").1
-}
-
-/// Produces a record that is too large for the journal, on a task of its own.
-fn produce_large(engine: &Engine) -> JoinHandle<Produced> {
-    let engine = engine.clone();
-    tokio::spawn(async move { produce(&engine, "t", vec![record("", &"v".repeat(100 << 10))]).await })
-}
-
-/// The sync of a first record waits at the gate, and a second record was written meanwhile.
-async fn overlap(engine: &Engine, gate: &Gate) -> [JoinHandle<Produced>; 2] {
-    create(engine, "t", 1, &[]).await;
-    gate.shut();
-    let first = produce_large(engine);
-    gate.until_waiting(1).await;
-    let groups = engine.stats().groups_written;
-    let second = produce_large(engine);
-    until("the second record is written", async || engine.stats().groups_written > groups).await;
-    assert!(!first.is_finished() && !second.is_finished());
-    [first, second]
-}
-
-#[tokio::test]
-async fn a_group_is_written_during_the_last_sync_and_acknowledged_after_its_own() {
-    let (bench, disk) = Bench::sim();
-    let gate = Gate::before(disk.clone());
-    let engine = bench.with(gate.clone()).open();
-    let [first, second] = overlap(&engine, &gate).await;
-    let syncs = engine.stats().syncs;
-    gate.open();
-    assert_eq!((offsets(&first.await.expect("stored")), offsets(&second.await.expect("stored"))), (vec![0], vec![1]));
-    assert_eq!(engine.stats().syncs - syncs, 2);
-    assert_eq!(all(&bench.with(disk.crash(&CrashPlan::all_lost())).open(), "t", 0, 0).await.len(), 2);
-}
-
-#[tokio::test]
-async fn a_failed_sync_fails_the_group_that_was_written_during_it() {
-    let (bench, disk) = Bench::sim();
-    let gate = Gate::before(disk.clone());
-    let engine = bench.with(gate.clone()).open();
-    let [first, second] = overlap(&engine, &gate).await;
-    disk.fail_sync(true);
-    let syncs = disk.file_syncs();
-    gate.open();
-    for produced in [first, second] {
-        assert!(produced.await.expect("answered").records[0].is_err());
-    }
-    assert_eq!(disk.file_syncs() - syncs, 1, "a sync is never repeated");
-}
-
-#[tokio::test]
-async fn a_group_that_was_written_for_fsync_is_synced_although_the_topic_ends_that_promise() {
-    let (bench, disk) = Bench::sim();
-    let gate = Gate::before(disk.clone());
-    let engine = bench.with(gate.clone()).open();
-    let [first, second] = overlap(&engine, &gate).await;
-    let config = BTreeMap::from([("durability".to_owned(), Some(json!("page-cache")))]);
-    let (altered, ()) = tokio::join!(
-        async { engine.alter_topic(&me(), &name("t"), AlterTopic { config, ..AlterTopic::default() }).await },
-        async { gate.open() }
-    );
-    altered.expect("altered");
-    assert_eq!((offsets(&first.await.expect("stored")), offsets(&second.await.expect("stored"))), (vec![0], vec![1]));
-    assert_eq!(all(&bench.with(disk.crash(&CrashPlan::all_lost())).open(), "t", 0, 0).await.len(), 2);
 }
 
 #[tokio::test]
