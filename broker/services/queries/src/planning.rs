@@ -6,6 +6,7 @@ use levada_api::SqlRequest;
 use levada_engine::EngineHandle;
 use levada_model::Principal;
 use levada_replication::RELEASE_4_LEVEL;
+use levada_sql::SqlError;
 use levada_sql::plan::{Plan, Settings, topics_to_sample};
 use levada_sql::syntax::Statement;
 use levada_threads::boxed;
@@ -50,6 +51,16 @@ impl QueryService {
         statement: &Arc<Statement>,
     ) -> Result<(Planned, Vec<String>), QueryCause> {
         let fields = self.sampled_fields(&script.who, statement).await;
+        // Otherwise the record of one customer would decide what a name means in the queries of all others.
+        if script.page_params.is_some()
+            && let Some((topic, _)) = fields.first()
+        {
+            let detail = format!(
+                "the last records of {topic} would decide what the names in this query of a ticket mean: declare the columns of \
+                 {topic} with CREATE STREAM or CREATE TABLE"
+            );
+            return Err(SqlError::invalid(statement.span, detail).into());
+        }
         let params_bytes: usize = script.request.params.iter().map(|value| value.get().len()).sum();
         let is_short = statement.is_query() && script.text_of(statement).len() + params_bytes <= SHORT_TEXT_BYTES_MAX;
         let engine = self.engine.clone();

@@ -1,8 +1,8 @@
 //! The broker's instructions for each record, counted by callgrind: `cargo bench --bench levada -- instructions`. It times nothing,
 //! so it needs no quiet machine. It fails if a count is more than a tenth above the one in `instructions/counts.json`.
 //!
-//! Further arguments select among the loads in `run`. The committed counts are those of the profile `dist` on x86-64, so name that
-//! program in `LEVADA_PROGRAM`. `LEVADA_BLESS=1` writes the new counts into the file.
+//! Further arguments select among the loads in `run`. The committed counts are those of an optimised program on x86-64, which
+//! `LEVADA_PROGRAM` may name. `LEVADA_BLESS=1` writes the new counts into the file.
 
 mod callgrind;
 mod loads;
@@ -43,7 +43,11 @@ pub(crate) fn run() {
     for (name, load) in all.into_iter().filter(|(name, _)| is_wanted(name)) {
         let dir = temporary_dir();
         let count = load(&CountedBroker::start(dir.path()));
-        let committed = counts.insert(name.to_owned(), count).unwrap_or_default();
+        let Some(committed) = counts.insert(name.to_owned(), count) else {
+            table::figure(name, &count.to_string());
+            risen.push(name);
+            continue;
+        };
         let ratio = count as f64 / committed as f64;
         table::row(name, &count.to_string(), &format!("committed {committed}"), Turns::single(ratio));
         if ratio > RATIO_MAX {
@@ -56,7 +60,8 @@ pub(crate) fn run() {
     }
     assert!(
         risen.is_empty(),
-        "the instructions of {} rose by more than a tenth: mend the cause, or accept the cost with LEVADA_BLESS=1",
+        "the instructions of {} rose by more than a tenth, or have no committed count: mend the cause, or accept them \
+         with LEVADA_BLESS=1",
         risen.join(", ")
     );
 }

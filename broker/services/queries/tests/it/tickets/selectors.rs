@@ -211,6 +211,27 @@ fn a_row_that_moves_to_another_customer_never_shows_its_new_values() {
 }
 
 #[test]
+fn no_record_of_another_customer_decides_what_a_name_means() {
+    on_one_node(async |node| {
+        declare(&node).await;
+        node.create_stream("plain", 1).await;
+        for text in [
+            "SELECT CURRENT_DATE AS today FROM plain WHERE shop = ?",
+            "SELECT name FROM plain JOIN products p ON plain.product = p.id WHERE plain.shop = ?",
+        ] {
+            let error = node.queries.check_ticket_query(&me(), &ticket_query(text)).await.expect_err(text);
+            assert!(error.to_string().contains("declare the columns of plain"), "{error}");
+            assert!(matches!(run(&node, text).await, Err(HolderError::Hidden(_))), "{text}");
+        }
+        assert_quiet(
+            &node,
+            &[("SELECT n FROM plain WHERE shop = ?", 0), ("SELECT CURRENT_DATE FROM s WHERE shop = ?", 0)],
+        )
+        .await;
+    });
+}
+
+#[test]
 fn the_values_of_the_ticket_and_of_a_public_page_route_their_queries() {
     on_one_node(async |node| {
         declare(&node).await;
