@@ -131,6 +131,9 @@ async fn a_lost_permission_ends_only_the_subscription_that_needs_it() {
                 }
                 None => join(&mut client, credit).await,
             }
+            // A credit that arrived after the end of its subscription would get an error of its own.
+            client.send(json!({ "type": "ping" })).await;
+            client.until("pong").await;
             node.lose(&user, *loss).await;
             let error = client.until("error").await;
             assert_eq!(error["id"], "s");
