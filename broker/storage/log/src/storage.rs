@@ -146,6 +146,16 @@ pub(crate) fn replace_file_with(
     storage.sync_dir(dir).map_err(StorageError::at("sync", dir))
 }
 
+/// Writes zeros that small appends will overwrite. It writes them in pieces, because Linux caches a large write as one large
+/// folio, and each later write and sync of a few bytes then walks all blocks of that folio.
+pub(crate) fn write_zeros(file: &dyn File, positions: Range<u64>) -> io::Result<()> {
+    static PIECE: [u8; 64 << 10] = [0; _];
+    positions.clone().step_by(PIECE.len()).try_for_each(|position| {
+        let bytes = usize::try_from(positions.end - position).map_or(PIECE.len(), |left| left.min(PIECE.len()));
+        file.write_at(&[IoSlice::new(&PIECE[..bytes])], position)
+    })
+}
+
 /// The first step of [`replace_file_with`]: the file has its bytes, and neither a sync nor its name.
 pub(crate) fn write_unfinished(
     storage: &dyn Storage,

@@ -1,6 +1,5 @@
 //! The writer's side of the active segment: where the next batch goes, and the zeros written ahead of it.
 
-use std::io::IoSlice;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -10,7 +9,8 @@ use super::index::{AppendSpan, IndexChunk};
 use super::segment::{Segment, write_batches};
 use super::state::State;
 use super::walk::BatchBoundary;
-use crate::{Batch, File, StorageError};
+use crate::storage::write_zeros;
+use crate::{Batch, StorageError};
 
 /// Zeros are written ahead in steps between these, as large as the segment is already.
 const AHEAD_BYTES_MIN: u64 = 16 << 10;
@@ -118,10 +118,9 @@ impl Active {
             return Ok(());
         }
         let file = self.segment.file(state)?;
-        let zeros = vec![0; usize::try_from(to - from).expect("at most AHEAD_BYTES_MAX")];
         // Even a write that failed may have made the file longer.
         self.file_bytes = to;
-        if let Err(error) = write_zeros(&*file, &zeros, from) {
+        if let Err(error) = write_zeros(&*file, from..to) {
             tracing::warn!(path = %self.segment.log_path().display(), %error, "no zeros are written ahead any more");
             self.is_ahead_off = true;
             return Ok(());
@@ -140,8 +139,4 @@ impl Active {
         let is_short = room < (step / 4).max(2 * self.last_group_bytes);
         (is_short && to > self.file_bytes).then_some((self.file_bytes, to))
     }
-}
-
-fn write_zeros(file: &dyn File, zeros: &[u8], position: u64) -> std::io::Result<()> {
-    file.write_at(&[IoSlice::new(zeros)], position)
 }

@@ -24,6 +24,7 @@ use super::error::OpenError;
 use super::identity::LogIdentity;
 use super::recovery;
 use super::state::State;
+use crate::storage::write_zeros;
 use crate::{Batch, File, Storage, StorageError, replace_file};
 
 /// The journal's name in the data directory.
@@ -199,13 +200,13 @@ impl Journal {
             format::put_entry(&mut bytes, writer.generation, writer.end, entry);
         }
         let end = writer.end + bytes.len() as u64;
+        self.write_at(&*file, &bytes, writer.end)?;
         let mut file_bytes = writer.file_bytes;
         if end + END_MARK_BYTES > file_bytes {
             let step = end.next_power_of_two().clamp(GROWTH_BYTES_MIN, GROWTH_BYTES_MAX);
             file_bytes = (end + END_MARK_BYTES).next_multiple_of(step);
-            bytes.resize(usize::try_from(file_bytes - writer.end).expect("the entries and one step"), 0);
+            write_zeros(&*file, end..file_bytes).map_err(StorageError::at("write", &self.path))?;
         }
-        self.write_at(&*file, &bytes, writer.end)?;
         file.sync_data().map_err(StorageError::at("sync", &self.path))?;
         (writer.end, writer.file_bytes) = (end, file_bytes);
         // Without a sync, as a recovery point. It tells damage in the last entries from a torn write.
