@@ -664,6 +664,8 @@ pub const TIER_OBJECT_BYTES_MAX: usize = 64 << 20;
 pub const TIER_UPLOAD_MEMORY_BYTES: usize = 128 << 20;
 /// Most objects that one upload of a partition publishes, unless the topic is compacted.
 pub const TIER_UPLOAD_OBJECTS_MAX: usize = 16;
+/// Most memory for the files that all Iceberg tables of a node write and merge. A table needs none of it between two commits.
+pub const TABLES_MEMORY_BYTES: usize = 256 << 20;
 /// Largest `iceberg.schema`, as JSON text.
 pub const TABLE_SCHEMA_BYTES_MAX: usize = 64 << 10;
 /// Most properties of `iceberg.schema`.

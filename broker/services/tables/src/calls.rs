@@ -57,7 +57,7 @@ impl TableService {
         statuses.collect()
     }
 
-    /// The part of [`TABLES_MEMORY_BYTES`](crate::TABLES_MEMORY_BYTES) that is reserved now.
+    /// The part of [`TABLES_MEMORY_BYTES`](levada_model::limits::TABLES_MEMORY_BYTES) that is reserved now.
     #[must_use]
     pub fn table_memory_bytes(&self) -> u64 {
         self.memory.used_bytes() as u64

@@ -20,5 +20,4 @@ mod task;
 pub use calls::LoadedTable;
 pub use error::CatalogError;
 pub use files::{check_file, reached, without_objects};
-pub use memory::TABLES_MEMORY_BYTES;
 pub use service::TableService;

@@ -4,10 +4,8 @@
 
 use std::sync::Arc;
 
+use levada_model::limits::TABLES_MEMORY_BYTES;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
-/// Most memory for the files that all tables of a node write and merge. A table needs none of it between two commits.
-pub const TABLES_MEMORY_BYTES: usize = 256 << 20;
 
 /// The budget; clones share it.
 #[derive(Clone)]

@@ -6,10 +6,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use levada_access::{AccessChange, Grant, Pattern, Subject};
 use levada_engine::TransactionOutcome;
 use levada_harness::simulate;
+use levada_model::limits::TABLES_MEMORY_BYTES;
 use levada_model::{Offset, Operation, Principal, ResourceKind, Timestamp};
 use levada_object_store::Call;
 use levada_replication::RELEASE_4_LEVEL;
-use levada_tables::{CatalogError, TABLES_MEMORY_BYTES};
+use levada_tables::CatalogError;
 
 use super::*;
 

@@ -4,12 +4,14 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::Instant;
 
 use serde_json::{Value, json};
 
 use super::cases::{Loaded, Setting, TUMBLING, Workload, counting, print_ratio};
-use crate::measuring::orders;
+use crate::measuring::broker::Broker;
 use crate::measuring::process::program;
+use crate::measuring::{orders, table};
 
 /// About one gap in 400 between the orders of a customer is this long.
 pub(super) const SILENCE_MS: u64 = 30_000;
@@ -134,7 +136,7 @@ pub(super) fn scripts(setting: &Setting<'_>) {
         ];
         let [transform, sum, template, alert] = modules.map(|(name, world, source)| {
             let name = format!("{}-{name}", language.name);
-            loaded.broker.module(&name, &language.build(&setting.dir.join(&name), world, source));
+            upload(&loaded.broker, &name, &language.build(&setting.dir.join(&name), world, source));
             name
         });
         let steps = json!({ "steps": [{ "transform": { "module": transform, "config": { "at_least": 500 } } }] });
@@ -149,6 +151,14 @@ pub(super) fn scripts(setting: &Setting<'_>) {
             print_ratio(&format!("rate of {name} to that of the transform"), rates, &baseline);
         }
     }
+}
+
+/// Uploads a module, and prints how long that takes. Most of that time is the compiler's.
+pub(super) fn upload(broker: &Broker, name: &str, wasm: &[u8]) {
+    let begun = Instant::now();
+    broker.module(name, wasm);
+    let what = format!("upload of {name}, with {} KiB", wasm.len() >> 10);
+    table::figure(&what, &format!("{:.1} s", begun.elapsed().as_secs_f64()));
 }
 
 /// The number of rows that an aggregator emits.

@@ -1,7 +1,6 @@
-//! What a request and an idle broker cost beside many topics or groups, against few: `cargo bench --bench levada -- scale`.
+//! What a request and an idle broker cost beside many topics or groups, against few: `cargo bench -p levada-benches -- scale`.
 //!
-//! `LEVADA_BENCH_COUNT` (default 10,000) is the large number, `LEVADA_BENCH_TURNS` (default 3) says how often a figure is measured,
-//! `LEVADA_BENCH_IN` is a folder on the disk under test, and `LEVADA_PROGRAM` another build of the program.
+//! `LEVADA_BENCH_COUNT` (default 10,000) is the large number, and `LEVADA_BENCH_TURNS` (default 3) says how often a figure is measured.
 
 use std::thread;
 use std::time::{Duration, Instant};

@@ -23,7 +23,11 @@ pub(crate) fn sync_of_zeros_us(dir: &Path, bytes: usize, rounds: usize) -> f64 {
 /// Microseconds of each of these fdatasyncs, sorted.
 pub(crate) fn syncs_of_zeros_us(dir: &Path, bytes: usize, rounds: usize) -> Vec<f64> {
     let file = file(dir, "zeros");
-    file.write_all_at(&vec![0; bytes * rounds], 0).expect("the disk takes it");
+    // In pieces, as the broker writes them. After one large write, each small sync is slower.
+    let piece = vec![0; 64 << 10];
+    for position in (0..bytes * rounds).step_by(piece.len()) {
+        file.write_all_at(&piece, position as u64).expect("the disk takes it");
+    }
     file.sync_all().expect("the disk syncs");
     let data = vec![b'x'; bytes];
     let mut times: Vec<f64> = (0..rounds)
@@ -38,9 +42,8 @@ pub(crate) fn syncs_of_zeros_us(dir: &Path, bytes: usize, rounds: usize) -> Vec<
     times
 }
 
-/// Bytes a second of plain writes of `chunk` bytes each to a new file for `duration`; each followed by an fdatasync if
-/// `sync`.
-pub(crate) fn plain_writes(dir: &Path, chunk: usize, duration: Duration, sync: bool) -> f64 {
+/// Bytes a second of plain writes of `chunk` bytes each to a new file for `duration`, each followed by an fdatasync.
+pub(crate) fn plain_writes(dir: &Path, chunk: usize, duration: Duration) -> f64 {
     let file = file(dir, "plain");
     let data = vec![b'x'; chunk];
     let start = Instant::now();
@@ -48,9 +51,7 @@ pub(crate) fn plain_writes(dir: &Path, chunk: usize, duration: Duration, sync: b
     while start.elapsed() < duration {
         file.write_all_at(&data, end).expect("the disk takes it");
         end += chunk as u64;
-        if sync {
-            file.sync_data().expect("the disk syncs");
-        }
+        file.sync_data().expect("the disk syncs");
     }
     end as f64 / start.elapsed().as_secs_f64()
 }

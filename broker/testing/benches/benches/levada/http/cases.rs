@@ -138,7 +138,7 @@ pub(crate) fn json_one(setting: &Setting<'_>) {
         |measured| measured.percentile_us(50.0),
     );
     table::row(
-        "the same, one connection, one by one: p50",
+        "one 1 KiB JSON record a request, page-cache, one connection: p50",
         &format!("{a:.0} µs"),
         &format!("bare server {b:.0} µs"),
         ratio,
@@ -151,62 +151,52 @@ pub(crate) fn json_one(setting: &Setting<'_>) {
         Measurement::rate,
     );
     table::row(
-        "the bare server if it also appends the body to a file, 16 connections",
+        "in the place of Levada, a bare server that also appends each body to a file, 16 connections",
         &format!("{a:.0} requests/s, {:.1} µs CPU", cpu[0]),
         &format!("bare server {b:.0} requests/s, {:.1} µs CPU", cpu[1]),
         ratio,
     );
 }
 
-/// A hundred JSON records a request: `page-cache` against two bare servers and plain writes, `fsync` against `page-cache` and
-/// plain writes with syncs.
+/// A hundred JSON records a request: `page-cache` against two bare servers, and `fsync` against `page-cache` and plain writes with
+/// syncs. All take the same turns.
 pub(crate) fn json_hundred(setting: &Setting<'_>) {
-    let levada_dir = setting.fresh("levada");
-    let levada = Server::levada(&levada_dir);
+    let levada = Server::levada(&setting.fresh("levada"));
     let bare = bare::start(&setting.fresh("bare"));
     create(&levada, "cache", 4, "page-cache");
     create(&levada, "sync", 4, "fsync");
     let body = records_json(100);
-    let bytes = body.len() as f64;
-    let run = |server: &Server, path: &str, connections| {
-        let measured = load::run(server, &[request("POST", path, &[JSON], &body)], connections, setting.duration);
-        [measured.rate() * bytes / 1e6, measured.server_cpu_us]
+    let run = |server: &Server, path: &str| {
+        let measured = load::run(server, &[request("POST", path, &[JSON], &body)], 16, setting.duration);
+        measured.rate() * body.len() as f64 / 1e6
     };
-    for connections in [1, 16] {
-        let loads = [(&levada, "/v1/topics/cache/records"), (&bare, "/json"), (&bare, "/stored-json")];
-        let turns: Vec<_> = (0..setting.turns)
-            .map(|_| {
-                let loads = loads.map(|(server, path)| run(server, path, connections));
-                (loads, disk::plain_writes(setting.dir, body.len(), setting.duration, false) / 1e6)
-            })
-            .collect();
-        let [(ours, our_text), (parsed, parsed_text), (stored, stored_text)] = [0, 1, 2].map(|side| {
-            let [rate, cpu] = [0, 1].map(|figure| Turns::of(&turns, |(loads, _)| loads[side][figure]));
-            let text = format!("{rate:.0} MB/s, {cpu:.0} µs CPU");
-            (rate, text)
-        });
-        let plain = Turns::of(&turns, |(_, plain)| *plain);
-        let what = format!("100 JSON records of 1 KiB a request, page-cache, {connections} connections");
-        let parsed_text = format!("bare server {parsed_text}");
-        table::row(&what, &our_text, &parsed_text, ours.ratio_to(&parsed));
-        let storing = format!("bare server that also appends the body to a file {stored_text}");
-        table::row("— the same", &our_text, &storing, ours.ratio_to(&stored));
-        table::row("— the same", &our_text, &format!("plain buffered writes {plain:.0} MB/s"), ours.ratio_to(&plain));
-        let what = format!("the bare server if it also appends the body to a file, {connections} connections");
-        table::row(&what, &stored_text, &parsed_text, stored.ratio_to(&parsed));
-    }
     let turns: Vec<_> = (0..setting.turns)
         .map(|_| {
-            let [sync, _] = run(&levada, "/v1/topics/sync/records", 16);
-            let [cache, _] = run(&levada, "/v1/topics/cache/records", 16);
-            [sync, cache, disk::plain_writes(setting.dir, body.len(), setting.duration, true) / 1e6]
+            let sync = run(&levada, "/v1/topics/sync/records");
+            let plain = disk::plain_writes(setting.dir, body.len(), setting.duration) / 1e6;
+            let parsed = run(&bare, "/json");
+            let stored = run(&bare, "/stored-json");
+            // The disk is still busy with the bytes of the bare server.
+            let cache = run(&levada, "/v1/topics/cache/records");
+            // A load with syncs would wait for all those bytes.
+            rustix::fs::sync();
+            [sync, plain, parsed, stored, cache]
         })
         .collect();
-    let [sync, cache, plain] = [0, 1, 2].map(|side| Turns::of(&turns, |turn| turn[side]));
-    let us = format!("{sync:.0} MB/s");
-    let what = "100 JSON records of 1 KiB a request, fsync, 16 connections";
-    table::row(what, &us, &format!("page-cache {cache:.0} MB/s"), sync.ratio_to(&cache));
-    table::row("— the same", &us, &format!("plain write + fdatasync {plain:.0} MB/s"), sync.ratio_to(&plain));
+    let [sync, plain, parsed, stored, cache] = [0, 1, 2, 3, 4].map(|side| Turns::of(&turns, |turn| turn[side]));
+    for (durability, ours, baseline, theirs) in [
+        ("page-cache", &cache, "bare server", &parsed),
+        ("page-cache", &cache, "bare server that also appends each body to a file", &stored),
+        ("fsync", &sync, "plain writes with fdatasync", &plain),
+        ("fsync", &sync, "page-cache", &cache),
+    ] {
+        table::row(
+            &format!("100 JSON records of 1 KiB a request, {durability}, 16 connections"),
+            &format!("{ours:.0} MB/s ({})", ours.spread(0)),
+            &format!("{baseline} {theirs:.0} MB/s"),
+            ours.ratio_to(theirs),
+        );
+    }
 }
 
 /// Record batches in, and out of a warm page cache.
@@ -238,7 +228,7 @@ pub(crate) fn batches(setting: &Setting<'_>) {
         table::row(
             &format!("record batches in (100 records of 1 KiB), page-cache, {connections} connections"),
             &format!("{a:.0} MB/s, {:.0} µs CPU", cpu[0]),
-            &format!("bare: read, CRC-32C, write {b:.0} MB/s, {:.0} µs CPU", cpu[1]),
+            &format!("bare server that checks the CRC and writes {b:.0} MB/s, {:.0} µs CPU", cpu[1]),
             ratio,
         );
     }
@@ -250,9 +240,9 @@ pub(crate) fn batches(setting: &Setting<'_>) {
             |measured| measured.rate() * size as f64 / 1e6,
         );
         table::row(
-            &format!("record batches out of the page cache ({size} bytes a request), {connections} connections"),
+            &format!("record batches out of the page cache, {mebibytes} MiB a request, {connections} connections"),
             &format!("{a:.0} MB/s, {:.0} µs CPU", cpu[0]),
-            &format!("ServeFile {b:.0} MB/s, {:.0} µs CPU", cpu[1]),
+            &format!("bare server that serves a file {b:.0} MB/s, {:.0} µs CPU", cpu[1]),
             ratio,
         );
     }
@@ -286,7 +276,7 @@ pub(crate) fn fsync_one(setting: &Setting<'_>) {
         above.ratio_to(&sync_us),
     );
     table::row(
-        "the same, 4 connections",
+        "fsync, one record a request, 4 connections",
         &format!("{four:.0} requests/s"),
         &format!("one connection {one:.0} requests/s"),
         four.ratio_to(&one),
@@ -294,8 +284,9 @@ pub(crate) fn fsync_one(setting: &Setting<'_>) {
     let us = format!("{many:.0} requests/s");
     let disk_bound = sync_us.map(|us| 1e6 / us);
     let against = format!("one fdatasync a record {disk_bound:.0}/s");
-    table::row("the same, 64 connections", &us, &against, many.ratio_to(&disk_bound));
-    table::row("— the same", &us, &format!("page-cache {cache:.0} requests/s"), many.ratio_to(&cache));
+    let what = "fsync, one record a request, 64 connections";
+    table::row(what, &us, &against, many.ratio_to(&disk_bound));
+    table::row(what, &us, &format!("page-cache {cache:.0} requests/s"), many.ratio_to(&cache));
     let targeted: Vec<_> = (0..200)
         .map(|partition| {
             let pinned = body.strip_suffix(b"}]}").expect("our own body");
@@ -422,7 +413,7 @@ pub(crate) fn ws_push(setting: &Setting<'_>) {
         table::row(
             &format!("WebSocket push of 1 KiB records, {subscribers} subscribers"),
             &format!("{:.0} MB/s, {:.0} µs CPU a MB", rates[0], cpu[0]),
-            &format!("bare axum WebSocket from memory {:.0} MB/s, {:.0} µs CPU a MB", rates[1], cpu[1]),
+            &format!("bare server that sends from memory {:.0} MB/s, {:.0} µs CPU a MB", rates[1], cpu[1]),
             rates[0].ratio_to(&rates[1]),
         );
     }

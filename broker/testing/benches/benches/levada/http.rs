@@ -1,9 +1,8 @@
-//! Levada against bare servers and the bare disk, in one run, as ratios: `cargo bench --bench levada -- http`.
+//! Levada against bare servers and the bare disk, in one run, as ratios: `cargo bench -p levada-benches -- http`.
 //!
 //! Further arguments select among these measurements: json-one, json-hundred, batches, fsync-one, footprint, memory, readers,
 //! ws-push, ws-latency, ws-idle, txn-produce, txn-commit, txn-execute, token, tls. `LEVADA_BENCH_SECONDS` (default 3) is the length
-//! of each load, `LEVADA_BENCH_TURNS` (default 3) how often the two sides take turns, `LEVADA_BENCH_IN` a folder on the disk under
-//! test (default: the target folder), and `LEVADA_PROGRAM` another build of the program.
+//! of each load, and `LEVADA_BENCH_TURNS` (default 3) how often the two sides take turns.
 
 mod bare;
 mod cases;

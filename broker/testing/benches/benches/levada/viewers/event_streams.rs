@@ -48,16 +48,17 @@ pub(super) fn one_topic(turns: u64) {
     let load = Load { viewers: 4_000, is_routed: false, records_a_second: 10, seconds: 6 };
     let [cpu_us, memory_kib, delay_ms] = load.compare(turns);
     print("one topic to 4,000 event streams: CPU time for each delivery", &cpu_us, "µs");
-    print("mean time from a produce to its delivery", &delay_ms, "ms");
-    print("memory for each of these viewers", &memory_kib, "KiB");
+    print("one topic to 4,000 event streams: mean time from a produce to its delivery", &delay_ms, "ms");
+    print("one topic to 4,000 event streams: memory for each viewer", &memory_kib, "KiB");
 }
 
 /// Each viewer has `WHERE user = …`, or its own channel. The time has one heartbeat for each viewer.
 pub(super) fn own_records(viewers: u64, turns: u64) {
     let load = Load { viewers, is_routed: true, records_a_second: 200, seconds: PROGRESS_SECONDS };
     let [cpu_us, memory_kib, _] = load.compare(turns);
-    print(&format!("{viewers} viewers of their own records, 200 records/s: CPU time for each record"), &cpu_us, "µs");
-    print("memory for each of these viewers", &memory_kib, "KiB");
+    let what = format!("{viewers} viewers of their own records, 200 records/s");
+    print(&format!("{what}: CPU time for each record"), &cpu_us, "µs");
+    print(&format!("{what}: memory for each viewer"), &memory_kib, "KiB");
 }
 
 fn print(what: &str, sides: &[Turns], unit: &str) {

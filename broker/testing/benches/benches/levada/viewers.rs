@@ -1,9 +1,9 @@
-//! Many viewers of one topic, beside Nchan in the same run: `cargo bench --bench levada -- viewers`.
+//! Many viewers of one topic, beside Nchan in the same run: `cargo bench -p levada-benches -- viewers`.
 //!
 //! Further arguments select among these measurements: streams, routed, routed-many, shared, indexed, subscriptions. The first three need
 //! nginx with Nchan (in Debian: `nginx-light` and `libnginx-mod-nchan`). `LEVADA_BENCH_NCHAN` is the file of that module,
-//! `LEVADA_BENCH_TURNS` (default 1) how often a figure is measured, `LEVADA_BENCH_SUBSCRIPTIONS` (default 100,000) the viewers of the
-//! last case, and `LEVADA_PROGRAM` another build of the program.
+//! `LEVADA_BENCH_TURNS` (default 1) how often a figure is measured, and `LEVADA_BENCH_SUBSCRIPTIONS` (default 100,000) the viewers of the
+//! last case.
 
 mod event_streams;
 mod nchan;

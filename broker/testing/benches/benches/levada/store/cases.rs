@@ -3,9 +3,7 @@
 use std::thread;
 use std::time::Instant;
 
-use levada_model::limits::TIER_UPLOAD_MEMORY_BYTES;
-use levada_object_store::StoreOptions;
-use levada_tables::TABLES_MEMORY_BYTES;
+use levada_model::limits::{TABLES_MEMORY_BYTES, TIER_UPLOAD_MEMORY_BYTES};
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -19,6 +17,8 @@ pub(crate) const COLD_RECORDS: u64 = 320_000;
 const TABLE_RECORDS: u64 = 2_000_000;
 const REQUEST_RECORDS: u64 = 50_000;
 const MANY_PARTITIONS: u64 = 1_000;
+/// The memory for cold reads.
+const CACHE_BYTES: usize = 256 << 20;
 /// Each has two partitions that fill an object and a data file. Together they want twice of each budget.
 const LARGE_TOPICS: [&str; 4] = ["a", "b", "c", "d"];
 const LARGE_PARTITION_RECORDS: u64 = 68_000;
@@ -62,7 +62,7 @@ pub(crate) fn table_rate(turns: u64) {
         seconds.map(|seconds| TABLE_RECORDS as f64 / seconds)
     });
     let figure = format!("{:.0} records/s; {:.0} a CPU second", rate[0], cpu_rate[0]);
-    table::figure("a table with five columns, records of 100 bytes", &figure);
+    table::figure("writing an Iceberg table with five columns, records of 100 bytes", &figure);
 }
 
 /// How much the resident memory of a new process grows at most.
@@ -83,7 +83,7 @@ pub(crate) fn peak_memory() {
         alter_all(node, &json!({ "remote.storage.enable": true, "local.retention.ms": 1 }));
         LARGE_TOPICS.iter().for_each(|topic| node.wait_until_cold(topic));
     });
-    measure_peak(&site, "8 cold readers", StoreOptions::CACHE_BYTES, &|node| {
+    measure_peak(&site, "8 cold readers", CACHE_BYTES, &|node| {
         thread::scope(|scope| {
             for (topic, partition) in LARGE_TOPICS.into_iter().flat_map(|topic| [(topic, 0), (topic, 1)]) {
                 scope.spawn(move || Reader::new(node, topic, partition, BATCHES).read_all(LARGE_PARTITION_RECORDS));
@@ -114,7 +114,9 @@ pub(crate) fn many_partitions(turns: u64) {
         node.stop();
         times_ms
     });
-    for (what, ms) in ["start with these", "… until the first record is acknowledged"].iter().zip(times) {
+    for (what, ms) in
+        ["start with 1,000 partitions in the store", "… until the first record is acknowledged"].iter().zip(times)
+    {
         table::row(
             what,
             &format!("{:.1} ms", ms[0]),
@@ -133,7 +135,7 @@ fn measure_seconds(node: &Node, work: impl FnOnce()) -> [f64; 2] {
 }
 
 fn measure_peak(site: &Site, what: &str, budget_bytes: usize, work: &dyn Fn(&Node)) {
-    let node = site.start(QUICK_MAINTENANCE);
+    let node = site.start(&[QUICK_MAINTENANCE, &[&format!("--store-cache-bytes={CACHE_BYTES}")]].concat());
     let idle_kib = node.0.server.resident_kib();
     work(&node);
     let peak_mib = (node.0.server.memory_kib("VmHWM:") - idle_kib) / 1024;

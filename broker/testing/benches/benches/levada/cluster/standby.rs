@@ -22,7 +22,7 @@ pub(crate) fn measure(keys: u64, turns: u64) {
     let bodies: Vec<_> = numbers.chunks(REQUEST_RECORDS).map(visits::batches).collect();
     let seconds: Vec<_> = (0..turns).map(|_| kill_task(&mut with_standbys(&bodies, keys as u64))).collect();
     let longest = seconds.iter().copied().fold(0.0, f64::max);
-    let what = format!("node of a count with {keys} keys killed to the next row, with a standby");
+    let what = format!("from kill -9 of the node of a count with {keys} keys to the next row, with a standby");
     table::figure(&what, &format!("{:.2} s (longest {longest:.2} s)", median(seconds)));
 }
 

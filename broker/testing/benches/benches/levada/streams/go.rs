@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::cases::{Loaded, Setting, Workload, print_ratio};
-use super::modules::{Language, SILENCE_MS, alerts};
+use super::modules::{Language, SILENCE_MS, alerts, upload};
 use crate::measuring::orders;
 
 const GO: Language = Language { name: "go", file: "main.go" };
@@ -49,12 +49,12 @@ pub(super) fn against_rust(setting: &Setting<'_>) {
         ("go-decoding", "transform", Some(DECODING)),
         ("go-silence-alert", "stateful", Some(SILENCE_ALERT)),
     ] {
-        loaded.broker.module(name, &GO.build(&setting.dir.join(name), world, source));
+        upload(&loaded.broker, name, &GO.build(&setting.dir.join(name), world, source));
     }
     let [rust, template, decoding, rust_alert, alert] = loaded.measure([
         Workload::new("json-filter in Rust", step("json-filter"), orders::filter),
         Workload::new("the template of a transform in Go", step("go-template"), orders::filter),
-        Workload::new("the same with Value.Decode", step("go-decoding"), orders::filter),
+        Workload::new("a transform in Go with Value.Decode", step("go-decoding"), orders::filter),
         Workload::new("silence-alert in Rust", stateful("silence-alert"), alerts),
         Workload::new("silence-alert in Go", stateful("go-silence-alert"), alerts),
     ]);

@@ -77,7 +77,7 @@ pub(crate) fn tumbling(setting: &Setting<'_>) {
     document["aggregate"] = json!({ "module": "count" });
     let [native, module] = loaded.measure([
         Workload::count("tumbling count, 10,000 keys, every change", TUMBLING),
-        Workload::new("the same with a Wasm aggregator", document, |values| TUMBLING.fold(values)),
+        Workload::new("that count with an aggregator module", document, |values| TUMBLING.fold(values)),
     ]);
     print_ratio("rate of the Wasm aggregator to the built-in one", &module, &native);
 }

@@ -23,7 +23,7 @@ pub(crate) fn push(setting: &Setting<'_>) {
     sql::run(&broker, "CREATE TABLE counts AS SELECT n, COUNT(*) AS records FROM counted GROUP BY n");
     for (what, topic, source) in [
         ("SQL: from a produce to its pushed row, 250 records/s", "direct", "direct"),
-        ("the same through a persistent aggregate", "counted", "counts"),
+        ("SQL: from a produce to its pushed row, through a persistent aggregate", "counted", "counts"),
     ] {
         let latency = runtime.block_on(push_latency(&client, topic, source, setting.records / 1000));
         table::figure(what, &latency.to_string());

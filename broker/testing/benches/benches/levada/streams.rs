@@ -1,10 +1,9 @@
-//! Processors and SQL in the whole program, from log to sink with exactly-once and `fsync`: `cargo bench --bench levada -- streams`.
+//! Processors and SQL in the whole program, from log to sink with exactly-once and `fsync`: `cargo bench -p levada-benches -- streams`.
 //!
 //! Further arguments select among the measurements in `run`, and among state-count, state-start, state-hot and state-distinct.
 //! `sql` selects all whose names begin with `sql-`, and `state` those with `state-`. restore-large needs 4 GiB of memory, and
-//! `state` needs 8 GiB. `LEVADA_BENCH_RECORDS` (default 1,000,000) scales them, `LEVADA_BENCH_TURNS` (default 3) says how often a
-//! rate is measured, `LEVADA_BENCH_IN` is a folder on the disk under test (default: the target folder), and `LEVADA_PROGRAM`
-//! another build of the program.
+//! `state` needs 8 GiB. `LEVADA_BENCH_RECORDS` (default 1,000,000) scales them, and `LEVADA_BENCH_TURNS` (default 3) says how
+//! often a rate is measured.
 
 pub(crate) mod cases;
 mod go;

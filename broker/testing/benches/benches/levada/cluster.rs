@@ -1,9 +1,9 @@
-//! Three nodes against one, all on this machine: `cargo bench --bench levada -- cluster`.
+//! Three nodes against one, all on this machine: `cargo bench -p levada-benches -- cluster`.
 //!
 //! Further arguments select among these measurements: alone, produce, failover, standby, idle, partitions. `LEVADA_BENCH_TURNS`
 //! (default 3) says how often a figure is measured. `LEVADA_BENCH_RECORDS` (default 1,000,000, at least 300,000) scales standby, and
-//! `LEVADA_BENCH_PARTITIONS` (default 10,000) the last two. `LEVADA_BENCH_IN` is a folder on the disk under test, and
-//! `LEVADA_PROGRAM` another build of the program. `LEVADA_BENCH_BEFORE` is an earlier build, with which the first is compared.
+//! `LEVADA_BENCH_PARTITIONS` (default 10,000) the last two.
+//! `LEVADA_BENCH_BEFORE` is an earlier build, with which the first is compared.
 
 mod alone;
 mod nodes;
@@ -85,12 +85,11 @@ fn compare_rates(what: &str, ours: &Turns, theirs: &Turns) {
 }
 
 fn failover(turns: u64) {
-    for (is_controller, what) in
-        [(false, "leader killed to the next acknowledgement"), (true, "the same if the leader is also the controller")]
-    {
+    for (is_controller, role) in [(false, "a leader"), (true, "a leader that is also the controller")] {
+        let what = format!("from kill -9 of {role} to the next acknowledgement");
         let seconds: Vec<_> = (0..turns).map(|_| Nodes::start(3).with_topic(6).kill_leader(is_controller).1).collect();
         let longest = seconds.iter().copied().fold(0.0, f64::max);
-        table::figure(what, &format!("{:.2} s (longest {longest:.2} s)", median(seconds)));
+        table::figure(&what, &format!("{:.2} s (longest {longest:.2} s)", median(seconds)));
     }
 }
 

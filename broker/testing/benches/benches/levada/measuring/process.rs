@@ -1,15 +1,22 @@
 //! The servers under load. Each is a process, so its processor time and memory are separate from the client's.
 
 use std::io::{BufRead, BufReader};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
 use serde_json::Value;
 
-/// The program that cargo has built, or the one that `LEVADA_PROGRAM` names.
+/// The program that `LEVADA_PROGRAM` names, or that of the profile `dist`.
 pub(crate) fn program() -> Command {
-    Command::new(std::env::var_os("LEVADA_PROGRAM").unwrap_or_else(|| env!("CARGO_BIN_EXE_levada").into()))
+    let built = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("dist/levada");
+    let path = std::env::var_os("LEVADA_PROGRAM").map_or(built, PathBuf::from);
+    assert!(
+        path.is_absolute() && path.is_file(),
+        "no program at {}: run `cargo build --profile dist`, or set LEVADA_PROGRAM to an absolute path",
+        path.display()
+    );
+    Command::new(path)
 }
 
 /// A running server.
