@@ -1,11 +1,10 @@
 #!/usr/bin/env python3
-"""Measures Levada, Kafka, Kafka Streams and bare servers with the same clients, and prints a table for broker/docs/operate/performance.md. Linux only."""
+"""Measures Levada, Kafka, Kafka Streams and bare servers with the same clients, and prints a table for broker/docs/reference/measurements.md. Linux only."""
 
 import argparse
 import json
 import os
 import re
-import statistics
 import sys
 import tempfile
 import time
@@ -13,13 +12,12 @@ from collections import defaultdict, namedtuple
 from collections.abc import Iterator
 from pathlib import Path
 
-from bench_chart import Ratio, draw_chart
 from bench_streams import Queries, Query
-from install import KAFKA, TARGET, install_go, install_java, java_command
+from bench_table import print_head, print_ratio
+from install import TARGET, install_go, install_java, java_command
 from processes import Kafka, Levada, Sandbox, cpu_seconds, wait_for
 
 LOAD = TARGET / "newest/load"
-RESULTS = TARGET / "bench"
 # As Kafka's scripts start its broker and its tools.
 TOOL_JVM = ["-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35", "-Xmx512M"]
 BROKER_JVM = [*TOOL_JVM, "-Xms1G", "-Xmx1G"]
@@ -33,17 +31,12 @@ KAFKA_TLS = [
     *(f"ssl.{store}.{setting}" for store in ("keystore", "truststore") for setting in ("type=PEM", "location=server.pem")),
 ]
 KAFKA_SHARE_GROUPS = [f"share.coordinator.state.topic.{name}=1" for name in ("replication.factor", "min.isr", "num.partitions")]
-KAFKA_NAME, BARE_NAME = f"Kafka {KAFKA['broker']}", "bare server"
-KAFKA_FLUSH_NAME, BARE_SYNC_NAME = f"{KAFKA_NAME}, flush.messages=1", "bare server with syncs"
-CACHE_NAME, FSYNC_NAME = "Levada, page-cache", "Levada, fsync"
-# The servers that sync before they acknowledge.
-SYNCING_NAMES = [KAFKA_FLUSH_NAME, FSYNC_NAME, BARE_SYNC_NAME]
-# The columns of the chart, each with its two servers.
-CHART_COLUMNS = {
-    "page-cache to Kafka": (CACHE_NAME, KAFKA_NAME),
-    "fsync to flush.messages=1": (FSYNC_NAME, KAFKA_FLUSH_NAME),
-    "fsync to Kafka without syncs": (FSYNC_NAME, KAFKA_NAME),
-}
+KAFKA_NAME, BARE_NAME = "Kafka", "bare server"
+KAFKA_FLUSH_NAME, BARE_SYNC_NAME = "Kafka that syncs", "bare server that syncs"
+STREAMS_NAME = "Kafka Streams"
+CACHE_NAME, FSYNC_NAME = "`page-cache`", "`fsync`"
+# The servers with which each durability of Levada is compared. The first one that has run is also the baseline of the CPU time.
+BASELINES = {CACHE_NAME: [KAFKA_NAME, BARE_NAME], FSYNC_NAME: [KAFKA_FLUSH_NAME, KAFKA_NAME, STREAMS_NAME, BARE_SYNC_NAME]}
 # Further options of Kafka's producer perf test, and the servers that run with these options.
 TOOL_VARIANTS = {
     "defaults": ("", [KAFKA_NAME, KAFKA_FLUSH_NAME, CACHE_NAME, FSYNC_NAME]),
@@ -66,7 +59,7 @@ Results = dict[str, dict[str, list[Figures]]]
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("levada", type=Path, help="the program, built with --release")
-    parser.add_argument("--parts", nargs="*", choices=PARTS, help="default: all; with --tls, one-node. Without a name, only --chart is drawn")
+    parser.add_argument("--parts", nargs="+", choices=PARTS, help="default: all; with --tls, one-node")
     parser.add_argument("--records", type=int, default=500_000, help="most records of 1 KiB in one load; a node needs three times this, and six times in the part older")
     parser.add_argument("--query-records", type=int, default=200_000, help="input records of a query in the part streams")
     parser.add_argument("--queries", nargs="+", help="names of the queries of the part streams, such as dedupe; default: all")
@@ -75,41 +68,27 @@ def main():
     parser.add_argument("--seconds", type=float, default=1, help="longest time of one load")
     parser.add_argument("--turns", type=int, help="turns of each server after its warm-up; default: 5 in the part one-node, else 3")
     parser.add_argument("--tls", action="store_true", help="both brokers use TLS; omits the bare servers")
-    parser.add_argument(
-        "--chart",
-        type=Path,
-        help="draws the ratios to Kafka into this SVG file. Each part keeps the results of its last run in target/kafka-clients/bench. "
-        "The chart has all parts that are there, also those of earlier runs, in the order of --parts above, and then the run with --tls",
-    )
     options = parser.parse_args()
-    parts = options.parts
-    if parts is None:
-        parts = ["one-node"] if options.tls else list(PARTS)
+    parts = options.parts or (["one-node"] if options.tls else list(PARTS))
     if options.tls and parts != ["one-node"]:
         parser.error("--tls is only for the part one-node")
-    if parts:
-        install_java("broker")
+    install_java("broker")
     if set(parts) - {"streams", "state"}:
         install_go("newest", "load")
+    print_head()
     for part in parts:
         run_part(part, options)
-    if options.chart:
-        options.chart.write_text(draw_chart(list(CHART_COLUMNS), read_chart_parts()), encoding="utf-8")
 
 
 def run_part(part: str, options: argparse.Namespace) -> None:
-    """Prints the table of the part, and keeps its results for the chart."""
     turns = options.turns or (5 if part == "one-node" else 3)
     options = argparse.Namespace(**{**vars(options), "turns": turns})
     results: Results = defaultdict(lambda: defaultdict(list))
     with tempfile.TemporaryDirectory(dir=TARGET) as folder, Sandbox(Path(folder)) as sandbox:
-        for name, (load, figures) in PARTS[part][1](sandbox, options):
+        for name, (load, figures) in PARTS[part](sandbox, options):
             print(name, load, figures, file=sys.stderr)
             results[load][name].append(figures)
-    stem = "tls" if options.tls else part
-    RESULTS.mkdir(exist_ok=True)
-    (RESULTS / f"{stem}.json").write_text(json.dumps(results))
-    print_table(TITLES[stem], results)
+    print_rows("with TLS, " if options.tls else "three nodes, " if part == "three-nodes" else "", results)
 
 
 def run_one_node(sandbox, options):
@@ -139,7 +118,7 @@ def run_tools(sandbox: Sandbox, options: argparse.Namespace) -> Iterator[tuple[s
 def run_older(sandbox: Sandbox, options: argparse.Namespace) -> Iterator[tuple[str, tuple[str, Figures]]]:
     servers = to_servers([Kafka(sandbox, BROKER_JVM, KAFKA_SETTINGS)], [Levada(sandbox, options.levada.resolve())])
     servers = [server for server in servers if server.name in (KAFKA_NAME, CACHE_NAME)]
-    loads = {"one pass, in the page cache": fill_page_cache, "one pass, from the disk": drop_from_page_cache}
+    loads = {"reads of older records in the page cache": fill_page_cache, "reads of older records from the disk": drop_from_page_cache}
     # Each pass has its own topic, because Levada has checked the bytes after a pass.
     passes = [(load, server) for load in loads for server in servers * options.turns]
     files = [store_topic(sandbox, server, f"older-{number}", options.records) for number, (_, server) in enumerate(passes)]
@@ -204,22 +183,20 @@ def run_state(sandbox: Sandbox, options: argparse.Namespace) -> Iterator[tuple[s
 
 def compare_queries(both: Queries, queries: list[Query]) -> Iterator[tuple[str, tuple[str, Figures]]]:
     for query in queries:
-        for name, run in (KAFKA_NAME, both.in_kafka), (FSYNC_NAME, both.in_levada):
+        for name, run in (STREAMS_NAME, both.in_kafka), (FSYNC_NAME, both.in_levada):
             cpu = run(query)
-            yield name, (query.title, Figures(1 / sum(cpu), *cpu))
+            yield name, (f"{query.title}, {query.records} records", Figures(1 / sum(cpu), *cpu, "/s of CPU time"))
 
 
 PARTS = {
-    "one-node": ("One node", run_one_node),
-    "tools": ("Kafka's perf tools, one node", run_tools),
-    "older": ("Reads of data that is older than a minute", run_older),
-    "three-nodes": ("Three nodes, acks=all", run_three_nodes),
-    "queues": ("Queues and Kafka's share groups, one node", run_queues),
-    "streams": ("Queries, for each CPU second of Levada, and of Kafka Streams and its broker together", run_streams),
-    "state": ("A state that is larger than its memory, for each CPU second", run_state),
+    "one-node": run_one_node,
+    "tools": run_tools,
+    "older": run_older,
+    "three-nodes": run_three_nodes,
+    "queues": run_queues,
+    "streams": run_streams,
+    "state": run_state,
 }
-# By the name of the file in RESULTS, in the order of the chart.
-TITLES = {**{part: title for part, (title, _) in PARTS.items()}, "tls": "One node, with TLS"}
 
 
 def to_servers(kafkas, levadas):
@@ -308,57 +285,19 @@ def read_clocks(server):
     return sum(map(cpu_seconds, server.pids)), os.times().children_user + os.times().children_system
 
 
-def print_table(title, results):
-    print(f"\n### {title}\n")
-    ratio_heads = "to Kafka | to Kafka with flush.messages=1 | to the bare server with the same promise | server CPU time to Kafka's"
-    print(f"| load | server | median | lowest to highest turn | {ratio_heads} | server µs/record | client µs/record |")
-    print("|---" * 10 + "|")
+def print_rows(prefix: str, results: Results) -> None:
+    has_both_durabilities = set(BASELINES) <= {name for turns in results.values() for name in turns}
     for load, turns in results.items():
-        for name, figures in turns.items():
-            value, *cpu, unit = to_median(figures)
-            spread = f"{min(figures).value:,.0f} to {max(figures).value:,.0f}" if len(figures) > 1 else "one turn"
-            baselines = [KAFKA_NAME, KAFKA_FLUSH_NAME, BARE_SYNC_NAME] if name in SYNCING_NAMES else [KAFKA_NAME, None, BARE_NAME]
-            ratios = [*(format_ratio(turns, name, other, "value") for other in baselines), format_ratio(turns, name, KAFKA_NAME, "server_cpu")]
-            cells = [load if name == KAFKA_NAME else "", name, f"{value:,.0f}{unit}", spread, *ratios, *(f"{seconds * 1e6:.2f}" for seconds in cpu)]
-            print("|", " | ".join(cells), "|", flush=True)
-
-
-def format_ratio(turns: dict[str, list[Figures]], name: str, baseline: str | None, field: str) -> str:
-    if baseline == name or baseline not in turns:
-        return ""
-    median, lowest, highest = to_ratio(turns[name], turns[baseline], field)
-    return f"{median:.2f} ({lowest:.2f} to {highest:.2f})" if len(turns[name]) > 1 else f"{median:.2f} (one turn)"
-
-
-def to_ratio(ours: list[Figures], baseline: list[Figures], field: str) -> Ratio:
-    """Divides each turn by the same turn of the baseline."""
-    ratios = [getattr(our, field) / getattr(their, field) for our, their in zip(ours, baseline, strict=True)]
-    return Ratio(statistics.median(ratios), min(ratios), max(ratios))
-
-
-def to_median(turns):
-    *numbers, units = zip(*turns)
-    return Figures(*map(statistics.median, numbers), units[0])
-
-
-def read_chart_parts() -> dict[str, dict[str, list[Ratio | None]]]:
-    parts = {}
-    for stem, title in TITLES.items():
-        if (path := RESULTS / f"{stem}.json").exists():
-            loads = json.loads(path.read_text()).items()
-            if stem == "three-nodes":
-                # The rate of this load can overload three Kafka nodes on one machine. Its bars would dwarf all others.
-                loads = [(load, turns) for load, turns in loads if not load.startswith("latency")]
-            parts[title] = {load.replace("`", ""): [to_bar(turns, *names) for names in CHART_COLUMNS.values()] for load, turns in loads}
-    return parts
-
-
-def to_bar(turns: dict[str, list[list[float | str]]], levada_name: str, kafka_name: str) -> Ratio | None:
-    """Above 1 if Levada is faster, also for a latency."""
-    if levada_name not in turns or kafka_name not in turns:
-        return None
-    levada, kafka = ([Figures(*figures) for figures in turns[name]] for name in (levada_name, kafka_name))
-    return to_ratio(levada, kafka, "value") if kafka[0].unit == "/s" else to_ratio(kafka, levada, "value")
+        for name in filter(turns.__contains__, BASELINES):
+            what = f"{prefix}{load}, {name}" if has_both_durabilities else prefix + load
+            baselines = [baseline for baseline in BASELINES[name] if baseline in turns]
+            unit = turns[name][0].unit
+            for baseline in baselines:
+                ours, theirs = ([figures.value for figures in turns[server]] for server in (name, baseline))
+                print_ratio(what, ours, baseline, theirs, "{:.0f}" + unit)
+            if unit == "/s":
+                ours, theirs = ([figures.server_cpu * 1e6 for figures in turns[server]] for server in (name, baselines[0]))
+                print_ratio(f"{what}: CPU time for a record", ours, baselines[0], theirs, "{:.2f} µs")
 
 
 if __name__ == "__main__":

@@ -1,11 +1,10 @@
 #!/usr/bin/env python3
-"""Measures Avro and Protobuf against the same records as plain JSON, and prints a table for broker/docs/operate/performance.md. Linux only."""
+"""Measures Avro and Protobuf against the same records as plain JSON, and prints a table for broker/docs/reference/measurements.md. Linux only."""
 
 import argparse
 import base64
 import json
 import random
-import statistics
 import sys
 import tempfile
 from collections import defaultdict
@@ -13,6 +12,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from bench_streams import build_module
+from bench_table import print_head, print_ratio
 from install import TARGET, install_python
 from processes import Levada, Sandbox, cpu_seconds
 
@@ -117,13 +117,11 @@ def main() -> None:
             for kind in BASELINE, *SCHEMAS:
                 for load, seconds in bench.turn(kind, number).items():
                     turns[load][kind].append(options.records / seconds)
-    print("| load | format | records for each CPU second | ratio to JSON |\n|---|---|---|---|")
+    print_head()
     for load, rates in turns.items():
-        # The first turn is the warm-up.
-        for kind, (_, *ours) in rates.items():
-            ratios = [our / plain for our, plain in zip(ours, rates[BASELINE][1:], strict=True)]
-            ratio = "" if kind == BASELINE else f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
-            print(f"| {load} | {kind} | {statistics.median(ours):,.0f} | {ratio} |")
+        for kind in SCHEMAS:
+            # The first turn is the warm-up.
+            print_ratio(f"{kind.title()}: {load}", rates[kind][1:], BASELINE, rates[BASELINE][1:], "{:.0f}/s")
 
 
 def new_orders(count: int) -> list[dict[str, str | int]]:

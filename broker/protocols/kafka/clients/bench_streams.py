@@ -98,7 +98,7 @@ class Queries:
         self._load("repeats", ((order.time, order.id, order._asdict()) for order in repeats))
         self._run_levada("sql", lines=[DECLARATIONS])
         self._run_levada("module", "push", "dedupe", str(build_module("dedupe")), "--activate")
-        dedupe = Query("dedupe", "dedupe, with expiry", len(repeats), "id time", digest(first_of_each(repeats)))
+        dedupe = Query("dedupe", "the stateful module `dedupe`", len(repeats), "id time", digest(first_of_each(repeats)))
         return [*expect(orders, payments, names), dedupe]
 
     def load_visits(self, keys: int) -> Query:
@@ -186,14 +186,14 @@ def build_module(name: str) -> Path:
 
 def expect(orders: list[Order], payments: list[Order], names: dict[str, str]) -> Iterator[Query]:
     large = digest((order.id, order.customer, order.amount) for order in orders if order.amount > 499)
-    yield Query("where", "WHERE and three columns", len(orders), "id customer amount", large)
-    yield Query("sum", "COUNT and SUM of 10,000 keys", len(orders), "customer n total", digest(totals(orders)))
+    yield Query("where", "SQL: WHERE and three columns", len(orders), "id customer amount", large)
+    yield Query("sum", "SQL: COUNT and SUM of 10,000 keys", len(orders), "customer n total", digest(totals(orders)))
     yield Query("tumbling", "tumbling count of 10,000 keys", len(orders), "key window_start value", digest(window_counts(orders)))
     named = digest((order.id, names[order.customer], order.amount) for order in orders)
-    yield Query("stream_table", "join of a stream and a table", len(orders) + len(names), "id name amount", named)
+    yield Query("stream_table", "SQL: join of a stream and a table", len(orders) + len(names), "id name amount", named)
     paid = digest((invoice.id, invoice.customer, payment.amount) for invoice, payment in zip(orders, payments))
-    yield Query("stream_stream", "join of two streams", 2 * len(payments), "id customer amount", paid)
-    yield Query("table_table", "join of two tables", 2 * len(payments), "id customer amount", paid)
+    yield Query("stream_stream", "SQL: join of two streams", 2 * len(payments), "id customer amount", paid)
+    yield Query("table_table", "SQL: join of two tables", 2 * len(payments), "id customer amount", paid)
 
 
 def totals(orders: list[Order]) -> Iterator[tuple[str, int, int]]:

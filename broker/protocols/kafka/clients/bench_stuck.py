@@ -3,12 +3,12 @@
 
 import argparse
 import re
-import statistics
 import tempfile
 import time
 import urllib.error
 from pathlib import Path
 
+from bench_table import print_figure, print_head
 from install import TARGET
 from processes import TIMEOUT_S, Levada, Sandbox
 
@@ -65,11 +65,6 @@ class StuckQueue:
         raise TimeoutError("the queue was not loaded")
 
 
-def measure_starts(queue: StuckQueue) -> str:
-    times_ms = [queue.restart_s() * 1000 for _ in range(STARTS)]
-    return f"{statistics.median(times_ms):.0f} ({min(times_ms):.0f} to {max(times_ms):.0f})"
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("levada", type=Path, help="the program, built with --release")
@@ -78,16 +73,19 @@ def main() -> None:
     if options.records <= 0 or options.records % (PARTS * KEYS):
         parser.error(f"--records must be a multiple of {PARTS * KEYS}")
     TARGET.mkdir(parents=True, exist_ok=True)
-    print("| order | records | resident MiB | ms from `kill -9` until the queue is loaded |\n|---|---|---|---|")
+    print_head()
     for order in "none", "key":
         with tempfile.TemporaryDirectory(dir=TARGET) as folder, Sandbox(Path(folder)) as sandbox:
             queue = StuckQueue(sandbox, options.levada.resolve(), order)
+            resident_mib = []
             for part in range(1, PARTS + 1):
                 queue.work(options.records // PARTS)
-                resident_mib = queue.resident_mib()
+                resident_mib.append(queue.resident_mib())
                 # Starts after each part would hide memory that grows.
-                starts = measure_starts(queue) if part in (1, PARTS) else ""
-                print(f"| `{order}` | {part * options.records // PARTS:,} | {resident_mib:.0f} | {starts} |", flush=True)
+                if part in (1, PARTS):
+                    what = f"`order={order}`: from `kill -9` until the queue is loaded, after {part * options.records // PARTS} records"
+                    print_figure(what, [queue.restart_s() * 1000 for _ in range(STARTS)], "{:.0f} ms")
+            print_figure(f"`order={order}`: resident memory after each tenth of the records", resident_mib, "{:.0f} MiB")
 
 
 if __name__ == "__main__":

@@ -1,15 +1,14 @@
-"""Measures Nexmark's queries in Levada, five of them also in Flink, and prints the tables of broker/docs/operate/performance.md. Linux only."""
+"""Measures Nexmark's queries in Levada, five of them also in Flink, and prints a table for broker/docs/reference/measurements.md. Linux only."""
 
 import argparse
-import statistics
 import sys
 import tempfile
 import time
 from collections import defaultdict
-from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from bench_table import print_figure, print_head, print_ratio
 from install import TARGET
 from processes import Sandbox, cpu_seconds
 
@@ -55,9 +54,7 @@ def main() -> None:
                 results = Results(broker, Events(options.events * factor, STEP_MS, options.seed), sources)
                 take_turns(results, flink, group, options.turns, turns)
                 broker.process.kill()
-    print_levada(queries, turns)
-    if has_flink:
-        print_flink(turns)
+    print_rows(queries, turns)
 
 
 def take_turns(results: Results, flink: Flink | None, queries: list[Statement], count: int, turns: Turns) -> None:
@@ -99,32 +96,18 @@ def log(name: str, seconds: float) -> None:
     print(f"{time.strftime('%X')} {name}: {1 / seconds:,.0f} records/s", file=sys.stderr)
 
 
-def print_levada(queries: list[Statement], turns: Turns) -> None:
-    print("\n| query | result | records/s |\n|---|---|---|")
+def print_rows(queries: list[Statement], turns: Turns) -> None:
+    print_head()
     for query in queries:
-        rates = [1 / seconds for seconds in turns.levada[query.name]]
-        spread = f"{format_rate(min(rates))} to {format_rate(max(rates))}"
-        print(f"| {query.name} | {query.comment} | {format_rate(statistics.median(rates))} ({spread}) |")
-
-
-def print_flink(turns: Turns) -> None:
-    print("\n| query | Levada, records/s | Flink alone, records/s | ratio to Flink alone | ratio to Flink and its broker |")
-    print("|---" * 5 + "|")
-    for name in filter(turns.flink.__contains__, FORMS):
-        ours, theirs = turns.levada[to_query(FORMS[name]).name], turns.flink[name]
-        rates = [format_rate(1 / statistics.median(seconds)) for seconds in (ours, [cpu.flink for cpu in theirs])]
-        alone = format_ratios(cpu.flink / seconds for seconds, cpu in zip(ours, theirs))
-        together = format_ratios(sum(cpu) / seconds for seconds, cpu in zip(ours, theirs))
-        print("|", " | ".join([name.replace("_", ", "), *rates, alone, together]), "|")
-
-
-def format_rate(rate: float) -> str:
-    return f"{float(f'{rate:.3g}'):,.0f}"
-
-
-def format_ratios(turns: Iterable[float]) -> str:
-    ratios = list(turns)
-    return f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
+        what = f"Nexmark {query.name}: {query.comment}"
+        ours = [1 / seconds for seconds in turns.levada[query.name]]
+        forms = [name for name in turns.flink if to_query(FORMS[name]) == query]
+        if not forms:
+            print_figure(what, ours, "{:.0f}/s")
+        for name in forms:
+            flink = "Flink" + name.removeprefix(query.name).replace("_", ", ")
+            print_ratio(what, ours, flink, [1 / cpu.flink for cpu in turns.flink[name]], "{:.0f}/s")
+            print_ratio(what, ours, f"{flink} with its broker", [1 / sum(cpu) for cpu in turns.flink[name]], "{:.0f}/s")
 
 
 if __name__ == "__main__":

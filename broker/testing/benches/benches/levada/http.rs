@@ -1,8 +1,8 @@
 //! Levada against bare servers and the bare disk, in one run, as ratios: `cargo bench -p levada-benches -- http`.
 //!
 //! Further arguments select among these measurements: json-one, json-hundred, batches, fsync-one, footprint, memory, readers,
-//! ws-push, ws-latency, ws-idle, txn-produce, txn-commit, txn-execute, token, tls. `LEVADA_BENCH_SECONDS` (default 3) is the length
-//! of each load, and `LEVADA_BENCH_TURNS` (default 3) how often the two sides take turns.
+//! ws-push, ws-latency, ws-idle, txn-produce, txn-commit, txn-execute, token, tls. `LEVADA_BENCH_SECONDS` (default 1) is the length
+//! of each load, and `LEVADA_BENCH_TURNS` (default 5) how often the two sides take turns.
 
 mod bare;
 mod cases;
@@ -26,8 +26,8 @@ pub(crate) fn run() {
     let dir = temporary_dir();
     let setting = cases::Setting {
         dir: dir.path(),
-        duration: Duration::from_secs(number("LEVADA_BENCH_SECONDS", 3)),
-        turns: usize::try_from(number("LEVADA_BENCH_TURNS", 3)).expect("a small number"),
+        duration: Duration::from_secs(number("LEVADA_BENCH_SECONDS", 1)),
+        turns: usize::try_from(number("LEVADA_BENCH_TURNS", 5)).expect("a small number"),
     };
     let all: [(&str, Case); 15] = [
         ("json-one", cases::json_one),

@@ -1,7 +1,7 @@
 //! What modules cost in the whole program: `cargo bench -p levada-benches -- modules`.
 //!
 //! Further arguments select among these measurements: partitioner, topic-to-topic, upload, start, neighbours.
-//! `LEVADA_BENCH_SECONDS` (default 3) is the length of each load, `LEVADA_BENCH_TURNS` (default 3) how often the two sides take
+//! `LEVADA_BENCH_SECONDS` (default 1) is the length of each load, `LEVADA_BENCH_TURNS` (default 5) how often the two sides take
 //! turns, and `LEVADA_BENCH_RECORDS` (default 1,000,000) how many records go from topic to topic.
 //! What a call costs by itself is in the bench of `levada-host`.
 
@@ -19,8 +19,8 @@ pub(crate) fn run() {
     let small = |number| usize::try_from(number).expect("a small number");
     let setting = cases::Setting {
         dir: dir.path(),
-        duration: Duration::from_secs(number("LEVADA_BENCH_SECONDS", 3)),
-        turns: small(number("LEVADA_BENCH_TURNS", 3)),
+        duration: Duration::from_secs(number("LEVADA_BENCH_SECONDS", 1)),
+        turns: small(number("LEVADA_BENCH_TURNS", 5)),
         records: small(number("LEVADA_BENCH_RECORDS", 1_000_000)),
     };
     let all: [(&str, Case); 5] = [

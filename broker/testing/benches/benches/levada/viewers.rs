@@ -2,7 +2,7 @@
 //!
 //! Further arguments select among these measurements: streams, routed, routed-many, shared, indexed, subscriptions. The first three need
 //! nginx with Nchan (in Debian: `nginx-light` and `libnginx-mod-nchan`). `LEVADA_BENCH_NCHAN` is the file of that module,
-//! `LEVADA_BENCH_TURNS` (default 1) how often a figure is measured, and `LEVADA_BENCH_SUBSCRIPTIONS` (default 100,000) the viewers of the
+//! `LEVADA_BENCH_TURNS` (default 3) how often a figure is measured, and `LEVADA_BENCH_SUBSCRIPTIONS` (default 100,000) the viewers of the
 //! last case.
 
 mod event_streams;
@@ -23,7 +23,7 @@ pub(crate) fn run() {
     let mut files = getrlimit(Resource::Nofile);
     files.current = files.maximum;
     setrlimit(Resource::Nofile, files).expect("a process may raise its limit to the maximum");
-    let turns = number("LEVADA_BENCH_TURNS", 1);
+    let turns = number("LEVADA_BENCH_TURNS", 3);
     let all: [(&str, Case); 6] = [
         ("streams", event_streams::one_topic),
         ("routed", |turns| event_streams::own_records(900, turns)),

@@ -53,24 +53,24 @@ func (t *turn) run(address string, settings []string) {
 
 	start := t.readClocks()
 	records := onAllPartitions(func(partition int32) int64 { return t.produce(partition, large, t.records/partitions) })
-	t.report("batches of 1000 records, 4 connections", start, records)
+	t.report("writes of 1000 records", start, records)
 	syscall.Sync()
-	t.report("the same, until all is on the disk", start, records)
+	t.report("writes of 1000 records, until all is on the disk", start, records)
 
 	start = t.readClocks()
-	t.report("reads of 1 MiB, 4 connections", start, onAllPartitions(func(partition int32) int64 { return t.read(partition, 0, readMax) }))
+	t.report("reads of recent records", start, onAllPartitions(func(partition int32) int64 { return t.read(partition, 0, readMax) }))
 
 	firsts := t.ends
 	start = t.readClocks()
 	records = onAllPartitions(func(partition int32) int64 { return t.produce(partition, medium, t.records/partitions) })
-	t.report("batches of 16 records, 4 connections", start, records)
+	t.report("writes of 16 records", start, records)
 	syscall.Sync()
 	start = t.readClocks()
 	records = onAllPartitions(func(partition int32) int64 { return t.read(partition, firsts[partition], readMax) })
-	t.report("reads of 1 MiB in batches of 16, 4 connections", start, records)
+	t.report("reads of recent records in batches of 16", start, records)
 
 	start = t.readClocks()
-	t.report("one record at a time, 1 connection", start, t.produce(0, small, t.records))
+	t.report("writes of one record on one connection", start, t.produce(0, small, t.records))
 	syscall.Sync()
 	t.reportLatency(fmt.Sprintf("latency at %d records/s", recordsPerSecond), func(partition int32) func() int64 { return t.newSender(partition, small) })
 	// In a cluster, only one connection goes to the leader of a partition.

@@ -37,7 +37,7 @@ func (t *turn) reportLatency(load string, newSender func(connection int32) func(
 	})
 	slices.Sort(latencies)
 	for _, percent := range []int{50, 99} {
-		t.print(fmt.Sprintf("%s: p%d", load, percent), float64(latencies[len(latencies)*percent/100].Microseconds()), " µs", start, records)
+		t.print(fmt.Sprintf("p%d of the %s", percent, load), float64(latencies[len(latencies)*percent/100].Microseconds()), " µs", start, records)
 	}
 }
 

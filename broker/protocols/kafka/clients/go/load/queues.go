@@ -40,14 +40,14 @@ func runOnQueues(command, address string, arguments []string) {
 		return
 	}
 	t := turn{records: records * partitions, duration: must(time.ParseDuration(arguments[1] + "s")), pids: arguments[2:3]}
-	t.work("4 workers, 500 records a fetch", joinShareGroup(address, largeTopic, 4), largeBatchRecords)
-	t.work("64 workers, single records of large batches", joinShareGroup(address, largeTopic, 64), 1)
+	t.work("a queue with 4 workers, 500 records a fetch", joinShareGroup(address, largeTopic, 4), largeBatchRecords)
+	t.work("a queue with 64 workers, single records of large batches", joinShareGroup(address, largeTopic, 64), 1)
 	for _, url := range arguments[3:] {
-		t.work("4 workers over HTTP, 500 records a receive", createQueue(url, "none", 4), largeBatchRecords)
-		t.work("the same with 10,000 ordered keys", createQueue(url, "key", 4), largeBatchRecords)
+		t.work("a queue with 4 workers over HTTP, 500 records a receive", createQueue(url, "none", 4), largeBatchRecords)
+		t.work("a queue with 4 workers over HTTP, 10,000 ordered keys", createQueue(url, "key", 4), largeBatchRecords)
 	}
 	t.records = singles * partitions
-	t.work("one worker, single records", joinShareGroup(address, singleTopic, 1), 1)
+	t.work("a queue with one worker, single records", joinShareGroup(address, singleTopic, 1), 1)
 }
 
 // Creates a topic with so many records in each partition. Each partition has its own keys, which repeat in order.

@@ -25,6 +25,7 @@ pub(crate) struct Server {
     /// The port it listens on.
     pub(crate) port: u16,
     /// What it printed when it was ready.
+    #[cfg_attr(not(feature = "instructions"), expect(dead_code, reason = "no other subject uses Kafka's address"))]
     pub(crate) first_line: String,
     /// Seconds from its start until it said that it is ready.
     pub(crate) ready_seconds: f64,
@@ -56,6 +57,7 @@ impl Server {
         Self { child, port, first_line: line, ready_seconds: start.elapsed().as_secs_f64() }
     }
 
+    #[cfg(feature = "instructions")]
     pub(crate) fn pid(&self) -> u32 {
         self.child.id()
     }

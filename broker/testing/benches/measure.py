@@ -1,0 +1,121 @@
+#!/usr/bin/env python3
+"""Measures all figures of the manual with one program, and writes them into its pages. Nothing else may use the machine meanwhile.
+
+In broker/docs/reference/measurements.md, each block of commands is followed by the table that they print. A row that
+broker/docs/operate/performance.md has is renewed there, and left out of that table. The README repeats some rows, in short.
+"""
+
+import argparse
+import hashlib
+import os
+import platform
+import re
+import shutil
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[3]
+ALL_ROWS = ROOT / "broker/docs/reference/measurements.md"
+MAIN_ROWS = ROOT / "broker/docs/operate/performance.md"
+README = ROOT / "README.md"
+RESULTS = ROOT / "target/measurements"
+HEAD = "| what | Levada | against | ratio | lowest to highest turn |\n|---|---|---|---|---|\n"
+COMMANDS_AND_TABLE = re.compile(r"(?P<block>^```sh\n(?P<commands>[^`]*)```\n\n)\|(?:.*\n\n?\|)*.*\n", re.MULTILINE)
+TABLE = re.compile(r"^(?P<head>\| what \| Levada \|.*\n\|-.*\n)(?P<rows>(?:\|.*\n)+)", re.MULTILINE)
+SETTING = re.compile(r"^\*\*The machine\*\*.*(?:\n.+)*", re.MULTILINE)
+LONG_NUMBER = re.compile(r"(?<![\w.,])\d{4,}\b")
+FIGURES = re.compile(r" ?\d.*")
+
+Row = list[str]
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("levada", type=Path, nargs="?", help="the program; default: builds it with the profile dist")
+    parser.add_argument("--resume", action="store_true", help="skips the commands that have already ended with this program")
+    options = parser.parse_args()
+    if not options.levada:
+        subprocess.run(["cargo", "build", "--locked", "--profile", "dist"], cwd=ROOT, check=True)
+    program = (options.levada or ROOT / "target/dist/levada").resolve()
+    if not options.resume:
+        shutil.rmtree(RESULTS, ignore_errors=True)
+    page = ALL_ROWS.read_text()
+    tables = {match["commands"]: measure(program, match["commands"]) for match in COMMANDS_AND_TABLE.finditer(page)}
+    rows = [row for table in tables.values() for row in table]
+
+    main_page, main_rows = renew_rows(MAIN_ROWS, rows)
+    readme, _ = renew_rows(README, rows)
+    others = {commands: [row for row in table if row not in main_rows] for commands, table in tables.items()}
+    ALL_ROWS.write_text(COMMANDS_AND_TABLE.sub(lambda match: match["block"] + HEAD + to_text(others[match["commands"]]), page))
+    MAIN_ROWS.write_text(SETTING.sub(describe_setting(program), main_page))
+    README.write_text(readme)
+
+
+def measure(program: Path, commands: str) -> list[Row]:
+    """Runs each line, and keeps its output in RESULTS."""
+    folder = RESULTS / digest(program.read_bytes())
+    folder.mkdir(parents=True, exist_ok=True)
+    rows = []
+    for command in commands.replace("\\\n", "").splitlines():
+        result = folder / digest(command.encode())
+        if not result.exists():
+            print(time.strftime("%X"), command, file=sys.stderr, flush=True)
+            # The bytes of the last bench must not slow the disk.
+            os.sync()
+            environment = {**os.environ, "LEVADA_PROGRAM": str(program)}
+            result.write_bytes(subprocess.check_output(["bash", "-c", command], cwd=ROOT, env=environment))
+        text = LONG_NUMBER.sub(lambda number: f"{float(f'{int(number[0]):.3g}'):,.0f}", result.read_text())
+        rows += [row for table in TABLE.finditer(text) for row in to_rows(table["rows"])]
+    return rows
+
+
+def renew_rows(page: Path, measured: list[Row]) -> tuple[str, list[Row]]:
+    """Returns the text of a page with the new figures, and the measured rows that it has."""
+    used = []
+
+    def renew_table(table: re.Match[str]) -> str:
+        renewed = []
+        for old in to_rows(table["rows"]):
+            found = [row for row in measured if name_of(row) == name_of(old)]
+            if len(found) != 1:
+                sys.exit(f"{page}: the benches have printed {len(found)} rows for {old[0]!r}: copy one row, and run again with --resume")
+            used.append(found[0])
+            what, ours, against, ratio, _ = found[0]
+            renewed.append([what, ours, FIGURES.sub("", against), ratio] if page == README else found[0])
+        return table["head"] + to_text(renewed)
+
+    return TABLE.sub(renew_table, page.read_text()), used
+
+
+def name_of(row: Row) -> tuple[str, str]:
+    """The load and the baseline, without the baseline's figures."""
+    return row[0], FIGURES.sub("", row[2])
+
+
+def describe_setting(program: Path) -> str:
+    processor = Path("/proc/cpuinfo").read_text().split("model name\t: ")[1].splitlines()[0]
+    memory_gib = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / (1 << 30)
+    file_system = subprocess.check_output(["findmnt", "--noheadings", "--output", "FSTYPE", "--target", RESULTS], text=True).strip()
+    version = subprocess.check_output([program, "--version"], text=True).strip()
+    return (
+        f"**The machine** has {os.cpu_count()} cores ({processor}), {memory_gib:.0f} GiB of memory, {file_system} and "
+        f"Linux {platform.release().split('-')[0]}.\nThe program is `{version}`."
+    )
+
+
+def to_rows(text: str) -> list[Row]:
+    return [[cell.strip() for cell in line.split("|")[1:-1]] for line in text.splitlines()]
+
+
+def to_text(rows: list[Row]) -> str:
+    return "".join(f"| {' | '.join(row)} |\n".replace("  ", " ") for row in rows)
+
+
+def digest(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()[:16]
+
+
+if __name__ == "__main__":
+    main()
