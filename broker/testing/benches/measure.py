@@ -22,10 +22,10 @@ MAIN_ROWS = ROOT / "broker/docs/operate/performance.md"
 README = ROOT / "README.md"
 RESULTS = ROOT / "target/measurements"
 HEAD = "| what | Levada | against | ratio | lowest to highest turn |\n|---|---|---|---|---|\n"
-COMMANDS_AND_TABLE = re.compile(r"(?P<block>^```sh\n(?P<commands>[^`]*)```\n\n)\|(?:.*\n\n?\|)*.*\n", re.MULTILINE)
+COMMANDS_AND_TABLE = re.compile(r"(?P<block>^```sh\n(?P<commands>[^`]*)```\n\n)(?:\|.*\n)+", re.MULTILINE)
 TABLE = re.compile(r"^(?P<head>\| what \| Levada \|.*\n\|-.*\n)(?P<rows>(?:\|.*\n)+)", re.MULTILINE)
 SETTING = re.compile(r"^\*\*The machine\*\*.*(?:\n.+)*", re.MULTILINE)
-LONG_NUMBER = re.compile(r"(?<![\w.,])\d{4,}\b")
+LONG_NUMBER = re.compile(r"(?<![\w.,])\d{4,}(?:\.\d+)?\b")
 FIGURES = re.compile(r" ?\d.*")
 
 Row = list[str]
@@ -37,12 +37,17 @@ def main() -> None:
     parser.add_argument("--resume", action="store_true", help="skips the commands that have already ended with this program")
     options = parser.parse_args()
     if not options.levada:
-        subprocess.run(["cargo", "build", "--locked", "--profile", "dist"], cwd=ROOT, check=True)
+        subprocess.run(["cargo", "build", "--locked", "--profile", "dist", "--target-dir", "target"], cwd=ROOT, check=True)
     program = (options.levada or ROOT / "target/dist/levada").resolve()
+    folder = RESULTS / digest(program.read_bytes())
     if not options.resume:
-        shutil.rmtree(RESULTS, ignore_errors=True)
+        shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir(parents=True, exist_ok=True)
     page = ALL_ROWS.read_text()
-    tables = {match["commands"]: measure(program, match["commands"]) for match in COMMANDS_AND_TABLE.finditer(page)}
+    blocks = [match["commands"] for match in COMMANDS_AND_TABLE.finditer(page)]
+    if len(blocks) != page.count("```sh"):
+        sys.exit(f"{ALL_ROWS}: a block of commands has no table after it")
+    tables = {block: [row for command in block.splitlines() for row in measure(program, command, folder)] for block in blocks}
     rows = [row for table in tables.values() for row in table]
 
     main_page, main_rows = renew_rows(MAIN_ROWS, rows)
@@ -53,22 +58,22 @@ def main() -> None:
     README.write_text(readme)
 
 
-def measure(program: Path, commands: str) -> list[Row]:
-    """Runs each line, and keeps its output in RESULTS."""
-    folder = RESULTS / digest(program.read_bytes())
-    folder.mkdir(parents=True, exist_ok=True)
-    rows = []
-    for command in commands.replace("\\\n", "").splitlines():
-        result = folder / digest(command.encode())
-        if not result.exists():
-            print(time.strftime("%X"), command, file=sys.stderr, flush=True)
-            # The bytes of the last bench must not slow the disk.
-            os.sync()
-            environment = {**os.environ, "LEVADA_PROGRAM": str(program)}
-            result.write_bytes(subprocess.check_output(["bash", "-c", command], cwd=ROOT, env=environment))
-        text = LONG_NUMBER.sub(lambda number: f"{float(f'{int(number[0]):.3g}'):,.0f}", result.read_text())
-        rows += [row for table in TABLE.finditer(text) for row in to_rows(table["rows"])]
-    return rows
+def measure(program: Path, command: str, folder: Path) -> list[Row]:
+    """Runs the command, unless the folder has its output."""
+    result = folder / digest(command.encode())
+    print(f"{time.strftime('%X')} {command} >{result}", file=sys.stderr, flush=True)
+    if not result.exists():
+        # The bytes of the last bench must not slow the disk.
+        os.sync()
+        # Only the page sets the options of the benches.
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("LEVADA_BENCH_")}
+        output = subprocess.check_output(["bash", "-c", command], cwd=ROOT, env={**environment, "LEVADA_PROGRAM": str(program)})
+        result.write_bytes(output)
+    text = LONG_NUMBER.sub(lambda number: f"{float(f'{float(number[0]):.3g}'):,.0f}", result.read_text())
+    table = TABLE.fullmatch(text)
+    if not table:
+        sys.exit(f"{result}: expected one table and nothing else: mend the bench, delete this file, and run again with --resume")
+    return to_rows(table["rows"])
 
 
 def renew_rows(page: Path, measured: list[Row]) -> tuple[str, list[Row]]:
@@ -80,7 +85,7 @@ def renew_rows(page: Path, measured: list[Row]) -> tuple[str, list[Row]]:
         for old in to_rows(table["rows"]):
             found = [row for row in measured if name_of(row) == name_of(old)]
             if len(found) != 1:
-                sys.exit(f"{page}: the benches have printed {len(found)} rows for {old[0]!r}: copy one row, and run again with --resume")
+                sys.exit(f"{page}: {len(found)} rows of the results are {name_of(old)}: copy one from there, and run again with --resume")
             used.append(found[0])
             what, ours, against, ratio, _ = found[0]
             renewed.append([what, ours, FIGURES.sub("", against), ratio] if page == README else found[0])

@@ -58,7 +58,7 @@ Results = dict[str, dict[str, list[Figures]]]
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("levada", type=Path, help="the program, built with --release")
+    parser.add_argument("levada", type=Path, help="the program, built with the profile dist")
     parser.add_argument("--parts", nargs="+", choices=PARTS, help="default: all; with --tls, one-node")
     parser.add_argument("--records", type=int, default=500_000, help="most records of 1 KiB in one load; a node needs three times this, and six times in the part older")
     parser.add_argument("--query-records", type=int, default=200_000, help="input records of a query in the part streams")

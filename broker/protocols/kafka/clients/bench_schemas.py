@@ -104,7 +104,7 @@ class Bench:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("levada", type=Path, help="the program, built with --release")
+    parser.add_argument("levada", type=Path, help="the program, built with the profile dist")
     parser.add_argument("--records", type=int, default=200_000, help="records of one load")
     parser.add_argument("--turns", type=int, default=5, help="turns of each format after its warm-up")
     options = parser.parse_args()

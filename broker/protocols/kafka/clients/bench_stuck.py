@@ -67,7 +67,7 @@ class StuckQueue:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("levada", type=Path, help="the program, built with --release")
+    parser.add_argument("levada", type=Path, help="the program, built with the profile dist")
     parser.add_argument("--records", type=int, default=10_000_000, help=f"records that pass, a multiple of {PARTS * KEYS}")
     options = parser.parse_args()
     if options.records <= 0 or options.records % (PARTS * KEYS):
@@ -77,15 +77,14 @@ def main() -> None:
     for order in "none", "key":
         with tempfile.TemporaryDirectory(dir=TARGET) as folder, Sandbox(Path(folder)) as sandbox:
             queue = StuckQueue(sandbox, options.levada.resolve(), order)
-            resident_mib = []
             for part in range(1, PARTS + 1):
                 queue.work(options.records // PARTS)
-                resident_mib.append(queue.resident_mib())
                 # Starts after each part would hide memory that grows.
                 if part in (1, PARTS):
-                    what = f"`order={order}`: from `kill -9` until the queue is loaded, after {part * options.records // PARTS} records"
-                    print_figure(what, [queue.restart_s() * 1000 for _ in range(STARTS)], "{:.0f} ms")
-            print_figure(f"`order={order}`: resident memory after each tenth of the records", resident_mib, "{:.0f} MiB")
+                    what = f"`order={order}`, after {part * options.records // PARTS} records"
+                    print_figure(f"{what}: resident memory", [queue.resident_mib()], "{:.0f} MiB")
+                    starts_ms = [queue.restart_s() * 1000 for _ in range(STARTS)]
+                    print_figure(f"{what}: from `kill -9` until the queue is loaded", starts_ms, "{:.0f} ms")
 
 
 if __name__ == "__main__":

@@ -18,4 +18,5 @@ def print_ratio(what: str, ours: Sequence[float], baseline: str, theirs: Sequenc
 
 def print_figure(what: str, turns: Sequence[float], form: str) -> None:
     """Prints a figure without a baseline."""
-    print(f"| {what} | {form.format(statistics.median(turns))} | | | {min(turns):.0f} to {max(turns):.0f} |", flush=True)
+    spread = f" ({min(turns):.0f} to {max(turns):.0f})" if len(turns) > 1 else ""
+    print(f"| {what} | {form.format(statistics.median(turns))}{spread} | | | |", flush=True)

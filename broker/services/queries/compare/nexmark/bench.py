@@ -33,7 +33,7 @@ class Turns:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("levada", type=Path, help="the program, built with --release")
+    parser.add_argument("levada", type=Path, help="the program, built with the profile dist")
     parser.add_argument("--events", type=int, default=200_000, help="persons, auctions and bids together; q3 and q8 get ten times as many")
     parser.add_argument("--turns", type=int, default=3, help="turns of each query")
     parser.add_argument("--queries", nargs="+", choices=QUERIES, default=list(QUERIES), metavar="QUERY", help="such as q5; default: all")

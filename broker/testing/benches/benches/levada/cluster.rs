@@ -100,16 +100,23 @@ fn many_partitions(partitions: u64) {
     let mut nodes = nodes.with_topic(partitions);
     let created_s = begun.elapsed().as_secs_f64();
     let full_kib = nodes.any().server.resident_kib();
-    table::figure(&format!("{partitions} partitions, 3 replicas each: create"), &format!("{created_s:.1} s"));
+    let what = format!("{partitions} partitions");
+    table::figure(&format!("{what}: their creation"), &format!("{created_s:.1} s"));
     let each_kib = full_kib.saturating_sub(empty_kib) as f64 / partitions as f64;
     let memory = format!("{} MiB ({each_kib:.1} KiB a partition)", full_kib / 1024);
-    table::figure("… memory of a node: metadata and open replicas", &memory);
+    table::figure(&format!("{what}: memory of a node"), &memory);
     let (killed, seconds) = nodes.kill_leader(false);
     assert_eq!(nodes.any().get("/v1/cluster")["partitions"]["leaderless"], 0);
-    table::figure("… node killed to all elections and the next acknowledgement", &format!("{seconds:.2} s"));
+    table::figure(
+        &format!("{what}: from kill -9 of a node to all elections and the next acknowledgement"),
+        &format!("{seconds:.2} s"),
+    );
     let begun = Instant::now();
     nodes.start_node(killed);
-    table::figure("… its start", &format!("{:.2} s", begun.elapsed().as_secs_f64()));
+    table::figure(&format!("{what}: start of a node"), &format!("{:.2} s", begun.elapsed().as_secs_f64()));
     nodes.wait_until_in_sync();
-    table::figure("… its start until all replicas are in sync", &format!("{:.2} s", begun.elapsed().as_secs_f64()));
+    table::figure(
+        &format!("{what}: from the start of a node until it is in sync"),
+        &format!("{:.2} s", begun.elapsed().as_secs_f64()),
+    );
 }

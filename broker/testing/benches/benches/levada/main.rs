@@ -35,4 +35,5 @@ fn main() {
         panic!("invalid subject {wanted:?}: expected one of {}", names.join(", "));
     };
     run();
+    measuring::check_names();
 }

@@ -11,9 +11,13 @@ pub(crate) mod turns;
 pub(crate) mod visits;
 
 use std::path::PathBuf;
+use std::sync::Mutex;
 
 use rustix::time::{ClockId, clock_gettime};
 use tempfile::TempDir;
+
+/// The names of all measurements that a subject has offered.
+static OFFERED: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 /// The number in an environment variable.
 pub(crate) fn number(name: &str, default: u64) -> u64 {
@@ -27,8 +31,17 @@ pub(crate) fn arguments() -> impl Iterator<Item = String> {
 
 /// Whether the command line names this measurement, or none at all.
 pub(crate) fn is_wanted(name: &str) -> bool {
+    OFFERED.lock().expect("no thread panics").push(name.to_owned());
     let mut names = arguments().skip(1).peekable();
     names.peek().is_none() || names.any(|wanted| wanted == name)
+}
+
+/// Fails if the command line names a measurement that the subject has not offered.
+pub(crate) fn check_names() {
+    let offered = OFFERED.lock().expect("no thread panics");
+    for name in arguments().skip(1) {
+        assert!(offered.contains(&name), "invalid case {name:?}: expected one of {}", offered.join(", "));
+    }
 }
 
 /// An empty directory on the disk under test.

@@ -61,6 +61,24 @@ fn a_clean_close_spares_the_scan_and_loses_nothing() {
     assert!(matches!(stage(&mut log, batch_of(7, 0, 20, &["y"]), 10), Appended::Duplicate { .. }));
 }
 
+#[test]
+fn zeros_ahead_in_several_pieces_change_no_record_and_end_with_the_segment() {
+    const SEGMENT_BYTES: u64 = 1_000_001;
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("p");
+    let (mut log, _) = open(&path, levada_log::LogOptions { segment_bytes: SEGMENT_BYTES, ..with_zeros_ahead() });
+    let mut written = Vec::new();
+    for _ in 0..16 {
+        written.push(append(&mut log, batch_at(0, &[&"x".repeat(60_000)]), 0));
+        log.prepare_ahead();
+    }
+    let mut expected: Vec<u8> = written.iter().flat_map(|batch| batch.bytes().to_vec()).collect();
+    expected.resize(usize::try_from(SEGMENT_BYTES).expect("it is small"), 0);
+    let file = std::fs::read(path.join("00000000000000000000.log")).expect("the segment");
+    assert_eq!(file.len(), expected.len());
+    assert!(file == expected, "the file has the batches, and then only zeros");
+}
+
 fn with_zeros_ahead() -> levada_log::LogOptions {
     levada_log::LogOptions { write_ahead_zeros: true, ..options() }
 }

@@ -115,7 +115,7 @@ pub(crate) fn many_partitions(turns: u64) {
         times_ms
     });
     for (what, ms) in
-        ["start with 1,000 partitions in the store", "… until the first record is acknowledged"].iter().zip(times)
+        ["start with 1,000 partitions in the store", "from such a start to the first acknowledgement"].iter().zip(times)
     {
         table::row(
             what,

@@ -77,7 +77,9 @@ pub(crate) fn tumbling(setting: &Setting<'_>) {
     document["aggregate"] = json!({ "module": "count" });
     let [native, module] = loaded.measure([
         Workload::count("tumbling count, 10,000 keys, every change", TUMBLING),
-        Workload::new("that count with an aggregator module", document, |values| TUMBLING.fold(values)),
+        Workload::new("tumbling count, 10,000 keys, with an aggregator module", document, |values| {
+            TUMBLING.fold(values)
+        }),
     ]);
     print_ratio("rate of the Wasm aggregator to the built-in one", &module, &native);
 }
@@ -99,7 +101,7 @@ pub(crate) fn regroup(setting: &Setting<'_>) {
     let count = Workload::count("tumbling count, regrouped from 4 partitions", TUMBLING);
     let [Rates { cpu, wall }] = Loaded::keyed(setting.dir, setting, 4).measure([count]);
     let ours = format!("{wall:.0}/s of wall time ({})", wall.spread(0));
-    table::row("… its cores: CPU time to wall time", &ours, &format!("{cpu:.0}/s of CPU time"), wall.ratio_to(&cpu));
+    table::row("cores that the regrouped count uses", &ours, &format!("{cpu:.0}/s of CPU time"), wall.ratio_to(&cpu));
 }
 
 /// One record at a time through an idle count that regroups: from its request until its row can be read.

@@ -59,7 +59,7 @@ pub(super) fn against_rust(setting: &Setting<'_>) {
         Workload::new("silence-alert in Go", stateful("go-silence-alert"), alerts),
     ]);
     print_ratio("rate of a Go transform to the same in Rust", &template, &rust);
-    print_ratio("the same with Value.Decode", &decoding, &rust);
+    print_ratio("rate of a Go transform with Value.Decode to that in Rust", &decoding, &rust);
     print_ratio("rate of silence-alert in Go to that in Rust", &alert, &rust_alert);
 }
 

@@ -72,7 +72,7 @@ fn count(input: &Input, keys: u64) {
     let idle_kib = tenth.broker.server.resident_kib();
     let what = format!("count of {keys} random keys in a tenth of their memory");
     tenth.count(input).print(&what, "all in memory", in_memory.rate);
-    tenth.print_memory(idle_kib);
+    tenth.print_memory(&what, idle_kib);
     assert!(tenth.total("evicted_bytes") > 0, "the state is larger than its memory");
     if is_selected("state-start") {
         tenth = compare_starts(tenth);
@@ -82,7 +82,7 @@ fn count(input: &Input, keys: u64) {
         // The first checkpoint still writes keys of the earlier input.
         tenth.count_to_checkpoint(&mut inputs, &in_memory);
         tenth.count_to_checkpoint(&mut inputs, &in_memory).print(
-            "… then with 99 % of the records on 10,000 keys",
+            "count in a tenth of its memory, with 99 % of the records on 10,000 keys",
             "all in memory",
             in_memory.rate,
         );
@@ -93,7 +93,7 @@ fn compare_starts(run: Run) -> Run {
     let (run, with_file, ours) = run.restart(|_| ());
     let (run, without_file, theirs) =
         run.restart(|dir| std::fs::remove_dir_all(dir.path().join("state")).expect("the state has a file"));
-    let what = "… from its start after kill -9 to the next row";
+    let what = "count in a tenth of its memory: from a start after kill -9 to the next row";
     table::row(what, &ours, &format!("without the file {theirs}"), Turns::single(with_file / without_file));
     run
 }
@@ -114,7 +114,7 @@ fn distinct(input: &Input, values: u64) {
     let idle_kib = run.broker.server.resident_kib();
     let what = format!("SQL: COUNT(DISTINCT) of {values} random UUIDs in one group");
     run.add(input).print(&what, &format!("{} UUIDs", values / 100), small_rate);
-    run.print_memory(idle_kib);
+    run.print_memory(&what, idle_kib);
     // The oldest values have left the memory, and must not count again.
     run.add(&few);
     run.check_distinct(values);
@@ -236,12 +236,12 @@ impl Run {
         cases::total(&self.broker.get(PROCESSOR), field)
     }
 
-    fn print_memory(&self, idle_kib: u64) {
+    fn print_memory(&self, what: &str, idle_kib: u64) {
         let above_mib = (self.broker.server.memory_kib("VmHWM:") - idle_kib) as f64 / 1024.0;
         let limit_mib = self.limit_bytes as f64 / f64::from(1 << 20);
         let ours = format!("{above_mib:.0} MiB");
         let limit = format!("the limit {limit_mib:.0} MiB");
-        table::row("… its peak of resident memory above idle", &ours, &limit, Turns::single(above_mib / limit_mib));
+        table::row(&format!("{what}: peak of memory above idle"), &ours, &limit, Turns::single(above_mib / limit_mib));
     }
 }
 
@@ -250,6 +250,6 @@ impl Cost {
         let Self { rate, wall_rate, bytes_per_record } = self;
         let ours = format!("{rate:.0}/s ({wall_rate:.0}/s of wall time)");
         table::row(what, &ours, &format!("{other} {other_rate:.0}/s"), Turns::single(rate / other_rate));
-        table::figure("… its bytes written for each record", &format!("{bytes_per_record:.0}"));
+        table::figure(&format!("{what}: bytes written for each record"), &format!("{bytes_per_record:.0}"));
     }
 }

@@ -62,25 +62,21 @@ pub(super) fn own_records(viewers: u64, turns: u64) {
 }
 
 fn print(what: &str, sides: &[Turns], unit: &str) {
-    let ours = format!("{:.1} {unit}", sides[0]);
-    match sides.get(1) {
-        Some(theirs) => table::row(what, &ours, &format!("Nchan {theirs:.1} {unit}"), sides[0].ratio_to(theirs)),
-        None => table::figure(&format!("{what} (Nchan is not installed)"), &ours),
-    }
+    let [ours, theirs] = sides else { unreachable!("there are two sides") };
+    table::row(what, &format!("{ours:.1} {unit}"), &format!("Nchan {theirs:.1} {unit}"), ours.ratio_to(theirs));
 }
 
 impl Load {
     /// For each side, the CPU time for a delivery, the memory for a viewer, and the mean delay of a delivery. Each turn has a new server.
     fn compare(&self, turns: u64) -> [Vec<Turns>; 3] {
         let module = nchan::module();
-        let sides = if module.is_some() { &[Side::Levada, Side::Nchan][..] } else { &[Side::Levada] };
-        in_turns(sides, turns, |side| {
+        in_turns(&[Side::Levada, Side::Nchan], turns, |side| {
             let dir = temporary_dir();
-            let server = match (side, &module) {
-                (Side::Nchan, Some(module)) => {
-                    nchan::start(module, dir.path(), if self.is_routed { PROGRESS_SECONDS } else { HEARTBEAT_SECONDS })
+            let server = match side {
+                Side::Nchan => {
+                    nchan::start(&module, dir.path(), if self.is_routed { PROGRESS_SECONDS } else { HEARTBEAT_SECONDS })
                 }
-                _ => {
+                Side::Levada => {
                     let broker = Broker::start(dir.path(), &[]);
                     let topic = json!({ "name": "t", "partitions": 1, "config": { "durability": "page-cache" } });
                     broker.json(Method::POST, "/v1/topics", &topic);

@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 
 use crate::measuring::process::Server;
 
-/// The file of the module; none if it is not installed.
-pub(super) fn module() -> Option<PathBuf> {
+/// The file of the module.
+pub(super) fn module() -> PathBuf {
     let named = std::env::var_os("LEVADA_BENCH_NCHAN");
-    Some(PathBuf::from(named.unwrap_or_else(|| "/usr/lib/nginx/modules/ngx_nchan_module.so".into())))
-        .filter(|it| it.exists())
+    let path = PathBuf::from(named.unwrap_or_else(|| "/usr/lib/nginx/modules/ngx_nchan_module.so".into()));
+    assert!(path.exists(), "{} is missing: install Nchan, or set LEVADA_BENCH_NCHAN", path.display());
+    path
 }
 
 /// Starts it with the routes `POST /pub/CHANNEL` and `GET /sub/CHANNEL`. Each event stream gets a ping after so many seconds, as it

@@ -43,7 +43,12 @@ pub(super) fn one_aggregate(turns: u64) {
     });
     let what = "1,000 viewers of one GROUP BY over 500,000 records: CPU time until all have the result";
     print(what, &cpu_ms[0], "one viewer", &cpu_ms[1]);
-    print("one viewer of that GROUP BY: CPU time", &cpu_ms[1], "the same query without EMIT", &cpu_ms[2]);
+    print(
+        "one viewer of a GROUP BY over 500,000 records: CPU time",
+        &cpu_ms[1],
+        "the same query without EMIT",
+        &cpu_ms[2],
+    );
 }
 
 /// Viewers of their own rows in a table of 80,000. Each measurement has a new broker, so it also builds the index.
