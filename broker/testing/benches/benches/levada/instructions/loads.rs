@@ -22,6 +22,11 @@ const RECORDS: usize = 100_000;
 const KAFKA_BATCH_RECORDS: usize = 16;
 /// Each look at a processor counts too.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const JAVASCRIPT_FILTER: &str = "import { transform } from './levada/levada.js';
+export const { module, transformJson } = transform({
+  fields: ['value'],
+  transform: ({ value }) => (value.amount < 500 ? 'drop' : 'pass'),
+});";
 
 pub(super) fn http_produce_one(counted: &CountedBroker) -> u64 {
     http_produce(counted, 1)
@@ -98,16 +103,19 @@ pub(super) fn sql_join(counted: &CountedBroker) -> u64 {
     count_processor(counted, pairs, || sql::run(broker, &sql::stream_join().create))
 }
 
-/// The example `json-filter`, which passes half of the records.
+/// The example `quake-region`, which reads a field of each record, and replaces the key. For it, each order has a place.
 pub(super) fn rust_module(counted: &CountedBroker) -> u64 {
-    let wasm = levada_examples::example("json-filter").expect("an example").wasm;
-    transform(counted, wasm, &json!({ "field": "/amount", "at_least": 500 }))
+    let orders = orders::values(0..RECORDS as u64);
+    let values: Vec<_> = orders.iter().map(|order| order.replacen('{', r#"{"place":"Skagway, Alaska","#, 1)).collect();
+    cases::create(&counted.broker, "in", 1);
+    cases::store_in(&counted.broker, "in", &values, |order| order.customer);
+    transform(counted, levada_examples::example("quake-region").expect("an example").wasm, RECORDS as u64)
 }
 
-/// The template of a transform, which passes half of the records.
+/// A transform that passes half of the records.
 pub(super) fn javascript_module(counted: &CountedBroker) -> u64 {
-    let wasm = JAVASCRIPT.language.build(&counted.dir.join("project"), "transform", None);
-    transform(counted, &wasm, &json!({ "at_least": 500 }))
+    let wasm = JAVASCRIPT.language.build(&counted.dir.join("project"), "transform", Some(JAVASCRIPT_FILTER));
+    transform(counted, &wasm, orders::filter(&store_orders(&counted.broker)))
 }
 
 fn http_produce(counted: &CountedBroker, request_records: usize) -> u64 {
@@ -121,12 +129,12 @@ fn http_produce(counted: &CountedBroker, request_records: usize) -> u64 {
     })
 }
 
-fn transform(counted: &CountedBroker, wasm: &[u8], config: &Value) -> u64 {
+/// The module must have no schema for its config. The check of a schema has a fixed CPU time, which valgrind uses up on a slow machine.
+fn transform(counted: &CountedBroker, wasm: &[u8], rows: u64) -> u64 {
     let broker = &counted.broker;
-    let rows = orders::filter(&store_orders(broker));
     broker.module("m", wasm);
     broker.json(Method::PATCH, "/v1/modules/m", &json!({ "record_ms": 60_000, "start_ms": 60_000 }));
-    let document = json!({ "steps": [{ "transform": { "module": "m", "config": config } }] });
+    let document = json!({ "steps": [{ "transform": { "module": "m" } }] });
     count_processor(counted, rows, || cases::put(broker, document))
 }
 
