@@ -58,8 +58,10 @@ async fn load(node: &Node, dice: &mut Dice) -> Connection {
         sqlite.execute(&format!("CREATE TABLE {name} ({columns})"), []).unwrap();
         let with = format!("KAFKA_TOPIC='{topic}', PARTITIONS={partitions}");
         node.sql(&format!("CREATE {kind} {name} ({}) WITH ({with})", columns.replace("TEXT", "STRING"))).await;
+        // The columns of `raw` are JSON, in which a string with a number sorts as that number. SQLite has no such type.
+        let numeral = if topic == "raw" { "1st" } else { "1" };
         for step in 0..25 {
-            let row = random_row(dice, key.is_empty());
+            let row = random_row(dice, key.is_empty(), numeral);
             let k = row.get("k").and_then(Value::as_i64);
             let is_deleted = !key.is_empty() && dice.falls(15);
             let values = (k, row.get("x").and_then(Value::as_i64), row.get("s").and_then(Value::as_str));
@@ -78,8 +80,8 @@ async fn load(node: &Node, dice: &mut Dice) -> Connection {
     sqlite
 }
 
-fn random_row(dice: &mut Dice, may_lack_key: bool) -> Map<String, Value> {
-    let words = ["", "a", "ab", "b", "null", "1", "o'k", "q\"\\", "[1]"];
+fn random_row(dice: &mut Dice, may_lack_key: bool, numeral: &str) -> Map<String, Value> {
+    let words = ["", "a", "ab", "b", "null", numeral, "o'k", "q\"\\", "[1]"];
     let values =
         [("k", json!(dice.below(10))), ("x", json!(dice.below(13) as i64 - 4)), ("s", json!(dice.pick(&words)))];
     let mut row = Map::new();
