@@ -3,86 +3,63 @@
 //!
 //! Not here: I/O, async code, wire types, and the behaviour of single components.
 
-mod background;
-mod backoff;
-pub mod base64_bytes;
-mod budget;
-mod case_folding;
-mod clock;
-mod cluster_error;
-mod config;
-mod connect;
-pub mod csv;
-pub mod dead_letter;
-pub mod decimal;
-mod ids;
-pub mod json;
-mod json_test;
-mod kafka_settings;
+mod access;
+mod cluster;
+mod encoding;
+mod identifiers;
 pub mod limits;
-mod module;
-mod names;
-mod permission;
-mod principal;
-mod rare_warning;
-mod rate;
-mod receipt;
-mod record;
-mod reserve;
-mod scalar;
-mod schema;
-mod shared_map;
-mod split_mix;
-mod table_schema;
-mod text;
-mod ticket;
-mod time;
-mod transaction;
-pub mod varint;
-mod vital;
+mod records;
+mod settings;
+mod values;
+mod work;
 
-pub use background::{before_long_step, give_way, give_way_now, in_background, offer_turn, run_briefly, run_while};
-pub use backoff::Backoff;
-pub use budget::{ByteBudget, HeldBytes};
-pub use case_folding::{check_case_folding, folded_chars};
-pub use clock::{Clock, ManualClock, SystemClock, TimeRange};
-pub use cluster_error::{ClusterCause, ClusterError};
-pub use config::{
-    CleanupPolicy, Compression, ConfigError, ConfigKey, Durability, OffsetReset, QueueConfig, TableConfig, TierConfig,
-    TimestampType, TopicConfig, TopicModule,
-};
-pub use connect::{ConnectPlaces, ConnectType};
-pub use ids::{
+pub use access::budget::{ByteBudget, HeldBytes};
+pub use access::permission::{DenialCause, Denied, Operation, Resource, ResourceKind};
+pub use access::principal::{CredentialId, CredentialIdError, Login, Principal, RequestSource};
+pub use access::reserve::{ShareUse, ShareUsed, check_share, leaves_reserve, share_of, share_of_subject};
+pub use access::ticket::{TicketQuery, TicketRights, TicketSubject, TicketWrite};
+pub use cluster::cluster_error::{ClusterCause, ClusterError};
+pub use cluster::shared_map::{SharedEntries, SharedMap};
+pub use encoding::{base64_bytes, varint};
+pub use identifiers::ids::{
     BackupId, BackupIdError, ClusterId, DirectoryId, Incarnation, LeaderEpoch, LockId, NodeId, Offset, PartitionIndex,
     ProducerEpoch, ProducerId, QueueEpoch, RegistrationId, SchemaGuid, SchemaId, Sequence, StoreId, Tick, Timestamp,
     TopicId,
 };
-pub use json_test::JsonTest;
-pub use kafka_settings::KafkaSetting;
-pub use module::{ModuleDigest, ModuleDigestError, ModuleWorld};
-pub use names::{
+pub use identifiers::module::{ModuleDigest, ModuleDigestError, ModuleWorld};
+pub use identifiers::names::{
     GroupName, InstanceId, MemberId, ModuleName, ModuleRef, NameError, ProcessorName, Subject, TopicName,
     TransactionalId,
 };
-pub use permission::{DenialCause, Denied, Operation, Resource, ResourceKind};
-pub use principal::{CredentialId, CredentialIdError, Login, Principal, RequestSource};
-pub use rare_warning::RareWarning;
-pub use rate::{Rate, RateMeter};
-pub use receipt::{QueueReceipt, ReceiptError};
-pub use record::{Header, Record};
-pub use reserve::{ShareUse, ShareUsed, check_share, leaves_reserve, share_of, share_of_subject};
-pub use scalar::{IntegerError, Number, parse_base64, parse_boolean, parse_integer};
-pub use schema::{
+pub use records::dead_letter;
+pub use records::receipt::{QueueReceipt, ReceiptError};
+pub use records::record::{Header, Record};
+pub use records::schema::{
     Compatibility, CompatibilityPolicy, DecodedSchemas, RecordPart, RegistryMode, RequiredSchemas, SchemaChoice,
     SchemaReference, SchemaType, WireFormat,
 };
-pub use shared_map::{SharedEntries, SharedMap};
-pub use split_mix::SplitMix;
-pub use table_schema::{ColumnType, SchemaError, TableColumn, TableSchema};
-pub use text::{BYTE_ORDER_MARK, Unmarked, is_blank};
-pub use ticket::{TicketQuery, TicketRights, TicketSubject, TicketWrite};
-pub use time::{
+pub use records::transaction::TransactionOutcome;
+pub use settings::config::{
+    CleanupPolicy, Compression, ConfigError, ConfigKey, Durability, OffsetReset, QueueConfig, TableConfig, TierConfig,
+    TimestampType, TopicConfig, TopicModule,
+};
+pub use settings::kafka_settings::KafkaSetting;
+pub use settings::table_schema::{ColumnType, SchemaError, TableColumn, TableSchema};
+pub use values::case_folding::{check_case_folding, folded_chars};
+pub use values::connect::{ConnectPlaces, ConnectType};
+pub use values::json_test::JsonTest;
+pub use values::scalar::{IntegerError, Number, parse_base64, parse_boolean, parse_integer};
+pub use values::text::{BYTE_ORDER_MARK, Unmarked, is_blank};
+pub use values::time::{
     Counting, ExactTime, TimeCause, TimeDoubt, TimeError, TimeReading, TimeUnit, parse_date, parse_date_ns, span_text,
 };
-pub use transaction::TransactionOutcome;
-pub use vital::Vital;
+pub use values::{csv, decimal, json};
+pub use work::backoff::Backoff;
+pub use work::cancellation::{
+    before_long_step, give_way, give_way_now, in_background, offer_turn, run_briefly, run_while,
+};
+pub use work::clock::{Clock, ManualClock, SystemClock, TimeRange};
+pub use work::rare_warning::RareWarning;
+pub use work::rate::{Rate, RateMeter};
+pub use work::split_mix::SplitMix;
+pub use work::vital::Vital;

@@ -50,7 +50,7 @@ impl Page {
 
 #[test]
 fn the_page_of_topic_settings_is_up_to_date() {
-    let mut page = Page::new("Settings of topics and queues", "broker/base/model/src/config.rs");
+    let mut page = Page::new("Settings of topics and queues", "broker/base/model/src/settings/config.rs");
     page.paragraph(
         "Each topic has these settings. Give them as `--config NAME=VALUE` to `levada topic create`, or in the field `config` \
          over HTTP. The names are Kafka's where Kafka has the setting. The defaults are those of a single node.",

@@ -20,6 +20,11 @@ struct Order {
 
 const ORDERS: &[Order] = &[
     Order {
+        folder: "broker/base/model/src",
+        parent: &[],
+        modules: &["limits", "identifiers", "work", "encoding", "values", "records", "settings", "access", "cluster"],
+    },
+    Order {
         folder: "broker/engine/engine/src",
         parent: &[],
         modules: &[

@@ -12,7 +12,7 @@ const IN_SQL: &str = "each_other_place_in_sql_doubts_a_time_in_seconds";
 const OTHER_DOORS: &[(&str, &str, &str)] = &[
     ("broker/base/api/src/time.rs", TABLE, "a_timestamp_in_seconds_is_stored_with_a_note"),
     (
-        "broker/base/model/src/connect.rs",
+        "broker/base/model/src/values/connect.rs",
         "broker/program/cli/tests/it/one_meaning/connect.rs",
         "a_change_of_debezium_has_one_meaning_in_each_format",
     ),
@@ -43,8 +43,8 @@ const CERTAIN_UNITS: &[(&str, usize, &str)] = &[
         "the API has milliseconds, as Kafka has; a record gets a note, and the command line warns",
     ),
     ("broker/base/converter/src/protobuf/encoder.rs", 1, "a duration is no time"),
-    ("broker/base/model/src/connect.rs", 7, "the writer's schema has the unit"),
-    ("broker/base/model/src/time.rs", 2, "the one function uses it"),
+    ("broker/base/model/src/values/connect.rs", 7, "the writer's schema has the unit"),
+    ("broker/base/model/src/values/time.rs", 2, "the one function uses it"),
     ("broker/engine/reads/src/outline.rs", 1, "a constant"),
     ("broker/services/processors/src/state/positions.rs", 2, "a task has written it"),
     ("broker/services/webhooks/src/request.rs", 1, "a date of HTTP"),
@@ -128,7 +128,7 @@ fn sources() -> BTreeMap<String, String> {
     let mut paths = vec![root().join("broker"), root().join("runtime")];
     while let Some(path) = paths.pop() {
         let name = path.strip_prefix(root()).expect("it is within").to_string_lossy().into_owned();
-        let skipped = ["tests", "tests.rs", "testing", "benches", "target", "node_modules", "/model/src/time"];
+        let skipped = ["tests", "tests.rs", "testing", "benches", "target", "node_modules", "/model/src/values/time"];
         if skipped.iter().any(|end| name.ends_with(end)) {
             continue;
         }

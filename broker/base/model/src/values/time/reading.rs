@@ -8,7 +8,7 @@ use jiff::civil::Date;
 
 use super::{EPOCH, NS_PER_MS, TimeCause, TimeError, TimeUnit, parse_date, parse_date_ns};
 use crate::Timestamp;
-use crate::scalar::{Digits, parse_integer};
+use crate::values::scalar::{Digits, parse_integer};
 
 const DAY_MS: i64 = 86_400_000;
 /// The digits of a date such as 20260131. A usual time has more in each unit.

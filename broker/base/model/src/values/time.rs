@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::reading::{Counting, ExactTime, TimeDoubt, TimeReading};
 use crate::Timestamp;
-use crate::scalar::Digits;
+use crate::values::scalar::Digits;
 
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 const NS_PER_MS: i128 = 1_000_000;

@@ -1,0 +1,4 @@
+//! Encodings that several protocols and file formats share.
+
+pub mod base64_bytes;
+pub mod varint;

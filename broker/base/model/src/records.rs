@@ -1,0 +1,7 @@
+//! Records, and what accompanies them: schemas, receipts, dead letters and the outcomes of transactions.
+
+pub mod dead_letter;
+pub(crate) mod receipt;
+pub(crate) mod record;
+pub(crate) mod schema;
+pub(crate) mod transaction;
