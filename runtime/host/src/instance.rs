@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use levada_extension::{ModuleBusy, ModuleCallError, ModuleLoadError, Moment, StopCause};
 use levada_model::limits::{MODULE_ANSWER_BYTES_MAX, MODULE_REASON_BYTES_MAX, MODULE_STOPPED_INSTRUCTIONS};
-use levada_model::{Offset, Timestamp, offer_turn};
+use levada_model::{Offset, Timestamp, pause_point};
 use wasmtime::component::InstancePre;
 use wasmtime::{FrameInfo, Store, Trap, UpdateDeadline, WasmBacktrace};
 
@@ -127,7 +127,7 @@ impl Instance {
                 return Err(wasmtime::Error::msg(TOO_LONG));
             }
             // After the check, the timer counts only CPU time, so the pause uses none of the call's limit.
-            offer_turn();
+            pause_point();
             Ok(UpdateDeadline::Continue(1))
         });
         let run = Run::begin(&mut store, *meter, ticker, limits);

@@ -6,7 +6,7 @@
 //! - A queue whose last job missed a deadline gets one thread, and all such queues together get a quarter of the pool.
 //!
 //! A pool has more threads than the machine has cores. Not here: the turns, in which the jobs that have a thread share the cores
-//! (`levada_threads::Turns`), and the deadlines, which stop a call (`deadline`).
+//! (`levada_threads::Scheduler`), and the deadlines, which stop a call (`deadline`).
 
 use std::cell::Cell;
 use std::collections::{HashMap, HashSet, VecDeque};

@@ -19,7 +19,7 @@ use levada_extension::{
 use levada_model::limits::{
     MODULE_CALL_BYTES_MAX, MODULE_REASON_BYTES_MAX, MODULE_SLICE_MS, MODULE_SLICE_RECORDS_FIRST,
 };
-use levada_model::{Principal, give_way_now};
+use levada_model::{Principal, cancellation_point_now};
 use wasmtime::Store;
 
 use crate::contract::{Exports, ResultSize, TRANSFORM, TRANSFORM_JSON, exports, truncated};
@@ -239,7 +239,7 @@ impl Extension {
         function: impl Fn(&mut Store<State>, &Exports) -> wasmtime::Result<(A,)> + Send + 'static,
         decode: impl FnOnce(A) -> Result<R, ModuleCallError>,
     ) -> Result<R, ModuleCallError> {
-        give_way_now();
+        cancellation_point_now();
         // Without the clone if possible: all threads that call this version share its reference counts.
         let (result, lines) = if is_host_thread() {
             self.call_here(call, function)

@@ -49,7 +49,7 @@ impl Binder<'_> {
     /// It recurses for each level of the expression. So it leaves all work to functions that return before the next level.
     /// With `wants_interval`, a difference is the interval between two times.
     fn bind(&mut self, expr: &Expr, wants_interval: bool) -> Result<Operand, SqlError> {
-        levada_model::give_way();
+        levada_model::cancellation_point();
         if let Some(known) = self.resolve(expr)? {
             return self.finish(expr, known);
         }

@@ -69,7 +69,7 @@ fn part_type<'t>(ty: &'t Type, name: Option<&str>) -> Option<&'t Type> {
 
 /// None if all values of the schema are what they seem. SQL reads milliseconds without help.
 fn places_of(schema: &str) -> Option<ConnectPlaces> {
-    levada_model::give_way();
+    levada_model::cancellation_point();
     let name = member(schema, "name").and_then(json::string).unwrap_or_default();
     let scale = member(schema, "parameters").and_then(|parameters| member(parameters, "scale"));
     match ConnectType::named(&name, scale.map(|scale| scale.trim_matches('"'))) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
-use levada_model::{Offset, Timestamp, give_way_now};
+use levada_model::{Offset, Timestamp, cancellation_point_now};
 
 use crate::limits::{SQL_RECORD_WORK_BYTES_MAX, SQL_VALUE_BYTES_MAX};
 use crate::types::Type;
@@ -147,7 +147,7 @@ impl Faults {
             return Err(Failure::TooLarge);
         }
         if before / WORK_STEP_BYTES != self.work_bytes / WORK_STEP_BYTES {
-            give_way_now();
+            cancellation_point_now();
         }
         Ok(())
     }

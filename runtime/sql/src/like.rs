@@ -2,7 +2,7 @@
 
 use std::mem;
 
-use levada_model::give_way;
+use levada_model::cancellation_point;
 
 use crate::faults::Faults;
 use crate::value::Failure;
@@ -73,6 +73,6 @@ impl Part {
             return Ok(text.split_once(&self.text).map(|(_, after)| after));
         }
         faults.spend(text.len().saturating_mul(self.text.len()) / COMPARISONS_PER_BYTE)?;
-        Ok(text.char_indices().inspect(|_| give_way()).find_map(|(at, _)| self.strip(&text[at..])))
+        Ok(text.char_indices().inspect(|_| cancellation_point()).find_map(|(at, _)| self.strip(&text[at..])))
     }
 }

@@ -237,7 +237,7 @@ impl Step<'_> {
 
     /// Begins the work for a row or a pair, and returns its number.
     fn begin(&mut self) -> Offset {
-        levada_model::give_way();
+        levada_model::cancellation_point();
         self.begun += 1;
         self.faults.begin(Offset(self.begun));
         Offset(self.begun)

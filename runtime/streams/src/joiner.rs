@@ -96,7 +96,7 @@ impl<'a> Joiner<'a> {
         let has_two_groups = matches!(self.shape(), Some(JoinShape::Streams { .. } | JoinShape::ForeignKey { .. }));
         let records_ahead = if has_two_groups { KEYS_AHEAD / 2 } else { KEYS_AHEAD };
         while self.is_inside_offset || self.has_room() {
-            levada_model::give_way();
+            levada_model::cancellation_point();
             if self.progress.has_backlog() {
                 self.continue_backlog();
                 continue;

@@ -60,7 +60,7 @@ impl Planner<'_> {
         let mut offsets = records.chunk_by(|one, next| one.offset == next.offset);
         let mut slots = [None; KEYS_AHEAD];
         while self.steps < steps_max && !self.is_full() {
-            levada_model::give_way();
+            levada_model::cancellation_point();
             if let Some(merge) = self.progress.merge.take() {
                 self.steps += 1;
                 self.continue_merge(*merge)?;

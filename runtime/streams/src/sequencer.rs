@@ -49,7 +49,7 @@ impl Sequencer<'_> {
         let records = self.records;
         let mut offsets = records.chunk_by(|one, next| one.offset == next.offset);
         while self.has_room() {
-            levada_model::give_way();
+            levada_model::cancellation_point();
             if let Some((slot, parts)) = self.take_closing() {
                 self.run.steps += 1;
                 self.close(slot, &parts)?;
@@ -114,7 +114,7 @@ impl Sequencer<'_> {
             }
         }
         for (slot, changes) in &groups {
-            levada_model::give_way();
+            levada_model::cancellation_point();
             self.apply(*slot, changes)?;
             // Large rows in large tops. The operator tries again with fewer steps.
             if self.run.steps > 1 && self.run.bytes > 4 * WINDOW_PLAN_BYTES_MAX {

@@ -78,8 +78,8 @@ impl ModuleTimeLimits {
 /// Runs modules.
 ///
 /// Rules for implementations: a module never uses more than the host's limits allow. It affects other modules and the caller
-/// only through typed errors. Modules run only on the host's own threads. A host [gives way](levada_model::give_way_now) before each
-/// call, and [offers its turn](levada_model::offer_turn) every few milliseconds during the call.
+/// only through typed errors. Modules run only on the host's own threads. A host has a [cancellation point](levada_model::cancellation_point_now) before each
+/// call, and [offers its turn](levada_model::pause_point) every few milliseconds during the call.
 pub trait ModuleHost: Send + Sync {
     /// Checks, compiles and describes a module: a component, or a core module with the section that `wit-bindgen` writes. Only
     /// one module is compiled at a time, and the call blocks until this is done. The host stores the compiled module for

@@ -56,7 +56,7 @@ pub use values::time::{
 pub use values::{csv, decimal, json};
 pub use work::backoff::Backoff;
 pub use work::cancellation::{
-    before_long_step, give_way, give_way_now, in_background, offer_turn, run_briefly, run_while,
+    before_long_step, cancellation_point, cancellation_point_now, in_background, pause_point, run_briefly, run_while,
 };
 pub use work::clock::{Clock, ManualClock, SystemClock, TimeRange};
 pub use work::rare_warning::RareWarning;

@@ -1,4 +1,4 @@
-//! Decides by its cost where work runs: cheap work on the calling thread, and all other work in [turns](Turns).
+//! Decides by its cost where work runs: cheap work on the calling thread, and all other work in [time slices](Scheduler).
 //!
 //! Not here: work that waits for files ([`run_blocking`](crate::run_blocking)).
 
@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use levada_model::{Principal, run_briefly};
 
+use crate::scheduler::{Scheduler, core_count};
 use crate::simulation::is_simulated;
-use crate::turns::{Turns, core_count};
 use crate::work_time::WorkKind;
 
 /// Most work that runs on the calling thread, in bytes that are read once (as for a checksum).
@@ -18,9 +18,9 @@ const IN_PLACE_TIME_MAX: Duration = Duration::from_millis(2);
 /// Work beyond this is large.
 const SMALL_BYTES_MAX: usize = 64 << 20;
 
-static SMALL: LazyLock<Turns> = LazyLock::new(|| Turns::new(WorkKind::Small, core_count()));
-static LARGE: LazyLock<Turns> = LazyLock::new(|| Turns::new(WorkKind::Large, core_count() - 1));
-static SCHEMA: LazyLock<Turns> = LazyLock::new(|| Turns::new(WorkKind::Schema, core_count()));
+static SMALL: LazyLock<Scheduler> = LazyLock::new(|| Scheduler::new(WorkKind::Small, core_count()));
+static LARGE: LazyLock<Scheduler> = LazyLock::new(|| Scheduler::new(WorkKind::Large, core_count() - 1));
+static SCHEMA: LazyLock<Scheduler> = LazyLock::new(|| Scheduler::new(WorkKind::Schema, core_count()));
 
 /// A kind of work, by its rough cost for each byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,23 +44,23 @@ impl CpuWork {
 }
 
 /// Runs work for a principal, whose cost follows from this many bytes. Work of an unknown cost has `usize::MAX` bytes. Small work never
-/// waits for large work. If the future is dropped, the work ends at its next [step](levada_model::give_way).
+/// waits for large work. If the future is dropped, the work ends at its next [cancellation point](levada_model::cancellation_point).
 pub async fn run_for<T: Send + 'static>(
     who: &Principal,
     work: CpuWork,
     bytes: usize,
     run: impl FnOnce() -> T + Send + 'static,
 ) -> T {
-    let turns = match bytes.saturating_mul(work.weight()) {
+    let scheduler = match bytes.saturating_mul(work.weight()) {
         cost if cost <= IN_PLACE_BYTES_MAX => return run(),
-        cost if cost <= SMALL_BYTES_MAX => turns_of(&SMALL, WorkKind::Small),
-        _ => turns_of(&LARGE, WorkKind::Large),
+        cost if cost <= SMALL_BYTES_MAX => scheduler_of(&SMALL, WorkKind::Small),
+        _ => scheduler_of(&LARGE, WorkKind::Large),
     };
-    turns.run(who, run).await
+    scheduler.run(who, run).await
 }
 
 /// The same for work with schemas on so many bytes of records. Few bytes can cost seconds, so the cost is measured: a clone of the work
-/// begins on the calling thread, and if it does not end soon, the work begins again in turns. So it must have no effects.
+/// begins on the calling thread, and if it does not end soon, the work begins again in time slices. So it must have no effects.
 pub async fn run_schema_work<T: Send + 'static>(
     who: &Principal,
     bytes: usize,
@@ -74,19 +74,19 @@ pub async fn run_schema_work<T: Send + 'static>(
             return done;
         }
     }
-    turns_of(&SCHEMA, WorkKind::Schema).run(who, run).await
+    scheduler_of(&SCHEMA, WorkKind::Schema).run(who, run).await
 }
 
 /// A simulation must not wait for the work of other threads.
-fn turns_of(of_process: &LazyLock<Turns>, kind: WorkKind) -> Turns {
-    if is_simulated() { Turns::new(kind, 1) } else { Turns::clone(of_process) }
+fn scheduler_of(of_process: &LazyLock<Scheduler>, kind: WorkKind) -> Scheduler {
+    if is_simulated() { Scheduler::new(kind, 1) } else { Scheduler::clone(of_process) }
 }
 
 #[cfg(test)]
 mod tests {
     use std::thread;
 
-    use levada_model::{before_long_step, give_way};
+    use levada_model::{before_long_step, cancellation_point};
 
     use super::*;
 
@@ -107,7 +107,7 @@ mod tests {
         assert_eq!(run_schema_work(&who, 1, || thread::current().id()).await, here);
         let many_steps = move || {
             while thread::current().id() == here {
-                give_way();
+                cancellation_point();
             }
         };
         run_schema_work(&who, 1, many_steps).await;

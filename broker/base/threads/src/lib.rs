@@ -4,23 +4,23 @@
 //!
 //! Not here: the log threads (`levada_partition`), and the threads of modules (the host).
 
-mod bill;
 mod blocking;
 mod cpu_work;
-mod own_place;
+mod own_permit;
 mod own_wakes;
+mod scheduler;
 mod simulation;
-mod turns;
+mod task_usage;
 mod watched;
 mod work_time;
 
-pub use bill::WorkBill;
 pub use blocking::{run_blocking, run_in_parallel, run_to_completion, spawn_task};
 pub use cpu_work::{CpuWork, run_for, run_schema_work};
 pub use levada_boxed::boxed;
-pub use own_place::{OwnPlace, TakenPlace};
+pub use own_permit::{OwnPermit, TakenPermit};
 pub use own_wakes::absorb_own_wakes;
+pub use scheduler::{Scheduler, TIME_SLICE, core_count, work_clock};
 pub use simulation::{Simulation, is_simulated, random_id};
-pub use turns::{TURN_TIME, Turns, core_count, work_clock};
+pub use task_usage::TaskUsage;
 pub use watched::WatchedValue;
 pub use work_time::{WorkKind, WorkTime, work_times};

@@ -13,7 +13,7 @@ const OTHERS: &str = "(others)";
 
 static TIMES: Mutex<BTreeMap<String, BTreeMap<WorkKind, Duration>>> = Mutex::new(BTreeMap::new());
 
-/// Each kind of heavy work has its own turns.
+/// Each kind of heavy work has its own scheduler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WorkKind {
     /// Parsing, packing or unpacking of a few megabytes.
@@ -30,7 +30,7 @@ pub enum WorkKind {
     Module,
 }
 
-/// The sum of the turns of one principal.
+/// The sum of the time slices of one principal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkTime {
     /// Its name.
@@ -56,7 +56,7 @@ impl WorkKind {
     }
 }
 
-/// Adds a turn to the sums.
+/// Adds a time slice to the sums.
 pub(crate) fn count_work(who: &Principal, kind: WorkKind, time: Duration) {
     let mut times = TIMES.lock();
     let own = match times.get_mut(who.as_str()) {

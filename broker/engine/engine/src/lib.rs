@@ -47,8 +47,8 @@ pub use cluster::{
 };
 pub use engine::{Activity, Engine, EngineOptions, Health, Stats, TopicStats};
 pub use levada_access_control::{
-    AccessCheck, AccessOptions, CountedConnection, LoginMode, Meter, NoPlace, Place, Places, Presented, RecentLogin,
-    new_operator_token, random,
+    AccessCheck, AccessOptions, CountedConnection, LoginMode, Meter, NoPermit, Permit, PermitPool, Presented,
+    RecentLogin, new_operator_token, random,
 };
 pub use levada_converter::{Input, Message, Origin as JsonOrigin, Schema, SchemaKey, Shape, Strictness, Wanted};
 pub use levada_coordinator::{

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use levada_access_control::{Access, Places, PlacesByKey};
+use levada_access_control::{Access, PermitPool, PermitPoolsByKey};
 use levada_engine_errors::ModuleError;
 use levada_extension::{HostUsage, ModuleDigest, ModuleHost, ModuleLoadError, ModuleTimeLimits, ModuleVersion, Moment};
 use levada_log::StorageError;
@@ -25,7 +25,7 @@ use levada_threads::{WatchedValue, boxed, random_id, run_blocking};
 use parking_lot::{Mutex, RwLock};
 
 use crate::files::ModuleFiles;
-use crate::user::{LogTraces, ModuleTurns};
+use crate::user::{LogTraces, ModuleSchedulers};
 
 /// Where a node of a cluster gets the modules that its files do not have.
 pub trait ModuleSource: Send + Sync {
@@ -41,7 +41,7 @@ pub struct Modules {
     pub(crate) metadata: Arc<dyn Metadata>,
     pub(crate) access: Arc<Access>,
     pub(crate) traces: LogTraces,
-    pub(crate) turns: ModuleTurns,
+    pub(crate) schedulers: ModuleSchedulers,
     source: OnceLock<Weak<dyn ModuleSource>>,
     versions: Mutex<HashMap<ModuleDigest, Arc<VersionSlot>>>,
     /// The topics whose modules were loaded, or could not be.
@@ -56,9 +56,9 @@ pub struct Modules {
     /// Modules that are being compiled or stored: they are not removed, although no version may have them yet.
     uploading: Mutex<Vec<ModuleDigest>>,
     /// For the uploads that run at the same time.
-    pub uploads: Places,
+    pub uploads: PermitPool,
     /// For the filtered reads of each module that run at the same time, so that a slow module delays only its own readers.
-    pub filtered_reads: PlacesByKey<ModuleName>,
+    pub filtered_reads: PermitPoolsByKey<ModuleName>,
     /// Held by members that join with a module as assignor, and by changes of what the modules' names mean.
     pub joins: Arc<tokio::sync::RwLock<()>>,
     /// The trials that calls of this node have failed, until the metadata have their rollbacks.
@@ -96,7 +96,7 @@ impl Modules {
             metadata,
             access,
             traces: LogTraces::default(),
-            turns: ModuleTurns::default(),
+            schedulers: ModuleSchedulers::default(),
             source: OnceLock::new(),
             versions: Mutex::default(),
             followed_topics: Mutex::default(),
@@ -105,8 +105,8 @@ impl Modules {
             closing: AtomicBool::new(false),
             changing_files: Mutex::default(),
             uploading: Mutex::default(),
-            uploads: Places::new(limits::MODULE_UPLOADS_MAX, "uploads of this node"),
-            filtered_reads: PlacesByKey::new(limits::FILTERED_READS_AT_ONCE_MAX, "reads of the module"),
+            uploads: PermitPool::new(limits::MODULE_UPLOADS_MAX, "uploads of this node"),
+            filtered_reads: PermitPoolsByKey::new(limits::FILTERED_READS_AT_ONCE_MAX, "reads of the module"),
             joins: Arc::default(),
             rollbacks: WatchedValue::default(),
         }

@@ -12,7 +12,7 @@ use levada_access::{Quota, QuotaExceeded};
 use levada_extension::{ModuleBusy, ModuleCaller, ModuleVersion, ModuleWork};
 use levada_metadata::ModuleUse;
 use levada_model::{Login, Principal, TopicName, limits, run_while};
-use levada_threads::{Turns, WorkKind, boxed, core_count, work_clock};
+use levada_threads::{Scheduler, WorkKind, boxed, core_count, work_clock};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
@@ -28,12 +28,12 @@ pub struct ModuleUser {
     pub(crate) topics: Option<Arc<[TopicName]>>,
     /// The processor or validator, whose failed calls may end a trial.
     pub(crate) by: Option<ModuleUse>,
-    /// Uses with different ids take turns on the host's threads.
+    /// Uses with different ids alternate on the host's threads.
     use_id: u64,
 }
 
-/// The turns of each [`ModuleWork`], so that no job waits for one of another purpose.
-pub(crate) struct ModuleTurns([Turns; 3]);
+/// The scheduler of each [`ModuleWork`], so that no job waits for one of another purpose.
+pub(crate) struct ModuleSchedulers([Scheduler; 3]);
 
 /// Until this is dropped, the new lines in the log of a version belong to the topics of a [`ModuleUser`].
 pub struct LogTrace {
@@ -79,9 +79,9 @@ impl Modules {
     }
 }
 
-impl Default for ModuleTurns {
+impl Default for ModuleSchedulers {
     fn default() -> Self {
-        Self(std::array::from_fn(|_| Turns::new(WorkKind::Module, core_count())))
+        Self(std::array::from_fn(|_| Scheduler::new(WorkKind::Module, core_count())))
     }
 }
 
@@ -120,8 +120,8 @@ impl ModuleUser {
     }
 
     /// Runs a job that calls these versions, on a thread of the host for the first one, and waits for its result. The job takes
-    /// [turns](Turns), and its time counts against the principal's quota. If the future is dropped or the principal's login ends, the
-    /// job ends at its next [step](levada_model::give_way), and so before its next call.
+    /// [time slices](Scheduler), and its time counts against the principal's quota. If the future is dropped or the principal's login ends, the
+    /// job ends at its next [cancellation point](levada_model::cancellation_point), and so before its next call.
     ///
     /// # Errors
     /// When the host's queue is full, or the login has ended.
@@ -144,8 +144,8 @@ impl ModuleUser {
             let traces: Vec<_> = all.iter().filter_map(|version| user.trace(version)).collect();
             let cpu = all[0].thread_cpu();
             let began = work_clock();
-            let turns = &user.modules.turns.0[work as usize];
-            let result = turns.run_here(&user.who, || run_while(is_wanted, job));
+            let scheduler = &user.modules.schedulers.0[work as usize];
+            let result = scheduler.run_here(&user.who, || run_while(is_wanted, job));
             // The version of a dry run reports no CPU time.
             let is_dry_run = user.topics.is_none();
             let time = if is_dry_run { work_clock() - began } else { all[0].thread_cpu().saturating_sub(cpu) };

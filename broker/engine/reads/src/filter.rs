@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::vec;
 
-use levada_access_control::{Place, Places};
+use levada_access_control::{Permit, PermitPool};
 use levada_engine_errors::{FetchError, FilteredAt, ModuleError};
 use levada_extension::{
     CallBatch, CallRecord, CallSection, MalformedRecord, ModuleBusy, ModuleCallError, ModuleWork, OutputRoom,
@@ -40,7 +40,7 @@ pub struct RecordFilter {
     /// The principal whose quota pays for it.
     who: Principal,
     /// For the reads through the module that run at the same time: their records wait in memory.
-    permits: Places,
+    permits: PermitPool,
 }
 
 impl fmt::Debug for RecordFilter {
@@ -68,7 +68,7 @@ impl RecordFilter {
     ///
     /// # Errors
     /// [`FetchError::Filter`] with [`ModuleCallError::Busy`] after `MODULE_WAIT_MS_MAX`, and [`FetchError::Quota`].
-    pub(super) async fn permit(&self) -> Result<Place, FetchError> {
+    pub(super) async fn permit(&self) -> Result<Permit, FetchError> {
         self.modules.user(&self.who, Arc::default()).check_quota()?;
         let wait = Duration::from_millis(limits::MODULE_WAIT_MS_MAX);
         match timeout(wait, self.permits.take(&self.who)).await {
@@ -165,7 +165,7 @@ pub(super) async fn filter_reads(
     filter: &RecordFilter,
     mut reads: Vec<(TopicName, Fetched)>,
     mut room: Room,
-    permit: Place,
+    permit: Permit,
 ) -> Result<Vec<Fetched>, FetchError> {
     let batches = reads.iter().flat_map(|(_, fetched)| &fetched.batches);
     let bytes = batches.map(counting::unpacking_bytes).fold(0_usize, usize::saturating_add);
@@ -217,7 +217,7 @@ async fn call(
     filter: &RecordFilter,
     [sections, stored]: [Vec<CallSection>; 2],
     room: Room,
-    reserved: (Place, HeldBytes),
+    reserved: (Permit, HeldBytes),
 ) -> Result<Judged, FetchError> {
     if sections.is_empty() {
         return Ok(Judged { outputs: Vec::new(), stop: None });

@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use levada_access_control::{Place, PlacesByKey};
+use levada_access_control::{Permit, PermitPoolsByKey};
 use levada_log::{Batch, RecordRef};
 use levada_model::{LeaderEpoch, Offset, PartitionIndex, Principal, TopicId};
 use levada_topic_catalog::PartitionHandle;
@@ -31,7 +31,7 @@ type Log = (TopicId, PartitionIndex, LeaderEpoch);
 /// The recent batches of a node.
 pub struct RecentBatches {
     kept: Mutex<KeptParts>,
-    turns: PlacesByKey<(Log, u64)>,
+    turns: PermitPoolsByKey<(Log, u64)>,
 }
 
 #[derive(Default)]
@@ -64,13 +64,13 @@ pub(super) struct Unpacked {
 
 impl Default for RecentBatches {
     fn default() -> Self {
-        Self { kept: Mutex::default(), turns: PlacesByKey::new(1, "reads of a batch") }
+        Self { kept: Mutex::default(), turns: PermitPoolsByKey::new(1, "reads of a batch") }
     }
 }
 
 impl RecentBatches {
     /// Waits for other reads near this offset, so that only the first one reads and unpacks their batch.
-    pub(super) async fn wait_for_turn(&self, partition: &PartitionHandle, offset: Offset) -> Place {
+    pub(super) async fn wait_for_turn(&self, partition: &PartitionHandle, offset: Offset) -> Permit {
         self.turns.of((log_of(partition), offset.0 / NEAR_OFFSETS)).take(&Principal::broker()).await
     }
 

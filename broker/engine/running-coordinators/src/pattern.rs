@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use levada_model::{Principal, check_case_folding, give_way_now, limits, run_while};
+use levada_model::{Principal, cancellation_point_now, check_case_folding, limits, run_while};
 use levada_threads::{CpuWork, run_for, work_clock};
 use regex::RegexBuilder;
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,13 @@ pub async fn select_by_pattern<T: Send + 'static>(
         let deadline = work_clock() + Duration::from_millis(limits::PATTERN_MATCH_MS_MAX);
         let selected = run_while(
             move || work_clock() < deadline,
-            || items.into_iter().inspect(|_| give_way_now()).filter(|item| regex.is_match(name(item))).collect(),
+            || {
+                items
+                    .into_iter()
+                    .inspect(|_| cancellation_point_now())
+                    .filter(|item| regex.is_match(name(item)))
+                    .collect()
+            },
         );
         selected.ok_or_else(|| PatternError("it takes too long to match all names: repeat less".to_owned()))
     })

@@ -15,7 +15,7 @@ mod workers;
 
 use std::sync::{Arc, Weak};
 
-use levada_access_control::PlacesByKey;
+use levada_access_control::PermitPoolsByKey;
 use levada_api::RefusedReceipt;
 use levada_coordinator::{QueueRefusal, QueueScope, QueueView};
 use levada_engine_errors::{GroupError, QueueError};
@@ -42,13 +42,13 @@ pub struct Queues {
     /// The batches that were read last, which workers and the writer of dead letters share.
     pub recent: RecentBatches,
     /// The lines of requests that wait for the same records. Only the first of a line has a call at the coordinator.
-    lines: PlacesByKey<(GroupName, QueueScope)>,
+    lines: PermitPoolsByKey<(GroupName, QueueScope)>,
 }
 
 impl Queues {
     /// The coordinators of these groups serve the queues.
     pub fn new(context: Arc<Context>, groups: Arc<Groups>) -> Self {
-        Self { context, groups, recent: RecentBatches::default(), lines: PlacesByKey::new(1, "waiting calls") }
+        Self { context, groups, recent: RecentBatches::default(), lines: PermitPoolsByKey::new(1, "waiting calls") }
     }
 
     /// Names the worker inside the broker of a queue that this node coordinates, until the worker is dropped.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use levada_converter::{InvalidSchema, Numbering, Reference, Schema, Strictness, guid};
 use levada_metadata::{RegistryImage, SchemaImage};
 use levada_model::limits::{REFERENCE_NAME_BYTES_MAX, SCHEMA_BYTES_MAX};
-use levada_model::{ModuleDigest, SchemaId, SchemaReference, SchemaType, Subject, give_way_now};
+use levada_model::{ModuleDigest, SchemaId, SchemaReference, SchemaType, Subject, cancellation_point_now};
 
 use crate::schemas::Schemas;
 
@@ -195,7 +195,7 @@ impl Schemas {
         let live = registry.subjects.get(subject).into_iter().flat_map(|row| row.live_versions().rev());
         let count = if level.is_transitive() { usize::MAX } else { 1 };
         for (version, id) in only.map_or_else(|| live.take(count).collect(), |only| vec![only]) {
-            give_way_now();
+            cancellation_point_now();
             let old_name = &format!("version {version}");
             let old = match self.compiled(registry, id) {
                 Ok(old) => old,

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use levada_converter::{Message, Schema, SchemaKey, Wanted};
 use levada_metadata::{RegistryImage, SubjectImage};
-use levada_model::{DecodedSchemas, Record, RecordPart, SchemaId, Subject, TopicName, WireFormat, give_way, json};
+use levada_model::{
+    DecodedSchemas, Record, RecordPart, SchemaId, Subject, TopicName, WireFormat, cancellation_point, json,
+};
 
 use crate::fault::{SchemaCause, SchemaFault};
 use crate::schemas::Schemas;
@@ -205,7 +207,7 @@ impl Decoder {
 
     /// Compiles the schemas that a record names, so that the node's cache has them. `sizes` gets the memory of each.
     pub fn compile_for(&mut self, record: &Record, sizes: &mut BTreeMap<SchemaId, usize>) {
-        give_way();
+        cancellation_point();
         for part in RecordPart::BOTH {
             if let Some(framed) = record.part(part).and_then(|bytes| Framed::of(bytes, record.frame_header(part)))
                 && let Ok(Found { id, schema, .. }) = self.schema(part, framed.key)
@@ -265,7 +267,7 @@ impl Decoder {
         rules: Rules,
         out: &mut Vec<u8>,
     ) -> Result<(usize, Message), SchemaCause> {
-        give_way();
+        cancellation_point();
         let index = self.find(part, framed.key)?;
         let Found { id, schema, .. } = &self.found[part as usize][index];
         let start = out.len();

@@ -10,7 +10,7 @@ use levada_extension::CallSection;
 use levada_model::limits::CONVERTED_BYTES_MAX;
 use levada_model::{
     ClusterError, DecodedSchemas, Principal, Record, RecordPart, RequiredSchemas, SchemaChoice, Subject, TopicConfig,
-    TopicName, WireFormat, give_way, json,
+    TopicName, WireFormat, cancellation_point, json,
 };
 use levada_threads::run_schema_work;
 
@@ -231,7 +231,7 @@ impl Encoder {
     /// Notes the result for the first of these records, and returns whether the work may continue. If not, all of them are wrong, so
     /// that a caller which sends the others again does not reach the limit once for each record.
     fn note(&self, left: Range<usize>, result: Result<(), SchemaFault>, faults: &mut Faults) -> bool {
-        give_way();
+        cancellation_point();
         if self.decoder.work_bytes + self.any.work_bytes > CONVERTED_BYTES_MAX {
             let fault = SchemaFault { part: RecordPart::Value, cause: SchemaCause::TooLarge };
             faults.extend(left.map(|index| (index, fault.clone())));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use levada_converter::{Difference, InvalidSchema, MovedMessages, Numbering, SoughtSchema, Strictness};
 use levada_metadata::RegistryImage;
-use levada_model::{SchemaId, SchemaType, Subject, give_way_now};
+use levada_model::{SchemaId, SchemaType, Subject, cancellation_point_now};
 
 use crate::candidate::{SchemaRequest, sorted};
 use crate::schemas::Schemas;
@@ -75,7 +75,7 @@ impl Schemas {
         let references = sorted(&new.references);
         let comparisons: Vec<_> = spellings.iter().map(|schema| SoughtSchema::new(schema)).collect();
         let matches = versions.iter().filter_map(|&(version, id)| {
-            give_way_now();
+            cancellation_point_now();
             if !is_resolved && sorted(&registry.schemas[&id].references) != references {
                 return None;
             }

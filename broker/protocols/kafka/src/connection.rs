@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use levada_engine::{CountedConnection, Engine, Place, Places};
+use levada_engine::{CountedConnection, Engine, Permit, PermitPool};
 use levada_model::{ByteBudget, HeldBytes, Principal, RareWarning, limits};
 use levada_tls::{Protocol, Stream};
 use parking_lot::Mutex;
@@ -54,7 +54,7 @@ pub(crate) struct Shared {
     pub(crate) draining: SetOnce<()>,
     engine: Arc<SetOnce<Engine>>,
     /// For the connections that have logged in. The listener limits all.
-    connections: Places,
+    connections: PermitPool,
     /// The memory of Produce requests without a response.
     produces: ByteBudget,
     /// That of all other requests. They may wait for minutes, which must not stop producers.
@@ -165,7 +165,7 @@ async fn exchange_frames(
 impl Shared {
     pub(crate) fn new(options: KafkaOptions, engine: Arc<SetOnce<Engine>>) -> Self {
         Self {
-            connections: Places::new(options.max_connections, "Kafka connections of this node"),
+            connections: PermitPool::new(options.max_connections, "Kafka connections of this node"),
             options,
             metrics: Metrics::default(),
             draining: SetOnce::new(),
@@ -246,7 +246,7 @@ impl Connection<'_> {
     }
 
     /// Counts the connection for its principal, as soon as it has one.
-    fn count(&self, counted: &mut Option<(Principal, CountedConnection, Place)>) -> Result<(), ConnectionError> {
+    fn count(&self, counted: &mut Option<(Principal, CountedConnection, Permit)>) -> Result<(), ConnectionError> {
         let who = self.session.login.who();
         if counted.as_ref().is_some_and(|(old, ..)| old == who) || self.session.login.is_missing(self.engine) {
             return Ok(());

@@ -11,7 +11,7 @@ use std::fmt::Display;
 use std::io;
 
 use levada_access::{LoginError, QuotaExceeded};
-use levada_engine::{AdminError, NoPlace, TopicError};
+use levada_engine::{AdminError, NoPermit, TopicError};
 use levada_model::Denied;
 use levada_model::limits::DETAIL_CHARS_MAX;
 use thiserror::Error;
@@ -55,7 +55,7 @@ pub(crate) enum ConnectionError {
     #[error(transparent)]
     Quota(#[from] QuotaExceeded),
     #[error(transparent)]
-    NoPlace(#[from] NoPlace),
+    NoPermit(#[from] NoPermit),
     #[error("invalid length {length} of a request: expected {min} to {max} bytes")]
     Length { length: i32, min: usize, max: usize },
     #[error("the client sent API key {0}, which the broker does not offer")]

@@ -10,7 +10,9 @@ use futures_util::future::join_all;
 use levada_coordinator::SavedGroup;
 use levada_engine::EngineHandle;
 use levada_metadata::{FinishedBackup, Image, TierRow};
-use levada_model::{BackupId, Offset, PartitionIndex, ProcessorName, Timestamp, TopicId, give_way, in_background};
+use levada_model::{
+    BackupId, Offset, PartitionIndex, ProcessorName, Timestamp, TopicId, cancellation_point, in_background,
+};
 use levada_object_store::names::{self, BackupKind, Name};
 use levada_object_store::{Store, StoreError};
 use levada_threads::run_blocking;
@@ -226,7 +228,7 @@ fn add_frame(bytes: Vec<u8>, text: &[u8]) -> io::Result<Vec<u8>> {
     encoder.include_checksum(true)?;
     for part in text.chunks(1 << 10) {
         encoder.write_all(part)?;
-        give_way();
+        cancellation_point();
     }
     encoder.finish()
 }

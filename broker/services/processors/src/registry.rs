@@ -2,7 +2,7 @@
 //!
 //! The folders above this one add their own methods to [`Processors`](processors::Processors).
 
-pub(crate) mod batch_places;
+pub(crate) mod batch_permits;
 pub(crate) mod control;
 pub(crate) mod holds;
 pub(crate) mod log_lines;

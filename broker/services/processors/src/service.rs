@@ -55,10 +55,10 @@ impl ProcessorService {
         &self.engine
     }
 
-    /// The turns of a principal on the cores that queries and dry runs share.
+    /// The time slices of a principal on the cores that queries and dry runs share.
     #[must_use]
     pub fn slices(&self, who: &Principal) -> Slices {
-        Slices::new(&self.processors.query_turns, who)
+        Slices::new(&self.processors.query_scheduler, who)
     }
 
     /// The first committed records in some offsets, in the form for a [`MemoryRun`](crate::MemoryRun). The offsets must be below the

@@ -40,7 +40,7 @@ pub(crate) async fn run(
     let name = request.topic.as_deref().map_or_else(|| Ok(subject.topic()), TopicName::new);
     let name = name.map_err(|error| QueryCause::Field { field: "topic", reason: error.to_string() })?;
     let topic = engine.readable_topic(who, &name).await?;
-    let _place = service.take_place(who).await?;
+    let _permit = service.take_permit(who).await?;
     engine.catch_up().await?;
     let kind = request.schema_type.unwrap_or_default();
     let new = NewSchema { kind, text: request.schema.into(), references: request.references };
@@ -94,7 +94,7 @@ impl Trial {
 
     fn add(mut self, topic: &TopicName, stored: &StoredRecords, mut decoder: Option<Decoder>) -> Self {
         for record in stored.batch.records().flatten() {
-            levada_model::give_way();
+            levada_model::cancellation_point();
             self.report.truncated = self.report.read == SQL_SCHEMA_DRY_RUN_RECORDS_MAX
                 || self.report.failed.len() == DRY_RUN_RECORDS_MAX
                 || self.work_bytes > CONVERTED_BYTES_MAX;

@@ -1,11 +1,11 @@
-//! The feeds of a node. A *feed* is one task that reads the end of a topic for all its viewers: event streams, subscriptions and push
-//! queries. It keeps its last reads (`tail`), and wakes the viewers that get them (`router`, `unrouted`). Each viewer has a [`Seat`].
+//! The feeds of a node. A *feed* is one task that reads the end of a topic for all its viewers: event streams, WebSockets and push
+//! queries. It keeps its last reads (`tail`), and wakes the viewers that get them (`router`, `unrouted`). Each viewer has a [`FeedSubscription`].
 //!
-//! A feed only saves work. A viewer keeps its own positions, and reads the log itself whenever its seat has no answer. So errors, gaps,
+//! A feed only saves work. A viewer keeps its own positions, and reads the log itself whenever its subscription has no answer. So errors, gaps,
 //! permissions and quotas are not here. A feed that meets anything unusual forgets its reads, and begins again at the end of the topic.
 
 mod router;
-mod seat;
+mod subscription;
 mod tail;
 mod unrouted;
 
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use levada_engine::{EngineHandle, Fetched, Isolation, Places, Topic, refresh_marks};
+use levada_engine::{EngineHandle, Fetched, Isolation, PermitPool, Topic, refresh_marks};
 use levada_model::limits::{FEED_BYTES_MAX, FEED_COLUMNS_MAX};
 use levada_model::{Offset, Principal, TopicId};
 use levada_sql::{RoutingColumn, RoutingTerm};
@@ -25,11 +25,11 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 
 use crate::weak_map::WeakMap;
-use router::{Router, SeatId};
+use router::{Router, SubscriptionId};
 use tail::{Tail, TailEnd};
-use unrouted::UnroutedSeats;
+use unrouted::UnroutedSubscriptions;
 
-pub use seat::Seat;
+pub use subscription::FeedSubscription;
 pub use tail::FedRead;
 
 /// Stored bytes of one read. It has whole batches, and one at least.
@@ -39,7 +39,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The wait after a missing leader, or after full memory for reads.
 const RETRY_WAIT: Duration = Duration::from_millis(50);
 /// A viewer that is alone reads the log itself, because it has nothing to share.
-const SEATS_MIN: usize = 2;
+const SUBSCRIPTIONS_MIN: usize = 2;
 
 /// The feeds of all topics that have viewers.
 pub struct Feeds {
@@ -49,13 +49,13 @@ pub struct Feeds {
     running: Arc<AtomicUsize>,
 }
 
-/// The feed of one topic. Its seats and its task keep it.
+/// The feed of one topic. Its subscriptions and its task keep it.
 struct Feed {
     engine: EngineHandle,
     topic: Arc<Topic>,
     running: Arc<AtomicUsize>,
     /// One for each router, because each computes its column for all records.
-    columns: Places,
+    columns: PermitPool,
     /// Wakes the task.
     woken: Arc<Notify>,
     state: Mutex<State>,
@@ -65,10 +65,10 @@ struct Feed {
 struct State {
     /// None while the feed does not read.
     tail: Option<Tail>,
-    unrouted: UnroutedSeats,
+    unrouted: UnroutedSubscriptions,
     routers: Vec<Router>,
-    seat_count: usize,
-    last_seat: SeatId,
+    subscription_count: usize,
+    last_subscription: SubscriptionId,
     has_task: bool,
 }
 
@@ -88,33 +88,33 @@ impl Feeds {
         Self { engine, feeds: WeakMap::default(), running: Arc::default() }
     }
 
-    /// A seat that gets all committed records of a topic; none if the topic was deleted. `woken` is notified when the seat has news.
+    /// A subscription that gets all committed records of a topic; none if the topic was deleted. `woken` is notified when the subscription has news.
     #[must_use]
-    pub fn seat(&self, topic: TopicId, who: &Principal, woken: &Arc<Notify>) -> Option<Seat> {
-        Some(self.routed_seat(&self.engine.topic_by_id(topic)?, None, who, woken))
+    pub fn subscribe(&self, topic: TopicId, who: &Principal, woken: &Arc<Notify>) -> Option<FeedSubscription> {
+        Some(self.subscribe_routed(&self.engine.topic_by_id(topic)?, None, who, woken))
     }
 
-    /// The same for a query. With a term, the seat passes the records that cannot change the query's rows.
-    pub(crate) fn routed_seat(
+    /// The same for a query. With a term, the subscription passes the records that cannot change the query's rows.
+    pub(crate) fn subscribe_routed(
         &self,
         topic: &Arc<Topic>,
         term: Option<&RoutingTerm>,
         who: &Principal,
         woken: &Arc<Notify>,
-    ) -> Seat {
+    ) -> FeedSubscription {
         let feed = self.feed_of(topic);
-        let seat = Seat::new(&feed, term, who, woken);
+        let subscription = FeedSubscription::new(&feed, term, who, woken);
         let mut state = feed.state.lock();
-        if state.seat_count >= SEATS_MIN && !std::mem::replace(&mut state.has_task, true) {
+        if state.subscription_count >= SUBSCRIPTIONS_MIN && !std::mem::replace(&mut state.has_task, true) {
             spawn_task(&Handle::current(), feed.clone().run());
         }
-        seat
+        subscription
     }
 
-    /// Whether a new seat of this principal would be routed by a column.
+    /// Whether a new subscription of this principal would be routed by a column.
     pub(crate) fn has_room_for(&self, topic: TopicId, column: &RoutingColumn, who: &Principal) -> bool {
         let Some(feed) = self.feeds.find(&topic) else { return true };
-        // A new seat takes its place under this lock too, so it never finds the place that is tried here in use.
+        // A new subscription takes its permit under this lock too, so it never finds the permit that is tried here in use.
         let state = feed.state.lock();
         state.routers.iter().any(|router| router.reader().column() == column) || feed.columns.try_take(who).is_ok()
     }
@@ -124,7 +124,7 @@ impl Feeds {
             engine: self.engine.clone(),
             topic: topic.clone(),
             running: self.running.clone(),
-            columns: Places::new(FEED_COLUMNS_MAX, "routing columns of the topic"),
+            columns: PermitPool::new(FEED_COLUMNS_MAX, "routing columns of the topic"),
             woken: Arc::default(),
             state: Mutex::default(),
         })
@@ -173,7 +173,7 @@ impl Feed {
     fn keeps_task(&self) -> bool {
         let is_gone = self.engine.is_closing() || self.topic.is_deleted();
         let mut state = self.state.lock();
-        state.has_task = state.seat_count >= SEATS_MIN && !is_gone;
+        state.has_task = state.subscription_count >= SUBSCRIPTIONS_MIN && !is_gone;
         if !state.has_task {
             state.close(&self.topic);
         }
@@ -243,13 +243,18 @@ impl Feed {
 
     /// Unpacks the records, and computes each routing column once.
     async fn prepare(&self, fetched: Fetched) -> Result<FedRead, Interruption> {
-        let payer = self.state.lock().payer().cloned().ok_or(Interruption::Busy)?;
-        let mut read = FedRead::unpack(&payer, self.topic.name(), fetched).await;
-        let readers: Vec<_> =
-            self.state.lock().routers.iter().map(|router| (router.reader().clone(), router.payer().clone())).collect();
+        let principal = self.state.lock().principal().cloned().ok_or(Interruption::Busy)?;
+        let mut read = FedRead::unpack(&principal, self.topic.name(), fetched).await;
+        let readers: Vec<_> = self
+            .state
+            .lock()
+            .routers
+            .iter()
+            .map(|router| (router.reader().clone(), router.principal().clone()))
+            .collect();
         let Some(batch) = read.batch(self.engine.moment(None)) else { return Ok(read) };
-        for (reader, payer) in readers {
-            let routes = reader.read(&payer, &batch).await.map_err(|_| Interruption::Busy)?;
+        for (reader, principal) in readers {
+            let routes = reader.read(&principal, &batch).await.map_err(|_| Interruption::Busy)?;
             read.add_routes(reader.column(), routes);
         }
         Ok(read)
@@ -262,8 +267,8 @@ impl Feed {
 
 impl State {
     /// The viewer for whom the feed unpacks its reads. None if the last one has just left.
-    fn payer(&self) -> Option<&Principal> {
-        self.unrouted.payer().or_else(|| self.routers.first().map(Router::payer))
+    fn principal(&self) -> Option<&Principal> {
+        self.unrouted.principal().or_else(|| self.routers.first().map(Router::principal))
     }
 
     /// Adds a read to the tail. Returns what wakes the viewers that get it; they should not find the state locked.

@@ -33,7 +33,7 @@ mod versions;
 mod weak_map;
 
 pub use error::{QueryCause, QueryError};
-pub use feed::{FedRead, Feeds, Seat};
+pub use feed::{FedRead, FeedSubscription, Feeds};
 pub use holder::{HolderError, HolderLines};
 pub use lines::SqlLines;
 pub use service::{QueryService, QueryStats};

@@ -7,8 +7,8 @@ use crate::error::QueryCause;
 
 /// A query may always have so much, so that large ones do not end the small ones.
 const FREE_BYTES: usize = 64 << 10;
-/// The same for a run without a place, of which a node has many more.
-const FREE_BYTES_WITHOUT_PLACE: usize = 4 << 10;
+/// The same for a run without a permit, of which a node has many more.
+const FREE_BYTES_WITHOUT_PERMIT: usize = 4 << 10;
 
 /// The limit that they share.
 pub(crate) struct Memory(ByteBudget);
@@ -65,7 +65,7 @@ impl Share {
 
     /// Notes that the limit of queries does not count the owner.
     pub(crate) fn give_up_free_bytes(&mut self) {
-        self.free_bytes = FREE_BYTES_WITHOUT_PLACE;
+        self.free_bytes = FREE_BYTES_WITHOUT_PERMIT;
     }
 
     /// Counts the memory only for the owner's principal from now on, and not for a subject of its tickets.

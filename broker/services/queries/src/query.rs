@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_api::SqlLine;
-use levada_engine::{FetchError, Place};
+use levada_engine::{FetchError, Permit};
 use levada_sql::limits::{SQL_BACKLOG_BYTES_MAX, SQL_IDLE_RUN_MS, SQL_LONE_ROWS_BYTES_MAX};
 use levada_threads::{CpuWork, run_for};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -55,8 +55,8 @@ struct Query {
     /// The causes for which the run has sent a warning.
     warned: Vec<String>,
     share: Share,
-    /// The run has a place while it scans or keeps state.
-    place: Option<Place>,
+    /// The run has a permit while it scans or keeps state.
+    permit: Option<Permit>,
 }
 
 impl Query {
@@ -70,16 +70,16 @@ impl Query {
     ) -> Result<Box<Self>, QueryCause> {
         let PreparedQuery { plan, properties, interval_ms, .. } = prepared;
         let who = &permissions.who;
-        let needs_place = !properties.is_push || properties.has_state || (properties.scans && cursor.is_none());
-        let mut place = if needs_place { Some(service.take_place(who).await?) } else { None };
+        let needs_permit = !properties.is_push || properties.has_state || (properties.scans && cursor.is_none());
+        let mut permit = if needs_permit { Some(service.take_permit(who).await?) } else { None };
         let mut share = service.indexes.memory.for_query(who);
         let mut stages = Stages::new(service, &permissions, prepared, share.bytes_max()).await?;
         stages.sources.open(cursor).await?;
         // Most viewers with a cursor have missed little, and all of them come back at once after a restart.
         if cursor.is_some() && stages.progress().lag > STREAM_LAG_MAX {
-            place = Some(service.take_place(who).await?);
+            permit = Some(service.take_permit(who).await?);
         }
-        if place.is_none() {
+        if permit.is_none() {
             share.give_up_free_bytes();
         }
         let backlog_bytes_max = SQL_BACKLOG_BYTES_MAX.min(share.bytes_max() / BACKLOG_PART);
@@ -92,7 +92,7 @@ impl Query {
             results: Results::new(plan, *interval_ms),
             warned: Vec::new(),
             share,
-            place,
+            permit,
         }))
     }
 
@@ -109,10 +109,10 @@ impl Query {
                 () = until_unwanted(&service, &run) => Ok(()),
                 denied = permissions.until_denied() => Err(denied),
                 () = service.engine.wait_for_image(|_| false) => Err(FetchError::Closing.into()),
-                result = run.bill.count(work) => result,
+                result = run.usage.count(work) => result,
             }
         };
-        // Its memory and its place are free before a viewer sees the end. A large state takes long to free.
+        // Its memory and its permit are free before a viewer sees the end. A large state takes long to free.
         Box::pin(run_for(&permissions.who, CpuWork::Parse, self.share.bytes(), move || drop(self))).await;
         drop(listed);
         run.end(result);
@@ -134,7 +134,7 @@ impl Query {
                 continue;
             }
             if !self.run.facts.properties.has_state {
-                self.place = None;
+                self.permit = None;
                 self.share.give_up_free_bytes();
             }
             self.results.catch_up(&mut self.lines);
@@ -189,7 +189,7 @@ impl Query {
             }
             // The cursor of a routed query follows the topic, although the records of others do not wake that query.
             if self.lines.progress.cursor.is_some() && !self.run.is_held() {
-                self.stages.sources.follow_seats();
+                self.stages.sources.follow_subscriptions();
                 self.lines.progress = self.stages.progress();
             }
             self.lines.report_progress().await;

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use levada_engine::{EngineHandle, Place, Places};
+use levada_engine::{EngineHandle, Permit, PermitPool};
 use levada_model::Principal;
 use levada_processors::ProcessorService;
 use levada_sql::limits::{SQL_QUERIES_MAX, SQL_VIEWERS_MAX};
@@ -23,9 +23,9 @@ pub struct QueryService {
     pub(crate) omission_watches: OmissionWatches,
     pub(crate) runs: Runs,
     /// One for each run that scans or keeps state.
-    places: Places,
-    /// One for each viewer. Most viewers need none of `places`.
-    viewer_places: Places,
+    permits: PermitPool,
+    /// One for each viewer. Most viewers need none of `permits`.
+    viewer_permits: PermitPool,
 }
 
 /// Numbers for the metrics page.
@@ -58,8 +58,8 @@ impl QueryService {
             omission_watches: OmissionWatches::default(),
             runs: Runs::default(),
             processors,
-            places: Places::new(SQL_QUERIES_MAX, "queries of this node"),
-            viewer_places: Places::new(SQL_VIEWERS_MAX, "viewers of queries of this node"),
+            permits: PermitPool::new(SQL_QUERIES_MAX, "queries of this node"),
+            viewer_permits: PermitPool::new(SQL_VIEWERS_MAX, "viewers of queries of this node"),
         })
     }
 
@@ -69,19 +69,19 @@ impl QueryService {
         &self.feeds
     }
 
-    /// For a run, or the dry run of a schema. Runs without a viewer give up their places.
-    pub(crate) async fn take_place(&self, who: &Principal) -> Result<Place, QueryCause> {
+    /// For a run, or the dry run of a schema. Runs without a viewer give up their permits.
+    pub(crate) async fn take_permit(&self, who: &Principal) -> Result<Permit, QueryCause> {
         loop {
-            match self.places.try_take(who) {
-                Ok(place) => return Ok(place),
+            match self.permits.try_take(who) {
+                Ok(permit) => return Ok(permit),
                 Err(_) if self.runs.end_idle_state().await => (),
                 Err(error) => return Err(refusal(&error)),
             }
         }
     }
 
-    pub(crate) fn take_viewer_place(&self, who: &Principal) -> Result<Place, QueryCause> {
-        self.viewer_places.try_take(who).map_err(|error| refusal(&error))
+    pub(crate) fn take_viewer_permit(&self, who: &Principal) -> Result<Permit, QueryCause> {
+        self.viewer_permits.try_take(who).map_err(|error| refusal(&error))
     }
 
     /// Numbers for the metrics page.
@@ -94,7 +94,7 @@ impl QueryService {
             running: viewers.len() as u64 - idle,
             viewers: viewers.iter().sum(),
             idle,
-            limited: self.places.taken() as u64,
+            limited: self.permits.taken() as u64,
             memory_bytes,
             memory_bytes_max,
             key_indexes: self.indexes.count() as u64,

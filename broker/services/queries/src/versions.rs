@@ -145,7 +145,7 @@ impl Reading {
         let mut paths = Vec::new();
         for (number, found, values) in &versions {
             for Misfit { path, types } in found {
-                levada_model::give_way();
+                levada_model::cancellation_point();
                 let fitting = versions.iter().find(|(_, found, _)| found.iter().all(|other| other.path != *path));
                 let Some((.., fitting)) = fitting.filter(|_| !paths.contains(&path)) else { continue };
                 let cause = match types {

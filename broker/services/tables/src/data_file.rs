@@ -6,7 +6,7 @@ use futures_util::future::join;
 use levada_engine::{Decoder, Fetched};
 use levada_iceberg::{DataWriter, RecordPlace, Table, TableError};
 use levada_log::Batch;
-use levada_model::{Offset, PartitionIndex, Principal, Record, RecordPart, give_way};
+use levada_model::{Offset, PartitionIndex, Principal, Record, RecordPart, cancellation_point};
 
 use crate::files::compute;
 use crate::memory::{Memory, Reservation};
@@ -106,7 +106,7 @@ impl DataFile {
                     return Ok(None);
                 }
             };
-            give_way();
+            cancellation_point();
             if offsets.contains(&record.offset) {
                 let offset = record.offset;
                 let timestamp = record.timestamp;

@@ -9,7 +9,7 @@ use std::{io, iter};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use levada_engine::Places;
+use levada_engine::PermitPool;
 use levada_model::Principal;
 use levada_model::limits::WEBHOOK_RESPONSE_BYTES_MAX;
 use levada_threads::run_blocking;
@@ -51,7 +51,7 @@ pub(crate) struct EndpointOptions {
     pub(crate) allowed: AllowList,
     pub(crate) responses: Responses,
     /// The node's threads for DNS, and whose share of them the webhook uses.
-    pub(crate) lookups: (Places, Principal),
+    pub(crate) lookups: (PermitPool, Principal),
 }
 
 /// The result of a request. Only `Body` has text of the endpoint.
@@ -178,10 +178,10 @@ impl Resolve for Resolver {
         let options = self.0.clone();
         Box::pin(async move {
             let (lookups, user) = &options.lookups;
-            let place = lookups.take(user).await;
-            // The thread keeps the place: a time-out does not end a lookup.
+            let permit = lookups.take(user).await;
+            // The thread keeps the permit: a time-out does not end a lookup.
             let flag = options.responses.flag();
-            let (allowed, _place) = run_blocking(move || (allowed_addresses(&options, &name), place)).await;
+            let (allowed, _permit) = run_blocking(move || (allowed_addresses(&options, &name), permit)).await;
             let allowed = allowed?;
             if allowed.is_empty() {
                 return Err(format!("{flag} allows no address of this name").into());

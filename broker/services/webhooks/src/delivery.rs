@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use levada_access::Quota;
-use levada_engine::{Acknowledge, EngineHandle, Places, QueueError, TransactionAccept};
+use levada_engine::{Acknowledge, EngineHandle, PermitPool, QueueError, TransactionAccept};
 use levada_log::RecordRef;
 use levada_metadata::WebhookImage;
 use levada_model::limits::{REJECT_REASON_CHARS_MAX, WEBHOOK_REPLIES_BYTES_MAX};
@@ -51,7 +51,7 @@ pub(crate) struct DeliveryContext {
     /// Its share of the node's memory for webhooks.
     pub(crate) memory: ByteBudget,
     /// The node's requests, and whose share of them the webhook uses.
-    pub(crate) requests: (Places, Principal),
+    pub(crate) requests: (PermitPool, Principal),
     pub(crate) status: Arc<SharedStatus>,
 }
 
@@ -213,7 +213,7 @@ impl DeliveryContext {
     async fn attempt(&self, lane: Lane, record: &LockedRecord) -> Outcome {
         let (requests, user) = &self.requests;
         let _turn = self.turns.acquire().await;
-        let _place = requests.take(user).await;
+        let _permit = requests.take(user).await;
         if !self.status.lock().pace.begin(lane, Instant::now()) {
             return Outcome::Returned;
         }

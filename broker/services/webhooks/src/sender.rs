@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join;
-use levada_engine::{EngineHandle, Places};
+use levada_engine::{EngineHandle, PermitPool};
 use levada_metadata::{ModuleUse, WebhookImage};
 use levada_model::limits::{READS_BYTES_MAX, WEBHOOK_REQUESTS_MAX};
 use levada_model::{Backoff, ByteBudget, GroupName, Principal, leaves_reserve};
@@ -38,8 +38,8 @@ pub(crate) struct Senders {
     pub(crate) engine: EngineHandle,
     pub(crate) allowed: AllowedAddresses,
     open_endpoint: OpenEndpoint,
-    requests: Places,
-    lookups: Places,
+    requests: PermitPool,
+    lookups: PermitPool,
     pub(crate) memory: ByteBudget,
 }
 
@@ -57,8 +57,8 @@ struct Sender<'a> {
 
 impl Senders {
     pub(crate) fn new(engine: EngineHandle, allowed: AllowedAddresses, open_endpoint: OpenEndpoint) -> Self {
-        let requests = Places::new(WEBHOOK_REQUESTS_MAX, "requests of webhooks");
-        let lookups = Places::new(LOOKUPS_MAX, "lookups of names");
+        let requests = PermitPool::new(WEBHOOK_REQUESTS_MAX, "requests of webhooks");
+        let lookups = PermitPool::new(LOOKUPS_MAX, "lookups of names");
         Self { engine, allowed, open_endpoint, requests, lookups, memory: ByteBudget::new(MEMORY_BYTES_MAX, 0) }
     }
 

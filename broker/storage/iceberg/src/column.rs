@@ -1,7 +1,7 @@
 //! The values of one column of a row group, in memory, and their way to and from Parquet.
 
 use bytes::Bytes;
-use levada_model::give_way;
+use levada_model::cancellation_point;
 use parquet::basic::Type as Physical;
 use parquet::column::reader::{ColumnReader, ColumnReaderImpl};
 use parquet::column::writer::{ColumnWriter, ColumnWriterImpl};
@@ -113,7 +113,7 @@ impl Column {
         let mut numbers = self.numbers.iter();
         let mut values = Vec::with_capacity(STEP_ROWS);
         for levels in self.levels.chunks(STEP_ROWS) {
-            give_way();
+            cancellation_point();
             let count = levels.iter().filter(|level| **level == 1).count();
             values.clear();
             values.extend(numbers.by_ref().take(count).map(|number| value(*number)));
@@ -126,7 +126,7 @@ impl Column {
         let mut levels = Vec::new();
         let mut values = Vec::new();
         while let (rows @ 1.., _, _) = reader.read_records(STEP_ROWS, Some(&mut levels), None, &mut values)? {
-            give_way();
+            cancellation_point();
             // A required column has no levels.
             levels.resize(rows, 1);
             let mut present = values.iter();

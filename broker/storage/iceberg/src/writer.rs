@@ -7,7 +7,7 @@ use base64::display::Base64Display;
 use base64::prelude::BASE64_STANDARD;
 use levada_model::json::{self, Choice};
 use levada_model::limits::ECHO_CHARS_MAX;
-use levada_model::{Header, LeaderEpoch, Offset, PartitionIndex, Record, Timestamp, give_way};
+use levada_model::{Header, LeaderEpoch, Offset, PartitionIndex, Record, Timestamp, cancellation_point};
 
 use crate::TableError;
 use crate::column::{Cell, Column};
@@ -80,7 +80,7 @@ impl DataWriter {
         record: &Record,
         text: Result<Option<&[u8]>, String>,
     ) -> Result<(), TableError> {
-        give_way();
+        cancellation_point();
         let (own, others) = self.file.columns.split_at_mut(RECORD_COLUMNS);
         let row = own[0].rows();
         let filled = text.and_then(|text| match text {

@@ -19,7 +19,7 @@ use levada_extension::{
     ModuleVersion, ModuleWork, ModuleWorld, NativeAggregator, Part, Partitioner, RangeAssignor, Stateful, StopCause,
     TopicPartition, Transform, Verdict, Verdicts,
 };
-use levada_model::{PartitionIndex, Timestamp, give_way_now, offer_turn};
+use levada_model::{PartitionIndex, Timestamp, cancellation_point_now, pause_point};
 use parking_lot::{Condvar, Mutex};
 use serde_json::{Value, json};
 
@@ -291,12 +291,12 @@ impl Configured {
     /// Counts a call, which must run on a thread of the host.
     fn called(&self, records: usize) {
         assert_eq!(thread::current().name(), Some(THREAD), "modules run only on threads of the host");
-        give_way_now();
+        cancellation_point_now();
         self.host.0.calls.lock().push(records);
         // Only with `ms_a_call` does a call take real time.
         for _ in 0..self.document["ms_a_call"].as_u64().unwrap_or(0) {
             thread::park_timeout(Duration::from_millis(1));
-            offer_turn();
+            pause_point();
         }
         // The config `us_a_record` sets the time for each record.
         let micros = self.document["us_a_record"].as_u64().unwrap_or(0);

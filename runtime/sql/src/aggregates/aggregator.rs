@@ -134,7 +134,7 @@ impl SqlAggregator {
         tails: &mut Tails<'_>,
         faults: &mut Faults,
     ) -> Result<(), ModuleCallError> {
-        levada_model::give_way();
+        levada_model::cancellation_point();
         let input = &self.plan.input;
         faults.begin(offset);
         if input.json_key.is_some() || input.calls.iter().any(AggregateCall::reads_row) {
@@ -285,7 +285,7 @@ impl Aggregator for SqlAggregator {
         let mut out = Vec::with_capacity(count * 64);
         let mut ranges = Vec::with_capacity(count);
         for (index, group) in groups.groups.iter().enumerate() {
-            levada_model::give_way();
+            levada_model::cancellation_point();
             self.read_only_accumulator(group, &mut state)?;
             let module = of_module.get(index).and_then(Option::as_deref);
             let start = out.len();

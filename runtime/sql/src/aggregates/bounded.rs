@@ -36,7 +36,7 @@ impl SqlAggregator {
         scratch: &mut Vec<Value<'a>>,
         faults: &mut Faults,
     ) -> Result<(), ModuleCallError> {
-        levada_model::give_way();
+        levada_model::cancellation_point();
         faults.begin(offset);
         // Each use of a value would copy a text that it owns.
         scratch.clear();

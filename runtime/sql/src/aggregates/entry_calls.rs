@@ -81,7 +81,7 @@ impl SqlAggregator {
                 merged.sums[total.index()] = mem::take(&mut totals[total.index()]);
             }
             for place in 0..others.len() {
-                levada_model::give_way();
+                levada_model::cancellation_point();
                 let (count, value) = others.get(place, &layout.lists[index])?;
                 merged.whole_list(index, layout, tails).add(&value, count)?;
             }
@@ -100,7 +100,7 @@ impl SqlAggregator {
         let mut state = self.new_state();
         state.read(accumulator, layout)?;
         for (key, entry) in added {
-            levada_model::give_way();
+            levada_model::cancellation_point();
             let index = list_of(key)?;
             if !layout.lists.get(index).is_some_and(ListRule::keeps_all) {
                 return Err(StateError::Damaged);

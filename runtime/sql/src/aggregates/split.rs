@@ -86,7 +86,7 @@ impl Split {
         tails: &mut Tails<'_>,
     ) -> Result<(), StateError> {
         while let Some((from, to, wanted)) = self.next_move(state, layout)? {
-            levada_model::give_way();
+            levada_model::cancellation_point();
             let (count, value) = state.lists[from].first(&layout.lists[from])?.ok_or(StateError::Damaged)?;
             let count = count.min(wanted);
             let value = value.into_owned();

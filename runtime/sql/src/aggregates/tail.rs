@@ -152,7 +152,7 @@ impl WholeList<'_, '_> {
     /// Moves the values of the head from this index on.
     fn move_to_tail(&mut self, first: usize) -> Result<(), StateError> {
         for index in first..self.head.len() {
-            levada_model::give_way();
+            levada_model::cancellation_point();
             let (count, text) = self.head.item(index)?;
             let key = self.key(&self.rule.read(text)?);
             let entry = self.write_entry(count, text);

@@ -323,7 +323,7 @@ pub(super) fn spend_sort(args: &mut Arguments<'_, '_>, values: &[Value<'_>]) -> 
 pub(super) fn sorted_indexes(values: &[Value<'_>], compare: &dyn Fn(&Value<'_>, &Value<'_>) -> Ordering) -> Vec<usize> {
     let mut indexes: Vec<_> = (0..values.len()).collect();
     indexes.sort_by(|a, b| {
-        levada_model::give_way();
+        levada_model::cancellation_point();
         compare(&values[*a], &values[*b])
     });
     indexes

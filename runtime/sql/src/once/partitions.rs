@@ -106,7 +106,7 @@ impl Rows {
     fn sort(&mut self, plan: &OverPlan) -> usize {
         let compares_contents = plan.top().is_some() && !plan.keeps_first_rows();
         self.rows.sort_by(|one, other| {
-            levada_model::give_way();
+            levada_model::cancellation_point();
             let order = one.order.cmp(&other.order);
             if compares_contents { order.then_with(|| one.row.value.cmp(&other.row.value)) } else { order }
         });

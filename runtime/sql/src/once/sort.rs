@@ -83,11 +83,11 @@ impl Sort {
     /// Equal rows stay in the order of their arrival.
     fn cut(&mut self) {
         self.rows.sort_by(|one, other| {
-            levada_model::give_way();
+            levada_model::cancellation_point();
             compare(&self.plan.keys, &one.values, &other.values)
         });
         self.has_misordered_times |= self.rows.windows(2).any(|pair| {
-            levada_model::give_way();
+            levada_model::cancellation_point();
             are_misordered(&pair[0].values, &pair[1].values)
         });
         self.rows.truncate(self.end);
@@ -126,7 +126,7 @@ impl Operator for Sort {
     }
 
     fn add(&mut self, _: usize, rows: &mut VecDeque<OnceRow>, step: &mut Step<'_>) -> Result<(), SqlError> {
-        levada_model::give_way();
+        levada_model::cancellation_point();
         match rows.pop_front() {
             Some(row) if self.plan.keys.is_empty() || self.end == 0 => self.pass(row, step),
             Some(row) => self.keep(&row),

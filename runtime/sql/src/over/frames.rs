@@ -89,7 +89,7 @@ impl Cursors {
         offset: Offset,
         faults: &mut Faults,
     ) -> Result<Vec<u8>, ModuleCallError> {
-        levada_model::give_way();
+        levada_model::cancellation_point();
         faults.begin(offset);
         let PlacedRow { row, peers, position } = partition.row(self.next)?;
         let current = Current { plan, index: self.next, peers, position, offset };

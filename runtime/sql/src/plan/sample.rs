@@ -250,7 +250,7 @@ impl<'a> Members<'a> {
 
     /// Returns false at a limit.
     fn count_one(&mut self) -> bool {
-        levada_model::give_way();
+        levada_model::cancellation_point();
         self.count += 1;
         let has_room = self.count <= VALUES_MAX && self.names.len() < SQL_COLUMNS_MAX;
         self.is_incomplete |= !has_room;

@@ -76,7 +76,7 @@ impl RowCall {
         let mut run = Run::new(&self.arguments, batch.moment.time);
         let mut rows = Vec::new();
         for record in batch.records() {
-            levada_model::give_way();
+            levada_model::cancellation_point();
             let record = record?;
             run.push_record(&record)?;
             rows.extend((run.outputs.list.len() > rows.len()).then_some(record));

@@ -72,7 +72,7 @@ impl RowProgram {
         }
         run.outcome.inputs.reserve(if self.reader.is_source { batch.record_count() } else { 0 });
         for record in batch.records() {
-            levada_model::give_way();
+            levada_model::cancellation_point();
             run.push_record(&record?)?;
         }
         Ok(run.finish())

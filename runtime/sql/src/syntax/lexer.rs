@@ -55,7 +55,7 @@ pub(super) fn tokens(text: &str) -> Vec<Token<'_>> {
     let mut tokens: Vec<Token<'_>> = Vec::new();
     let mut start = 0;
     while let Some(first) = text[start..].chars().next() {
-        levada_model::give_way();
+        levada_model::cancellation_point();
         let (kind, length) = next(&text[start..], first);
         let end = start + length;
         if let Some(kind) = kind {

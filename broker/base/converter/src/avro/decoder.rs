@@ -3,7 +3,7 @@
 //! Every value adds to the text, also one that has no bytes. So the limit of the text bounds the work.
 
 use levada_model::limits::{DECODED_BYTES_MAX, JSON_DEPTH_MAX};
-use levada_model::{give_way, json};
+use levada_model::{cancellation_point, json};
 
 use super::Avro;
 use super::types::{Decimal, Record, Type, TypeId};
@@ -95,7 +95,7 @@ impl<'a> Decoder<'a> {
     }
 
     fn record(&mut self, record: &Record, depth: usize) -> Result<(), Mismatch> {
-        give_way();
+        cancellation_point();
         self.out.push(b'{');
         for field in &record.fields {
             self.out.extend_from_slice(&field.prefix);
@@ -110,7 +110,7 @@ impl<'a> Decoder<'a> {
         let mut index = 0;
         while let count @ 1.. = self.take_block()? {
             for _ in 0..count {
-                give_way();
+                cancellation_point();
                 self.value(items, depth).map_err(|mismatch| mismatch.within(index))?;
                 self.out.push(b',');
                 index += 1;
@@ -124,7 +124,7 @@ impl<'a> Decoder<'a> {
         self.out.push(b'{');
         while let count @ 1.. = self.take_block()? {
             for _ in 0..count {
-                give_way();
+                cancellation_point();
                 let key = self.take_sized()?;
                 write_utf8(key, self.out)?;
                 self.out.push(b':');

@@ -10,7 +10,7 @@ use std::iter::repeat_n;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use levada_model::limits::{DECODED_BYTES_MAX, SCHEMA_STEPS_MAX};
-use levada_model::{Number, TimeDoubt, decimal, give_way, json, parse_integer};
+use levada_model::{Number, TimeDoubt, cancellation_point, decimal, json, parse_integer};
 use uuid::Uuid;
 
 use self::stored::{History, Stored};
@@ -301,7 +301,7 @@ impl<'a> Encoder<'a> {
         stored: Option<Stored<'a>>,
         depth: usize,
     ) -> Result<(), Mismatch> {
-        give_way();
+        cancellation_point();
         let stored: BTreeMap<_, _> = self.parts_of(stored).into_iter().collect();
         // Members in the order of the fields are written at once. From the first other one on, they wait in `later`.
         let mut written = 0;
@@ -392,7 +392,7 @@ impl<'a> Encoder<'a> {
         let start = self.begin_block();
         let mut count = 0_usize;
         for element in json::elements(json) {
-            give_way();
+            cancellation_point();
             self.stored = stored.get(count).map(|element| element.1);
             self.value(items, element, depth).map_err(|mismatch| mismatch.within(count))?;
             count += 1;
@@ -406,7 +406,7 @@ impl<'a> Encoder<'a> {
         let start = self.begin_block();
         let mut keys = Vec::new();
         for (key, value) in json::members(json) {
-            give_way();
+            cancellation_point();
             write_sized(key.as_bytes(), self.out);
             self.stored = stored.get(&*key).copied();
             self.value(values, value, depth).map_err(|mismatch| mismatch.within(&key))?;

@@ -11,7 +11,7 @@ mod keywords;
 use std::collections::HashMap;
 
 use levada_model::limits::SCHEMA_STEPS_MAX;
-use levada_model::{CompatibilityPolicy, give_way};
+use levada_model::{CompatibilityPolicy, cancellation_point};
 
 use super::JsonSchema;
 use super::graph::{ANY, ARRAY, BOOLEAN, Graph, NULL, NUMBER, Node, NodeId, OBJECT, ROOT, STRING, Types, type_names};
@@ -231,7 +231,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn spend(&mut self, steps: usize) -> Result<(), TooComplex> {
-        give_way();
+        cancellation_point();
         self.steps += steps;
         if self.steps > SCHEMA_STEPS_MAX || self.depth > PATH_NODES_MAX { Err(TooComplex) } else { Ok(()) }
     }

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use jsonschema::{Draft, uri};
 use levada_model::limits::{COMPILED_SCHEMAS_BYTES_MAX, SCHEMA_DEPTH_MAX};
-use levada_model::{give_way, give_way_now, json};
+use levada_model::{cancellation_point, cancellation_point_now, json};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
@@ -303,7 +303,7 @@ impl<'a> Parser<'a> {
 
     /// Other registries also hold patterns in the dialect of Java.
     fn check_pattern(&self, pattern: &str) -> Result<(), Mismatch> {
-        give_way_now();
+        cancellation_point_now();
         if self.strictness == Strictness::Stored || pattern::is_valid(pattern) {
             return Ok(());
         }
@@ -311,7 +311,7 @@ impl<'a> Parser<'a> {
     }
 
     fn add(&mut self, node: Node) -> Result<NodeId, Mismatch> {
-        give_way();
+        cancellation_point();
         self.count_bytes(size_of::<Node>() + size_of::<Child>())?;
         self.graph.nodes.push(node);
         Ok(self.graph.nodes.len() - 1)

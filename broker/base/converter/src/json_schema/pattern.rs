@@ -8,7 +8,7 @@ mod syntax;
 use std::sync::LazyLock;
 
 use jsonschema::{PatternOptions, Validator};
-use levada_model::{before_long_step, give_way, give_way_now};
+use levada_model::{before_long_step, cancellation_point, cancellation_point_now};
 use serde_json::{Value, json};
 
 use self::program::Program;
@@ -86,8 +86,8 @@ impl Pattern {
                 steps.spend(1 + text.len() / LINEAR_BYTES_PER_STEP)?;
                 // At worst, the library runs its whole program for each byte, and it cannot pause.
                 match text.len().saturating_mul(*size_bytes) {
-                    ..SHORT_MATCH_COST => give_way(),
-                    SHORT_MATCH_COST..LONG_MATCH_COST => give_way_now(),
+                    ..SHORT_MATCH_COST => cancellation_point(),
+                    SHORT_MATCH_COST..LONG_MATCH_COST => cancellation_point_now(),
                     LONG_MATCH_COST.. => before_long_step(),
                 }
                 Ok(validator.is_valid(string))

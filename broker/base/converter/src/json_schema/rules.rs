@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use levada_model::give_way_now;
+use levada_model::cancellation_point_now;
 use levada_model::limits::SCHEMA_DEPTH_MAX;
 use serde_json::Value;
 
@@ -81,7 +81,7 @@ impl Rules {
         let is_short = texts.iter().map(|text| text.len()).sum::<usize>() <= ALL_LINEAR_BYTES_MAX;
         let mut patterns = HashMap::new();
         for text in texts {
-            give_way_now();
+            cancellation_point_now();
             match if is_short { compiler(text, bytes_max) } else { Pattern::backtracking(text, bytes_max) } {
                 Ok(pattern) => {
                     self.size_bytes += pattern.size_bytes();

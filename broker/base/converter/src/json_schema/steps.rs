@@ -1,6 +1,6 @@
 //! Counts the work for one value, so that it has a bound and can be paused.
 
-use levada_model::give_way_now;
+use levada_model::cancellation_point_now;
 
 /// The steps between two chances to pause.
 const PAUSE_STEPS: usize = 4096;
@@ -21,7 +21,7 @@ impl Steps {
     #[inline]
     pub(super) fn spend(&mut self, count: usize) -> Result<(), Exhausted> {
         if self.used % PAUSE_STEPS + count >= PAUSE_STEPS {
-            give_way_now();
+            cancellation_point_now();
         }
         self.used += count;
         if self.used > self.max { Err(Exhausted) } else { Ok(()) }

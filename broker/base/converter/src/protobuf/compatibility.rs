@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
-use levada_model::give_way;
+use levada_model::cancellation_point;
 use levada_model::limits::{PROBLEM_ERRORS_MAX, SCHEMA_STEPS_MAX};
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 
@@ -33,7 +33,7 @@ pub(super) fn conflicts(reader: &Types, writer: &Types, names: [&str; 2]) -> Vec
     let seen = pending.iter().copied().collect();
     let mut comparison = Comparison { reader, writer, names, pending, seen, lines: Vec::new() };
     while let Some(id) = comparison.pending.pop_front() {
-        give_way();
+        cancellation_point();
         let written = &writer.messages[id];
         match reader.ids.get(&written.name) {
             Some(id) => comparison.compare(&reader.messages[*id], written),

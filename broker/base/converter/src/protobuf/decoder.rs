@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 
 use levada_model::limits::{DECODED_BYTES_MAX, JSON_DEPTH_MAX};
-use levada_model::{give_way, json};
+use levada_model::{cancellation_point, json};
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 
 use super::printer::camel_case;
@@ -76,7 +76,7 @@ pub(super) fn occurrences(mut bytes: &[u8]) -> Result<Vec<Occurrence<'_>>, Misma
 impl<'a> Decoder<'a> {
     /// Writes the message that these parts make together.
     fn message(&mut self, message: &MessageType, parts: Entries) -> Result<(), Mismatch> {
-        give_way();
+        cancellation_point();
         let entries = self.list_fields(message, parts)?;
         let start = entries.start;
         match message.form {
@@ -372,7 +372,7 @@ impl<'a> Decoder<'a> {
 
     #[inline]
     fn end_item(&mut self) -> Result<(), Mismatch> {
-        give_way();
+        cancellation_point();
         self.out.push(b',');
         self.check_size()
     }

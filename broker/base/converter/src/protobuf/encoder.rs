@@ -9,7 +9,9 @@ use std::borrow::Cow;
 use std::str::FromStr;
 
 use levada_model::limits::JSON_DEPTH_MAX;
-use levada_model::{Counting, ExactTime, TimeReading, TimeUnit, decimal, give_way, json, parse_base64, parse_integer};
+use levada_model::{
+    Counting, ExactTime, TimeReading, TimeUnit, cancellation_point, decimal, json, parse_base64, parse_integer,
+};
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 
 use super::decoder::decode;
@@ -58,7 +60,7 @@ pub(super) fn encode(
 impl<'a> Encoder<'a> {
     /// Writes the fields of a message. `digits` are those of the field that has it.
     fn message(&mut self, message: &'a MessageType, json: &'a str, digits: Option<(u32, i32)>) -> Result<(), Mismatch> {
-        give_way();
+        cancellation_point();
         self.depth += 1;
         self.deepest = self.deepest.max(self.depth);
         let is_object = json.starts_with('{');
@@ -199,7 +201,7 @@ impl<'a> Encoder<'a> {
 
     /// Writes one value, after its tag.
     fn value(&mut self, field: &'a Field, json: &'a str) -> Result<(), Mismatch> {
-        give_way();
+        cancellation_point();
         let messages = &self.types.messages;
         match field.kind {
             Type::Message => self.delimited(|encoder| encoder.message(&messages[field.target], json, field.digits)),

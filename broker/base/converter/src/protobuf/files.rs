@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use levada_model::give_way_now;
+use levada_model::cancellation_point_now;
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, SourceCodeInfo,
@@ -104,7 +104,7 @@ pub(super) fn scope_of(file: &FileDescriptorProto) -> String {
 
 impl Loader<'_> {
     fn parse(&mut self, name: &str, text: &str) -> Result<File, InvalidSchema> {
-        give_way_now();
+        cancellation_point_now();
         source::check(name, text, &mut self.counts)?;
         let edited = edits::for_parser(text);
         let lines = (1..).zip(text.lines().zip(edited.lines()));

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use levada_model::give_way_now;
+use levada_model::cancellation_point_now;
 use prost_reflect::prost_types::FileDescriptorProto;
 use prost_reflect::{DescriptorPool, DynamicMessage, Value};
 
@@ -49,7 +49,7 @@ pub(super) fn read_descriptor(bytes: &[u8], pool: &DescriptorPool) -> Result<Dyn
 
 impl Linker<'_> {
     fn parse(&mut self, name: &str, text: &str) -> Result<FileDescriptorProto, InvalidSchema> {
-        give_way_now();
+        cancellation_point_now();
         source::check(name, text, &mut self.counts)?;
         let file = source::parse(name, text, &HashSet::new(), &mut self.counts)?;
         if limits::has_overlaps(&file.message_type, &file.enum_type) {

@@ -1,7 +1,7 @@
 //! The one rule by which a limit that principals share keeps a reserve: a principal may use three quarters of what the others leave.
 //!
 //! So of 1,000 queries a first principal gets 750, a second 187 of the other 250, and a third 47. The subjects of a principal's
-//! tickets divide its share by the same rule. Not here: the counting (`budget`, and `Places` of the engine).
+//! tickets divide its share by the same rule. Not here: the counting (`budget`, and `PermitPool` of the engine).
 
 use thiserror::Error;
 

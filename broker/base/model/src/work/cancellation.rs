@@ -1,14 +1,19 @@
-//! Long computing that lets other threads pass, and that can be interrupted.
+//! Long computing that lets other threads pass, and that can be cancelled.
 //!
-//! The work only marks its steps, with [`give_way`]. The code that runs it decides what happens there. An interruption unwinds the
+//! The work only marks its steps, with [`cancellation_point`]. The code that runs it decides what happens there. A cancellation unwinds the
 //! stack, so loops such as a sort need no result type for it.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::{Duration, Instant};
 
+#[cfg(not(panic = "unwind"))]
+compile_error!(
+    "Levada cancels work by unwinding, so a cancelled query would stop the node: remove `panic = \"abort\"`"
+);
+
 /// The longest time between two offers of the core, if single steps are short.
-const TURN: Duration = Duration::from_micros(100);
+const YIELD_INTERVAL: Duration = Duration::from_micros(100);
 /// The checks run after so many short steps.
 const STEPS: u8 = 8;
 
@@ -23,7 +28,7 @@ thread_local! {
 
 /// Unwinds to the call of [`run_while`] whose check has this index.
 #[derive(PartialEq, Eq)]
-struct Interruption(usize);
+struct Cancellation(usize);
 
 /// Runs work that offers its core to waiting threads. It must hold no lock that requests need.
 ///
@@ -32,19 +37,19 @@ struct Interruption(usize);
 pub fn in_background<T>(work: impl FnOnce() -> T) -> T {
     let mut began = Instant::now();
     let offer_core = move || {
-        if began.elapsed() >= TURN {
+        if began.elapsed() >= YIELD_INTERVAL {
             std::thread::yield_now();
             began = Instant::now();
         }
         true
     };
-    run_while(offer_core, work).expect("the check never interrupts")
+    run_while(offer_core, work).expect("the check never cancels")
 }
 
 /// Runs work, and calls `check` between its steps. The check may block. If it returns false, the work ends there without a result,
 /// and the caller must discard what the work has changed.
 pub fn run_while<T>(check: impl FnMut() -> bool + 'static, work: impl FnOnce() -> T) -> Option<T> {
-    let own = Interruption(CHECKS.with_borrow(Vec::len));
+    let own = Cancellation(CHECKS.with_borrow(Vec::len));
     CHECKS.with_borrow_mut(|checks| checks.push(Box::new(check)));
     let done = catch_unwind(AssertUnwindSafe(work));
     CHECKS.with_borrow_mut(Vec::pop);
@@ -63,32 +68,32 @@ pub fn run_briefly<T>(time_max: Duration, work: impl FnOnce() -> T) -> Option<T>
     run_while(move || !IS_STEP_LONG.get() && Instant::now() < end, work)
 }
 
-/// Marks a short step of a long loop, such as one record. The work may pause or end here, so it must hold no lock that other such
-/// work needs.
+/// Marks a short step of a long loop, such as one record. The work may pause here, so it must hold no lock that other such work
+/// needs. If the work is cancelled, this call does not return: it unwinds the stack to [`run_while`].
 #[inline]
-pub fn give_way() {
+pub fn cancellation_point() {
     let count = STEP_COUNT.get().wrapping_add(1);
     STEP_COUNT.set(count);
     if count.is_multiple_of(STEPS) {
-        give_way_now();
+        cancellation_point_now();
     }
 }
 
 /// The same for a step that may take a millisecond or more.
-pub fn give_way_now() {
+pub fn cancellation_point_now() {
     if let Some(index) = CHECKS.with_borrow_mut(|checks| checks.iter_mut().position(|check| !check())) {
-        resume_unwind(Box::new(Interruption(index)));
+        resume_unwind(Box::new(Cancellation(index)));
     }
 }
 
 /// The same before a step that cannot be divided and may take much longer, such as compiling a schema.
 pub fn before_long_step() {
     IS_STEP_LONG.set(true);
-    give_way_now();
+    cancellation_point_now();
 }
 
 /// Marks a point where the work may pause but must not end, such as the middle of a module's call.
-pub fn offer_turn() {
+pub fn pause_point() {
     CHECKS.with_borrow_mut(|checks| checks.iter_mut().for_each(|check| _ = check()));
 }
 
@@ -107,22 +112,22 @@ mod tests {
         let done = run_while(fails_second_time, || {
             while steps < 100 {
                 steps += 1;
-                give_way();
+                cancellation_point();
             }
         });
         assert_eq!((done, steps), (None, 2 * STEPS));
     }
 
     #[test]
-    fn an_interruption_ends_only_the_work_of_its_check() {
-        assert_eq!(run_while(|| true, || run_while(|| false, give_way_now)), Some(None));
-        assert_eq!(run_while(|| false, || in_background(give_way_now)), None);
-        assert_eq!(run_while(|| false, offer_turn), Some(()));
+    fn a_cancellation_ends_only_the_work_of_its_check() {
+        assert_eq!(run_while(|| true, || run_while(|| false, cancellation_point_now)), Some(None));
+        assert_eq!(run_while(|| false, || in_background(cancellation_point_now)), None);
+        assert_eq!(run_while(|| false, pause_point), Some(()));
     }
 
     #[test]
     fn a_panic_passes_and_leaves_no_check_on_the_thread() {
         assert!(catch_unwind(|| run_while(|| false, || panic!("planted"))).is_err());
-        give_way_now();
+        cancellation_point_now();
     }
 }

@@ -135,9 +135,9 @@ const SEAM: [&str; 7] = [
     "cluster/partition/src/hang.rs",
     "cluster/partition/src/log_threads.rs",
     "base/threads/src/simulation.rs",
-    "base/threads/src/bill.rs",
+    "base/threads/src/task_usage.rs",
     "base/threads/src/blocking.rs",
-    "base/threads/src/turns.rs",
+    "base/threads/src/scheduler.rs",
     "engine/engine/src/tests/shards.rs",
 ];
 /// What makes a run differ from the one before.

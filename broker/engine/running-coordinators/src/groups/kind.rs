@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use levada_access_control::PlacesByKey;
+use levada_access_control::PermitPoolsByKey;
 use levada_coordinator::{
     AssignTask, ClassicResponse, Coordinator, CoordinatorOptions, Now, OffsetsMarker, Step, TransactionalAppend,
 };
@@ -31,7 +31,7 @@ pub struct GroupKind {
     /// All coordinators of the node share it.
     queue_memory: ByteBudget,
     /// One request at a time reads the outlines of a queue.
-    pub(crate) outline_turns: PlacesByKey<GroupName>,
+    pub(crate) outline_permits: PermitPoolsByKey<GroupName>,
     pub(crate) outline_errors: OutlineErrors,
     pub(crate) own_workers: OwnWorkers,
     /// The queues that have dead records, until the writer of dead letters takes them out.
@@ -54,7 +54,7 @@ impl GroupKind {
             modules,
             waiting: WaitingRequests::default(),
             queue_memory,
-            outline_turns: PlacesByKey::new(1, "reads of outlines"),
+            outline_permits: PermitPoolsByKey::new(1, "reads of outlines"),
             outline_errors: OutlineErrors::default(),
             own_workers: OwnWorkers::default(),
             queues_with_dead: WatchedValue::default(),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use levada_access_control::{AccessCheck, Place};
+use levada_access_control::{AccessCheck, Permit};
 use levada_coordinator::{
     Acknowledgement, DeliveredRun, MissingRecords, QueueDelivery, QueueReceive, RangeAcknowledgements,
 };
@@ -126,7 +126,7 @@ impl Queues {
 
     /// Returns when it is the worker's turn and records are ready. The worker keeps its turn, unless it leaves records to the next
     /// one: so it stays first if another node takes the records, and a crowd of workers shares its syncs.
-    async fn wait_in_line(&self, worker: &Worker<'_>, turn: &mut Option<Place>) -> Result<(), GroupError> {
+    async fn wait_in_line(&self, worker: &Worker<'_>, turn: &mut Option<Permit>) -> Result<(), GroupError> {
         let Worker { queue, route, request: QueueReceive { scope, max_records, .. }, .. } = worker;
         if turn.is_none() {
             *turn = Some(self.lines.of(((*queue).clone(), scope.clone())).take(&Principal::broker()).await);

@@ -10,7 +10,7 @@ use http::request::Parts;
 use http::{HeaderValue, Method, header};
 use levada_access::{ExternalIdentity, LoginError};
 use levada_api::{ErrorCode, Problem};
-use levada_engine::{CountedConnection, Engine, Meter, Place, Places, Presented, RecentLogin};
+use levada_engine::{CountedConnection, Engine, Meter, Permit, PermitPool, Presented, RecentLogin};
 use levada_model::{Login, Principal, RequestSource, leaves_reserve};
 use parking_lot::Mutex;
 
@@ -37,7 +37,7 @@ pub(crate) struct Gate {
     /// The paths of the files for browsers.
     open_files: Vec<&'static str>,
     /// For the connections of principals. The acceptor limits all.
-    connections: Places,
+    connections: PermitPool,
     pub(super) streams: Streams,
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct Client {
     certificate: Option<Result<ExternalIdentity, LoginError>>,
     login: Mutex<RecentLogin>,
     /// It counts for the principal of its last request. Through a proxy, several principals can use one connection.
-    counted: Mutex<Option<(Place, Option<CountedConnection>)>>,
+    counted: Mutex<Option<(Permit, Option<CountedConnection>)>>,
     /// Set when the connection becomes a WebSocket.
     pub(super) socket: Mutex<Option<OpenStream>>,
 }
@@ -86,16 +86,16 @@ impl Client {
         RequestSource { address: Some(self.address), request_id: request_id.to_str().ok().map(Box::from) }
     }
 
-    /// Counts the connection once, for the principal's quota and among the `places` of the node, and each request.
-    fn count(&self, who: &Principal, meter: &Meter, places: &Places) -> Result<(), Problem> {
+    /// Counts the connection once, for the principal's quota and among the `permits` of the node, and each request.
+    fn count(&self, who: &Principal, meter: &Meter, permits: &PermitPool) -> Result<(), Problem> {
         let mut counted = self.counted.lock();
-        counted.take_if(|(place, _)| place.who().account() != who.account());
+        counted.take_if(|(permit, _)| permit.who().account() != who.account());
         if !leaves_reserve(who) && who.subject().is_none() && !meter.is_counting() {
             return Ok(());
         }
         let (_, for_quota) = match &mut *counted {
             Some(counted) => counted,
-            None => counted.insert((places.try_take(who).map_err(|error| no_connection(&error))?, None)),
+            None => counted.insert((permits.try_take(who).map_err(|error| no_connection(&error))?, None)),
         };
         if !meter.is_counting() {
             *for_quota = None;
@@ -121,7 +121,7 @@ impl Gate {
             site: Arc::new(Site::new(options)?),
             has_tls: options.tls.is_some(),
             open_files,
-            connections: Places::new(options.max_connections, "connections of this node"),
+            connections: PermitPool::new(options.max_connections, "connections of this node"),
         })
     }
 

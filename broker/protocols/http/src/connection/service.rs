@@ -163,7 +163,7 @@ impl GatedRouter {
         let caller = parts.extensions.get::<Principal>().cloned();
         let streams = &self.gate.streams;
         let _poll = match caller.as_ref().map(|who| streams.admit_poll(&parts, who)).transpose() {
-            Ok(place) => place,
+            Ok(permit) => permit,
             Err(reason) => return streams.refuse(&reason, Effect::None),
         };
         let schema_quota = SchemaQuota::of(&parts, &self.state);

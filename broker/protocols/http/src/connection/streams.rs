@@ -10,7 +10,7 @@ use http::{HeaderValue, Method, StatusCode, header};
 use http_body_util::BodyExt;
 use levada_api::media::EVENT_STREAM;
 use levada_api::{Effect, ErrorCode, Problem};
-use levada_engine::{NoPlace, Place, Places};
+use levada_engine::{NoPermit, Permit, PermitPool};
 use levada_model::{Principal, RareWarning};
 
 use super::gate::Client;
@@ -18,18 +18,18 @@ use crate::metrics::GaugeGuard;
 use crate::response::{IsEndless, ProblemResponse};
 use crate::state::AppState;
 
-/// The places of the streams and long polls of a server.
+/// The permits of the streams and long polls of a server.
 pub(super) struct Streams {
     state: AppState,
-    streams: Places,
+    streams: PermitPool,
     /// For streams and long polls together.
-    waiting: Places,
+    waiting: PermitPool,
     warning: RareWarning,
 }
 
 /// Counts a stream until it is dropped.
 pub(super) struct OpenStream {
-    _places: [Place; 2],
+    _permits: [Permit; 2],
     _counted: GaugeGuard,
 }
 
@@ -38,14 +38,14 @@ impl Streams {
         let streams_max = (connections_max - connections_max.div_ceil(10)).max(1);
         Self {
             state,
-            streams: Places::new(streams_max, "connections that this node has for streams"),
-            waiting: Places::new(connections_max - connections_max / 20, "connections that may wait at this node"),
+            streams: PermitPool::new(streams_max, "connections that this node has for streams"),
+            waiting: PermitPool::new(connections_max - connections_max / 20, "connections that may wait at this node"),
             warning: RareWarning::default(),
         }
     }
 
-    /// The place of a request that is a long poll, to be kept until it has its response.
-    pub(super) fn admit_poll(&self, parts: &Parts, who: &Principal) -> Result<Option<Place>, NoPlace> {
+    /// The permit of a request that is a long poll, to be kept until it has its response.
+    pub(super) fn admit_poll(&self, parts: &Parts, who: &Principal) -> Result<Option<Permit>, NoPermit> {
         let mut params = parts.uri.query().unwrap_or_default().split('&');
         let waits = match parts.method {
             Method::GET => params.any(|param| param.strip_prefix("wait_ms=").is_some_and(|ms| ms != "0")),
@@ -56,7 +56,7 @@ impl Streams {
     }
 
     /// Counts a response for as long as it is sent, if it is a stream. Only the handler knows that, so this comes after it.
-    pub(super) fn admit(&self, response: Response, who: &Principal, client: &Client) -> Result<Response, NoPlace> {
+    pub(super) fn admit(&self, response: Response, who: &Principal, client: &Client) -> Result<Response, NoPermit> {
         // A browser hides why a socket did not open, so a page asks again without the upgrade.
         if response.status() == StatusCode::UPGRADE_REQUIRED {
             return self.streams.try_take(who).map(|_| response);
@@ -66,8 +66,8 @@ impl Streams {
         if !is_socket && !is_events && response.extensions().get::<IsEndless>().is_none() {
             return Ok(response);
         }
-        let places = [self.streams.try_take(who)?, self.waiting.try_take(who)?];
-        let open = OpenStream { _places: places, _counted: self.state.metrics().open_stream() };
+        let permits = [self.streams.try_take(who)?, self.waiting.try_take(who)?];
+        let open = OpenStream { _permits: permits, _counted: self.state.metrics().open_stream() };
         if is_socket {
             *client.socket.lock() = Some(open);
             return Ok(response);
@@ -80,8 +80,8 @@ impl Streams {
         }))
     }
 
-    /// The response to a request without a place. It closes the connection, which is then free for others.
-    pub(super) fn refuse(&self, reason: &NoPlace, effect: Effect) -> Response {
+    /// The response to a request without a permit. It closes the connection, which is then free for others.
+    pub(super) fn refuse(&self, reason: &NoPermit, effect: Effect) -> Response {
         self.state.metrics().stream_refused();
         if self.warning.is_due() {
             tracing::warn!(%reason, "streams or long polls are refused; raise --max-connections, or add a node");

@@ -2,7 +2,7 @@
 
 use levada_access::{AccessRefusal, LoginError, Quota, QuotaExceeded};
 use levada_api::{ErrorCode, Problem};
-use levada_engine::{AccessError, NoPlace};
+use levada_engine::{AccessError, NoPermit};
 use levada_model::Denied;
 
 use super::{cluster, denied, fenced};
@@ -29,7 +29,7 @@ pub(crate) fn too_large_for_subject(bytes_max: u64) -> Problem {
 }
 
 /// A principal that has its share of the connections: 429, as at its quota of connections.
-pub(crate) fn no_connection(error: &NoPlace) -> Problem {
+pub(crate) fn no_connection(error: &NoPermit) -> Problem {
     let problem = Problem::new(ErrorCode::QuotaExceeded, format!("{error}; close a connection"));
     problem.with(|m| m.limit = Some(Quota::Connections.as_str().to_owned()))
 }

@@ -96,7 +96,7 @@ pub(crate) async fn explain_window(
     let steps = Steps::new(engine, &user, Arc::new(pipeline?), true).await?;
     let aggregator = load_aggregator(engine, &operator_plan, note.aggregator(), true).await?;
     let recomputation = Recomputation::new(operator_plan.window_options, needs_merge, &explanation.entry);
-    let slices = Slices::new(&processors.query_turns, who);
+    let slices = Slices::new(&processors.query_scheduler, who);
     Replay { operator_plan, recomputation, explanation }.run(history, (steps, &slices), &aggregator).await
 }
 

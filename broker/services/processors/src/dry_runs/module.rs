@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use levada_engine::{
-    EngineHandle, FetchError, FetchRequest, ModuleError, ModuleUser, Place, ReadForm, SchemaFault, choose_partitions,
+    EngineHandle, FetchError, FetchRequest, ModuleError, ModuleUser, Permit, ReadForm, SchemaFault, choose_partitions,
     config_error, host_error, in_parts, judge,
 };
 use levada_extension::{
@@ -55,7 +55,7 @@ struct ModuleRun {
     partition_count: u32,
     moment: Moment,
     /// Here, because a job of the host continues after its request was dropped.
-    _slot: Place,
+    _slot: Permit,
 }
 
 /// Runs a version of a module on records or a group.

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use levada_engine::{Place, Places};
+use levada_engine::{Permit, PermitPool};
 use levada_model::Principal;
 use levada_model::limits::{DRY_RUN_WAIT_MS_MAX, DRY_RUNS_AT_ONCE_MAX, DRY_RUNS_WAITING_MAX};
 use thiserror::Error;
@@ -11,8 +11,8 @@ use tokio::time::timeout;
 
 /// The permissions to run.
 pub(crate) struct DryRunSlots {
-    running: Places,
-    waiting: Places,
+    running: PermitPool,
+    waiting: PermitPool,
 }
 
 /// Why a dry run does not begin.
@@ -23,18 +23,18 @@ pub(crate) struct DryRunsBusy;
 impl DryRunSlots {
     pub(crate) fn new() -> Self {
         Self {
-            running: Places::new(DRY_RUNS_AT_ONCE_MAX, "dry runs"),
-            waiting: Places::new(DRY_RUNS_WAITING_MAX, "waiting dry runs"),
+            running: PermitPool::new(DRY_RUNS_AT_ONCE_MAX, "dry runs"),
+            waiting: PermitPool::new(DRY_RUNS_WAITING_MAX, "waiting dry runs"),
         }
     }
 
-    /// Waits until a dry run may begin. It may run until the place is dropped.
+    /// Waits until a dry run may begin. It may run until the permit is dropped.
     ///
     /// # Errors
     /// If too many wait, or after [`DRY_RUN_WAIT_MS_MAX`].
-    pub(crate) async fn acquire(&self, who: &Principal) -> Result<Place, DryRunsBusy> {
+    pub(crate) async fn acquire(&self, who: &Principal) -> Result<Permit, DryRunsBusy> {
         let _waiting = self.waiting.try_take(who).map_err(|_| DryRunsBusy)?;
-        let place = timeout(Duration::from_millis(DRY_RUN_WAIT_MS_MAX), self.running.take(who)).await;
-        place.map_err(|_| DryRunsBusy)
+        let permit = timeout(Duration::from_millis(DRY_RUN_WAIT_MS_MAX), self.running.take(who)).await;
+        permit.map_err(|_| DryRunsBusy)
     }
 }

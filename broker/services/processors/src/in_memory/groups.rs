@@ -125,7 +125,7 @@ impl Groups {
         faults: &mut Faults,
     ) -> Option<Result<Row, ModuleCallError>> {
         loop {
-            levada_model::give_way();
+            levada_model::cancellation_point();
             let group = self.groups.get_mut(self.finished)?;
             self.finished += 1;
             if let Some(row) = group.next_result(sql, faults).transpose() {

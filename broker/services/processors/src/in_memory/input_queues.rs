@@ -112,7 +112,7 @@ impl InputQueues {
 impl Merged {
     pub(super) fn add(&mut self, input: usize, outputs: &[Output], ahead_ms: i64) {
         for output in outputs {
-            levada_model::give_way();
+            levada_model::cancellation_point();
             self.origins.push((Place { input, offset: output.offset }, output.advances_to(ahead_ms)));
             self.outputs.push(Output { offset: Offset(self.before + self.outputs.len() as u64), ..output.clone() });
             self.bytes += memory_bytes(output);

@@ -23,7 +23,7 @@ pub(crate) struct Steps {
     /// Whether the last slice was short enough for the calling thread.
     was_brief: bool,
     /// Whose quota its modules wait for. None without modules, and in a dry run, which would keep its place meanwhile.
-    payer: Option<Box<ModuleUser>>,
+    quota_user: Option<Box<ModuleUser>>,
 }
 
 impl Steps {
@@ -47,7 +47,7 @@ impl Steps {
             versions,
             size,
             was_brief: true,
-            payer: (has_modules && !is_dry_run).then(|| Box::new(user.clone())),
+            quota_user: (has_modules && !is_dry_run).then(|| Box::new(user.clone())),
         })
     }
 
@@ -100,8 +100,8 @@ impl Steps {
                 Err(_) => (),
             }
         }
-        if let Some(payer) = &self.payer {
-            payer.wait_for_quota().await;
+        if let Some(quota_user) = &self.quota_user {
+            quota_user.wait_for_quota().await;
         }
         // This also finds the record that makes a batch fail.
         let mut rest = batches.clone();

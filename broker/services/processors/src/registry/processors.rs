@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, Semaphore};
 use tokio::task::JoinHandle;
 
-use super::batch_places::BatchPlaces;
+use super::batch_permits::BatchPools;
 use super::control::Control;
 use super::holds::Holds;
 use super::recent_findings::RecentFindings;
@@ -18,7 +18,7 @@ use crate::definition::Definition;
 use crate::state::files::StateFiles;
 use crate::state::memory::StateMemory;
 use crate::stats::Counters;
-use crate::steps::slices::query_turns;
+use crate::steps::slices::query_scheduler;
 use crate::types::ProcessorState;
 
 /// The processors on this node. Each node has a runner for each processor, which runs the tasks of that node.
@@ -28,10 +28,10 @@ pub(crate) struct Processors {
     pub(crate) engine: EngineHandle,
     pub(crate) counters: Counters,
     /// For the documents that run in memory.
-    pub(crate) query_turns: levada_threads::Turns,
+    pub(crate) query_scheduler: levada_threads::Scheduler,
     pub(crate) registry: Mutex<Registry>,
     /// For the batches that are processed at the same time.
-    pub(crate) batch_places: BatchPlaces,
+    pub(crate) batch_pools: BatchPools,
     /// For the commits that run at the same time.
     pub(crate) commits: Semaphore,
     /// For the change logs that are read at the same time: one for each core.
@@ -78,9 +78,9 @@ impl Processors {
             files: Arc::new(StateFiles::new(&engine)),
             engine,
             counters: Counters::default(),
-            query_turns: query_turns(),
+            query_scheduler: query_scheduler(),
             registry: Mutex::default(),
-            batch_places: BatchPlaces::default(),
+            batch_pools: BatchPools::default(),
             commits: Semaphore::new(limits::PROCESSOR_COMMITS_AT_ONCE_MAX),
             restores: Semaphore::new(cores),
             standby_reads: Semaphore::new(cores.div_ceil(2)),

@@ -19,7 +19,7 @@ use crate::definition::{Definition, TaskId};
 use crate::document::permissions::module_user;
 use crate::operator::OperatorPlan;
 use crate::parts::{InvalidDocument, from_text};
-use crate::registry::batch_places::BatchPermits;
+use crate::registry::batch_permits::BatchPermits;
 use crate::registry::processors::Processors;
 use crate::state::memory::MemoryShare;
 use crate::state::stores::{NodeParts, Stores};

@@ -1,7 +1,7 @@
-//! The CPU time of SQL. Its work runs in slices, in [turns](Turns), on few cores. So it leaves all threads that serve requests to
+//! The CPU time of SQL. Its work is cut into slices, which a [`Scheduler`] runs on few cores. So it leaves all threads that serve requests to
 //! producers and consumers.
 //!
-//! Callers choose so few records that a slice is short. One that is not gives up its turn between two steps, and continues after the
+//! Callers choose so few records that a slice is short. One that is not gives up its core between two steps, and continues after the
 //! others. A slice ends there if its caller is gone.
 
 use std::sync::LazyLock;
@@ -9,23 +9,23 @@ use std::time::Duration;
 
 use levada_model::limits::MODULE_CALL_RECORDS_MAX;
 use levada_model::{Principal, run_briefly};
-pub(crate) use levada_threads::{TURN_TIME as SLICE, work_clock};
-use levada_threads::{Turns, WorkKind, core_count, is_simulated};
+use levada_threads::{Scheduler, WorkKind, core_count, is_simulated};
+pub(crate) use levada_threads::{TIME_SLICE as SLICE, work_clock};
 use tokio::task::coop::consume_budget;
 
 /// About how long a processor's task works on one batch. It has more to do for each batch than a query has.
 pub(crate) const BATCH_TIME: Duration = Duration::from_millis(250);
 /// Work on so few bytes of records begins on the calling thread. The switch to another thread would cost more than the work.
 pub(crate) const BRIEF_BYTES_MAX: usize = 16 << 10;
-/// A brief slice ends there after this time, and begins again in a turn.
+/// A brief slice ends there after this time, and begins again under the scheduler.
 pub(crate) const BRIEF_TIME_MAX: Duration = Duration::from_micros(500);
 /// The records of a first slice, whose cost is not known.
 const FIRST_RECORDS: usize = 16;
 
-/// The turns of one principal.
+/// The time slices of one principal.
 #[derive(Clone)]
 pub struct Slices {
-    turns: Turns,
+    scheduler: Scheduler,
     who: Principal,
 }
 
@@ -34,14 +34,14 @@ pub struct Slices {
 pub(crate) struct SliceSize(pub(crate) usize);
 
 impl Slices {
-    pub(crate) fn new(turns: &Turns, who: &Principal) -> Self {
-        Self { turns: turns.clone(), who: who.clone() }
+    pub(crate) fn new(scheduler: &Scheduler, who: &Principal) -> Self {
+        Self { scheduler: scheduler.clone(), who: who.clone() }
     }
 
     /// For the tasks of a principal's processors: all cores of the process.
     pub(crate) fn of_tasks(who: &Principal) -> Self {
-        static OF_PROCESS: LazyLock<Turns> = LazyLock::new(task_turns);
-        if is_simulated() { Self::new(&task_turns(), who) } else { Self::new(&OF_PROCESS, who) }
+        static OF_PROCESS: LazyLock<Scheduler> = LazyLock::new(task_scheduler);
+        if is_simulated() { Self::new(&task_scheduler(), who) } else { Self::new(&OF_PROCESS, who) }
     }
 
     /// Whose they are.
@@ -50,9 +50,9 @@ impl Slices {
         &self.who
     }
 
-    /// Runs a slice when it is its turn. If the future is dropped, the slice ends at its next [step](levada_model::give_way).
+    /// Runs a slice when the scheduler has a core for it. If the future is dropped, the slice ends at its next [cancellation point](levada_model::cancellation_point).
     pub async fn run<T: Send + 'static>(&self, slice: impl FnOnce() -> T + Send + 'static) -> T {
-        self.turns.run(&self.who, slice).await
+        self.scheduler.run(&self.who, slice).await
     }
 
     /// The same for a slice that is usually brief. A clone begins on the calling thread, so the slice must have no effects.
@@ -86,12 +86,12 @@ impl SliceSize {
 }
 
 /// For the queries and dry runs of a node: half of the cores.
-pub(crate) fn query_turns() -> Turns {
-    Turns::new(WorkKind::Query, core_count() / 2)
+pub(crate) fn query_scheduler() -> Scheduler {
+    Scheduler::new(WorkKind::Query, core_count() / 2)
 }
 
-fn task_turns() -> Turns {
-    Turns::new(WorkKind::Task, core_count())
+fn task_scheduler() -> Scheduler {
+    Scheduler::new(WorkKind::Task, core_count())
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ use levada_replication::RELEASE_3_LEVEL;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::registry::batch_places::BatchPermit;
+use crate::registry::batch_permits::BatchPermit;
 use crate::registry::processors::Processors;
 use crate::state::positions::{Position, committed_counts};
 use crate::steps::findings::{Findings, Warning, WarningRule};
@@ -212,7 +212,7 @@ impl Task {
             for source in &self.sources {
                 source.partition.wait_for_load(source.position.next).await;
             }
-            self.plan.permits.take(&processors.batch_places, self.plan.has_modules()).await
+            self.plan.permits.take(&processors.batch_pools, self.plan.has_modules()).await
         };
         tokio::select! {
             biased;

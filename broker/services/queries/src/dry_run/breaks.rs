@@ -140,7 +140,7 @@ impl Change {
     }
 
     fn newly_broken(&self, find: &dyn Fn(&Shape) -> Vec<Broken>) -> Vec<Broken> {
-        levada_model::give_way();
+        levada_model::cancellation_point();
         let before: HashSet<_> = self.old.iter().flat_map(find).collect();
         find(&self.new).into_iter().filter(|broken| !before.contains(broken)).collect()
     }

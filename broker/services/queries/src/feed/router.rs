@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use levada_engine::Place;
+use levada_engine::Permit;
 use levada_model::{Offset, PartitionIndex, Principal};
 use levada_processors::{ReadSize, RouteReader};
 use levada_sql::{Route, RouteValue, RoutedRecord};
@@ -24,21 +24,21 @@ const WANTED_MAX: usize = 1 << 10;
 /// About the memory for one key that a viewer holds.
 const KEY_BYTES: usize = 80;
 
-/// The number of a seat in its feed.
-pub(super) type SeatId = u64;
+/// The number of a subscription in its feed.
+pub(super) type SubscriptionId = u64;
 
 type WantedOffsets = BTreeSet<(PartitionIndex, Offset)>;
 
 /// The viewers of a topic whose terms have one column.
 pub(super) struct Router {
     reader: RouteReader,
-    viewers: BTreeMap<SeatId, RoutedSeat>,
-    by_value: BTreeSet<(RouteValue, SeatId)>,
-    by_key: BTreeSet<(u64, SeatId)>,
-    _column: Place,
+    viewers: BTreeMap<SubscriptionId, RoutedSubscription>,
+    by_value: BTreeSet<(RouteValue, SubscriptionId)>,
+    by_key: BTreeSet<(u64, SubscriptionId)>,
+    _column: Permit,
 }
 
-struct RoutedSeat {
+struct RoutedSubscription {
     who: Principal,
     woken: Arc<Notify>,
     /// The number of the last read for which the viewer was woken.
@@ -57,9 +57,9 @@ enum Membership {
     Left(Vec<(PartitionIndex, Offset)>),
 }
 
-/// Seats.
+/// Subscriptions.
 impl Router {
-    pub(super) fn new(reader: RouteReader, column: Place) -> Self {
+    pub(super) fn new(reader: RouteReader, column: Permit) -> Self {
         Self { reader, viewers: BTreeMap::new(), by_value: BTreeSet::new(), by_key: BTreeSet::new(), _column: column }
     }
 
@@ -67,9 +67,9 @@ impl Router {
         &self.reader
     }
 
-    /// The principal for whom the feed computes the column: that of the oldest seat.
-    pub(super) fn payer(&self) -> &Principal {
-        &self.viewers.values().next().expect("a router ends with its last seat").who
+    /// The principal for whom the feed computes the column: that of the oldest subscription.
+    pub(super) fn principal(&self) -> &Principal {
+        &self.viewers.values().next().expect("a router ends with its last subscription").who
     }
 
     /// What wakes each viewer.
@@ -77,8 +77,8 @@ impl Router {
         self.viewers.values().map(|viewer| &viewer.woken)
     }
 
-    pub(super) fn has(&self, seat: SeatId) -> bool {
-        self.viewers.contains_key(&seat)
+    pub(super) fn has(&self, id: SubscriptionId) -> bool {
+        self.viewers.contains_key(&id)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -86,10 +86,10 @@ impl Router {
     }
 
     /// Adds a viewer that has not joined. Its values must be sorted.
-    pub(super) fn add(&mut self, seat: SeatId, values: &[RouteValue], who: &Principal, woken: &Arc<Notify>) {
-        self.by_value.extend(values.iter().map(|value| (*value, seat)));
+    pub(super) fn add(&mut self, id: SubscriptionId, values: &[RouteValue], who: &Principal, woken: &Arc<Notify>) {
+        self.by_value.extend(values.iter().map(|value| (*value, id)));
         let membership = Membership::Left(Vec::new());
-        let viewer = RoutedSeat {
+        let viewer = RoutedSubscription {
             who: who.clone(),
             woken: woken.clone(),
             woken_for: None,
@@ -97,26 +97,26 @@ impl Router {
             keys: BTreeMap::new(),
             membership,
         };
-        self.viewers.insert(seat, viewer);
+        self.viewers.insert(id, viewer);
     }
 
     /// Removes at most `keys_max` keys of a viewer, and the viewer after its last key. Returns whether it is gone.
-    pub(super) fn remove(&mut self, seat: SeatId, keys_max: usize) -> bool {
-        let viewer = viewer_mut(&mut self.viewers, seat);
+    pub(super) fn remove(&mut self, id: SubscriptionId, keys_max: usize) -> bool {
+        let viewer = viewer_mut(&mut self.viewers, id);
         viewer.membership = Membership::Left(Vec::new());
         for ((key, _), _) in std::iter::from_fn(|| viewer.keys.pop_first()).take(keys_max) {
-            self.by_key.remove(&(key, seat));
+            self.by_key.remove(&(key, id));
         }
         if !viewer.keys.is_empty() {
             return false;
         }
-        viewer.values.iter().for_each(|value| _ = self.by_value.remove(&(*value, seat)));
-        self.viewers.remove(&seat);
+        viewer.values.iter().for_each(|value| _ = self.by_value.remove(&(*value, id)));
+        self.viewers.remove(&id);
         true
     }
 
-    pub(super) fn memory_bytes(&self, seat: SeatId) -> usize {
-        self.viewers[&seat].keys.len() * KEY_BYTES
+    pub(super) fn memory_bytes(&self, id: SubscriptionId) -> usize {
+        self.viewers[&id].keys.len() * KEY_BYTES
     }
 }
 
@@ -129,19 +129,19 @@ impl Router {
             return woken.extend(self.viewers().cloned());
         };
         let partition = read.fetched().partition;
-        let mut seats = Vec::new();
+        let mut ids = Vec::new();
         for record in routes {
             if let Route::Value(value) = record.route {
-                seats.extend(self.by_value.range((value, 0)..=(value, SeatId::MAX)).map(|(_, seat)| *seat));
+                ids.extend(self.by_value.range((value, 0)..=(value, SubscriptionId::MAX)).map(|(_, id)| *id));
             }
             if let Some(key) = record.key {
-                seats.extend(self.by_key.range((key, 0)..=(key, SeatId::MAX)).map(|(_, seat)| *seat));
+                ids.extend(self.by_key.range((key, 0)..=(key, SubscriptionId::MAX)).map(|(_, id)| *id));
             }
-            for seat in seats.drain(..) {
-                let viewer = viewer_mut(&mut self.viewers, seat);
+            for id in ids.drain(..) {
+                let viewer = viewer_mut(&mut self.viewers, id);
                 // Another viewer holds the key when it reads the record itself.
                 if matches!(viewer.membership, Membership::Joined(_)) {
-                    viewer.hold(partition, record, seat, &mut self.by_key);
+                    viewer.hold(partition, record, id, &mut self.by_key);
                     viewer.want(partition, &[record.offset], tail, woken);
                 }
             }
@@ -161,22 +161,21 @@ impl Router {
 impl Router {
     /// Moves the positions of a viewer past the offsets that it does not want. Joins it if the tail has all offsets after them.
     /// Returns whether it has joined.
-    pub(super) fn skip(&mut self, seat: SeatId, tail: Option<&Tail>, positions: &mut Positions) -> bool {
-        if let Membership::Left(unwanted_until) = &self.viewers[&seat].membership {
+    pub(super) fn skip(&mut self, id: SubscriptionId, tail: Option<&Tail>, positions: &mut Positions) -> bool {
+        if let Membership::Left(unwanted_until) = &self.viewers[&id].membership {
             for (partition, next) in positions.iter_mut() {
                 if let Ok(at) = unwanted_until.binary_search_by_key(partition, |(partition, _)| *partition) {
                     *next = unwanted_until[at].1.max(*next);
                 }
             }
-            if let Some(wanted) = tail.and_then(|tail| self.wanted_in(tail, seat, positions)) {
-                let viewer = viewer_mut(&mut self.viewers, seat);
+            if let Some(wanted) = tail.and_then(|tail| self.wanted_in(tail, id, positions)) {
+                let viewer = viewer_mut(&mut self.viewers, id);
                 viewer.membership = Membership::Joined(wanted);
                 // A new tail numbers its reads from the start.
                 viewer.woken_for = None;
             }
         }
-        let (Some(tail), Membership::Joined(wanted)) = (tail, &mut viewer_mut(&mut self.viewers, seat).membership)
-        else {
+        let (Some(tail), Membership::Joined(wanted)) = (tail, &mut viewer_mut(&mut self.viewers, id).membership) else {
             return false;
         };
         for (partition, next) in positions {
@@ -194,13 +193,13 @@ impl Router {
     /// the tail lacks the first of these records.
     pub(super) fn take(
         &mut self,
-        seat: SeatId,
+        id: SubscriptionId,
         tail: &Tail,
         partition: PartitionIndex,
         offsets: Range<Offset>,
         size: ReadSize,
     ) -> Option<(Vec<StoredRecord>, Offset)> {
-        let viewer = viewer_mut(&mut self.viewers, seat);
+        let viewer = viewer_mut(&mut self.viewers, id);
         let Membership::Joined(wanted) = &mut viewer.membership else { return None };
         let mut next = tail.end(partition).filter(|end| offsets.start < *end)?.min(offsets.end);
         let mut records = Vec::new();
@@ -225,27 +224,27 @@ impl Router {
             // A set that has become empty keeps its last node.
             *wanted = WantedOffsets::new();
         }
-        routes.iter().for_each(|route| viewer.release(partition, route, seat, &mut self.by_key));
+        routes.iter().for_each(|route| viewer.release(partition, route, id, &mut self.by_key));
         (next > offsets.start).then_some((records, next))
     }
 
     /// Holds and releases the keys of records that a viewer has read itself.
-    pub(super) fn note_read(&mut self, seat: SeatId, partition: PartitionIndex, routes: &[RoutedRecord]) {
-        let viewer = viewer_mut(&mut self.viewers, seat);
+    pub(super) fn note_read(&mut self, id: SubscriptionId, partition: PartitionIndex, routes: &[RoutedRecord]) {
+        let viewer = viewer_mut(&mut self.viewers, id);
         for record in routes {
-            viewer.hold(partition, record, seat, &mut self.by_key);
-            viewer.release(partition, record, seat, &mut self.by_key);
+            viewer.hold(partition, record, id, &mut self.by_key);
+            viewer.release(partition, record, id, &mut self.by_key);
         }
     }
 
     /// Routes the records of the tail after the positions for one viewer. None if that is not possible.
-    fn wanted_in(&mut self, tail: &Tail, seat: SeatId, positions: &Positions) -> Option<WantedOffsets> {
-        let viewer = viewer_mut(&mut self.viewers, seat);
+    fn wanted_in(&mut self, tail: &Tail, id: SubscriptionId, positions: &Positions) -> Option<WantedOffsets> {
+        let viewer = viewer_mut(&mut self.viewers, id);
         let mut wanted = BTreeSet::new();
         for (read, next) in tail.reads_after(positions)? {
             let partition = read.fetched().partition;
             for record in read.routes(self.reader.column())?.iter().filter(|record| record.offset >= next) {
-                viewer.hold(partition, record, seat, &mut self.by_key);
+                viewer.hold(partition, record, id, &mut self.by_key);
                 if record.route == Route::All || viewer.has_value_of(record) || viewer.has_key_of(record) {
                     wanted.insert((partition, record.offset));
                 }
@@ -258,7 +257,7 @@ impl Router {
     }
 }
 
-impl RoutedSeat {
+impl RoutedSubscription {
     /// Notes offsets of the read that the tail gets next, if the viewer has joined.
     fn want(&mut self, partition: PartitionIndex, offsets: &[Offset], tail: &Tail, woken: &mut Vec<Arc<Notify>>) {
         let Membership::Joined(wanted) = &mut self.membership else { return };
@@ -288,13 +287,19 @@ impl RoutedSeat {
         self.keys.range((key, PartitionIndex(0))..=(key, PartitionIndex(u32::MAX))).next().is_some()
     }
 
-    fn hold(&mut self, at: PartitionIndex, record: &RoutedRecord, seat: SeatId, by_key: &mut BTreeSet<(u64, SeatId)>) {
+    fn hold(
+        &mut self,
+        at: PartitionIndex,
+        record: &RoutedRecord,
+        id: SubscriptionId,
+        by_key: &mut BTreeSet<(u64, SubscriptionId)>,
+    ) {
         if let Some(key) = record.key
             && self.has_value_of(record)
         {
             let last = self.keys.entry((key, at)).or_default();
             *last = record.offset.max(*last);
-            by_key.insert((key, seat));
+            by_key.insert((key, id));
         }
     }
 
@@ -303,22 +308,25 @@ impl RoutedSeat {
         &mut self,
         at: PartitionIndex,
         record: &RoutedRecord,
-        seat: SeatId,
-        by_key: &mut BTreeSet<(u64, SeatId)>,
+        id: SubscriptionId,
+        by_key: &mut BTreeSet<(u64, SubscriptionId)>,
     ) {
         if let Some(key) = record.key
             && self.keys.get(&(key, at)).is_some_and(|last| *last < record.offset)
         {
             self.keys.remove(&(key, at));
             if !self.has_key_of(record) {
-                by_key.remove(&(key, seat));
+                by_key.remove(&(key, id));
             }
         }
     }
 }
 
-fn viewer_mut(viewers: &mut BTreeMap<SeatId, RoutedSeat>, seat: SeatId) -> &mut RoutedSeat {
-    viewers.get_mut(&seat).expect("a viewer stays until its seat is dropped")
+fn viewer_mut(
+    viewers: &mut BTreeMap<SubscriptionId, RoutedSubscription>,
+    id: SubscriptionId,
+) -> &mut RoutedSubscription {
+    viewers.get_mut(&id).expect("a viewer stays until its subscription is dropped")
 }
 
 fn first_wanted(wanted: &WantedOffsets, partition: PartitionIndex) -> Option<Offset> {

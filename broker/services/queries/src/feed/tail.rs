@@ -65,13 +65,13 @@ pub(super) struct TailEnd {
 }
 
 impl FedRead {
-    pub(super) async fn unpack(payer: &Principal, topic: &TopicName, fetched: Fetched) -> Self {
+    pub(super) async fn unpack(principal: &Principal, topic: &TopicName, fetched: Fetched) -> Self {
         // The tail has its own limit of memory.
         let fetched = Fetched { held: None, ..fetched };
         let topic = topic.clone();
         let bytes = fetched.unpacking_bytes();
         let (sections, fetched) =
-            run_for(payer, CpuWork::Unpack, bytes, move || (sections_of(&topic, &fetched), fetched)).await;
+            run_for(principal, CpuWork::Unpack, bytes, move || (sections_of(&topic, &fetched), fetched)).await;
         Self {
             fetched,
             sections,
@@ -95,7 +95,7 @@ impl FedRead {
         self.fetched.batches.iter().map(|batch| batch.bytes().len()).sum()
     }
 
-    /// What a protocol has made of this read for all viewers, such as its text. [`Seat::count_form`](super::Seat::count_form) counts that memory.
+    /// What a protocol has made of this read for all viewers, such as its text. [`FeedSubscription::count_form`](super::FeedSubscription::count_form) counts that memory.
     ///
     /// # Panics
     /// If an earlier call had another type.

@@ -75,7 +75,7 @@ impl Candidates {
 
     pub(super) fn retain(&mut self, is_kept: &dyn Fn(&Place) -> bool) {
         self.lists.retain(|_, list| {
-            levada_model::give_way();
+            levada_model::cancellation_point();
             for gone in list.extract_if(.., |candidate| !is_kept(&candidate.place)) {
                 self.count -= 1;
                 self.copies_bytes -= gone.copy_bytes();

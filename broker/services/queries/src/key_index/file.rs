@@ -8,7 +8,7 @@ use std::ops::Deref;
 use std::sync::{Arc, Weak};
 
 use levada_engine::EngineHandle;
-use levada_model::{Offset, PartitionIndex, give_way};
+use levada_model::{Offset, PartitionIndex, cancellation_point};
 use levada_sql::RouteValue;
 use levada_state_file::{PagedFile, file_error};
 use levada_streams::{FileError, FileWriter, StateFile};
@@ -132,7 +132,7 @@ impl IndexFile {
                 *count -= sweep_candidates(file, writer)?;
             }
             for (value, place) in &new {
-                give_way();
+                cancellation_point();
                 let at = (now.0[place.partition.0 as usize].pass, place.offset);
                 writer.set(&candidate_key(*value, at), Some(&place.key.to_bytes()))?;
             }
@@ -152,7 +152,7 @@ impl IndexFile {
         for value in values {
             let first = candidate_key(*value, (Pass(0), Offset(0)));
             self.file.scan(&first, &mut |at, key| {
-                give_way();
+                cancellation_point();
                 if places.len() >= count_max || at[..9] != first[..9] {
                     return Break(());
                 }
@@ -171,7 +171,7 @@ impl IndexFile {
     pub(super) fn places(&self, keys: &[KeyHash], later: &Entries, now: &View) -> Result<Vec<Place>, FileError> {
         let mut places = Vec::new();
         for &key in keys {
-            give_way();
+            cancellation_point();
             let mut versions = read_versions(&self.file, key)?;
             versions.extend(later.of_key(key).map(|entry| version_of(entry, now)));
             versions.sort_unstable_by_key(Version::at);
@@ -220,7 +220,7 @@ impl FileScan {
         };
         let mut rows = Vec::with_capacity(places.len());
         for place in places {
-            give_way();
+            cancellation_point();
             let row = self.view.row_of(&read_versions(&self.file, place.key)?);
             if row.is_some_and(|row| (row.partition, row.offset) == place.at()) {
                 rows.push(place);
@@ -253,14 +253,14 @@ impl Update<'_> {
         // The places come first, because a version that is not kept removes its place again.
         entries.sort_unstable_by_key(|entry| (entry.partition, entry.offset));
         for entry in entries.iter().filter(|entry| !entry.is_tombstone) {
-            give_way();
+            cancellation_point();
             self.writer.set(&place_key(version_of(entry, self.now).at()), Some(&entry.key.to_bytes()))?;
             self.counts.places += 1;
         }
         self.counts.versions += entries.len();
         entries.sort_unstable_by_key(|entry| entry.key);
         for of_key in entries.chunk_by(|one, other| one.key == other.key) {
-            give_way();
+            cancellation_point();
             let key = of_key[0].key;
             let mut versions = read_versions(file, key)?;
             versions.extend(of_key.iter().map(|entry| version_of(entry, self.now)));
@@ -285,7 +285,7 @@ impl Update<'_> {
     }
 
     fn sweep_key(&mut self, key: &[u8], value: &[u8]) -> Result<(), FileError> {
-        give_way();
+        cancellation_point();
         let versions: Vec<_> = Version::decode_all(value).collect();
         let kept = self.keep_needed(&versions);
         if kept.len() < versions.len() {
@@ -328,7 +328,7 @@ impl Update<'_> {
         self.counts.places -= self.gone.len();
         self.gone.sort_unstable();
         for at in self.gone.drain(..) {
-            give_way();
+            cancellation_point();
             self.writer.set(&place_key(at), None)?;
         }
         Ok(())
@@ -340,7 +340,7 @@ fn sweep_candidates(file: &PagedFile, writer: &mut dyn FileWriter) -> Result<usi
     let mut removed = 0;
     let mut swept = Ok(());
     file.scan(&[CANDIDATES], &mut |at, _| {
-        give_way();
+        cancellation_point();
         let mut has_place = false;
         swept = file.get(&place_key(place_in_candidate(at)), &mut |_| has_place = true);
         if swept.is_ok() && !has_place {

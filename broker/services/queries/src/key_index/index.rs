@@ -116,7 +116,7 @@ impl KeyIndex {
         let partition = &mut self.partitions[at];
         partition.lost += records.damaged;
         for (index, record) in records.batch.records().flatten().enumerate() {
-            levada_model::give_way();
+            levada_model::cancellation_point();
             let Some(key) = form.key_of(&record).map(|key| hasher.hash(&key)) else {
                 partition.keyless += 1;
                 continue;

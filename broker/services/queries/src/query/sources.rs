@@ -5,8 +5,8 @@
 
 mod key_filter;
 mod rounds;
-mod seats;
 mod start;
+mod subscriptions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,12 +23,12 @@ use super::cursor;
 use super::partition_part::PartitionPart;
 use super::table_scan::{RowSelection, TableScan};
 use crate::error::QueryCause;
-use crate::feed::Seat;
+use crate::feed::FeedSubscription;
 use crate::lines::Permissions;
 use crate::service::QueryService;
 
 pub(super) use key_filter::KeyFilter;
-pub(crate) use seats::can_route;
+pub(crate) use subscriptions::can_route;
 
 /// The cause of the warning that a writer is behind.
 pub(super) const WRITER_CAUSE: &str = "writer";
@@ -43,7 +43,7 @@ pub(super) struct Sources {
     pub(super) parts: Vec<Part>,
     /// The rounds. The sources of this clock are the parts.
     pub(super) clock: StreamClock<Instant>,
-    /// Notified by the seats, and by the topics whose logs the query watches itself.
+    /// Notified by the subscriptions, and by the topics whose logs the query watches itself.
     woken: Arc<Notify>,
     /// See [`Sources::reach_ends`].
     must_reach_ends: bool,
@@ -87,7 +87,7 @@ pub(super) struct Source {
     /// Whether the stage reads its keys as they are stored.
     pub(super) reads_stored_keys: bool,
     /// Only a push query has one.
-    pub(super) seat: Option<Seat>,
+    pub(super) subscription: Option<FeedSubscription>,
     /// For the records that the query reads itself.
     pub(super) key_filter: Option<Box<KeyFilter>>,
     /// Whether it has got its first parts.
@@ -180,9 +180,9 @@ impl Sources {
             }
             PartKind::Partition(part) if part.reader.next >= part.end => None,
             PartKind::Partition(part)
-                if let Some(seat) = &source.seat
+                if let Some(subscription) = &source.subscription
                     && let Some((batch, next)) =
-                        seat.read(part.reader.partition.index(), part.reader.next..part.end, size) =>
+                        subscription.read(part.reader.partition.index(), part.reader.next..part.end, size) =>
             {
                 part.reader.skip_to(next);
                 self.read += if source.role == InputRole::Copy { 0 } else { batch.record_count() as u64 };
@@ -195,8 +195,8 @@ impl Sources {
                 Some(records.batch)
             }
         };
-        if let Some((seat, batch)) = source.seat.as_ref().zip(batch.as_ref()) {
-            seat.note_read(&self.permissions.who, batch).await;
+        if let Some((subscription, batch)) = source.subscription.as_ref().zip(batch.as_ref()) {
+            subscription.note_read(&self.permissions.who, batch).await;
         }
         if source.role != InputRole::Copy {
             self.read += batch.as_ref().map_or(0, CallBatch::record_count) as u64;
@@ -234,8 +234,8 @@ impl Sources {
             PartKind::Scan(Some(scan)) => scan.memory_bytes(),
             _ => size_of::<Part>(),
         });
-        let seats = self.sources.iter().filter_map(|source| source.seat.as_ref());
-        scans.chain(seats.map(Seat::memory_bytes)).sum()
+        let subscriptions = self.sources.iter().filter_map(|source| source.subscription.as_ref());
+        scans.chain(subscriptions.map(FeedSubscription::memory_bytes)).sum()
     }
 
     /// Each with its cause.

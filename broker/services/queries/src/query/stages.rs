@@ -159,7 +159,9 @@ impl Stages {
                         topic: topic.clone(),
                         begin,
                         reads_stored_keys,
-                        seat: plan.is_push.then(|| service.feeds.routed_seat(&topic, route, &permissions.who, &woken)),
+                        subscription: plan
+                            .is_push
+                            .then(|| service.feeds.subscribe_routed(&topic, route, &permissions.who, &woken)),
                         key_filter: route.and_then(|term| KeyFilter::new(engine, &source.topic, term)),
                         is_open: false,
                     });

@@ -194,8 +194,8 @@ impl Drop for Member {
             state.log.unfollow(next);
         }
         state.viewers.remove(&self.number);
-        if let Some(payer) = state.viewers.values().next() {
-            self.run.bill.set_payer(payer);
+        if let Some(client) = state.viewers.values().next() {
+            self.run.usage.attribute_to(client);
         }
         drop(state);
         self.run.for_task.notify_waiters();

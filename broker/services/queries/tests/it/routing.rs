@@ -316,14 +316,15 @@ async fn is_woken_within(woken: &Notify, ms: u64) -> bool {
 #[test]
 fn only_many_viewers_of_all_records_wait_for_records_that_come_close_together() {
     on_one_node(async |node| {
-        // 3,100 seats have a pause of 150 ms.
+        // 3,100 subscriptions have a pause of 150 ms.
         for (count, has_pause) in [(100, false), (3_100, true)] {
             let topic = format!("s{count}");
             node.create_stream(&topic, 1).await;
             let id = node.processors.engine().topic(&name(&topic)).expect("it exists").id();
             let mut routed = watch(&node, &format!("SELECT n FROM {topic} WHERE shop = 1 EMIT CHANGES")).await;
             let woken = Arc::default();
-            let _seats: Vec<_> = (0..count).map(|_| node.queries.feeds().seat(id, &me(), &woken)).collect();
+            let _subscriptions: Vec<_> =
+                (0..count).map(|_| node.queries.feeds().subscribe(id, &me(), &woken)).collect();
             pass(Duration::from_millis(100)).await;
             node.write(&topic, &[("", r#"{"shop":1,"n":1}"#, 1)]).await;
             pass(Duration::from_secs(1)).await;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::net::SocketAddr;
 
-use levada_engine::Places;
+use levada_engine::PermitPool;
 use levada_model::limits::WEBHOOK_RESPONSE_BYTES_MAX;
 use levada_tls::testing::TestAuthority;
 use reqwest::{Certificate, Client, Identity};
@@ -28,7 +28,7 @@ fn options(url: &str) -> EndpointOptions {
         timeout: 60 * SECOND,
         allowed: AllowList(["127.0.0.1".parse().expect("an entry")].into()),
         responses: Responses::Discarded,
-        lookups: (Places::new(1, "lookups"), me()),
+        lookups: (PermitPool::new(1, "lookups"), me()),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use levada_log::{AbortedTransaction, Batch};
-use levada_model::{LeaderEpoch, Offset, Principal, Timestamp, give_way, in_background};
+use levada_model::{LeaderEpoch, Offset, Principal, Timestamp, cancellation_point, in_background};
 use levada_threads::{CpuWork, boxed, run_for};
 
 use super::{Object, Tier};
@@ -131,7 +131,7 @@ impl Search {
         });
         let stamps = records.ok()?.map_while(Result::ok).map(|record| (record.offset, record.timestamp));
         stamps
-            .inspect(|_| give_way())
+            .inspect(|_| cancellation_point())
             .find(|(offset, timestamp)| *timestamp >= self.time && self.within.contains(offset))
     }
 }

@@ -87,7 +87,7 @@ impl Index {
         (1..places.len()).for_each(|bucket| places[bucket] += places[bucket - 1]);
         self.rows = vec![0; unsorted.len()];
         for (bucket, row) in unsorted {
-            levada_model::give_way();
+            levada_model::cancellation_point();
             self.rows[places[bucket as usize] as usize] = row;
             places[bucket as usize] += 1;
         }
@@ -98,7 +98,7 @@ impl Index {
         for bucket in 0..self.buckets.len() {
             let range = self.range_of(bucket);
             self.rows[range.clone()].sort_by(|one, other| {
-                levada_model::give_way();
+                levada_model::cancellation_point();
                 let [one, other] = [one, other].map(|row| spans[*row as usize]);
                 let by_class = length_class(one).cmp(&length_class(other));
                 by_class.then(one[0].total_cmp(&other[0])).then(one[1].total_cmp(&other[1]))

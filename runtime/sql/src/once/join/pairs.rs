@@ -148,7 +148,7 @@ impl Operator for Pairs {
     fn add(&mut self, side: usize, rows: &mut VecDeque<OnceRow>, step: &mut Step<'_>) -> Result<(), SqlError> {
         let row = RowRef::of(&rows[0]);
         if self.kept.is_none() {
-            levada_model::give_way();
+            levada_model::cancellation_point();
             let needs_key = matches!((self.rules.key, side), (JoinKey::Left, LEFT) | (JoinKey::Right, RIGHT));
             self.rows[side].push(if needs_key || self.rules.keeps(side) { row } else { RowRef { key: None, ..row } });
         } else if !self.pass(side, row, step)? {

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use levada_model::{give_way, json};
+use levada_model::{cancellation_point, json};
 
 use super::stored::{Past, Stored};
 use super::{Doubt, Encoder, Form, Rounding, Tally};
@@ -79,7 +79,7 @@ impl<'a> Encoder<'a> {
         let mut nearest: Option<(usize, Mismatch)> = None;
         let mut bare = bare.iter().map(|index| Candidate { index: *index, json, wrapper: None, is_final: false });
         while (tries_all || best.is_none_or(|(fit, _)| fit.1 > Rounding::Exact)) && self.steps <= self.steps_max {
-            give_way();
+            cancellation_point();
             let mut candidate = first.take().or_else(|| bare.next());
             if candidate.is_none() && best.is_none() && std::mem::take(&mut may_be_wrapped) {
                 candidate = self.unwrap(union, json);

@@ -43,7 +43,7 @@ impl Protobuf {
 
 /// Keeps the order of the stored fields. New ones stand before the first field with a higher number.
 fn merge(types: &Types, message: &MessageType, versions: [&[u8]; 3], out: &mut Vec<u8>) -> Result<(), Mismatch> {
-    levada_model::give_way();
+    levada_model::cancellation_point();
     let [stored, base, new] = versions;
     if base == new || message.form != Form::Object {
         out.extend_from_slice(if base == new { stored } else { new });

@@ -1,7 +1,7 @@
 //! Writes an object or an array again, with other values for some of its parts.
 
 use super::{elements, members, write_string};
-use crate::give_way;
+use crate::cancellation_point;
 
 /// Gets the name of a member, or none for an element, and its JSON. It writes the new value.
 type WritePart<'a> = dyn FnMut(Option<&str>, &str, &mut Vec<u8>) + 'a;
@@ -13,7 +13,7 @@ pub fn rewrite_parts(nested: &str, out: &mut Vec<u8>, write: &mut WritePart<'_>)
     let start = out.len();
     let named = members(nested).map(|(name, value)| (Some(name), value));
     for (name, value) in named.chain(elements(nested).map(|element| (None, element))) {
-        give_way();
+        cancellation_point();
         if out.len() > start {
             out.push(b',');
         }

@@ -202,7 +202,7 @@ const ORDERS: &[Order] = &[
     Order {
         folder: "broker/services/processors/src/registry",
         parent: &["registry"],
-        modules: &["batch_places", "log_lines", "control", "holds", "recent_findings", "processors", "runner_notices"],
+        modules: &["batch_permits", "log_lines", "control", "holds", "recent_findings", "processors", "runner_notices"],
     },
     Order {
         folder: "broker/services/processors/src/status",

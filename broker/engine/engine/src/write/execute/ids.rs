@@ -3,7 +3,7 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use levada_access_control::{Place, Places};
+use levada_access_control::{Permit, PermitPool};
 use levada_model::{NodeId, Principal, TransactionalId, limits};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 /// Ids that are used again and again, each by one request at a time. There are only as many as requests at the same
 /// time. Their names distribute them over the coordinators.
 pub(super) struct ExecuteIds {
-    permits: Places,
+    permits: PermitPool,
     free: Mutex<FreeNumbers>,
 }
 
@@ -27,13 +27,13 @@ pub(super) struct ExecuteId {
     id: TransactionalId,
     ids: Arc<ExecuteIds>,
     number: Option<usize>,
-    _permit: Place,
+    _permit: Permit,
 }
 
 impl Default for ExecuteIds {
     fn default() -> Self {
         Self {
-            permits: Places::new(limits::EXECUTE_AT_ONCE_MAX, "transactions of one request"),
+            permits: PermitPool::new(limits::EXECUTE_AT_ONCE_MAX, "transactions of one request"),
             free: Mutex::default(),
         }
     }

@@ -9,7 +9,7 @@ use levada_api::{Rendering, ValueForm};
 use levada_engine::{FetchError, Fetched, Isolation, Positions, TopicPart, TopicsReader};
 use levada_model::HeldBytes;
 use levada_model::limits::READ_BYTES_FREE;
-use levada_queries::{FedRead, Feeds, Seat};
+use levada_queries::{FedRead, FeedSubscription, Feeds};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
@@ -28,7 +28,7 @@ pub(crate) struct FedReader {
     pub(crate) log: TopicsReader,
     pub(crate) permissions: ReadPermissions,
     /// One for each topic; none with a filter, or for uncommitted records.
-    seats: Vec<Seat>,
+    subscriptions: Vec<FeedSubscription>,
     woken: Arc<Notify>,
 }
 
@@ -57,15 +57,15 @@ impl FedReader {
     /// The reader and the permissions must have the same topics and filter.
     pub(crate) fn new(log: TopicsReader, permissions: ReadPermissions, isolation: Isolation, feeds: &Feeds) -> Self {
         let woken = Arc::default();
-        let mut seats = None;
+        let mut subscriptions = None;
         if isolation == Isolation::ReadCommitted && permissions.filter.is_none() {
-            seats = log
+            subscriptions = log
                 .positions()
                 .iter()
-                .map(|positions| feeds.seat(positions.topic_id, &permissions.who, &woken))
+                .map(|positions| feeds.subscribe(positions.topic_id, &permissions.who, &woken))
                 .collect();
         }
-        Self { log, permissions, seats: seats.unwrap_or_default(), woken }
+        Self { log, permissions, subscriptions: subscriptions.unwrap_or_default(), woken }
     }
 
     /// As [`TopicsReader::next`], but a feed's read has any number of records. While it waits for a feed, it does not notice that a
@@ -102,8 +102,10 @@ impl FedReader {
         let Part { topic, fetched, shared } = part;
         let objects = match shared {
             Some(read) => self.objects_of_feed(*topic, read, form).await?,
-            None if fetched.gaps.is_empty() && self.seats.get(*topic).is_some_and(Seat::has_other_viewers) => {
-                let topic = (self.seats[*topic].topic_id(), &self.permissions.topics[*topic]);
+            None if fetched.gaps.is_empty()
+                && self.subscriptions.get(*topic).is_some_and(FeedSubscription::has_other_viewers) =>
+            {
+                let topic = (self.subscriptions[*topic].topic_id(), &self.permissions.topics[*topic]);
                 replays.objects(&self.permissions.who, topic, fetched, form).await?
             }
             None => return None,
@@ -126,7 +128,7 @@ impl FedReader {
                 let before = before.clone();
                 let events =
                     run_writing(&self.permissions.who, read.fetched(), move |it| write(it, before, rendering)).await?;
-                self.seats[part.topic].count_form(read, events.text.len());
+                self.subscriptions[part.topic].count_form(read, events.text.len());
                 Some(events)
             })
         });
@@ -145,7 +147,7 @@ impl FedReader {
                 let objects =
                     run_writing(&self.permissions.who, read.fetched(), move |it| RecordObjects::write(it, &name, form))
                         .await?;
-                self.seats[topic].count_form(read, objects.memory_bytes());
+                self.subscriptions[topic].count_form(read, objects.memory_bytes());
                 Some(Arc::new(objects))
             })
         });
@@ -160,14 +162,14 @@ impl FedReader {
 
     /// The reads of the feeds after the positions, which then follow these reads. None if it must read the logs itself.
     fn take(&mut self, max_bytes: usize) -> Option<Vec<Part>> {
-        if self.seats.is_empty() {
+        if self.subscriptions.is_empty() {
             return None;
         }
         let ReadPermissions { engine, who, .. } = &self.permissions;
-        let bytes_of_topic = engine.meter(who).limit_read(max_bytes) / self.seats.len();
+        let bytes_of_topic = engine.meter(who).limit_read(max_bytes) / self.subscriptions.len();
         let mut reads = Vec::new();
-        for (topic, (seat, positions)) in self.seats.iter().zip(self.log.positions()).enumerate() {
-            let of_topic = seat.reads_after(&positions.next, bytes_of_topic)?;
+        for (topic, (subscription, positions)) in self.subscriptions.iter().zip(self.log.positions()).enumerate() {
+            let of_topic = subscription.reads_after(&positions.next, bytes_of_topic)?;
             reads.extend(of_topic.into_iter().map(|(read, from)| (topic, read, from)));
         }
         if reads.is_empty() {
@@ -182,7 +184,7 @@ impl FedReader {
             fetched.batches.retain(|batch| batch.header().next_offset() > from);
             self.log.pass(topic, fetched.partition, fetched.next_offset);
             if !fetched.is_empty() {
-                self.seats[topic].count_read(&fetched);
+                self.subscriptions[topic].count_read(&fetched);
                 parts.push(Part { topic, fetched, shared: Some(read) });
             }
         }

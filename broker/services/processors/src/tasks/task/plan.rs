@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use crate::definition::Definition;
 use crate::document::permissions::read_topics;
 use crate::document::wording::in_words_of;
-use crate::registry::batch_places::BatchPermits;
+use crate::registry::batch_permits::BatchPermits;
 use crate::registry::control::Control;
 use crate::registry::processors::Processors;
 

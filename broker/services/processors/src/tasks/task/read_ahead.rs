@@ -33,7 +33,7 @@ impl Task {
         if !source.partition.try_load(from).unwrap_or(false) {
             return true;
         }
-        let Some(permits) = self.plan.permits.try_take(&processors.batch_places, self.plan.has_modules()) else {
+        let Some(permits) = self.plan.permits.try_take(&processors.batch_pools, self.plan.has_modules()) else {
             return false;
         };
         let topic = source.topic.clone();

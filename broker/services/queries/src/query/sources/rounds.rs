@@ -116,9 +116,9 @@ impl Sources {
             let partitions: Vec<_> = selected.map(|(_, part)| &part.reader.partition).collect();
             refresh_marks(partitions).await?;
         }
-        // A seat must know the keys of all rows first.
+        // A subscription must know the keys of all rows first.
         if !is_first_round {
-            self.follow_seats();
+            self.follow_subscriptions();
         }
         let mut ends = Vec::with_capacity(self.parts.len());
         for Part { source, kind } in &mut self.parts {

@@ -1,4 +1,4 @@
-//! The place of one viewer at a feed. A seat has no position: with each call, the viewer says where it is.
+//! The subscription of one viewer to a feed. It has no position: with each call, the viewer says where it is.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,9 +14,9 @@ use parking_lot::MutexGuard;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
-use super::router::{Router, SeatId};
+use super::router::{Router, SubscriptionId};
 use super::tail::{FedRead, Positions, Tail};
-use super::{Feed, SEATS_MIN, State};
+use super::{Feed, SUBSCRIPTIONS_MIN, State};
 
 /// A viewer changes so many of its keys at once, and then lets the others use the feed.
 const KEYS_AT_ONCE: usize = 1 << 10;
@@ -24,59 +24,59 @@ const KEYS_AT_ONCE: usize = 1 << 10;
 const SCHEMA_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
 /// A viewer of a topic, until this is dropped.
-pub struct Seat {
+pub struct FeedSubscription {
     feed: Arc<Feed>,
-    id: SeatId,
-    kind: SeatKind,
+    id: SubscriptionId,
+    kind: SubscriptionKind,
     taken_at: Instant,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum SeatKind {
+enum SubscriptionKind {
     Unrouted,
     RoutedStream,
     RoutedTable,
 }
 
 /// For all viewers.
-impl Seat {
+impl FeedSubscription {
     pub(super) fn new(feed: &Arc<Feed>, term: Option<&RoutingTerm>, who: &Principal, woken: &Arc<Notify>) -> Self {
         let mut state = feed.state.lock();
-        state.seat_count += 1;
-        state.last_seat += 1;
-        let id = state.last_seat;
+        state.subscription_count += 1;
+        state.last_subscription += 1;
+        let id = state.last_subscription;
         let kind = match term {
             Some(term) if let Some(router) = router_for(feed, &mut state, term, who) => {
                 router.add(id, &term.values, who, woken);
                 match term.column.row().kind {
-                    RowKindWord::Stream => SeatKind::RoutedStream,
-                    RowKindWord::Table => SeatKind::RoutedTable,
+                    RowKindWord::Stream => SubscriptionKind::RoutedStream,
+                    RowKindWord::Table => SubscriptionKind::RoutedTable,
                 }
             }
             _ => {
                 state.unrouted.add(id, who, woken);
-                SeatKind::Unrouted
+                SubscriptionKind::Unrouted
             }
         };
         Self { feed: feed.clone(), id, kind, taken_at: Instant::now() }
     }
 
-    /// The topic of the seat.
+    /// The topic of the subscription.
     #[must_use]
     pub fn topic_id(&self) -> TopicId {
         self.feed.topic.id()
     }
 
-    /// Whether the topic has further seats on this node.
+    /// Whether the topic has further subscriptions on this node.
     #[must_use]
     pub fn has_other_viewers(&self) -> bool {
-        self.feed.state.lock().seat_count > 1
+        self.feed.state.lock().subscription_count > 1
     }
 
     /// The oldest reads after these positions, up to about `max_bytes`, each with its first offset that counts. If there are none, the
     /// viewer is woken for the next one. The positions must be in the order of their partitions.
     ///
-    /// None if the viewer must read the log itself. A read that is older than the seat is not given, because a schema may have changed.
+    /// None if the viewer must read the log itself. A read that is older than the subscription is not given, because a schema may have changed.
     #[must_use]
     pub fn reads_after(
         &self,
@@ -124,9 +124,9 @@ impl Seat {
 }
 
 /// For queries.
-impl Seat {
+impl FeedSubscription {
     pub(crate) fn is_routed(&self) -> bool {
-        self.kind != SeatKind::Unrouted
+        self.kind != SubscriptionKind::Unrouted
     }
 
     /// Moves the positions past the offsets that cannot change the query's rows. Returns how far the feed has read each of these
@@ -169,7 +169,7 @@ impl Seat {
 
     /// Notes records of one partition that the query has read itself, so that later changes of its rows reach it.
     pub(crate) async fn note_read(&self, who: &Principal, batch: &CallBatch) {
-        let (SeatKind::RoutedTable, Some(first)) = (self.kind, batch.sections.first()) else { return };
+        let (SubscriptionKind::RoutedTable, Some(first)) = (self.kind, batch.sections.first()) else { return };
         let reader = self.router(&mut self.feed.state.lock().routers).map(|router| router.reader().clone());
         let Some(reader) = reader else { return };
         // The query has passed these records, so it cannot try again itself.
@@ -189,7 +189,7 @@ impl Seat {
 
     /// About the memory that the feed needs for the query's rows.
     pub(crate) fn memory_bytes(&self) -> usize {
-        if self.kind != SeatKind::RoutedTable {
+        if self.kind != SubscriptionKind::RoutedTable {
             return 0;
         }
         self.router(&mut self.feed.state.lock().routers).map_or(0, |router| router.memory_bytes(self.id))
@@ -206,7 +206,7 @@ impl Seat {
     }
 }
 
-impl Drop for Seat {
+impl Drop for FeedSubscription {
     fn drop(&mut self) {
         let mut state = self.feed.state.lock();
         while self.router(&mut state.routers).is_some_and(|router| !router.remove(self.id, KEYS_AT_ONCE)) {
@@ -214,8 +214,8 @@ impl Drop for Seat {
         }
         state.routers.retain(|router| !router.is_empty());
         state.unrouted.remove(self.id);
-        state.seat_count -= 1;
-        if state.seat_count < SEATS_MIN {
+        state.subscription_count -= 1;
+        if state.subscription_count < SUBSCRIPTIONS_MIN {
             self.feed.woken.notify_one();
         }
     }
@@ -226,8 +226,8 @@ fn router_for<'a>(feed: &Feed, state: &'a mut State, term: &RoutingTerm, who: &P
     if let Some(known) = state.routers.iter().position(|router| *router.reader().column() == term.column) {
         return state.routers.get_mut(known);
     }
-    let place = feed.columns.try_take(who).ok()?;
-    state.routers.push(Router::new(RouteReader::new(&feed.engine, feed.topic.name(), &term.column), place));
+    let permit = feed.columns.try_take(who).ok()?;
+    state.routers.push(Router::new(RouteReader::new(&feed.engine, feed.topic.name(), &term.column), permit));
     state.routers.last_mut()
 }
 

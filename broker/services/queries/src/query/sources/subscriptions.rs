@@ -1,4 +1,4 @@
-//! The seats of a push query at the [feeds](crate::feed) of its topics. A seat lets the query skip the records that its `WHERE` excludes,
+//! The subscriptions of a push query at the [feeds](crate::feed) of its topics. A subscription lets the query skip the records that its `WHERE` excludes,
 //! and gives it the others without a read of the log.
 
 use levada_api::{ProcessorDocument, RowKindWord};
@@ -6,7 +6,7 @@ use levada_model::{Offset, PartitionIndex};
 use levada_sql::RoutingTerm;
 
 use super::{Part, PartKind, Sources};
-use crate::feed::Seat;
+use crate::feed::FeedSubscription;
 
 /// Whether a push query may skip the records that a term of one of its stages excludes.
 ///
@@ -16,7 +16,7 @@ pub(crate) fn can_route(document: &ProcessorDocument, term: &RoutingTerm) -> boo
     term.column.row().kind == RowKindWord::Stream || document.table.is_some()
 }
 
-/// What a seat knows of one partition.
+/// What a subscription knows of one partition.
 struct FedOffsets {
     /// The index of the partition's part.
     part: usize,
@@ -33,7 +33,7 @@ impl Sources {
     }
 
     /// Moves the readers past the offsets that the query may skip, and notes how far the feeds of the topics have read.
-    pub(in crate::query) fn follow_seats(&mut self) {
+    pub(in crate::query) fn follow_subscriptions(&mut self) {
         for source in 0..self.sources.len() {
             for FedOffsets { part, next, end } in self.fed_offsets(source) {
                 if let PartKind::Partition(part) = &mut self.parts[part].kind {
@@ -44,7 +44,7 @@ impl Sources {
         }
     }
 
-    /// Whether the seat of a source has records that no round has noted. None if the query must watch the log itself.
+    /// Whether the subscription of a source has records that no round has noted. None if the query must watch the log itself.
     pub(super) fn has_fed_news(&self, source: usize) -> Option<bool> {
         let mut has_news = None;
         for FedOffsets { part, next, end } in self.fed_offsets(source) {
@@ -55,11 +55,11 @@ impl Sources {
 
     /// Whether the query passes some records of a source without being woken.
     pub(super) fn is_routed(&self, source: usize) -> bool {
-        self.sources[source].seat.as_ref().is_some_and(Seat::is_routed)
+        self.sources[source].subscription.as_ref().is_some_and(FeedSubscription::is_routed)
     }
 
     fn fed_offsets(&self, source: usize) -> Vec<FedOffsets> {
-        let Some(seat) = &self.sources[source].seat else { return Vec::new() };
+        let Some(subscription) = &self.sources[source].subscription else { return Vec::new() };
         let state = self.sources[source].topic.state();
         let mut readers: Vec<(PartitionIndex, Offset, usize)> = Vec::new();
         for (index, part) in self.parts.iter().enumerate().filter(|(_, part)| part.source == source) {
@@ -69,7 +69,7 @@ impl Sources {
         }
         readers.sort_unstable();
         let mut positions: Vec<_> = readers.iter().map(|(partition, next, _)| (*partition, *next)).collect();
-        let mut ends = seat.skip(&mut positions).into_iter().flatten();
+        let mut ends = subscription.skip(&mut positions).into_iter().flatten();
         let offsets = readers.into_iter().zip(positions);
         offsets.map(|((.., part), (_, next))| FedOffsets { part, next, end: ends.next() }).collect()
     }

@@ -1,4 +1,4 @@
-//! The time that one task works, and who pays for its turns. Not here: the sums of each principal (`work_time`).
+//! The time that one task works, and the client that its time slices count for. Not here: the sums of each principal (`work_time`).
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -9,28 +9,28 @@ use levada_model::Principal;
 use parking_lot::Mutex;
 
 tokio::task_local! {
-    static CURRENT: Arc<WorkBill>;
+    static CURRENT: Arc<TaskUsage>;
 }
 
 /// The work of a task that serves several clients of one principal, which come and go.
-pub struct WorkBill {
-    payer: Mutex<Principal>,
+pub struct TaskUsage {
+    client: Mutex<Principal>,
     time: Mutex<Duration>,
 }
 
-impl WorkBill {
-    /// A bill without work.
+impl TaskUsage {
+    /// The usage of a task that has not worked yet.
     #[must_use]
-    pub fn new(payer: &Principal) -> Arc<Self> {
-        Arc::new(Self { payer: Mutex::new(payer.clone()), time: Mutex::default() })
+    pub fn new(client: &Principal) -> Arc<Self> {
+        Arc::new(Self { client: Mutex::new(client.clone()), time: Mutex::default() })
     }
 
-    /// Lets this client pay for the next [turns](crate::Turns) that the task takes for the client's principal.
-    pub fn set_payer(&self, payer: &Principal) {
-        self.payer.lock().clone_from(payer);
+    /// The next [time slices](crate::Scheduler) that the task takes for this client's principal count for this client.
+    pub fn attribute_to(&self, client: &Principal) {
+        self.client.lock().clone_from(client);
     }
 
-    /// The time of the polls and of the turns so far. On a busy machine it is more than the CPU time.
+    /// The time of the polls and of the time slices so far. On a busy machine it is more than the CPU time.
     #[must_use]
     pub fn time(&self) -> Duration {
         *self.time.lock()
@@ -47,14 +47,14 @@ impl WorkBill {
         CURRENT.scope(self.clone(), timed)
     }
 
-    /// The bill of the calling task, if it has one.
+    /// The usage of the calling task, if it has one.
     pub(crate) fn current() -> Option<Arc<Self>> {
         CURRENT.try_with(Arc::clone).ok()
     }
 
-    pub(crate) fn payer_for(&self, who: &Principal) -> Principal {
-        let payer = self.payer.lock();
-        if *payer == *who { payer.clone() } else { who.clone() }
+    pub(crate) fn client_for(&self, who: &Principal) -> Principal {
+        let client = self.client.lock();
+        if *client == *who { client.clone() } else { who.clone() }
     }
 
     pub(crate) fn add(&self, time: Duration) {
@@ -68,19 +68,19 @@ mod tests {
     use std::thread::sleep;
 
     use super::*;
-    use crate::{Turns, WorkKind};
+    use crate::{Scheduler, WorkKind};
 
     #[tokio::test]
     #[expect(clippy::disallowed_methods, reason = "the work must take real time")]
-    async fn a_bill_has_the_polls_and_the_turns_of_its_task() {
+    async fn the_usage_has_the_polls_and_the_time_slices_of_its_task() {
         let who = Principal::named("a");
-        let bill = WorkBill::new(&who);
+        let usage = TaskUsage::new(&who);
         let step = Duration::from_millis(5);
         let work = async {
             sleep(step);
-            Turns::new(WorkKind::Query, 1).run(&who, move || sleep(step)).await;
+            Scheduler::new(WorkKind::Query, 1).run(&who, move || sleep(step)).await;
         };
-        bill.count(pin!(work)).await;
-        assert!(bill.time() >= 2 * step, "{:?}", bill.time());
+        usage.count(pin!(work)).await;
+        assert!(usage.time() >= 2 * step, "{:?}", usage.time());
     }
 }
