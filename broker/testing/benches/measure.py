@@ -37,7 +37,8 @@ def main() -> None:
     parser.add_argument("--resume", action="store_true", help="skips the commands that have already ended with this program")
     options = parser.parse_args()
     if not options.levada:
-        subprocess.run(["cargo", "build", "--locked", "--profile", "dist", "--target-dir", "target"], cwd=ROOT, check=True)
+        build = ["cargo", "build", "--locked", "--profile", "dist", "--package", "levada-cli", "--target-dir", "target"]
+        subprocess.run(build, cwd=ROOT, check=True)
     program = (options.levada or ROOT / "target/dist/levada").resolve()
     folder = RESULTS / digest(program.read_bytes())
     if not options.resume:

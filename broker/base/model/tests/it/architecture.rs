@@ -16,7 +16,7 @@ use serde_json::Value;
 
 /// Libraries that only some crates may name.
 const RESERVED: &[(&str, &[&str])] = &[
-    ("axum", &["levada-http"]),
+    ("axum", &["levada-http", "levada-test-features"]),
     (
         "tokio",
         &[
@@ -48,6 +48,7 @@ const RESERVED: &[(&str, &[&str])] = &[
             "levada-client",
             "levada-cli",
             "levada-harness",
+            "levada-test-features",
         ],
     ),
     ("openraft", &["levada-raft"]),
@@ -147,11 +148,16 @@ fn nothing_that_is_only_for_tests_is_released() {
         "levada-engine",
         "levada-http",
         "levada-kafka",
+        "levada-replication",
+        "levada-running-coordinators",
+        "tokio",
     ] {
         let crates: Vec<_> = released.iter().filter(|(found, _)| found == name).collect();
         assert!(!crates.is_empty(), "the program is built from {name}");
         let planted = crates.iter().any(|(_, features)| {
-            features.iter().any(|feature| ["sim", "arbitrary", "testing", "openapi"].contains(&feature.as_str()))
+            features
+                .iter()
+                .any(|feature| ["sim", "arbitrary", "testing", "openapi", "test-util"].contains(&feature.as_str()))
         });
         assert!(!planted, "a release has what is only for the tests of {name}");
     }

@@ -13,7 +13,7 @@ pub(crate) fn program() -> Command {
     let path = std::env::var_os("LEVADA_PROGRAM").map_or(built, PathBuf::from);
     assert!(
         path.is_absolute() && path.is_file(),
-        "no program at {}: run `cargo build --profile dist`, or set LEVADA_PROGRAM to an absolute path",
+        "no program at {}: run `cargo build --profile dist -p levada-cli`, or set LEVADA_PROGRAM to an absolute path",
         path.display()
     );
     Command::new(path)
