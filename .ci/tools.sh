@@ -13,15 +13,28 @@ install_commands() {
   fi
 }
 
+# Prints the path of a client of conda-forge, or fails.
+find_conda() {
+  command -v micromamba || command -v mamba || command -v conda
+}
+
 # install_release NAME VERSION COMMAND...: installs a program as target/NAME-VERSION/bin/NAME, unless it is there. It comes from
-# conda-forge if micromamba is there. Otherwise the command builds it.
+# conda-forge if a client is there. Otherwise the command builds it.
 install_release() {
-  local prefix=$PWD/target/$1-$2
+  local prefix=$PWD/target/$1-$2 conda
   if [ -x "$prefix/bin/$1" ]; then
     return
-  elif command -v micromamba >/dev/null; then
-    micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge "$1=$2"
+  elif conda=$(find_conda); then
+    "$conda" create --yes --quiet --prefix "$prefix" --override-channels --channel conda-forge "$1=$2"
   else
     "${@:3}"
   fi
+}
+
+# Runs checks of cargo-deny, with the rules in .ci/deny.toml.
+cargo_deny() {
+  local version=0.19.0
+  local prefix=$PWD/target/cargo-deny-$version
+  install_release cargo-deny $version cargo install --locked --root "$prefix" "cargo-deny@$version"
+  "$prefix/bin/cargo-deny" --workspace --all-features --locked check --config .ci/deny.toml "$@"
 }

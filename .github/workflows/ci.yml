@@ -6,18 +6,37 @@ on:
     branches: [main]
     tags: ['*']
   pull_request:
+  schedule:
+    - cron: '17 5 * * 1'
 
 permissions:
   contents: read
 
 jobs:
   check:
+    if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
+      - uses: Swatinem/rust-cache@v2
+        with:
+          # Pull requests read the cache of the main branch.
+          save-if: ${{ github.ref == 'refs/heads/main' }}
       # As root, because the script installs its tools with apt-get.
       - run: sudo --preserve-env env "PATH=$PATH" .ci/run
+      # The cache runs as the runner's user. It would keep only parts of the tools that the scripts install, so it gets none.
+      - run: |
+          sudo chown --recursive "$USER" . ~/.cargo
+          find target -mindepth 1 -maxdepth 1 -type d ! -name debug -exec rm -rf {} +
+
+  advisories:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - run: .ci/advisories
 
   publish:
     if: github.ref_type == 'tag'
