@@ -6,6 +6,7 @@
 
 mod blocking;
 mod cpu_work;
+mod opaque;
 mod own_permit;
 mod own_wakes;
 mod scheduler;
@@ -17,6 +18,7 @@ mod work_time;
 pub use blocking::{run_blocking, run_in_parallel, run_to_completion, spawn_task};
 pub use cpu_work::{CpuWork, run_for, run_schema_work};
 pub use levada_boxed::boxed;
+pub use opaque::Opaque;
 pub use own_permit::{OwnPermit, TakenPermit};
 pub use own_wakes::absorb_own_wakes;
 pub use scheduler::{Scheduler, TIME_SLICE, core_count, work_clock};

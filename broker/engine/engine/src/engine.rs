@@ -19,7 +19,7 @@ use levada_node_context::{Context, DiskReport, EngineStore, Watermarks};
 use levada_partition::{DirectoryOptions, LogThreads, StopReason};
 use levada_replicas::Replicas;
 use levada_running_coordinators::{GroupOptions, Groups, Queues, Transactions};
-use levada_threads::{boxed, run_blocking, run_in_parallel, run_to_completion};
+use levada_threads::{Opaque, boxed, run_blocking, run_in_parallel, run_to_completion};
 use parking_lot::Mutex;
 
 use crate::background::audit_topic::AuditTopic;
@@ -144,7 +144,7 @@ pub enum Health {
 /// A handle to the engine; cheap to clone.
 #[derive(Clone)]
 pub struct Engine {
-    pub(crate) parts: Arc<Parts>,
+    pub(crate) parts: Opaque<Parts>,
 }
 
 /// The parts of the engine, which all handles share. If the last handle is dropped without a close, the next start
@@ -282,20 +282,20 @@ impl Engine {
         self.hand_over().await;
         self.parts.service.stop().await;
         self.parts.context.catalog.routes().drain().await;
-        let result = run_to_completion(self.parts.clone().close()).await;
+        let result = run_to_completion(Parts::close(self.parts.clone())).await;
         *closed = true;
         result
     }
 }
 
 impl Parts {
-    async fn close(self: Arc<Self>) -> Result<(), CloseError> {
-        self.context.closing.store(true, Ordering::Release);
-        let tasks = self.context.tasks.lock().take();
+    async fn close(this: Opaque<Self>) -> Result<(), CloseError> {
+        this.context.closing.store(true, Ordering::Release);
+        let tasks = this.context.tasks.lock().take();
         if let Some(mut tasks) = tasks {
             tasks.shutdown().await;
         }
-        let parts = self.clone();
+        let parts = this.clone();
         let stopped = run_blocking(move || {
             parts.groups.shards().close();
             parts.transactions.shards().close();
@@ -307,8 +307,8 @@ impl Parts {
         });
         stopped.await;
         // No topic is created or deleted after this, since changes are rejected while the engine closes.
-        let _changes = self.topics.lock().await;
-        run_blocking(move || self.close_logs()).await
+        let _changes = this.topics.lock().await;
+        run_blocking(move || this.close_logs()).await
     }
 
     fn stop_work(&self) {

@@ -3,6 +3,7 @@
 //!
 //! The context knows nothing of the parts above it. Each of them is a struct that has this context and the parts that it uses.
 
+use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,7 +21,7 @@ use levada_object_store::StoreRoot;
 use levada_partition::LogDirectory;
 use levada_peers::PeerClient;
 use levada_schema_registry::Schemas;
-use levada_threads::WatchedValue;
+use levada_threads::{Opaque, WatchedValue};
 use levada_topic_catalog::{Catalog, PartitionHandle, Topic};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -41,7 +42,10 @@ pub struct EngineStore {
 }
 
 /// What all parts of the engine share.
-pub struct Context {
+pub struct Context(Opaque<ContextParts>);
+
+/// The fields of a [`Context`].
+pub struct ContextParts {
     /// The data directory.
     pub data_dir: PathBuf,
     /// The logs of the data directory, with the clock and the memory for reads and writes.
@@ -84,7 +88,20 @@ pub struct Context {
     pub tasks: Mutex<Option<JoinSet<()>>>,
 }
 
+impl Deref for Context {
+    type Target = ContextParts;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
 impl Context {
+    /// The context of an engine that opens.
+    pub fn new(parts: ContextParts) -> Self {
+        Self(Opaque::new(parts))
+    }
+
     /// This node.
     pub fn node(&self) -> NodeId {
         self.metadata.node()

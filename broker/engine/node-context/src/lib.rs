@@ -15,7 +15,7 @@ mod storage_quotas;
 mod store_use;
 
 pub use broadcast::{ANSWER_WAIT_MAX, CatchUp};
-pub use context::{Context, EngineStore};
+pub use context::{Context, ContextParts, EngineStore};
 pub use counters::Counters;
 pub use disks::{DiskReport, Disks, Watermarks};
 pub use expected_commits::{ExpectedCommit, ExpectedCommits};

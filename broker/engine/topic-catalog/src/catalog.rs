@@ -15,6 +15,7 @@ use levada_module_registry::{Emits, Extension, FromModule};
 use levada_object_store::StoreRoot;
 use levada_partition::{Counter, LogDirectory, NextReport, Partition, WaitingReaders};
 use levada_peers::PeerClient;
+use levada_threads::Opaque;
 use tokio::sync::{Mutex, Notify};
 use uuid::Uuid;
 
@@ -51,7 +52,7 @@ pub struct Catalog {
 pub struct Topic {
     name: TopicName,
     id: TopicId,
-    state: ArcSwap<TopicState>,
+    state: Opaque<ArcSwap<TopicState>>,
     next_report: NextReport,
     partitioner: Murmur2,
     fallbacks: Fallbacks,
@@ -254,7 +255,7 @@ impl Topic {
         Self {
             name,
             id: state.image.id,
-            state: ArcSwap::from_pointee(state),
+            state: Opaque::new(ArcSwap::from_pointee(state)),
             next_report: NextReport::default(),
             partitioner: Murmur2::default(),
             fallbacks: Fallbacks::default(),

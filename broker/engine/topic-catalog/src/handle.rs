@@ -12,6 +12,7 @@ use levada_metadata::PartitionImage;
 use levada_model::{Backoff, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicConfig, TopicId, limits};
 use levada_partition::{Isolation, Partition, PartitionUnavailable, WaitingReaders};
 use levada_replication::{TierMarks, TopicRules};
+use levada_threads::Opaque;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -36,7 +37,7 @@ pub struct PartitionHandle {
     pub(crate) this: Weak<Self>,
     pub(crate) routes: Arc<Routes>,
     pub(crate) watches: Arc<Watches>,
-    pub(crate) view: RwLock<View>,
+    pub(crate) view: Opaque<RwLock<View>>,
     /// Notified when the row or the replica changes, the partition or a load ends, or its leader fails to answer.
     pub(crate) changed: Notify,
     /// Whether its topic has a tier. Readers of other topics check nothing else.
@@ -130,7 +131,7 @@ impl PartitionHandle {
             this: this.clone(),
             routes: routes.clone(),
             watches: watches.clone(),
-            view: RwLock::new(view),
+            view: Opaque::new(RwLock::new(view)),
             changed: Notify::new(),
             is_tiered: AtomicBool::new(false),
             loads: Mutex::default(),

@@ -14,7 +14,7 @@ use levada_model::{NodeId, RareWarning, limits};
 use levada_object_store::StoreRoot;
 use levada_partition::LogDirectory;
 use levada_peers::PeerClient;
-use levada_threads::{WatchedValue, boxed};
+use levada_threads::{Opaque, WatchedValue, boxed};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -33,7 +33,7 @@ const STORE_WARNING_PERIOD: Duration = Duration::from_secs(10);
 
 /// What the partitions of a node share to reach other nodes and the store.
 pub struct Routes {
-    pub(crate) directory: Arc<LogDirectory>,
+    pub(crate) directory: Opaque<LogDirectory>,
     pub(crate) metadata: Arc<dyn Metadata>,
     pub(crate) peers: Arc<PeerClient>,
     pub(crate) store: Option<StoreRoot>,
@@ -69,7 +69,7 @@ impl Routes {
         store: Option<StoreRoot>,
     ) -> Self {
         Self {
-            directory,
+            directory: directory.into(),
             metadata,
             peers,
             store,

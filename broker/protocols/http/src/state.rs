@@ -13,6 +13,7 @@ use levada_model::limits::{
 };
 use levada_model::{ByteBudget, Principal};
 use levada_processors::ProcessorService;
+use levada_threads::Opaque;
 use parking_lot::Mutex;
 use tokio::sync::{SetOnce, watch};
 use tokio::time::timeout;
@@ -55,7 +56,7 @@ pub(crate) struct PlainSocket;
 
 /// The shared state; cheap to clone.
 #[derive(Clone)]
-pub(crate) struct AppState(Arc<Shared>);
+pub(crate) struct AppState(Opaque<Shared>);
 
 struct Shared {
     backend: Arc<SetOnce<Backend>>,
@@ -80,7 +81,7 @@ impl AppState {
     pub(crate) fn new(options: &ServerOptions, backend: Arc<SetOnce<Backend>>) -> Self {
         let body_timeout = options.body_timeout;
         let ping_interval = options.ws_ping_interval;
-        Self(Arc::new(Shared {
+        Self(Opaque::new(Shared {
             backend,
             engine_for_peers: Arc::default(),
             limits: BodyLimits {

@@ -96,7 +96,7 @@ impl AuditTopic {
     }
 
     fn has_work(&self) -> bool {
-        let Context { metadata, .. } = &*self.context;
+        let metadata = &self.context.metadata;
         !metadata.image().audit.entries.is_empty() && metadata.controller() == Some(metadata.node())
     }
 
@@ -109,7 +109,8 @@ impl AuditTopic {
     /// Returns false if the entries are still in the tally.
     async fn propose(&self, kind: TallyKind) -> bool {
         let _proposing = self.proposing.lock().await;
-        let Context { access, metadata, .. } = &*self.context;
+        let access = &self.context.access;
+        let metadata = &self.context.metadata;
         let taken = access.tally.take(kind);
         if taken.is_empty() {
             return true;

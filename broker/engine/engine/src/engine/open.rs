@@ -14,14 +14,14 @@ use levada_membership::{
     follow_image, follow_image_async, resignation_of_lost,
 };
 use levada_module_registry::Modules;
-use levada_node_context::{Context, Counters, Disks, ProducerIds, StorageQuotas};
+use levada_node_context::{Context, ContextParts, Counters, Disks, ProducerIds, StorageQuotas};
 use levada_partition::{LogDirectory, WriteFailure};
 use levada_replicas::Replicas;
 use levada_running_coordinators::{
     GroupKind, Groups, Queues, TransactionKind, Transactions, start_ticker, update_topic_config,
 };
 use levada_schema_registry::Schemas;
-use levada_threads::{WatchedValue, run_blocking};
+use levada_threads::{Opaque, WatchedValue, run_blocking};
 use levada_topic_catalog::Catalog;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
@@ -34,7 +34,7 @@ use crate::background::tier::{LocalRetention, Uploader};
 use crate::cluster::{Heartbeats, measure_disk, report_disk, run_controller, run_upkeep};
 use crate::module_changes::ModuleChanges;
 use crate::module_changes::module_topic::ModuleTopic;
-use crate::services::handle::EngineHandle;
+use crate::services::handle::{EngineHandle, HandleParts};
 use crate::services::service::{Service, Services};
 use crate::start::{self, Start};
 use crate::topics::{Reconciler, Reserve, TopicChanges};
@@ -174,7 +174,7 @@ impl Engine {
             parts.context.spawn(register_and_start(weak, membership, start, options.maintenance_interval));
         }
         parts.membership.start();
-        Ok(Self { parts })
+        Ok(Self { parts: parts.into() })
     }
 }
 
@@ -217,7 +217,7 @@ fn context(options: &EngineOptions, directory: Arc<LogDirectory>, metadata: &Arc
     let modules = Modules::new(host, directory.clone(), data_dir, metadata.clone(), access.clone());
     let store = options.store.as_ref().map(|store| store.root.clone());
     let catalog = Arc::new(Catalog::new(directory.clone(), metadata.clone(), peers.clone(), store));
-    Context {
+    Context::new(ContextParts {
         data_dir: options.data_dir.clone(),
         storage_quotas: StorageQuotas::new(metadata.clone(), catalog.clone()),
         disks: Disks::new(metadata.clone(), options.watermarks),
@@ -238,7 +238,7 @@ fn context(options: &EngineOptions, directory: Arc<LogDirectory>, metadata: &Arc
         ready: AtomicBool::new(false),
         followed: WatchedValue::default(),
         tasks: Mutex::new(Some(JoinSet::new())),
-    }
+    })
 }
 
 impl Parts {
@@ -275,7 +275,7 @@ impl Parts {
         let local_retention = Arc::new(LocalRetention::new(context.clone(), uploader.clone()));
         let executor = Executor::new(groups.clone(), queues.clone(), transactions.clone(), writer.clone());
         let created = Arc::new(OnceLock::new());
-        let services = new_services(EngineHandle {
+        let services = new_services(EngineHandle(Opaque::new(HandleParts {
             context: context.clone(),
             topics: topics.clone(),
             groups: groups.clone(),
@@ -286,7 +286,7 @@ impl Parts {
             dead_letters: dead_letters.clone(),
             uploader: uploader.clone(),
             services: created.clone(),
-        });
+        })));
         let service: Arc<dyn Service> = Arc::new(Services(services));
         created.get_or_init(|| Arc::downgrade(&service));
         Self {

@@ -9,6 +9,7 @@ mod queues;
 mod records;
 mod registry;
 
+use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -19,6 +20,7 @@ use levada_model::{ClusterError, Denied, NodeId, Operation, Principal, Resource,
 use levada_node_context::{Context, DiskReport};
 use levada_peers::{PeerCall, PeerMessage, PeerRejection};
 use levada_running_coordinators::{Groups, Queues, Transactions};
+use levada_threads::Opaque;
 
 use super::service::Service;
 use crate::background::tier::Uploader;
@@ -37,7 +39,10 @@ pub use registry::PreparedSchemas;
 /// The handle acts as the broker: it also reaches internal topics and groups, and only a method that takes a principal checks
 /// permissions. It does not keep the engine open. Work on one partition goes through its [`PartitionHandle`](crate::PartitionHandle).
 #[derive(Clone)]
-pub struct EngineHandle {
+pub struct EngineHandle(pub(crate) Opaque<HandleParts>);
+
+/// The fields of an [`EngineHandle`], which only the engine can read.
+pub struct HandleParts {
     pub(crate) context: Arc<Context>,
     pub(crate) topics: Arc<TopicChanges>,
     pub(crate) groups: Arc<Groups>,
@@ -49,6 +54,14 @@ pub struct EngineHandle {
     pub(crate) uploader: Arc<Uploader>,
     /// All services, once they are created.
     pub(crate) services: Arc<OnceLock<Weak<dyn Service>>>,
+}
+
+impl Deref for EngineHandle {
+    type Target = HandleParts;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
 }
 
 /// The node.
