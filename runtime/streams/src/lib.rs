@@ -2,8 +2,8 @@
 //! stores rows, and returns pairs of them. A stateful module gets the records and timers of each key, and emits records. A rank or
 //! `OVER` gives the rows of each group to a function, and returns its rows. Start at [`Operator`].
 //!
-//! - *Stream time* is the highest time of the records so far. It closes windows. A [`StreamClock`] decides how far the
-//!   sources are read, and when their records advance stream time.
+//! - *Stream time* is the highest time of the records so far. It closes windows. A [`RoundClock`] decides how far the
+//!   sources are read, and a [`TaskClock`] or a [`StageClock`] when their records advance stream time.
 //! - A *part* is one stored accumulator: that of a window, of a session, or of a *pane* that several windows share.
 //!   In a join or a table, it is one stored row. For a stateful module, it is the state and the timer of a key,
 //!   or a record that waits to be sorted.
@@ -35,8 +35,8 @@ mod types;
 pub use calls::{next_seed, supports_merge};
 pub use change_log::{Changes, CommitReader, RestoreError, StoredCommit};
 pub use clock::{
-    ClockTime, DELAY_STEP, HOLD, HOLD_STEP, HoldStart, PendingRows, Release, ReleasedTime, RoundBounds, RoundOrder,
-    RoundStep, SourceEnd, SourceSelection, StreamClock, Unread,
+    ClockTime, DELAY_STEP, HOLD, HOLD_STEP, HoldStart, PendingRows, Release, ReleasedTime, RoundBounds, RoundClock,
+    RoundOrder, RoundStep, SourceEnd, SourceSelection, StageClock, TaskClock, Unread,
 };
 pub use file::{FileError, FileWriter, StateFile};
 pub use inline::GroupKey;

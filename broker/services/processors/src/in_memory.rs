@@ -180,7 +180,7 @@ impl MemoryRun {
     pub fn begin_round(&mut self, has_more: &dyn Fn(usize) -> bool) {
         self.inputs.iter_mut().enumerate().for_each(|(index, input)| input.has_more = has_more(index));
         if let Some(operator) = &self.operator {
-            operator.state.lock().clock.begin_stage_round(Instant::now());
+            operator.state.lock().clock.begin_round(Instant::now());
         }
     }
 

@@ -22,8 +22,8 @@ use std::time::Duration;
 
 use levada_model::{Offset, PartitionIndex, Timestamp};
 
-use super::mixed::MixedSources;
-use super::{ClockTime, StreamClock};
+use super::mixed::{MixedSources, WriterLimits};
+use super::{ClockTime, TaskClock};
 use crate::types::{TIME_MS_MAX, WindowOptions};
 
 /// How long a silent partition holds stream time back after another one got a record.
@@ -89,7 +89,7 @@ pub(super) struct Hold<Time> {
     pub(super) seen_at: Option<Time>,
     pub(super) is_history: bool,
     sources: Vec<SourceTime>,
-    pub(super) tasks: Vec<TaskTime>,
+    tasks: Vec<TaskTime>,
     windows: Option<WindowOptions>,
     /// Times of held records, each with the age from which it may be released. Both rise.
     pub(super) waiting: VecDeque<(Duration, Timestamp)>,
@@ -113,7 +113,7 @@ struct SourceTime {
 
 /// What one operator task has got.
 #[derive(Clone, Default)]
-pub(super) struct TaskTime {
+struct TaskTime {
     /// The latest time of the task's held records.
     held: Option<Timestamp>,
     /// The latest time of the held records that this regroup task has written. The times of earlier tasks are only guessed.
@@ -123,7 +123,7 @@ pub(super) struct TaskTime {
 }
 
 /// Held stream time. Before the hold has [begun](Self::begin_hold), the records and the activity of a source have no effect.
-impl<Time: ClockTime> StreamClock<Time> {
+impl<Time: ClockTime> TaskClock<Time> {
     /// Begins to hold records for the operator tasks of a regroup task.
     pub fn begin_hold(&mut self, start: HoldStart<'_>, now: Time) {
         let HoldStart { history_ends, has_history, windows, task_count, processed } = start;
@@ -144,6 +144,7 @@ impl<Time: ClockTime> StreamClock<Time> {
     /// Gives all operator tasks one stream time, after the hold has begun. `reached` is the [shared time](Self::shared_time) of the
     /// regroup task before this one.
     pub fn share_time(&mut self, reached: Option<Timestamp>) {
+        debug_assert!(self.has_hold(), "the start of a hold would forget the shared time");
         self.hold.is_shared = true;
         self.hold.reached = reached;
     }
@@ -251,7 +252,7 @@ impl<Time: ClockTime> StreamClock<Time> {
         if hold.is_shared && hold.is_history && slowest.is_some() {
             return None;
         }
-        let time = self.released_time(slowest.map(|(time, _)| time));
+        let time = hold.released_time(slowest.map(|(time, _)| time), self.mixed.as_ref().map(MixedSources::limits));
         let changes_all = time.is_last || time.limit > hold.released.1;
         let held_by_all = if hold.is_shared { hold.latest() } else { None };
         let tasks = (0..).map(PartitionIndex).zip(&hold.tasks);
@@ -266,35 +267,8 @@ impl<Time: ClockTime> StreamClock<Time> {
     }
 
     /// Notes that a release is written for these operator tasks.
-    pub fn note_release(&mut self, ReleasedTime { limit, is_last, .. }: ReleasedTime, tasks: &[PartitionIndex]) {
-        let hold = &mut self.hold;
-        hold.released = (hold.age, limit.min(hold.releasable));
-        for index in tasks {
-            let task = &mut hold.tasks[index.0 as usize];
-            // An operator task advances no further than its own records.
-            let next_close = task.taken.and_then(|time| hold.windows?.next_close_after(time.min(limit)));
-            task.next_close = task.next_close.max(next_close);
-        }
-        for latest in hold.tasks.iter_mut().flat_map(|task| [&mut task.held, &mut task.taken]) {
-            *latest = latest.filter(|time| *time > limit && !is_last);
-        }
-    }
-
-    /// How far stream time may advance. `slowest` is the time of the source that is furthest behind, if a source holds time back.
-    pub(super) fn released_time(&self, slowest: Option<Timestamp>) -> ReleasedTime {
-        let hold = &self.hold;
-        let limit = match slowest {
-            None if hold.waiting.is_empty() => Timestamp(TIME_MS_MAX),
-            None => hold.releasable,
-            Some(slowest) => hold.releasable.min(slowest),
-        };
-        let Some(writers) = self.mixed.as_ref().map(MixedSources::limits) else {
-            return hold.release_up_to(limit, false);
-        };
-        let complete = limit.min(writers.complete);
-        let limit = complete.min(writers.pending);
-        // Pending rows may never come, and the operator tasks must not wait for ever.
-        hold.release_up_to(limit, limit < complete && hold.latest() <= Some(complete))
+    pub fn note_release(&mut self, time: ReleasedTime, tasks: &[PartitionIndex]) {
+        self.hold.note_release(time, tasks);
     }
 }
 
@@ -317,6 +291,11 @@ impl<Time> Default for Hold<Time> {
 }
 
 impl<Time: ClockTime> Hold<Time> {
+    /// The hold of a stage: it has one task, and begins in its history.
+    pub(super) fn of_stage() -> Self {
+        Self { is_history: true, tasks: vec![TaskTime::default()], ..Self::default() }
+    }
+
     /// Adds the time since the last call to the age, but at most `gap_max`.
     pub(super) fn advance(&mut self, now: Time, gap_max: Duration) {
         if let Some(seen_at) = self.seen_at.replace(now) {
@@ -350,6 +329,35 @@ impl<Time: ClockTime> Hold<Time> {
     /// The latest held time that has waited long enough.
     pub(super) fn ripe_time(&self) -> Timestamp {
         if self.waiting.is_empty() { self.latest().unwrap_or(self.releasable) } else { self.releasable }
+    }
+
+    pub(super) fn note_release(&mut self, ReleasedTime { limit, is_last, .. }: ReleasedTime, tasks: &[PartitionIndex]) {
+        self.released = (self.age, limit.min(self.releasable));
+        for index in tasks {
+            let task = &mut self.tasks[index.0 as usize];
+            // An operator task advances no further than its own records.
+            let next_close = task.taken.and_then(|time| self.windows?.next_close_after(time.min(limit)));
+            task.next_close = task.next_close.max(next_close);
+        }
+        for latest in self.tasks.iter_mut().flat_map(|task| [&mut task.held, &mut task.taken]) {
+            *latest = latest.filter(|time| *time > limit && !is_last);
+        }
+    }
+
+    /// How far stream time may advance. `slowest` is the time of the source that is furthest behind, if a source holds time back.
+    pub(super) fn released_time(&self, slowest: Option<Timestamp>, writers: Option<WriterLimits>) -> ReleasedTime {
+        let limit = match slowest {
+            None if self.waiting.is_empty() => Timestamp(TIME_MS_MAX),
+            None => self.releasable,
+            Some(slowest) => self.releasable.min(slowest),
+        };
+        let Some(writers) = writers else {
+            return self.release_up_to(limit, false);
+        };
+        let complete = limit.min(writers.complete);
+        let limit = complete.min(writers.pending);
+        // Pending rows may never come, and the operator tasks must not wait for ever.
+        self.release_up_to(limit, limit < complete && self.latest() <= Some(complete))
     }
 
     fn release_up_to(&self, limit: Timestamp, is_last: bool) -> ReleasedTime {

@@ -14,7 +14,7 @@ use std::ops::Range;
 use levada_model::{Offset, Timestamp};
 
 use super::hold::HOLD_STEP;
-use super::{ClockTime, StreamClock};
+use super::{ClockTime, TaskClock};
 
 /// With fewer unread offsets, open windows cost less than a survey.
 const SURVEY_OFFSETS_MIN: u64 = 10_000;
@@ -31,17 +31,15 @@ pub struct PendingRows {
     pub tasks: Vec<(Timestamp, Timestamp)>,
 }
 
-/// The checks of one reader.
+/// The checks of one regroup task.
 pub(super) struct MixedSources<Time> {
     check: Option<Check>,
     /// When a task may ask the writers again.
     asks_at: Option<Time>,
     /// The result of the last complete check.
-    pub(super) checked: WriterLimits,
+    checked: WriterLimits,
     /// For each source of a task.
     surveys: Vec<Survey>,
-    /// In memory, the rows that the stage before this one still has.
-    pub(super) earlier_stage: PendingRows,
 }
 
 /// How far the writers of mixed sources let stream time advance.
@@ -69,7 +67,7 @@ struct Survey {
 }
 
 /// Mixed sources. Before [`note_mixed`](Self::note_mixed), the other events here have no effect.
-impl<Time: ClockTime> StreamClock<Time> {
+impl<Time: ClockTime> TaskClock<Time> {
     /// Notes that a source is mixed. From then on, each release needs a check.
     pub fn note_mixed(&mut self) {
         self.mixed.get_or_insert_default();
@@ -146,13 +144,7 @@ impl PendingRows {
 
 impl<Time> Default for MixedSources<Time> {
     fn default() -> Self {
-        Self {
-            check: None,
-            asks_at: None,
-            checked: UNCHECKED,
-            surveys: Vec::new(),
-            earlier_stage: PendingRows::default(),
-        }
+        Self { check: None, asks_at: None, checked: UNCHECKED, surveys: Vec::new() }
     }
 }
 

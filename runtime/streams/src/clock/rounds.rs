@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use levada_model::Offset;
 
+use super::ClockTime;
 use super::delayed_ends::DelayedEnds;
 use super::mixed::PendingRows;
-use super::{ClockTime, StreamClock};
 
 /// When a round waits for the writers. In a query, the first round always begins with a wait, and so does a round for which a stage
-/// [needs the writers](StreamClock::needs_writers).
+/// [needs the writers](super::StageClock::needs_writers).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoundOrder {
     /// A regroup task waits after it has noted the ends. Its merge stops at the earliest record beyond them, which may be a result
@@ -30,11 +30,11 @@ pub enum RoundOrder {
 /// What the reader must do next in a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoundStep {
-    /// Find the ends of these sources, and [note](StreamClock::note_ends) them.
+    /// Find the ends of these sources, and [note](RoundClock::note_ends) them.
     NoteEnds(SourceSelection),
-    /// Wait for the writers, and [note](StreamClock::note_writers) the result.
+    /// Wait for the writers, and [note](RoundClock::note_writers) the result.
     WaitForWriters,
-    /// Read the records within the [bounds](StreamClock::bounds).
+    /// Read the records within the [bounds](RoundClock::bounds).
     Read,
 }
 
@@ -68,7 +68,7 @@ pub struct RoundBounds {
 }
 
 /// How far the rounds of a reader are.
-pub(super) struct Rounds<Time> {
+pub struct RoundClock<Time> {
     order: RoundOrder,
     delay: Duration,
     /// The steps that are left of the round, and none between two rounds.
@@ -81,7 +81,7 @@ pub(super) struct Rounds<Time> {
     /// For each source.
     bounds: Vec<RoundBounds>,
     /// When the last wait of this round began, and the rows that the writers still have. None unless the writers were done.
-    pub(super) waited: Option<(Time, PendingRows)>,
+    waited: Option<(Time, PendingRows)>,
 }
 
 impl RoundBounds {
@@ -101,8 +101,10 @@ impl SourceSelection {
     }
 }
 
-impl<Time> Rounds<Time> {
-    pub(super) fn new(order: RoundOrder, delay: Duration) -> Self {
+impl<Time: ClockTime> RoundClock<Time> {
+    /// A clock whose rounds have this order, and read the [delayed](SourceEnd::is_delayed) sources `delay` later than the others.
+    #[must_use]
+    pub fn new(order: RoundOrder, delay: Duration) -> Self {
         Self {
             order,
             delay,
@@ -115,32 +117,12 @@ impl<Time> Rounds<Time> {
         }
     }
 
-    /// Begins a round at its reading, for a reader whose caller has taken the steps before.
-    pub(super) fn begin_reading(&mut self) {
-        self.steps = &[RoundStep::Read];
-    }
-
-    pub(super) fn end(&mut self) {
-        self.steps = &[];
-    }
-
-    fn finish_step(&mut self) {
-        self.steps = &self.steps[1..];
-        if self.steps == [RoundStep::Read] {
-            self.is_first = false;
-        }
-    }
-}
-
-/// Rounds.
-impl<Time: ClockTime> StreamClock<Time> {
     /// Begins a round, or begins it again after a step has failed.
     pub fn begin_round(&mut self, needs_writers: bool) {
         use RoundStep::{NoteEnds, Read, WaitForWriters};
         use SourceSelection::{All, AllButJoinedTables, JoinedTables};
-        let rounds = &mut self.rounds;
-        rounds.waited = None;
-        rounds.steps = match (rounds.order, rounds.is_first || needs_writers) {
+        self.waited = None;
+        self.steps = match (self.order, self.is_first || needs_writers) {
             (RoundOrder::EndsFirst, _) => &[NoteEnds(All), WaitForWriters, Read],
             (RoundOrder::Plain, false) => &[NoteEnds(All), Read],
             (RoundOrder::Plain, true) | (RoundOrder::WritersFirst, _) => &[WaitForWriters, NoteEnds(All), Read],
@@ -156,80 +138,86 @@ impl<Time: ClockTime> StreamClock<Time> {
     /// The next step of the round. None between two rounds.
     #[must_use]
     pub fn next_step(&self) -> Option<RoundStep> {
-        self.rounds.steps.first().copied()
+        self.steps.first().copied()
     }
 
     /// Whether a round has begun, and has not ended.
     #[must_use]
     pub fn is_in_round(&self) -> bool {
-        !self.rounds.steps.is_empty()
+        !self.steps.is_empty()
     }
 
     /// Whether no round has come to its reading yet.
     #[must_use]
     pub fn is_first_round(&self) -> bool {
-        self.rounds.is_first
+        self.is_first
     }
 
     /// Notes the end of each source, which starts its delay. If that is the next step, the ends also set the bounds of the round. A
     /// source that the step does not select repeats its last end. New sources come last.
     pub fn note_ends(&mut self, ends: &[SourceEnd], now: Time) {
-        let rounds = &mut self.rounds;
-        rounds.delayed.note(ends.iter().map(|end| end.offset).collect(), now, rounds.delay);
-        let Some(&RoundStep::NoteEnds(selection)) = rounds.steps.first() else { return };
-        let overdue = rounds.ripe.clone();
+        self.delayed.note(ends.iter().map(|end| end.offset).collect(), now, self.delay);
+        let Some(&RoundStep::NoteEnds(selection)) = self.steps.first() else { return };
+        let overdue = self.ripe.clone();
         // The delay of a stream must be over before the end of its table is read.
         if selection != SourceSelection::JoinedTables
-            && let Some(due) = rounds.delayed.take_due(now)
+            && let Some(due) = self.delayed.take_due(now)
         {
-            rounds.ripe = due;
+            self.ripe = due;
         }
         let bounds = ends.iter().enumerate().map(|(source, end)| RoundBounds {
-            end: if end.is_delayed { offset_of(source, &rounds.ripe) } else { end.offset },
+            end: if end.is_delayed { offset_of(source, &self.ripe) } else { end.offset },
             overdue: offset_of(source, &overdue),
         });
-        rounds.bounds = bounds.collect();
-        rounds.finish_step();
+        self.bounds = bounds.collect();
+        self.finish_step();
     }
 
     /// Notes the result of a wait for the writers: when it began, and the rows that the writers still have. None if the reader
     /// continues without the writers.
     pub fn note_writers(&mut self, waited: Option<(Time, PendingRows)>) {
-        self.rounds.waited = waited;
+        self.waited = waited;
         if self.next_step() == Some(RoundStep::WaitForWriters) {
-            self.rounds.finish_step();
+            self.finish_step();
         }
     }
 
     /// The result of this round's last wait for the writers, as it was [noted](Self::note_writers). None without a wait.
     #[must_use]
     pub fn waited(&self) -> Option<(Time, PendingRows)> {
-        self.rounds.waited.clone()
+        self.waited.clone()
     }
 
     /// The part of a source that belongs to the round. Without rounds, that is all of the source.
     #[must_use]
     pub fn bounds(&self, source: usize) -> RoundBounds {
-        self.rounds.bounds.get(source).copied().unwrap_or(RoundBounds::ALL)
+        self.bounds.get(source).copied().unwrap_or(RoundBounds::ALL)
     }
 
     /// Notes the positions of the sources after a merge. The round ends if the merge was blocked, or has reached all ends. Returns
     /// whether it has ended while the next records wait for their delay.
     pub fn note_merge(&mut self, positions: impl Iterator<Item = Offset>, is_blocked: bool, now: Time) -> bool {
-        let is_read = self.rounds.bounds.iter().zip(positions).all(|(bounds, position)| position >= bounds.end);
+        let is_read = self.bounds.iter().zip(positions).all(|(bounds, position)| position >= bounds.end);
         if self.next_step() != Some(RoundStep::Read) || !(is_blocked || is_read) {
             return false;
         }
-        self.rounds.end();
-        self.rounds.delayed.next_due().is_some_and(|due| due > now)
+        self.steps = &[];
+        self.delayed.next_due().is_some_and(|due| due > now)
     }
 
     /// When the next delay is over, if the bounds of the last round have left out records that were noted.
     #[must_use]
     pub fn delayed_until(&self) -> Option<Time> {
-        let newest = self.rounds.delayed.newest()?;
-        let has_waiting = newest.iter().zip(&self.rounds.bounds).any(|(end, bounds)| *end > bounds.end);
-        if has_waiting { self.rounds.delayed.next_due() } else { None }
+        let newest = self.delayed.newest()?;
+        let has_waiting = newest.iter().zip(&self.bounds).any(|(end, bounds)| *end > bounds.end);
+        if has_waiting { self.delayed.next_due() } else { None }
+    }
+
+    fn finish_step(&mut self) {
+        self.steps = &self.steps[1..];
+        if self.steps == [RoundStep::Read] {
+            self.is_first = false;
+        }
     }
 }
 

@@ -7,41 +7,87 @@ use std::time::Duration;
 
 use levada_model::{PartitionIndex, Timestamp};
 
-use super::hold::{HOLD_STEP, ReleasedTime, TaskTime};
+use super::ClockTime;
+use super::hold::{HOLD_STEP, Hold, ReleasedTime};
 use super::mixed::{PendingRows, WriterLimits};
-use super::{ClockTime, StreamClock};
 
 /// All operators of a stage get the same releases, so the clock takes them as one task.
 const STAGE: PartitionIndex = PartitionIndex(0);
 
-/// Stages in memory.
-impl<Time: ClockTime> StreamClock<Time> {
-    /// The clock of a stage. Until the caller [notes a wait](Self::note_writers), a round is taken to have all rows of the writers.
+/// The held stream time of a stage. It follows the rounds of its query.
+pub struct StageClock<Time> {
+    hold: Hold<Time>,
+    is_in_round: bool,
+    is_mixed: bool,
+    /// The last [wait for the writers](Self::note_writers).
+    waited: Option<(Time, PendingRows)>,
+    /// The rows that the stage before this one still has.
+    earlier_stage: PendingRows,
+}
+
+impl<Time: ClockTime> StageClock<Time> {
+    /// Until the caller [notes a wait](Self::note_writers), a round is taken to have all rows of the writers.
     #[must_use]
-    pub fn for_stage(now: Time) -> Self {
-        let mut clock = Self::default();
-        clock.rounds.waited = Some((now, PendingRows::default()));
-        clock.hold.is_history = true;
-        clock.hold.tasks = vec![TaskTime::default()];
-        clock
+    pub fn new(now: Time) -> Self {
+        Self {
+            hold: Hold::of_stage(),
+            is_in_round: false,
+            is_mixed: false,
+            waited: Some((now, PendingRows::default())),
+            earlier_stage: PendingRows::default(),
+        }
+    }
+
+    /// Notes that a source is mixed. From then on, each release needs a wait for the writers.
+    pub fn note_mixed(&mut self) {
+        self.is_mixed = true;
+    }
+
+    /// Whether a source is mixed.
+    #[must_use]
+    pub fn is_mixed(&self) -> bool {
+        self.is_mixed
     }
 
     /// Notes that the stage reads the mixed results of an earlier stage, and the rows which that stage still has.
     pub fn note_earlier_stage(&mut self, pending: PendingRows) {
-        self.mixed.get_or_insert_default().earlier_stage = pending;
+        self.is_mixed = true;
+        self.earlier_stage = pending;
+    }
+
+    /// Notes the [result](super::RoundClock::waited) of the round's wait for the writers.
+    pub fn note_writers(&mut self, waited: Option<(Time, PendingRows)>) {
+        self.waited = waited;
+    }
+
+    /// Whether the stage is still in its history.
+    #[must_use]
+    pub fn is_history(&self) -> bool {
+        self.hold.is_history
+    }
+
+    /// Ends the history before the first round has ended.
+    pub fn end_history(&mut self) {
+        self.hold.is_history = false;
+    }
+
+    /// Whether a round has begun, and has not ended.
+    #[must_use]
+    pub fn is_in_round(&self) -> bool {
+        self.is_in_round
     }
 
     /// Begins a round whose ends the caller has just noted.
-    pub fn begin_stage_round(&mut self, now: Time) {
-        self.rounds.begin_reading();
+    pub fn begin_round(&mut self, now: Time) {
+        self.is_in_round = true;
         // A query sleeps between its rounds, so a long gap is no sign of a pause.
         self.hold.advance(now, Duration::MAX);
     }
 
     /// Whether the next records of the stage are held. History is held only if a source is mixed, and while the stage can keep all its
     /// windows open until the first round ends.
-    pub fn holds_stage_records(&self, can_keep_history: impl FnOnce() -> bool) -> bool {
-        !self.is_history() || (self.is_mixed() && can_keep_history())
+    pub fn holds_records(&self, can_keep_history: impl FnOnce() -> bool) -> bool {
+        !self.is_history() || (self.is_mixed && can_keep_history())
     }
 
     /// Notes the latest time of some held records of the round.
@@ -50,18 +96,22 @@ impl<Time: ClockTime> StreamClock<Time> {
     }
 
     /// Ends the round, after the stage has taken all its records. Returns the release that is due, if any.
-    pub fn end_stage_round(&mut self) -> Option<ReleasedTime> {
-        self.rounds.end();
+    pub fn end_round(&mut self) -> Option<ReleasedTime> {
+        debug_assert!(self.is_in_round, "only a round that has begun can end");
+        self.is_in_round = false;
         let is_history = std::mem::take(&mut self.hold.is_history);
         let complete_age = self.complete_age()?;
         if !self.hold.ripen(if is_history { Duration::MAX } else { complete_age }) {
             return None;
         }
-        if let (Some(mixed), Some((_, pending))) = (&mut self.mixed, &self.rounds.waited) {
-            mixed.checked = WriterLimits::new(self.hold.ripe_time(), [pending, &mixed.earlier_stage]);
-        }
-        let time = self.released_time(None);
-        self.note_release(time, &[STAGE]);
+        let writers = match &self.waited {
+            Some((_, pending)) if self.is_mixed => {
+                Some(WriterLimits::new(self.hold.ripe_time(), [pending, &self.earlier_stage]))
+            }
+            _ => None,
+        };
+        let time = self.hold.released_time(None, writers);
+        self.hold.note_release(time, &[STAGE]);
         Some(time)
     }
 
@@ -75,7 +125,7 @@ impl<Time: ClockTime> StreamClock<Time> {
     /// Whether the next round could release a time, and must wait for the writers of mixed sources first.
     #[must_use]
     pub fn needs_writers(&self, now: Time) -> bool {
-        self.is_mixed() && self.hold.seen_at.zip(self.time_to_ripen()).is_some_and(|(at, wait)| at + wait <= now)
+        self.is_mixed && self.hold.seen_at.zip(self.time_to_ripen()).is_some_and(|(at, wait)| at + wait <= now)
     }
 
     /// How long after the start of the last round the next held time has waited long enough.
@@ -85,10 +135,10 @@ impl<Time: ClockTime> StreamClock<Time> {
 
     /// The round has all records that were stored at this age, with the writers' results. None if a writer may be behind.
     fn complete_age(&self) -> Option<Duration> {
-        if !self.is_mixed() {
+        if !self.is_mixed {
             return Some(self.hold.age);
         }
-        let (wait_began, _) = self.rounds.waited.as_ref()?;
+        let (wait_began, _) = self.waited.as_ref()?;
         Some(self.hold.age.saturating_sub(self.hold.seen_at? - *wait_began))
     }
 }

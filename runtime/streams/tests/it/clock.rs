@@ -9,11 +9,9 @@ use levada_model::{Offset, PartitionIndex, Timestamp};
 use levada_streams::RoundStep::{NoteEnds, WaitForWriters};
 use levada_streams::SourceSelection::{All, AllButJoinedTables, JoinedTables};
 use levada_streams::{
-    Emit, HOLD, HOLD_STEP, HoldStart, PendingRows, Release, ReleasedTime, RoundOrder, RoundStep, SourceEnd,
-    StreamClock, TIME_MS_MAX, Unread, WindowOptions, Windows,
+    Emit, HOLD, HOLD_STEP, HoldStart, PendingRows, Release, ReleasedTime, RoundClock, RoundOrder, RoundStep, SourceEnd,
+    StageClock, TIME_MS_MAX, TaskClock, Unread, WindowOptions, Windows,
 };
-
-type Clock = StreamClock<Duration>;
 
 const TASK: PartitionIndex = PartitionIndex(0);
 const HOUR_MS: i64 = 3_600_000;
@@ -34,7 +32,7 @@ fn each_order_waits_for_the_writers_at_its_own_steps() {
         (RoundOrder::WritersFirst, &[WaitForWriters, NoteEnds(All)], &[WaitForWriters, NoteEnds(All)]),
         (RoundOrder::TablesLast, &tables_last, &tables_last[1..]),
     ] {
-        let mut clock = Clock::new(order, Duration::ZERO);
+        let mut clock = RoundClock::new(order, Duration::ZERO);
         assert_eq!(steps_of_round(&mut clock, false), first, "{order:?}");
         assert_eq!(steps_of_round(&mut clock, false), later, "{order:?}");
         assert_eq!(clock.waited().is_some(), later.contains(&WaitForWriters), "{order:?}");
@@ -44,7 +42,7 @@ fn each_order_waits_for_the_writers_at_its_own_steps() {
 
 #[test]
 fn a_first_round_that_begins_again_waits_again() {
-    let mut clock = Clock::new(RoundOrder::Plain, Duration::ZERO);
+    let mut clock = RoundClock::new(RoundOrder::Plain, Duration::ZERO);
     clock.begin_round(false);
     clock.note_writers(None);
     assert!(clock.is_first_round());
@@ -54,7 +52,7 @@ fn a_first_round_that_begins_again_waits_again() {
 
 #[test]
 fn a_round_keeps_its_bounds_until_the_merge_is_blocked_or_has_reached_them() {
-    let mut clock = Clock::default();
+    let mut clock = RoundClock::new(RoundOrder::EndsFirst, Duration::ZERO);
     for (position, is_blocked, end, overdue) in [(10, false, 10, 0), (12, true, 20, 10), (30, false, 30, 20)] {
         clock.begin_round(false);
         clock.note_ends(&[stream_end(end)], ms(0));
@@ -70,7 +68,7 @@ fn a_round_keeps_its_bounds_until_the_merge_is_blocked_or_has_reached_them() {
 
 #[test]
 fn a_delay_that_ends_during_the_wait_for_a_table_belongs_to_the_next_round() {
-    let mut clock = Clock::new(RoundOrder::TablesLast, ms(100));
+    let mut clock = RoundClock::new(RoundOrder::TablesLast, ms(100));
     clock.begin_round(false);
     clock.note_writers(None);
     clock.note_ends(&[stream_end(7)], ms(0));
@@ -127,17 +125,17 @@ fn pending_rows_give_a_task_and_a_stage_the_same_last_release_unless_their_write
         assert_eq!(task.note_positions(&[Offset(1)]), None);
         assert_eq!(release(&task, &[Unread::Nothing]).time, expected);
 
-        let mut stage = Clock::for_stage(ms(0));
+        let mut stage = StageClock::new(ms(0));
         stage.note_earlier_stage(pending);
-        stage.begin_stage_round(ms(0));
+        stage.begin_round(ms(0));
         stage.note_held(time);
-        assert_eq!(stage.end_stage_round(), Some(expected));
+        assert_eq!(stage.end_round(), Some(expected));
     }
 }
 
 #[test]
 fn shared_time_reaches_all_tasks_after_the_history_and_never_exceeds_the_records() {
-    let mut clock = Clock::default();
+    let mut clock = TaskClock::default();
     let history_ends = &[Offset(2)];
     clock.begin_hold(
         HoldStart { history_ends, has_history: true, windows: TUMBLING, task_count: 3, processed: None },
@@ -174,20 +172,20 @@ fn a_survey_lets_a_task_release_up_to_the_earliest_unread_time() {
 
 #[test]
 fn a_stage_releases_nothing_while_a_writer_is_behind_and_pauses_between_its_waits() {
-    let mut clock = Clock::for_stage(ms(0));
+    let mut clock = StageClock::new(ms(0));
     clock.note_mixed();
     clock.note_writers(None);
-    clock.begin_stage_round(ms(0));
+    clock.begin_round(ms(0));
     clock.note_held(Timestamp(500));
-    assert_eq!(clock.end_stage_round(), None);
+    assert_eq!(clock.end_round(), None);
     assert!(!clock.needs_writers(ms(999)) && clock.needs_writers(HOLD));
 
-    clock.begin_stage_round(ms(3_000));
-    assert_eq!((clock.end_stage_round(), clock.release_due_at()), (None, Some(ms(3_000) + HOLD_STEP)));
+    clock.begin_round(ms(3_000));
+    assert_eq!((clock.end_round(), clock.release_due_at()), (None, Some(ms(3_000) + HOLD_STEP)));
 
     clock.note_writers(Some((ms(3_200), PendingRows::default())));
-    clock.begin_stage_round(ms(3_300));
-    assert_eq!((clock.end_stage_round(), clock.release_due_at()), (Some(up_to(500)), None));
+    clock.begin_round(ms(3_300));
+    assert_eq!((clock.end_round(), clock.release_due_at()), (Some(up_to(500)), None));
 }
 
 fn ms(ms: u64) -> Duration {
@@ -203,7 +201,7 @@ fn stream_end(offset: u64) -> SourceEnd {
 }
 
 /// Takes a round up to its reading.
-fn steps_of_round(clock: &mut Clock, needs_writers: bool) -> Vec<RoundStep> {
+fn steps_of_round(clock: &mut RoundClock<Duration>, needs_writers: bool) -> Vec<RoundStep> {
     clock.begin_round(needs_writers);
     let mut steps = Vec::new();
     loop {
@@ -218,15 +216,15 @@ fn steps_of_round(clock: &mut Clock, needs_writers: bool) -> Vec<RoundStep> {
 }
 
 /// The clock of a regroup task with one operator task, which has started at time 0 and at the offsets 0.
-fn task_clock(history_ends: &[Offset]) -> Clock {
+fn task_clock(history_ends: &[Offset]) -> TaskClock<Duration> {
     let has_history = history_ends.iter().any(|end| end.0 > 0);
-    let mut clock = Clock::default();
+    let mut clock = TaskClock::default();
     clock.begin_hold(HoldStart { history_ends, has_history, windows: TUMBLING, task_count: 1, processed: None }, ms(0));
     clock
 }
 
 /// The clock of a task that has held one record of a mixed source long enough, and has begun its check.
-fn mixed_task_clock(time: Timestamp) -> Clock {
+fn mixed_task_clock(time: Timestamp) -> TaskClock<Duration> {
     let mut clock = task_clock(&[Offset(0)]);
     clock.note_mixed();
     clock.note_record(0, Offset(0), time, TASK);
@@ -236,13 +234,13 @@ fn mixed_task_clock(time: Timestamp) -> Clock {
 }
 
 /// Lets a task read the ends of its sources at each step.
-fn watch(clock: &mut Clock, mut now: Duration, until: Duration) {
+fn watch(clock: &mut TaskClock<Duration>, mut now: Duration, until: Duration) {
     while now < until {
         now += HOLD_STEP;
         clock.note_sources_seen(now);
     }
 }
 
-fn release(clock: &Clock, unread: &[Unread]) -> Release {
+fn release(clock: &TaskClock<Duration>, unread: &[Unread]) -> Release {
     clock.next_release(unread.iter().copied()).expect("a time is held")
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use levada_extension::CallBatch;
 use levada_model::PartitionIndex;
 use levada_sql::AggregatePlan;
-use levada_streams::{Operator, OperatorOptions, StreamClock, Windows};
+use levada_streams::{Operator, OperatorOptions, StageClock, Windows};
 use tokio::time::Instant;
 
 use super::groups::Groups;
@@ -35,7 +35,7 @@ pub(super) struct State {
     pub(super) queues: InputQueues,
     merged: Merged,
     size: SliceSize,
-    pub(super) clock: StreamClock<Instant>,
+    pub(super) clock: StageClock<Instant>,
     /// With a larger state, the history of a mixed source advances stream time at once. Late records are better than no result.
     pub(super) held_bytes_max: usize,
     /// The random seed of the last event of a stateful module.
@@ -59,7 +59,7 @@ impl State {
             queues: InputQueues::new(has_groups),
             merged: Merged::default(),
             size: SliceSize::FIRST,
-            clock: StreamClock::for_stage(Instant::now()),
+            clock: StageClock::new(Instant::now()),
             held_bytes_max: usize::MAX,
             seed: 1,
         }

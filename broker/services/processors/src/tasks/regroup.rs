@@ -4,8 +4,8 @@
 //! The task always takes the record with the earliest time among the next records of all partitions, so that reading history makes no
 //! record late. All positions are in its one transaction, so an abort repeats all partitions together. No record waits for an empty
 //! partition; one that cannot be read stops the task. The steps of the partitions run at the same time (`read_ahead`). A
-//! [`StreamClock`] decides how far the task reads, and when new records advance stream time. `rounds`, `stream_time` and
-//! `writer_check` do the I/O for that clock.
+//! [`RoundClock`] decides how far the task reads, and [`TaskClock`] when new records advance stream time. `rounds`, `stream_time` and
+//! `writer_check` do the I/O for these clocks.
 //!
 //! The table of a stream-table join is read twice. Its *copy* is at the end before each merge, so that a record of the stream
 //! finds the first row of its key, also if that row is later.
@@ -22,7 +22,7 @@ use std::sync::Arc;
 use levada_engine::Topic;
 use levada_metadata::{StartPosition, StateLayout, Then};
 use levada_model::{Offset, PartitionIndex, limits};
-use levada_streams::{DELAY_STEP, HOLD_STEP, RoundOrder, StreamClock};
+use levada_streams::{DELAY_STEP, HOLD_STEP, RoundClock, RoundOrder, TaskClock};
 use levada_threads::{CpuWork, run_for};
 use tokio::time::Instant;
 
@@ -60,9 +60,10 @@ pub(crate) struct RegroupTask {
     time_records_at: Instant,
     /// For each partition, the versions that its last record has named or continued.
     named: Vec<Vec<StepVersion>>,
-    /// Only joins, SQL windows, and stateful modules with several sources have rounds. The clock holds no record without stream
-    /// time, and while a node does not know release records.
-    clock: StreamClock<Instant>,
+    /// Only joins, SQL windows, and stateful modules with several sources have rounds.
+    rounds: RoundClock<Instant>,
+    /// It holds no record without stream time, and while a node does not know release records.
+    clock: TaskClock<Instant>,
     /// While a round waits for the writers.
     round_wait: Option<RoundWait>,
     mixing: MixingWatch,
@@ -85,7 +86,7 @@ impl RegroupTask {
         for index in &copied {
             sources.push(sources[*index].copy());
         }
-        let clock = new_clock(&operator_plan);
+        let rounds = new_rounds(&operator_plan);
         Self {
             layout,
             groups,
@@ -97,7 +98,8 @@ impl RegroupTask {
             written: BTreeSet::new(),
             time_records_at: Instant::now(),
             named: Vec::new(),
-            clock,
+            rounds,
+            clock: TaskClock::default(),
             round_wait: None,
             mixing: MixingWatch::default(),
             writer_check: WriterCheck::default(),
@@ -178,7 +180,7 @@ impl RegroupTask {
         let has_more = ends_early || batch.input.next < source.partition.high_watermark();
         Queue {
             next: batch.index_of(source.position.next),
-            bounds: self.clock.bounds(batch.source),
+            bounds: self.rounds.bounds(batch.source),
             ..Queue::new(batch.outputs.clone(), source.ahead_ms(), has_more)
         }
     }
@@ -235,7 +237,8 @@ impl Work for RegroupTask {
     async fn open(&mut self, task: &mut Task, processors: &Processors) -> Result<(), Halt> {
         self.batches.clear();
         self.copy_ends = None;
-        self.clock = new_clock(&self.operator_plan);
+        self.clock = TaskClock::default();
+        self.rounds = new_rounds(&self.operator_plan);
         self.round_wait = None;
         self.writer_check = WriterCheck::default();
         self.wall_clock = self.operator_plan.has_wall_clock().then(WallClock::new);
@@ -314,7 +317,7 @@ impl Work for RegroupTask {
         self.release_time(task, processors).await?;
         let is_blocked = self.write_earliest(task, processors).await?;
         let positions = task.sources.iter().map(|source| source.position.next);
-        let is_early = self.clock.note_merge(positions, is_blocked, Instant::now());
+        let is_early = self.rounds.note_merge(positions, is_blocked, Instant::now());
         Ok(if is_early { Turn::Pause(DELAY_STEP) } else { Turn::Done })
     }
 
@@ -326,6 +329,6 @@ impl Work for RegroupTask {
     }
 }
 
-fn new_clock(operator_plan: &OperatorPlan) -> StreamClock<Instant> {
-    StreamClock::new(RoundOrder::EndsFirst, operator_plan.stream_delay())
+fn new_rounds(operator_plan: &OperatorPlan) -> RoundClock<Instant> {
+    RoundClock::new(RoundOrder::EndsFirst, operator_plan.stream_delay())
 }

@@ -4,7 +4,7 @@
 //! A *check* notes the present, waits for the writers of the sources, and notes the ends of the sources. When the task has reached
 //! these ends, no record from before that time is unread, in an open transaction, or still on its way through another processor.
 //!
-//! The check of mixed sources in [`StreamClock`](levada_streams::StreamClock) has another rule. That check vouches for a time that was
+//! The check of mixed sources in [`TaskClock`](levada_streams::TaskClock) has another rule. That check vouches for a time that was
 //! read, so it stops before open transactions, considers the writers' pending rows, and never expires.
 
 use std::time::Duration;

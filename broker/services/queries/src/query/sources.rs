@@ -15,7 +15,7 @@ use levada_engine::{StartPosition, Topic};
 use levada_extension::CallBatch;
 use levada_model::{Offset, Timestamp};
 use levada_processors::{InputRole, ReadSize, WriterLag};
-use levada_streams::StreamClock;
+use levada_streams::RoundClock;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -42,7 +42,7 @@ pub(super) struct Sources {
     /// The first ones are those of the earlier rounds.
     pub(super) parts: Vec<Part>,
     /// The rounds. The sources of this clock are the parts.
-    pub(super) clock: StreamClock<Instant>,
+    pub(super) clock: RoundClock<Instant>,
     /// Notified by the subscriptions, and by the topics whose logs the query watches itself.
     woken: Arc<Notify>,
     /// See [`Sources::reach_ends`].
@@ -124,7 +124,7 @@ impl Sources {
         sources: Vec<Source>,
         woken: Arc<Notify>,
     ) -> Self {
-        let clock = StreamClock::new(rounds::order(&sources, options.has_join), options.delay);
+        let clock = RoundClock::new(rounds::order(&sources, options.has_join), options.delay);
         Self {
             service: service.clone(),
             permissions: permissions.clone(),

@@ -4,9 +4,11 @@
 use std::time::Duration;
 
 use levada_model::{Offset, SplitMix, Timestamp};
-use levada_streams::{DELAY_STEP, HOLD, HOLD_STEP, PendingRows, ReleasedTime, RoundOrder, SourceEnd, Unread};
+use levada_streams::{
+    DELAY_STEP, HOLD, HOLD_STEP, PendingRows, ReleasedTime, RoundClock, RoundOrder, SourceEnd, StageClock, Unread,
+};
 
-use super::{Clock, TASK, WINDOW_MS, ms, stream_end, task_clock};
+use super::{TASK, WINDOW_MS, ms, stream_end, task_clock};
 
 const SEEDS: u64 = 200;
 const SOURCE_COUNT: usize = 3;
@@ -85,7 +87,7 @@ fn a_stage_makes_no_record_late_and_releases_all_times_without_polling() {
     for (seed, (is_mixed, lag_ms_max)) in cases() {
         let mut arrivals = Arrivals::new(&mut SplitMix::new(seed), lag_ms_max);
         let record_count = arrivals.0.len();
-        let mut clock = Clock::for_stage(ms(0));
+        let mut clock = StageClock::new(ms(0));
         clock.end_history();
         if is_mixed {
             clock.note_mixed();
@@ -103,13 +105,13 @@ fn a_stage_makes_no_record_late_and_releases_all_times_without_polling() {
                 clock.note_writers(Some((now, PendingRows::default())));
                 now = now.max(arrivals.writers_done_at(now));
             }
-            clock.begin_stage_round(now);
+            clock.begin_round(now);
             for Arrival { time, .. } in arrivals.take(now) {
                 operator.add(time, true, seed);
                 clock.note_held(Timestamp(time));
                 last_read_at = now;
             }
-            if let Some(time) = clock.end_stage_round() {
+            if let Some(time) = clock.end_round() {
                 operator.release(time);
             }
         }
@@ -123,7 +125,7 @@ fn a_stream_is_read_after_its_delay_and_at_most_one_step_later() {
     for seed in 0..SEEDS {
         let mut random = SplitMix::new(seed);
         let delay = ms(random.draw() % 4 * 150);
-        let mut clock = Clock::new(RoundOrder::Plain, delay);
+        let mut clock = RoundClock::new(RoundOrder::Plain, delay);
         let mut noted = vec![(ms(0), 0)];
         for table_end in 0..100 {
             let (before, end) = noted[noted.len() - 1];

@@ -1,5 +1,5 @@
 //! What the rounds of a run in memory do to its operator: they end a bounded one, and advance the stream time of the others. Not
-//! here: when a held time is released ([`StreamClock`](levada_streams::StreamClock)).
+//! here: when a held time is released ([`StageClock`](levada_streams::StageClock)).
 
 use levada_model::Timestamp;
 use levada_streams::{PendingRows, ReleasedTime};
@@ -43,7 +43,7 @@ impl State {
     /// Whether the next records are held.
     pub(super) fn holds_records(&self) -> bool {
         self.operator_plan.has_stream_time()
-            && self.clock.holds_stage_records(|| !self.is_bounded() && self.state_bytes() < self.held_bytes_max)
+            && self.clock.holds_records(|| !self.is_bounded() && self.state_bytes() < self.held_bytes_max)
     }
 
     /// Whether a new operator keeps its rows until the round ends.
@@ -55,7 +55,7 @@ impl State {
 
     fn end_round(&mut self, now: Timestamp) {
         let finishes = self.is_bounded();
-        if let Some(ReleasedTime { limit, is_last, .. }) = self.clock.end_stage_round() {
+        if let Some(ReleasedTime { limit, is_last, .. }) = self.clock.end_round() {
             for operator in self.operators.values_mut() {
                 operator.release_time(limit);
                 if is_last {

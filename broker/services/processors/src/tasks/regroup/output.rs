@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use levada_engine::Topic;
 use levada_extension::TopicPartition;
 use levada_model::{PartitionIndex, Record, Timestamp, TopicName};
-use levada_streams::StreamClock;
+use levada_streams::TaskClock;
 use tokio::time::Instant;
 
 use crate::operator::merge::{Queue, merge_by_time};
@@ -80,7 +80,7 @@ pub(super) fn merge(
     queues: &mut [Queue],
     origins: &[QueueOrigin],
     named: &mut [Vec<StepVersion>],
-    clock: &mut StreamClock<Instant>,
+    clock: &mut TaskClock<Instant>,
 ) -> (Regrouped, bool) {
     let mut records = Regrouped::new();
     let is_blocked = merge_by_time(queues, &mut |index, outputs| {

@@ -1,5 +1,5 @@
 //! The steps of a regroup task's rounds: it reads the ends of its sources, and asks their writers. Not here: the order of these steps
-//! ([`StreamClock`](levada_streams::StreamClock)), the merge (`merge`), and the questions themselves (`writers`).
+//! ([`RoundClock`](levada_streams::RoundClock)), the merge (`merge`), and the questions themselves (`writers`).
 
 use std::time::Duration;
 
@@ -29,13 +29,13 @@ impl RegroupTask {
         if !self.operator_plan.properties.has_rounds {
             return Ok(None);
         }
-        if !self.clock.is_in_round() {
+        if !self.rounds.is_in_round() {
             task.refresh_sources().await?;
-            self.clock.begin_round(false);
+            self.rounds.begin_round(false);
         }
         // Also during a round, so that the delay of new records begins.
-        self.clock.note_ends(&self.source_ends(task), Instant::now());
-        match self.clock.next_step() {
+        self.rounds.note_ends(&self.source_ends(task), Instant::now());
+        match self.rounds.next_step() {
             Some(RoundStep::WaitForWriters) => self.wait_for_writers(task, processors).await,
             _ => Ok(None),
         }
@@ -66,7 +66,7 @@ impl RegroupTask {
         };
         match lag {
             None => {
-                self.clock.note_writers(self.round_wait.take().map(|wait| (wait.began, wait.writers.pending)));
+                self.rounds.note_writers(self.round_wait.take().map(|wait| (wait.began, wait.writers.pending)));
                 Ok(None)
             }
             Some(lag) if lag.is_stopped || wait.began.elapsed() > SILENT_WAIT_MAX => {

@@ -1,5 +1,5 @@
 //! The records with which a regroup task advances the stream time of its operator tasks: releases, and time records. Not here: when
-//! a release is due ([`StreamClock`](levada_streams::StreamClock)).
+//! a release is due ([`TaskClock`](levada_streams::TaskClock)).
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! The I/O of a regroup task's checks of mixed sources: it asks the writers, and surveys a long history. Not here: what a check
-//! allows ([`StreamClock`](levada_streams::StreamClock)), and which sources are mixed (`mixed_sources`).
+//! allows ([`TaskClock`](levada_streams::TaskClock)), and which sources are mixed (`mixed_sources`).
 
 use std::collections::VecDeque;
 use std::ops::Range;

@@ -1,7 +1,7 @@
 //! The steps of a query's rounds, and the wait for new records between two rounds.
 //!
 //! A round reads up to the ends that it notes when it begins. Before that, it may wait for the *writers*: the processors whose sink
-//! is a source. Not here: the order of these steps ([`StreamClock`](levada_streams::StreamClock)), the end of one partition
+//! is a source. Not here: the order of these steps ([`RoundClock`](levada_streams::RoundClock)), the end of one partition
 //! (`partition_part`), and the wait itself (`levada_processors`).
 
 use levada_engine::{FetchError, Isolation, refresh_marks};
