@@ -120,6 +120,13 @@ impl TopicReader {
         Self(self.0.filtered(filter))
     }
 
+    /// The same reader for a request, whose `max_bytes` also [cuts a batch](PartitionSet::cutting_batches).
+    #[must_use]
+    pub fn cutting_batches(mut self) -> Self {
+        self.0.set = self.0.set.cutting_batches();
+        self
+    }
+
     /// The same reader for a stream. If the filter is busy, or a leader or the store is missing, it returns without records
     /// after a while, instead of an error.
     #[must_use]

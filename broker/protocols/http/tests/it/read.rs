@@ -4,6 +4,7 @@ mod cursors;
 mod feed;
 mod gaps;
 mod logins;
+mod max_bytes;
 mod partition;
 mod quotas;
 mod record;

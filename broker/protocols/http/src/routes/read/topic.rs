@@ -80,7 +80,7 @@ pub(super) async fn read_topic(
     };
     let reader = engine.topic_reader(&who, &topic, from, isolation).await.map_err(|error| fetch::problem(&error))?;
     let module = filter.as_ref().map(|filter| filter.module.clone());
-    let mut reader = match filter {
+    let reader = match filter {
         Some(filter) => reader.filtered(filter),
         None => reader,
     };
@@ -100,6 +100,7 @@ pub(super) async fn read_topic(
         let reader = FedReader::new(reader.patient().into(), permissions, isolation, feeds);
         return Ok(event_stream::response(reader, throttle, registration, rendering, state.heartbeat()));
     };
+    let mut reader = reader.cutting_batches();
     let parts = match reader.next(max_records, max_bytes, wait).await {
         Ok(parts) => parts,
         Err(error) => {
