@@ -161,7 +161,7 @@ impl<'a> Value<'a> {
             (Self::Json(Cow::Owned(text)), _) => Value::read_json(&text, to, doubts)?.into_owned(),
             (Self::String(text), _) => Self::read_text(text, to, doubts)?,
             (value, Type::String) => Self::String(value.to_text()?),
-            (Self::Int(number) | Self::Timestamp(number), Type::Int | Type::BigInt) => fit_int(number, to)?,
+            (Self::Int(number) | Self::Timestamp(number, _), Type::Int | Type::BigInt) => fit_int(number, to)?,
             (Self::Decimal(number), Type::Int | Type::BigInt) => {
                 fit_int(number.to_i64().ok_or(Failure::OVERFLOW)?, to)?
             }
@@ -177,11 +177,11 @@ impl<'a> Value<'a> {
             }
             (Self::Boolean(truth), Type::Int | Type::BigInt) => Self::Int(truth.into()),
             (Self::Int(number), Type::Date | Type::Timestamp) => doubts.time_of_integer(number, to)?,
-            (Self::Date(days), Type::Timestamp) => Self::Timestamp(i64::from(days) * DAY_MS),
-            (Self::Timestamp(ms), Type::Date) => {
-                Self::Date(ms.div_euclid(DAY_MS).try_into().map_err(|_| Failure::YEAR)?)
+            (Self::Date(days, unit), Type::Timestamp) => Self::Timestamp(i64::from(days) * DAY_MS, unit),
+            (Self::Timestamp(ms, unit), Type::Date) => {
+                Self::Date(ms.div_euclid(DAY_MS).try_into().map_err(|_| Failure::YEAR)?, unit)
             }
-            (Self::Timestamp(ms), Type::Time) => Self::Time(ms.rem_euclid(DAY_MS) as i32),
+            (Self::Timestamp(ms, _), Type::Time) => Self::Time(ms.rem_euclid(DAY_MS) as i32),
             (Self::Array(values), Type::Array(ty)) => Self::Array(
                 values
                     .iter()
@@ -198,9 +198,9 @@ impl<'a> Value<'a> {
             (value @ Self::Boolean(_), Type::Boolean)
             | (value @ Self::Double(_), Type::Double)
             | (value @ Self::Bytes(_), Type::Bytes)
-            | (value @ Self::Date(_), Type::Date)
+            | (value @ Self::Date(..), Type::Date)
             | (value @ Self::Time(_), Type::Time)
-            | (value @ Self::Timestamp(_), Type::Timestamp) => value,
+            | (value @ Self::Timestamp(..), Type::Timestamp) => value,
             _ => return Err(expected(to)),
         })
     }
@@ -208,8 +208,8 @@ impl<'a> Value<'a> {
     /// The text form of a value that is no text: ISO 8601 in UTC for times, base64 for bytes, and otherwise JSON.
     fn to_text(&self) -> Result<Cow<'static, str>, Failure> {
         let ms = match *self {
-            Self::Timestamp(ms) => ms,
-            Self::Date(days) => i64::from(days) * DAY_MS,
+            Self::Timestamp(ms, _) => ms,
+            Self::Date(days, _) => i64::from(days) * DAY_MS,
             Self::Time(ms) => ms.into(),
             Self::Bytes(ref bytes) => return Ok(BASE64_STANDARD.encode(bytes).into()),
             _ => return Ok(self.to_json().into()),
@@ -217,7 +217,7 @@ impl<'a> Value<'a> {
         let iso = Timestamp(ms).to_iso();
         let text = iso.strip_suffix('Z').ok_or(Failure::YEAR)?;
         let part = match (self, text.split_once('T')) {
-            (Self::Date(_), Some((day, _))) => day,
+            (Self::Date(..), Some((day, _))) => day,
             (Self::Time(_), Some((_, time))) => time.trim_end_matches(".000"),
             _ => text,
         };

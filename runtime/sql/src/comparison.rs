@@ -34,8 +34,8 @@ pub(crate) fn compare(
             }
             order_of_json(left, right, faults)
         }
-        (Value::Int(_), Value::Timestamp(_)) => Some(to_time(left, Type::Timestamp, faults).compare(right.value)),
-        (Value::Timestamp(_), Value::Int(_)) => Some(left.value.compare(&to_time(right, Type::Timestamp, faults))),
+        (Value::Int(_), Value::Timestamp(..)) => Some(to_time(left, Type::Timestamp, faults).compare(right.value)),
+        (Value::Timestamp(..), Value::Int(_)) => Some(left.value.compare(&to_time(right, Type::Timestamp, faults))),
         (Value::String(a), Value::String(b)) => {
             if operator.is_order() && left.value.is_misordered_as_text(right.value) {
                 warn_of_text_order(left.label, left.value, faults);

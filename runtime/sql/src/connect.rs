@@ -92,9 +92,9 @@ fn write_value(kind: ConnectType, json: &str, ty: &Type, times: &mut StatedTimes
         return if ty.is_number() || *ty == Type::Json { kind.write_number(json, out) } else { None };
     };
     let time = match kind {
-        ConnectType::Date => Value::Date(time.days().try_into().ok()?),
+        ConnectType::Date => Value::date_of(time)?,
         ConnectType::Time(_) if time.days() == 0 => Value::Time(time.ms.0 as i32),
-        ConnectType::Timestamp(_) => Value::Timestamp(time.ms.0),
+        ConnectType::Timestamp(_) => Value::timestamp_of(time),
         _ => return None,
     };
     if !ty.is_time() {

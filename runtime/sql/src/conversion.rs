@@ -97,7 +97,7 @@ fn time_in_other_form(value: &Value<'_>) -> Option<Type> {
 /// A time in ISO 8601. Midnight is only its day.
 fn day_text(time: Value<'_>) -> Result<Value<'static>, Failure> {
     match time.convert(&Type::Timestamp)? {
-        Value::Timestamp(ms) if Timestamp(ms).is_in_calendar() => {
+        Value::Timestamp(ms, _) if Timestamp(ms).is_in_calendar() => {
             Ok(Value::String(Timestamp(ms).to_iso().trim_end_matches("T00:00:00.000Z").to_owned().into()))
         }
         _ => Err(Failure::YEAR),

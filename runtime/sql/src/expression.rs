@@ -325,8 +325,8 @@ impl<'a> Arguments<'a, '_> {
     /// An integer, or the number of a date or a time.
     pub(crate) fn int(&mut self, index: usize) -> Result<i64, Failure> {
         match self.value(index) {
-            Value::Int(number) | Value::Timestamp(number) => Ok(number),
-            Value::Date(number) | Value::Time(number) => Ok(number.into()),
+            Value::Int(number) | Value::Timestamp(number, _) => Ok(number),
+            Value::Date(number, _) | Value::Time(number) => Ok(number.into()),
             _ => Err(Failure::Null),
         }
     }

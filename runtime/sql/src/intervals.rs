@@ -172,12 +172,12 @@ pub(crate) fn is_comparison(expr: &Expr) -> bool {
 /// A `TIMESTAMP`, a `DATE` or a `TIME` so much later, with the same type. A `TIME` goes round the clock.
 pub(crate) fn shifted(time: Value<'_>, interval: Interval) -> Result<Value<'static>, Failure> {
     match time {
-        Value::Timestamp(ms) => interval.after(ms).map(Value::Timestamp),
-        Value::Date(days) => {
+        Value::Timestamp(ms, unit) => interval.after(ms).map(|ms| Value::Timestamp(ms, unit)),
+        Value::Date(days, unit) => {
             let ms = interval.after(i64::from(days) * DAY_MS)?;
-            civil(ms).and_then(|_| Value::Timestamp(ms).cast(&Type::Date))
+            civil(ms).and_then(|_| Value::Timestamp(ms, unit).cast(&Type::Date))
         }
-        Value::Time(ms) => Value::Timestamp(i64::from(ms) + interval.ms % DAY_MS).cast(&Type::Time),
+        Value::Time(ms) => Ok(Value::Time((i64::from(ms) + interval.ms % DAY_MS).rem_euclid(DAY_MS) as i32)),
         _ => Err(Failure::Null),
     }
 }

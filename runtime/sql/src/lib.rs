@@ -50,4 +50,4 @@ pub use rows::{
     RowJoin, RowOutcome, RowOutput, RowProgram, RowRejection, keeps_places, read_columns, source_rows,
 };
 pub use types::Type;
-pub use value::{Failure, Members, Value};
+pub use value::{Failure, KnownUnit, Members, Value};

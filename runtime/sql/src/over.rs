@@ -219,7 +219,7 @@ impl OverPlan {
         // The faults of a row were counted with its position.
         let mut known = Faults::new(Timestamp(0));
         let [from, to] = [from, to].map(|row| match bound.evaluate(&self.decode(row, &mut known), &mut known) {
-            Value::Timestamp(ms) => Some(Decimal::from(ms)),
+            Value::Timestamp(ms, _) => Some(Decimal::from(ms)),
             value => match value.number().ok()? {
                 Value::Int(number) => Some(number.into()),
                 Value::Decimal(number) => Some(number),

@@ -95,7 +95,7 @@ impl<'d> Doubts<'d> {
                 reading.certain().map_err(|_| Failure::Invalid("the number is probably not milliseconds"))?
             }
         };
-        Ok(if *ty == Type::Date { Value::Date(time.days() as i32) } else { Value::Timestamp(time.ms.0) })
+        if *ty == Type::Date { Value::date_of(time).ok_or(Failure::YEAR) } else { Ok(Value::timestamp_of(time)) }
     }
 
     /// A number such as 20260131 is no `DATE`. Its warning has the remedy.

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use levada_model::Number;
 use levada_model::json;
+use levada_model::{ExactTime, Number};
 use rust_decimal::Decimal;
 
 /// A value. Its text borrows from the record where it can.
@@ -30,11 +30,11 @@ pub enum Value<'a> {
     /// `BYTES`.
     Bytes(Cow<'a, [u8]>),
     /// Days since 1970.
-    Date(i32),
+    Date(i32, KnownUnit),
     /// Milliseconds since midnight.
     Time(i32),
     /// Milliseconds since 1970.
-    Timestamp(i64),
+    Timestamp(i64, KnownUnit),
     /// Valid JSON text, without space around it. JSON's `null` is [`Value::Null`].
     Json(Cow<'a, str>),
     /// An `ARRAY`.
@@ -44,6 +44,11 @@ pub enum Value<'a> {
     /// A `STRUCT`, with all fields in the order of its type.
     Struct(Members<'a>),
 }
+
+/// The proof that the number of a time is in the unit of its type. Its constructor is private, so a user's number becomes a time only
+/// through a [`TimeReading`](levada_model::TimeReading), which doubts a wrong unit. A time that is computed from another one takes its proof.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KnownUnit(());
 
 /// The entries of a map, or the fields of a struct.
 pub type Members<'a> = Arc<[(Cow<'a, str>, Value<'a>)]>;
@@ -77,6 +82,24 @@ impl Failure {
 }
 
 impl<'a> Value<'a> {
+    /// The `DATE` 1970-01-01.
+    pub(crate) const EPOCH_DATE: Self = Self::Date(0, KnownUnit(()));
+
+    /// The `TIMESTAMP` of a time that was read.
+    pub(crate) fn timestamp_of(time: ExactTime) -> Self {
+        Self::Timestamp(time.ms.0, KnownUnit(()))
+    }
+
+    /// The `DATE` of a time that was read. None if its day has more than 32 bits.
+    pub(crate) fn date_of(time: ExactTime) -> Option<Self> {
+        Some(Self::Date(time.days().try_into().ok()?, KnownUnit(())))
+    }
+
+    /// The `TIMESTAMP` of a result of the clock, the calendar or a pattern. Clippy asks each caller for its reason.
+    pub(crate) fn computed_timestamp(ms: i64) -> Self {
+        Self::Timestamp(ms, KnownUnit(()))
+    }
+
     /// A map. Of equal keys, the last one counts.
     #[must_use]
     pub fn map(mut entries: Vec<(Cow<'a, str>, Self)>) -> Self {
@@ -139,9 +162,9 @@ impl<'a> Value<'a> {
             Self::Decimal(number) => Value::Decimal(number),
             Self::String(text) => Value::String(text.into_owned().into()),
             Self::Bytes(bytes) => Value::Bytes(bytes.into_owned().into()),
-            Self::Date(days) => Value::Date(days),
+            Self::Date(days, unit) => Value::Date(days, unit),
             Self::Time(ms) => Value::Time(ms),
-            Self::Timestamp(ms) => Value::Timestamp(ms),
+            Self::Timestamp(ms, unit) => Value::Timestamp(ms, unit),
             Self::Json(text) => Value::Json(text.into_owned().into()),
             Self::Array(values) => Value::Array(values.iter().map(|value| value.borrowed().into_owned()).collect()),
             Self::Map(members) => Value::Map(owned_members(&members)),
@@ -177,14 +200,14 @@ impl<'a> Value<'a> {
     #[must_use]
     pub fn compare(&self, other: &Value<'_>) -> Ordering {
         match (self, other) {
-            (Self::Int(a), Value::Int(b)) | (Self::Timestamp(a), Value::Timestamp(b)) => a.cmp(b),
+            (Self::Int(a), Value::Int(b)) | (Self::Timestamp(a, _), Value::Timestamp(b, _)) => a.cmp(b),
             (Self::String(a), Value::String(b)) => a.cmp(b),
             (Self::Double(a), Value::Double(b)) => a.partial_cmp(b).unwrap_or(Ordering::Equal),
             (Self::Json(a), _) => open_json(a).compare(other),
             (_, Value::Json(b)) => self.compare(&open_json(b)),
             (Self::Boolean(a), Value::Boolean(b)) => a.cmp(b),
             (Self::Bytes(a), Value::Bytes(b)) => a.cmp(b),
-            (Self::Date(a), Value::Date(b)) | (Self::Time(a), Value::Time(b)) => a.cmp(b),
+            (Self::Date(a, _), Value::Date(b, _)) | (Self::Time(a), Value::Time(b)) => a.cmp(b),
             (Self::Decimal(a), Value::Decimal(b)) => a.cmp(b),
             (Self::Decimal(a), Value::Int(b)) => a.cmp(&Decimal::from(*b)),
             (Self::Decimal(a), Value::Double(b)) => {
@@ -243,9 +266,9 @@ impl<'a> Value<'a> {
             Self::Map(_) => 4,
             Self::Struct(_) => 5,
             Self::Bytes(_) => 6,
-            Self::Date(_) => 7,
+            Self::Date(..) => 7,
             Self::Time(_) => 8,
-            Self::Timestamp(_) => 9,
+            Self::Timestamp(..) => 9,
             Self::Null => 10,
             Self::Json(text) => match text.as_bytes().first() {
                 Some(b't' | b'f') => 0,
@@ -279,8 +302,8 @@ impl<'a> Value<'a> {
         let written = match self {
             Self::Null => out.write_all(b"null"),
             Self::Boolean(truth) => out.write_all(if *truth { b"true" } else { b"false" }),
-            Self::Int(number) | Self::Timestamp(number) => return write_int(*number, out),
-            Self::Date(number) | Self::Time(number) => return write_int(i64::from(*number), out),
+            Self::Int(number) | Self::Timestamp(number, _) => return write_int(*number, out),
+            Self::Date(number, _) | Self::Time(number) => return write_int(i64::from(*number), out),
             Self::Double(number) => match is_key.then(|| double_to_decimal(*number)).flatten() {
                 Some(exact) if decimal_to_double(exact) == *number => return write_decimal(exact.normalize(), out),
                 _ => serde_json::to_writer(out, number).map_err(Into::into),

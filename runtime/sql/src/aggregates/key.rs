@@ -62,8 +62,8 @@ fn write_compared(value: &Value<'_>, out: &mut Vec<u8>) {
         Value::Int(_) | Value::Decimal(_) | Value::Double(_) => write_number(value, out),
         Value::String(text) => write_bytes(text.as_bytes(), out),
         Value::Bytes(bytes) => write_bytes(bytes, out),
-        Value::Date(time) | Value::Time(time) => out.extend((time ^ i32::MIN).to_be_bytes()),
-        Value::Timestamp(time) => out.extend((time ^ i64::MIN).to_be_bytes()),
+        Value::Date(time, _) | Value::Time(time) => out.extend((time ^ i32::MIN).to_be_bytes()),
+        Value::Timestamp(time, _) => out.extend((time ^ i64::MIN).to_be_bytes()),
         Value::Array(values) => {
             values.iter().for_each(|value| write_compared(value, out));
             out.push(END);

@@ -174,9 +174,9 @@ impl Fraction {
 
     /// The number or the time at this part of the way between two others. It is rounded only once.
     fn between(self, from: &Value<'_>, to: &Value<'_>) -> Result<Value<'static>, Failure> {
-        if let (Value::Timestamp(from), Value::Timestamp(to)) = (from, to) {
+        if let (Value::Timestamp(from, unit), Value::Timestamp(to, _)) = (from, to) {
             let step = ((i128::from(*to) - i128::from(*from)) * self.0.mantissa).div_euclid(self.one());
-            return Ok(Value::Timestamp((i128::from(*from) + step) as i64));
+            return Ok(Value::Timestamp((i128::from(*from) + step) as i64, *unit));
         }
         let rest = Scaled { mantissa: self.one() - self.0.mantissa, ..self.0 };
         let mut sum = ExactSum::of(from)?.times(&ExactSum::Short(rest));

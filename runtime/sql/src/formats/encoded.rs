@@ -20,10 +20,10 @@ pub(crate) fn write_record<'a>(
 /// Writes one value. A time beyond the calendar stays a number.
 pub(crate) fn write(value: &Value<'_>, is_json_text: bool, out: &mut Vec<u8>) {
     match value {
-        Value::Timestamp(ms) if Timestamp(*ms).is_in_calendar() => json::write_string(&Timestamp(*ms).to_iso(), out),
-        Value::Date(days) if !Timestamp(i64::from(*days) * DAY_MS).is_in_calendar() => value.write_json(out),
+        Value::Timestamp(ms, _) if Timestamp(*ms).is_in_calendar() => json::write_string(&Timestamp(*ms).to_iso(), out),
+        Value::Date(days, _) if !Timestamp(i64::from(*days) * DAY_MS).is_in_calendar() => value.write_json(out),
         Value::Json(_) if !is_json_text => value.write_json(out),
-        Value::Date(_) | Value::Time(_) | Value::Json(_) => {
+        Value::Date(..) | Value::Time(_) | Value::Json(_) => {
             value.borrowed().cast(&Type::String).unwrap_or_default().write_json(out)
         }
         Value::Array(values) => {

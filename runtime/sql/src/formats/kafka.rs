@@ -37,7 +37,7 @@ pub(crate) fn read<'a>(bytes: &'a [u8], ty: &Type, doubts: &mut Doubts<'_>) -> R
 pub(super) fn write(value: &Value<'_>, ty: &Type, out: &mut Vec<u8>) {
     match value {
         Value::Int(number) if *ty == Type::Int => out.extend_from_slice(&number.to_be_bytes()[4..]),
-        Value::Int(number) | Value::Timestamp(number) => out.extend_from_slice(&number.to_be_bytes()),
+        Value::Int(number) | Value::Timestamp(number, _) => out.extend_from_slice(&number.to_be_bytes()),
         Value::Double(number) => out.extend_from_slice(&number.to_be_bytes()),
         Value::String(text) => out.extend_from_slice(text.as_bytes()),
         Value::Bytes(bytes) => out.extend_from_slice(bytes),

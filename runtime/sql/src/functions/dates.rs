@@ -1,5 +1,7 @@
 //! Functions that calculate with the calendar: intervals, parts of a time, and time zones. Not here: the arithmetic (`calendar`).
 
+#![expect(clippy::disallowed_methods, reason = "the calendar computes these times")]
+
 use jiff::civil::{Date, DateTime};
 use jiff::tz::TimeZone;
 
@@ -279,7 +281,7 @@ fn truncate(call: &mut Call<'_>) -> Result<Function, SqlError> {
     let zone = zone(call, 2)?;
     call.operands[1].expect_timestamp()?;
     Ok(Function::new(Type::Timestamp, move |args| {
-        unit.get(args)?.bucket_start(args.int(1)?, &*zone.get(args)?).map(Value::Timestamp)
+        unit.get(args)?.bucket_start(args.int(1)?, &*zone.get(args)?).map(Value::computed_timestamp)
     }))
 }
 
@@ -288,7 +290,7 @@ fn bucket(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.operands[1].expect_timestamp()?;
     let zone = zone(call, 2)?;
     Ok(Function::new(Type::Timestamp, move |args| {
-        args.interval(0)?.bucket_start(args.int(1)?, &*zone.get(args)?).map(Value::Timestamp)
+        args.interval(0)?.bucket_start(args.int(1)?, &*zone.get(args)?).map(Value::computed_timestamp)
     }))
 }
 
@@ -408,7 +410,7 @@ fn convert_zone(call: &mut Call<'_>) -> Result<Function, SqlError> {
     let to = zone(call, 2)?;
     Ok(Function::new(Type::Timestamp, move |args| {
         let moment = from_local(args.int(0)?, &*from.get(args)?)?;
-        to_local(moment, &*to.get(args)?).map(Value::Timestamp)
+        to_local(moment, &*to.get(args)?).map(Value::computed_timestamp)
     }))
 }
 
@@ -425,5 +427,5 @@ fn unit(call: &mut Call<'_>) -> Result<Prepared<Interval>, SqlError> {
 }
 
 fn date_value(date: Date) -> Result<Value<'static>, Failure> {
-    Value::Timestamp(utc_ms(date.into())).cast(&Type::Date)
+    Value::computed_timestamp(utc_ms(date.into())).cast(&Type::Date)
 }

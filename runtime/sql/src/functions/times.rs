@@ -1,5 +1,7 @@
 //! Functions between times, texts and numbers. Not here: the patterns (`time_pattern`), and the calendar (`dates`).
 
+#![expect(clippy::disallowed_methods, reason = "the clock, a pattern or the function states the unit of these times")]
+
 use jiff::tz::TimeZone;
 
 use super::prepared::Prepared;
@@ -22,7 +24,7 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "NOW() > TIMESTAMP '2020-01-01T00:00:00Z'",
         result: "true",
         arguments: 0..=0,
-        code: Code::Scalar(|_| Ok(Function::new(Type::Timestamp, |args| Ok(Value::Timestamp(args.now()))))),
+        code: Code::Scalar(|_| Ok(Function::new(Type::Timestamp, |args| Ok(Value::computed_timestamp(args.now()))))),
     },
     FunctionInfo {
         name: "CURRENT_DATE",
@@ -31,7 +33,9 @@ pub(super) const FUNCTIONS: &[FunctionInfo] = &[
         example: "CURRENT_DATE() = DATE(NOW())",
         result: "true",
         arguments: 0..=0,
-        code: Code::Scalar(|_| Ok(Function::new(Type::Date, |args| Value::Timestamp(args.now()).cast(&Type::Date)))),
+        code: Code::Scalar(|_| {
+            Ok(Function::new(Type::Date, |args| Value::computed_timestamp(args.now()).cast(&Type::Date)))
+        }),
     },
     FunctionInfo {
         name: "UNIX_TIMESTAMP",
@@ -266,7 +270,7 @@ fn parse_timestamp(call: &mut Call<'_>, ty: Type) -> Result<Function, SqlError> 
         let text = args.text(0)?;
         let pattern = pattern.get(args)?;
         let zone = zone.get(args)?;
-        Value::Timestamp(pattern.parse(&text, &zone)?).cast(&ty)
+        Value::computed_timestamp(pattern.parse(&text, &zone)?).cast(&ty)
     }))
 }
 
@@ -303,7 +307,7 @@ fn parse_time(call: &mut Call<'_>) -> Result<Function, SqlError> {
     let pattern = time_pattern(call)?;
     Ok(Function::new(Type::Time, move |args| {
         let text = args.text(0)?;
-        Value::Timestamp(pattern.get(args)?.parse(&text, &TimeZone::UTC)?).cast(&Type::Time)
+        Value::computed_timestamp(pattern.get(args)?.parse(&text, &TimeZone::UTC)?).cast(&Type::Time)
     }))
 }
 
@@ -311,7 +315,7 @@ fn from_seconds(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.expect(0, &Type::Double)?;
     Ok(Function::new(Type::Timestamp, |args| {
         let ms = Interval::of_ms(1_000).times(args.double(0)?)?.ms;
-        civil(ms).and(Ok(Value::Timestamp(ms)))
+        civil(ms).and(Ok(Value::computed_timestamp(ms)))
     }))
 }
 
@@ -324,7 +328,7 @@ fn unix_date(call: &mut Call<'_>) -> Result<Function, SqlError> {
 
 fn from_days(call: &mut Call<'_>) -> Result<Function, SqlError> {
     call.expect(0, &Type::BigInt)?;
-    Ok(Function::new(Type::Date, |args| shifted(Value::Date(0), Interval::of_ms(DAY_MS).repeated(args.int(0)?)?)))
+    Ok(Function::new(Type::Date, |args| shifted(Value::EPOCH_DATE, Interval::of_ms(DAY_MS).repeated(args.int(0)?)?)))
 }
 
 fn pattern_and_zone(call: &mut Call<'_>) -> Result<(Prepared<TimePattern>, Prepared<TimeZone>), SqlError> {

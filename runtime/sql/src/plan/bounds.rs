@@ -117,7 +117,7 @@ fn lower_bound(condition: &Expr, now_ms: i64) -> Option<i64> {
     });
     replaced.ok()?;
     match bind(&bound, &mut NoColumns).ok()?.constant()?.borrowed().cast(&Type::Timestamp) {
-        Ok(Value::Timestamp(ms)) => Some(ms),
+        Ok(Value::Timestamp(ms, _)) => Some(ms),
         _ => None,
     }
 }

@@ -208,7 +208,7 @@ impl Inserter {
                     true,
                     &mut Doubts::counted(Role::Column, "ROWTIME", faults),
                 ) {
-                    Ok(Value::Timestamp(ms)) if ms >= 0 => record.timestamp = Some(ms),
+                    Ok(Value::Timestamp(ms, _)) if ms >= 0 => record.timestamp = Some(ms),
                     _ => return Err("invalid ROWTIME: expected milliseconds or a date, from 1970".to_owned()),
                 },
             }

@@ -199,10 +199,8 @@ mod tests {
     #[test]
     fn a_result_in_seconds_is_used_with_a_warning() {
         let mut faults = Faults::new(Timestamp(0));
-        assert_eq!(
-            read_module_result(b"1767225605", "f", &Type::Timestamp, &mut faults),
-            Value::Timestamp(1_767_225_605)
-        );
+        let time = read_module_result(b"1767225605", "f", &Type::Timestamp, &mut faults);
+        assert!(matches!(time, Value::Timestamp(1_767_225_605, _)), "{time:?}");
         assert!(faults.take()[0].cause.contains("a time in f that is read as milliseconds, but looks like seconds"));
     }
 }

@@ -58,7 +58,7 @@ pub(super) fn with_excess<'a>(value: &Value<'a>, ty: &Type, written: &'a str) ->
     let json = Value::json(written);
     match (value, ty) {
         (Value::Null | Value::Json(_), _) if is_excess(&json, ty) => json.plain(),
-        (Value::Timestamp(ms), _) if is_finer_timestamp(&json, Timestamp(*ms)) => json.plain(),
+        (Value::Timestamp(ms, _), _) if is_finer_timestamp(&json, Timestamp(*ms)) => json.plain(),
         (Value::Time(_), _) if written.split_once('.').is_some_and(|(_, rest)| has_finer_digits(rest)) => json.plain(),
         (Value::Array(values), Type::Array(ty)) if written.starts_with('[') => Value::Array(
             values.iter().zip(json::elements(written)).map(|(value, json)| with_excess(value, ty, json)).collect(),

@@ -180,14 +180,14 @@ impl<'a> Run<'a> {
             to_time(value, pattern.as_ref(), &mut Doubts::counted(Role::RowTime, &load.label, &mut self.faults))
         });
         match time {
-            Ok(Value::Timestamp(ms)) => self.input.timestamp = Timestamp(ms),
+            Ok(Value::Timestamp(ms, _)) => self.input.timestamp = Timestamp(ms),
             Ok(_) => self.faults.skip(&load.label, "is missing or NULL, and should have the time", &Value::Null),
             Err(_) => {
                 let example = self.example(load);
                 self.faults.skip(&load.label, "is no time: check its TIMESTAMP_FORMAT", &example);
             }
         }
-        Ok(matches!(time, Ok(Value::Timestamp(_))))
+        Ok(matches!(time, Ok(Value::Timestamp(..))))
     }
 
     fn read_value(&mut self, value: &'a [u8], layout: ValueLayout) -> Result<(), String> {
@@ -440,7 +440,7 @@ impl<'a> Run<'a> {
             pattern.as_ref(),
             &mut Doubts::counted(Role::Column, "the sink's TIMESTAMP", &mut self.faults),
         ) {
-            Ok(Value::Timestamp(ms)) if ms >= 0 => Timestamp(ms),
+            Ok(Value::Timestamp(ms, _)) if ms >= 0 => Timestamp(ms),
             _ => self.input.timestamp,
         }
     }
@@ -475,10 +475,11 @@ fn doubts_of<'d>(column: &'d str, reader: &Reader, faults: &'d mut Faults) -> Do
 }
 
 /// The value of a `TIMESTAMP` column as a time, or NULL.
+#[expect(clippy::disallowed_methods, reason = "a pattern states its units")]
 fn to_time<'a>(value: Value<'a>, pattern: Option<&TimePattern>, doubts: &mut Doubts<'_>) -> Result<Value<'a>, Failure> {
     let Some(pattern) = pattern else { return value.change_type(&Type::Timestamp, true, doubts) };
     match value.cast(&Type::String)? {
-        Value::String(text) => pattern.parse(&text, &TimeZone::UTC).map(Value::Timestamp),
+        Value::String(text) => pattern.parse(&text, &TimeZone::UTC).map(Value::computed_timestamp),
         null => Ok(null),
     }
 }

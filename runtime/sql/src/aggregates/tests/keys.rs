@@ -110,5 +110,8 @@ fn keys_keep_their_format() {
     assert_eq!(key(&Value::json("19.5"), false), b"\x02\x02\x80\x02\x14\x33\0");
     assert_eq!(key(&Value::json(r#""-1""#), false), b"\x02\0\x7f\xfe\xf4\xff\xff\x03-1\0");
     assert_eq!(key(&Value::json(r#"{"a":[true,null]}"#), false), b"\x05\x01a\0\x04\x01\x01\x0b\0\0");
-    assert_eq!(key(&Value::Date(1), true), b"\xf7\x7f\xff\xff\xfe\xff");
+    assert_eq!(
+        key(&Value::String("1970-01-02".into()).cast(&Type::Date).expect("a date"), true),
+        b"\xf7\x7f\xff\xff\xfe\xff"
+    );
 }

@@ -332,10 +332,10 @@ fn constant(value: &Expr) -> Option<f64> {
 /// A number with the order of the value. Times are milliseconds. None for JSON that is no number and no time.
 fn position(value: &Value<'_>) -> Option<f64> {
     match value {
-        Value::Int(number) | Value::Timestamp(number) => Some(*number as f64),
+        Value::Int(number) | Value::Timestamp(number, _) => Some(*number as f64),
         Value::Double(number) => Some(*number),
         Value::Decimal(number) => Some(decimal_to_double(*number)),
-        Value::Date(days) => Some((i64::from(*days) * DAY_MS) as f64),
+        Value::Date(days, _) => Some((i64::from(*days) * DAY_MS) as f64),
         Value::Time(ms) => Some(f64::from(*ms)),
         Value::Json(_) if is_time_text(&value.borrowed().plain()) => {
             Some(value.time_in_text()?.div_euclid(1_000_000) as f64)
