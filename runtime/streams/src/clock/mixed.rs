@@ -179,6 +179,7 @@ impl Survey {
 
     /// Adds a batch, with the earliest time of its outputs.
     fn add(&mut self, end: Offset, time: Option<Timestamp>) {
+        debug_assert!(end >= self.next, "a survey only moves forward");
         self.next = end;
         let Some(time) = time else { return };
         while self.earliest.pop_back_if(|(_, earlier)| *earlier >= time).is_some() {}

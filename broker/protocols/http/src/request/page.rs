@@ -53,6 +53,7 @@ impl<N: PartialOrd> Page<N> {
         N: Display,
     {
         let Self { limit, after } = self;
+        debug_assert!(all.iter().map(&name).is_sorted(), "a cursor needs a list that is sorted by name");
         let mut left = all.into_iter().filter(|it| after.as_ref().is_none_or(|after| name(it) > after)).peekable();
         let mut page = Vec::new();
         let mut last = None;

@@ -87,6 +87,7 @@ impl Router {
 
     /// Adds a viewer that has not joined. Its values must be sorted.
     pub(super) fn add(&mut self, id: SubscriptionId, values: &[RouteValue], who: &Principal, woken: &Arc<Notify>) {
+        debug_assert!(values.is_sorted(), "the values of a viewer are sorted");
         self.by_value.extend(values.iter().map(|value| (*value, id)));
         let membership = Membership::Left(Vec::new());
         let viewer = RoutedSubscription {

@@ -33,11 +33,15 @@ pub struct FedRead {
     /// Each record alone, if the read has routes.
     records: Vec<StoredRecord>,
     routes: Vec<(RoutingColumn, Vec<RoutedRecord>)>,
-    forms: OnceLock<Box<dyn Any + Send + Sync>>,
+    forms: Forms,
     /// The place of this read among all reads of the tail.
     number: u64,
     read_at: Instant,
 }
+
+/// A list with one value of each type. It only grows, so viewers read it without a lock.
+#[derive(Default)]
+struct Forms(OnceLock<(Box<dyn Any + Send + Sync>, Box<Self>)>);
 
 /// The reads that a feed keeps.
 pub(super) struct Tail {
@@ -77,7 +81,7 @@ impl FedRead {
             sections,
             records: Vec::new(),
             routes: Vec::new(),
-            forms: OnceLock::new(),
+            forms: Forms::default(),
             number: 0,
             read_at: Instant::now(),
         }
@@ -95,13 +99,11 @@ impl FedRead {
         self.fetched.batches.iter().map(|batch| batch.bytes().len()).sum()
     }
 
-    /// What a protocol has made of this read for all viewers, such as its text. [`FeedSubscription::count_form`](super::FeedSubscription::count_form) counts that memory.
-    ///
-    /// # Panics
-    /// If an earlier call had another type.
+    /// What a protocol has made of this read for all viewers, such as its text. Each type has one value, which begins as its default.
+    /// The protocol [counts](super::FeedSubscription::count_form) that memory.
     #[must_use]
     pub fn forms<T: Any + Default + Send + Sync>(&self) -> &T {
-        self.forms.get_or_init(|| Box::new(T::default())).downcast_ref().expect("one protocol has the forms")
+        self.forms.get()
     }
 
     /// The records, in the form for the steps of a query.
@@ -146,6 +148,13 @@ impl FedRead {
         let routes: usize = self.routes.iter().map(|(_, routes)| size_of_val(&routes[..])).sum();
         let records = self.stored_bytes() + if is_packed { unpacked } else { 0 };
         READ_OVERHEAD_BYTES + records + size_of_val(&self.records[..]) + routes
+    }
+}
+
+impl Forms {
+    fn get<T: Any + Default + Send + Sync>(&self) -> &T {
+        let (first, rest) = self.0.get_or_init(|| (Box::new(T::default()), Box::default()));
+        first.downcast_ref().unwrap_or_else(|| rest.get())
     }
 }
 
@@ -201,6 +210,8 @@ impl Tail {
         let bytes = read.memory_bytes();
         let read = Arc::new(read);
         let tail = self.partition_mut(read.fetched.partition);
+        debug_assert_eq!(read.fetched.from, tail.end, "a read begins at the end of its partition");
+        debug_assert!(read.fetched.gaps.is_empty(), "a shared read has no gap");
         tail.end = read.fetched.next_offset;
         tail.reads.push_back(read.clone());
         self.reads.push_back((read, bytes));
@@ -316,4 +327,18 @@ fn sections_of(topic: &TopicName, fetched: &Fetched) -> Option<Vec<CallSection>>
         }
     }
     Some(sections)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_protocol_keeps_its_own_form() {
+        let forms = Forms::default();
+        forms.get::<OnceLock<u8>>().get_or_init(|| 1);
+        forms.get::<OnceLock<char>>().get_or_init(|| 'a');
+        assert_eq!(forms.get::<OnceLock<u8>>().get(), Some(&1));
+        assert_eq!(forms.get::<OnceLock<char>>().get(), Some(&'a'));
+    }
 }

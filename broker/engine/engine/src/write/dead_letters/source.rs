@@ -140,6 +140,7 @@ async fn read_batch(
 
 /// Copies of the records at these offsets, which are sorted. Records that cannot be unpacked are left out.
 fn copy_records(mut fetched: Fetched, offsets: &[Offset]) -> Found {
+    debug_assert!(offsets.is_sorted(), "the offsets are sorted");
     let last = offsets.last().copied().unwrap_or_default();
     let records = fetched.take_records().filter_map(Result::ok).take_while(|record| record.offset <= last);
     let wanted = records.filter(|record| offsets.binary_search(&record.offset).is_ok());

@@ -56,6 +56,7 @@ impl AsRef<[u8]> for HeldText {
 impl FedReader {
     /// The reader and the permissions must have the same topics and filter.
     pub(crate) fn new(log: TopicsReader, permissions: ReadPermissions, isolation: Isolation, feeds: &Feeds) -> Self {
+        debug_assert_eq!(log.positions().len(), permissions.topics.len(), "both have the same topics");
         let woken = Arc::default();
         let mut subscriptions = None;
         if isolation == Isolation::ReadCommitted && permissions.filter.is_none() {
