@@ -72,7 +72,7 @@ pub(crate) fn double(text: &str) -> Result<(f64, bool), String> {
 
 /// The microseconds since 1970 of a date, or of a number of milliseconds.
 pub(crate) fn time(text: &str, doubt: &mut Option<TimeDoubt>) -> Result<(i64, bool), String> {
-    let ExactTime { ms, rest_ns } = read_time(text, Counting::Assumed, doubt)?;
+    let ExactTime { ms, rest_ns, .. } = read_time(text, Counting::Assumed, doubt)?;
     Ok((ms.0 * 1_000 + i64::from(rest_ns / 1_000), rest_ns.is_multiple_of(1_000)))
 }
 

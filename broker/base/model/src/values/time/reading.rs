@@ -1,6 +1,5 @@
 //! The one function in which a number becomes a time or a date: [`TimeReading::of`]. Its caller gets the time only together with
-//! the doubt about its unit. The test `one_meaning` of the program fails for a caller that it does not know, and for a function
-//! that makes a time in another way.
+//! the doubt about its unit. The test `one_meaning` of the program fails for a caller that it does not know.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -53,7 +52,8 @@ pub struct TimeReading {
     doubt: Option<TimeDoubt>,
 }
 
-/// A time with all its digits.
+/// A time with all its digits. Only a [`TimeReading`] makes one.
+#[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExactTime {
     /// Rounded down to a millisecond.
