@@ -1,4 +1,7 @@
-//! How long the random tests run. The variable `LEVADA_SOAK` multiplies their cases, and `LEVADA_FIRST_SEED` selects other cases.
+//! How long the slow tests run.
+//!
+//! `cargo test` runs each test with few cases. The variable `LEVADA_FULL` selects the full counts and sizes, as before a release.
+//! `LEVADA_SOAK` also multiplies the random cases, and `LEVADA_FIRST_SEED` selects other cases.
 
 use std::ops::Range;
 
@@ -12,6 +15,14 @@ pub fn soak() -> u64 {
 #[must_use]
 pub fn is_soak() -> bool {
     number_in("LEVADA_SOAK").is_some()
+}
+
+/// A count or a size: `quick` in `cargo test`, and `full` with `LEVADA_FULL` or `LEVADA_SOAK`.
+///
+/// If a test has planted faults, `quick` must still find each of them.
+#[must_use]
+pub fn quick_or_full<T>(quick: T, full: T) -> T {
+    if is_soak() || number_in("LEVADA_FULL").is_some_and(|number| number > 0) { full } else { quick }
 }
 
 /// The seeds of a test that usually has `count` of them.
